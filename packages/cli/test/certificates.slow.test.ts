@@ -95,7 +95,7 @@ test('all certificates and the authority of a loaded cluster are replaced withou
     } while (!isDone());
   };
   const streams = (change: string): number =>
-    nodes.reduce((sum, { raft }) => sum + (raft.runtime.context.observer.counts.get(`http.stream.${change}`) ?? 0), 0);
+    nodes.reduce((sum, { raft }) => sum + (raft.runtime.registry.counts.get(`http.stream.${change}`) ?? 0), 0);
   /** Changes the files, and waits until every node has loaded them and every stream in use has been replaced. */
   const step = async (change: () => void): Promise<void> => {
     const [loaded, opened] = [loads, streams('opened')];

@@ -147,7 +147,7 @@ describe('backup and restore', () => {
     const { header, removed } = JSON.parse((await runCommand([...backup, ...follower.connection, '--json'])).output);
     assert.deepEqual([header.lastLogId, removed], [logId, [old]]);
 
-    follower.node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
+    follower.node.raft.runtime.health.state('STATE_DIVERGED', 'its state differs');
     await assertFails(follower.connection, /not ready: its state differs/);
   });
 

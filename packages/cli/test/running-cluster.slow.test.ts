@@ -132,7 +132,7 @@ describe('the command line on a running cluster', () => {
       [1, 2, 3, 4].filter((id) => id !== dead).map((id) => `${id} voter`),
     );
     assert.ok(cluster.logged.some((line) => line.includes(`requested removeMember {"id":${dead}`)));
-    const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.context.observer.history);
+    const timelineOf = (node: Node): string => JSON.stringify(node.raft.runtime.registry.history);
     assert.match(timelineOf(cluster.node(follower)), /127.0.0.1 requested removeMember/);
     assert.match(timelineOf(leader), /authToken at 127.0.0.1 through node \d+ requested removeMember/);
   });

@@ -7,13 +7,13 @@ import type { PeerRequest } from 'zlayer-consensus/ports';
 
 /** Returns the body of the response. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost(
-  { context: { nodeId, logger } }: Runtime,
-  { network, shared, closing }: Replicas,
+  { env: { nodeId, logger } }: Runtime,
+  { network, timers, shared, closing }: Replicas,
   host: NodeId,
   request: Omit<PeerRequest, 'isUrgent'>,
 ): Promise<Uint8Array | null> {
   try {
-    const response = await withTimeout(shared.timers, { timeoutMs: request.timeoutMs, signal: closing }, (signal) =>
+    const response = await withTimeout(timers, { timeoutMs: request.timeoutMs, signal: closing }, (signal) =>
       network.call(host, { ...request, isUrgent: false }, signal),
     );
     if (response.type === 'failed') {

@@ -48,7 +48,7 @@ export class Catalogue {
   constructor(deps: CatalogueDeps) {
     this.#deps = deps;
     this.#runtime = deps.node.raft.runtime;
-    this.#startedMs = this.#runtime.context.clock.nowMs();
+    this.#startedMs = this.#runtime.env.clock.nowMs();
   }
 
   /** The local copy, which may be stale. Do not keep it across an `await`. */
@@ -115,10 +115,10 @@ export class Catalogue {
 
   /** Returns the addresses of the hosts that have a replica of the group. */
   addressesOf({ replicas }: GroupRecord): string[] {
-    const { status, movedMembers } = this.#runtime;
+    const { status, addresses } = this.#runtime;
     return replicas.flatMap((replica) => {
       const member = status.membership.membership.nodes.get(replica.host);
-      return member === undefined || isLost(this.state, replica) ? [] : movedMembers.locate(replica.host, member).addr;
+      return member === undefined || isLost(this.state, replica) ? [] : addresses.locate(replica.host, member).addr;
     });
   }
 
@@ -150,7 +150,7 @@ export class Catalogue {
    * @throws NotLeaderError after an election timeout, so that the call goes to another replica
    */
   async whenKnown(generation: LogIndex, isStored: boolean): Promise<void> {
-    const timeoutMs = this.#runtime.context.config.electionTimeoutMinMs;
+    const timeoutMs = this.#runtime.env.config.electionTimeoutMinMs;
     const isKnown = (): boolean =>
       this.state.index >= generation && (this.#isRegistered || (isStored && this.#isLeaderless));
     if (!isKnown() && !(await waitUntil(this.#runtime, isKnown, { timeoutMs }))) {
@@ -160,14 +160,14 @@ export class Catalogue {
 
   /** Writes a request and applies it here. It is repeated while its outcome is unknown. */
   write(request: CatalogueRequest, deadline: Deadline = this.newDeadline()): Promise<CatalogueResponse> {
-    const { timers, config } = this.#runtime.context;
+    const { timers, config } = this.#runtime.env;
     const policy = fixedPause(timers, config.heartbeatIntervalMs);
     return retry(deadline, policy, () => this.#deps.node.propose(request, deadline.rest));
   }
 
   /** Returns the time limit for one step of a background task. */
   newDeadline(): Deadline {
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     return new Deadline(clock, {}, config.proposeTimeoutMs);
   }
 
@@ -237,7 +237,7 @@ export class Catalogue {
       } catch (error) {
         // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
         if (error instanceof PeerRefusedError && error.reason === 'node') {
-          const { nodeId, timers, config, logger, stopSignal } = this.#runtime.context;
+          const { nodeId, timers, config, logger, stopSignal } = this.#runtime.env;
           logger.warn({ nodeId, error }, `host ${nodeId} cannot register until it is added to the cluster`);
           await sleep(timers, config.electionTimeoutMaxMs, stopSignal);
         } else if (!isTransient(error)) {
@@ -247,7 +247,7 @@ export class Catalogue {
     }
     await check();
     this.#isRegistered = true;
-    this.#runtime.context.waiters.onChange();
+    this.#runtime.waiters.onChange();
   }
 
   /** Records this host again if it was removed from the cluster and added back while it was running. */
@@ -321,14 +321,14 @@ export class Catalogue {
 
   /** True if this host has had the time to find a leader of the catalogue, and hears from none. */
   get #isLeaderless(): boolean {
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     const { role, leaderId, electionResetMs } = this.#runtime.status;
     const contactMs = leaderId === null ? this.#startedMs : electionResetMs;
     return role !== 'leader' && clock.nowMs() - contactMs >= gracePeriodMs(config);
   }
 
   get #clusterId(): string | null {
-    return this.#runtime.context.identity.local.clusterId;
+    return this.#runtime.identity.local.clusterId;
   }
 
   #checkDrain(host: NodeId): void {
@@ -365,10 +365,10 @@ export class Catalogue {
         `cannot create ${labelOf(name)}: ${problem}; add the kind to the others, add hosts, or end a drain`,
       );
     }
-    const chosen = place(candidates, this.replicationFactor, runtime.context.random);
+    const chosen = place(candidates, this.replicationFactor, runtime.env.random);
     const full = chosen.filter((id) => this.state.hosts.get(id)?.hasSpace === false).sort((a, b) => a - b);
     if (2 * full.length >= chosen.length) {
-      throw new NoSpaceError(full, runtime.context.config.minFreeDiskBytes);
+      throw new NoSpaceError(full, runtime.env.config.minFreeDiskBytes);
     }
     return chosen;
   }

@@ -74,7 +74,7 @@ export class Deletion {
     const { node, log, catalogue, replicas } = this.#deps;
     const { state } = catalogue;
     const { index, removalIndex } = state;
-    const host = node.context.nodeId;
+    const host = node.env.nodeId;
     if (removalIndex <= this.#erasedIndex || !catalogue.isRegistered) {
       return;
     }

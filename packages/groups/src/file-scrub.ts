@@ -74,7 +74,7 @@ export class FileScrub {
 
   async #problemOf({ record, files, context }: StoredFiles): Promise<string | null> {
     const { node, replicas } = this.#deps;
-    const { clock, config } = node.raft.runtime.context;
+    const { clock, config } = node.raft.runtime.env;
     const startedMs = clock.nowMs();
     const own = await files.digest(context, replicas.closing).catch(asCorruption);
     if (own === null || ConsensusError.is(own)) {

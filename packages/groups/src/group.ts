@@ -75,7 +75,7 @@ export class GroupHandle implements GroupReader<unknown> {
 
   async propose(request: unknown, options: CallOptions = {}): Promise<unknown> {
     const { node, router, codec } = this.#deps;
-    const { clock, config } = node.context;
+    const { clock, config } = node.env;
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs);
     // Encoded at once, because the caller may modify the request, and an invalid one must not create the group.
     const bytes = codec.encodeRequest(request);
@@ -88,7 +88,7 @@ export class GroupHandle implements GroupReader<unknown> {
         name: this,
         access: 'write',
         local: async (replica, limit) => {
-          const { prepareRequest } = replica.runtime.context.hooks;
+          const { prepareRequest } = replica.runtime.hooks;
           const decoded = codec.decodeRequest(bytes);
           return await replica.node.propose(prepareRequest ? await prepareRequest(decoded) : decoded, limit);
         },
@@ -141,7 +141,7 @@ export class GroupHandle implements GroupReader<unknown> {
   }
 
   #readDeadline(options: ReadOptions): Deadline {
-    const { clock, config } = this.#deps.node.context;
+    const { clock, config } = this.#deps.node.env;
     return new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
   }
 }

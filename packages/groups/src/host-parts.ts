@@ -76,7 +76,7 @@ export function createHostParts(deps: HostDeps): HostParts {
   const { kinds, zone = null, replicationFactor, scrubIntervalMs = 86_400_000 } = settings;
   const { hibernateAfterMs = 10_000, maxGroups = 1_000_000, maxAwakeGroups = 2000 } = settings;
   const { runtime } = node.raft;
-  const { instanceId } = runtime.context.identity.local;
+  const { instanceId } = runtime.identity.local;
   const catalogue = new Catalogue({
     node,
     state,
@@ -94,7 +94,7 @@ export function createHostParts(deps: HostDeps): HostParts {
     ...limits,
     onStopped: (id) => repair.add(id),
   });
-  const snapshotSource = new SnapshotSource(runtime.context.clock);
+  const snapshotSource = new SnapshotSource(runtime.env.clock);
   const maintenance = new Map([
     [READ_SNAPSHOT, snapshotSource.serve],
     [SEAL, seal],
@@ -127,7 +127,7 @@ function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: Gro
 
 function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
   const { node, log, settings } = deps;
-  const { nodeId, clock, logger } = node.raft.runtime.context;
+  const { nodeId, clock, logger } = node.raft.runtime.env;
   const guard = new ApplyGuard({
     mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
     clock,
@@ -154,7 +154,7 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
           if (definition === undefined) {
             throw new Error(`this host does not have the kind '${kind}'; add it to the option kinds`);
           }
-          const { timers } = parts().replicas.shared;
+          const { timers } = parts().replicas;
           return definition.instantiate(
             { guard, clock, timers },
             replicaContext(parts(), record, { group: id, generation }),

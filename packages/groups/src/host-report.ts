@@ -93,7 +93,7 @@ export class HostReporter {
   async report(): Promise<HostReport> {
     const { replicas, repair } = this.#deps;
     const waiting = new AbortController();
-    await Promise.race([this.#sizes.refresh(), sleep(this.#deps.node.context.timers, SIZES_WAIT_MS, waiting.signal)]);
+    await Promise.race([this.#sizes.refresh(), sleep(this.#deps.node.env.timers, SIZES_WAIT_MS, waiting.signal)]);
     waiting.abort();
     const rates = [...replicas.awake].map(([id, replica]) => ({ id, value: replica.callsPerSecond }));
     const callsPerSecond = rates.reduce((sum, { value }) => sum + value, 0);
@@ -120,7 +120,7 @@ export class HostReporter {
       ...this.#countReplicas(),
       ...replicas.utilization,
       groupCount: groups.size,
-      replicaCount: replicaCounts.get(node.context.nodeId) ?? 0,
+      replicaCount: replicaCounts.get(node.env.nodeId) ?? 0,
       underReplicatedCount: this.#underReplicatedCount.value,
       moveCount: moves.size,
       bytes: this.#sizes.value?.bytes ?? null,
@@ -145,9 +145,9 @@ export class HostReporter {
     const { node, catalogue, replicas, repair } = this.#deps;
     const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
     const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
-    hosts.set(node.context.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
+    hosts.set(node.env.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
     const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map() };
-    return (await findUnhealthyGroups(catalogue, findings, node.context.timers, () => false)).underReplicatedCount;
+    return (await findUnhealthyGroups(catalogue, findings, node.env.timers, () => false)).underReplicatedCount;
   }
 
   async #measure(): Promise<Sizes> {
@@ -155,7 +155,7 @@ export class HostReporter {
     const withFiles = new Set(stateDirectory === undefined ? [] : await readdir(stateDirectory).catch(ifMissing([])));
     let bytes = 0;
     let largest: Measured[] = [];
-    for await (const ids of inSteps(log.groups(), this.#deps.node.context.timers)) {
+    for await (const ids of inSteps(log.groups(), this.#deps.node.env.timers)) {
       for (const id of ids) {
         const hasFiles = stateDirectory !== undefined && withFiles.has(String(id));
         const fileBytes = hasFiles ? await directoryBytes(join(stateDirectory, String(id))) : 0;

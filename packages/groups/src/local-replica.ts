@@ -119,7 +119,7 @@ class HostedReplica implements LocalReplica {
 
   constructor(deps: LocalReplicaDeps, { kind, key }: GroupName, { group, generation }: ReplicaId) {
     this.hostId = deps.node.nodeId;
-    this.config = deps.node.raft.runtime.context.config;
+    this.config = deps.node.raft.runtime.env.config;
     this.closing = deps.replicas.closing;
     this.#deps = deps;
     this.#name = { kind, key };
@@ -127,7 +127,7 @@ class HostedReplica implements LocalReplica {
   }
 
   get logger(): Logger {
-    return withLabel(this.#deps.node.raft.runtime.context.logger, labelOf(this.#name));
+    return withLabel(this.#deps.node.raft.runtime.env.logger, labelOf(this.#name));
   }
 
   assertPresent(): void {
@@ -154,7 +154,7 @@ class HostedReplica implements LocalReplica {
     call: (limit: CallOptions & { readonly timeoutMs: number }) => Promise<T>,
   ): Promise<T> {
     const { node, router } = this.#deps;
-    const deadline = new Deadline(node.raft.runtime.context.clock, { signal, timeoutMs }, this.config.proposeTimeoutMs);
+    const deadline = new Deadline(node.raft.runtime.env.clock, { signal, timeoutMs }, this.config.proposeTimeoutMs);
     this.assertPresent();
     const outcome = await router.route<{ readonly value: T } | { readonly error: unknown }>(
       {

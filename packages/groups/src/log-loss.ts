@@ -28,13 +28,13 @@ export class LogLoss {
 
   constructor(deps: LogLossDeps) {
     this.#deps = deps;
-    deps.node.context.hooks.acceptLossOfReplicas = (options) => this.#acceptAll(options);
+    deps.node.hooks.acceptLossOfReplicas = (options) => this.#acceptAll(options);
   }
 
   /** Makes all replicas suspect if the local copy of the catalogue shows that the log has lost writes. */
   async check(): Promise<void> {
     const { node, log, replicas, repair } = this.#deps;
-    const { nodeId, clock, config, logger } = node.context;
+    const { nodeId, clock, config, logger } = node.env;
     const recorded = this.#recordedStamp;
     if (recorded <= log.stamp) {
       return;
@@ -56,7 +56,7 @@ export class LogLoss {
   /** Calls `recordEndNow` if the log has changed and the previous record is old enough. */
   async recordEnd(): Promise<void> {
     const { node, log, catalogue } = this.#deps;
-    const { nodeId, clock } = node.context;
+    const { nodeId, clock } = node.env;
     const isRecorded = log.endsWithStamp && log.stamp === this.#recordedStamp;
     if (!isRecorded && catalogue.isRegistered && catalogue.isMember(nodeId) && clock.nowMs() >= this.#recordDueMs) {
       await this.recordEndNow();
@@ -66,7 +66,7 @@ export class LogLoss {
   /** Stamps the end of the log, and records the stamp in the catalogue. */
   async recordEndNow(): Promise<void> {
     const { node, log, catalogue, replicas } = this.#deps;
-    const { nodeId, clock, config } = node.context;
+    const { nodeId, clock, config } = node.env;
     // A new stamp could hide a rollback, and a process that was reverted with its memory does not register again.
     await catalogue.sync(catalogue.newDeadline());
     await this.check();
@@ -79,7 +79,7 @@ export class LogLoss {
   /** Calls `acceptLogLoss` on each replica that may have lost writes. If some fail, it throws after trying the rest. */
   async #acceptAll({ signal, timeoutMs }: CallOptions): Promise<boolean> {
     const { node, log, catalogue } = this.#deps;
-    const deadline = new Deadline(node.context.clock, { signal, timeoutMs }, node.context.config.proposeTimeoutMs);
+    const deadline = new Deadline(node.env.clock, { signal, timeoutMs }, node.env.config.proposeTimeoutMs);
     const ids = [...catalogue.state.groups.values()].flatMap((record) => {
       const own = catalogue.ownReplica(record);
       const isMarked = log.isSuspect(record.id) || log.summary(record.id)?.hasLossMark === true;
@@ -112,7 +112,7 @@ export class LogLoss {
 
   get #recordedStamp(): number {
     const { node, log, catalogue } = this.#deps;
-    const record = catalogue.state.hosts.get(node.context.nodeId);
+    const record = catalogue.state.hosts.get(node.env.nodeId);
     return record?.storeId === log.instanceId ? record.logStamp : 0;
   }
 }

@@ -61,7 +61,7 @@ export const wake: Maintenance = async (leader, body, limit) => {
 
 export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutMs }) => {
   const { runtime } = leader;
-  const { nodeId, clock } = runtime.context;
+  const { nodeId, clock } = runtime.env;
   const instruction = is.decodeBody(moveInstruction, body);
   const deadline = new Deadline(clock, { signal }, timeoutMs);
   let hasCaughtUp = false;
@@ -119,7 +119,7 @@ async function catchUp(
   learner: NodeId,
   { signal, remainingMs }: Deadline,
 ): Promise<'caught-up' | 'pending' | 'stalled'> {
-  const { clock, config } = runtime.context;
+  const { clock, config } = runtime.env;
   const targetIndex = runtime.status.last.index;
   const progress = (): 'caught-up' | 'pending' | 'stalled' => {
     const peer = runtime.group.core.peers().get(learner);

@@ -29,7 +29,8 @@ export class Monitor {
   constructor(deps: MonitorDeps) {
     this.reporter = new HostReporter(deps);
     this.#deps = deps;
-    const { clock, config, hooks } = deps.node.context;
+    const { clock, config } = deps.node.env;
+    const { hooks } = deps.node;
     hooks.groups = {
       metrics: () => this.reporter.metrics(),
       status: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
@@ -50,7 +51,7 @@ export class Monitor {
     const { unavailableCount, examples, ...found } = await findUnhealthyGroups(
       catalogue,
       findingsOf(reports),
-      node.context.timers,
+      node.env.timers,
       (group) => maySeeKeys && mayView(caller, 'status', group),
     );
     // A report names only a few of the groups that wait for a repair.
@@ -61,7 +62,7 @@ export class Monitor {
     const isHealthy = areHostsWorking && hasCatalogueLeader && underReplicatedCount === 0;
     return {
       health: unavailableCount > 0 ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
-      hostId: node.context.nodeId,
+      hostId: node.env.nodeId,
       hasCatalogueLeader,
       groupCount: catalogue.state.groups.size,
       underReplicatedCount,
@@ -81,7 +82,7 @@ export class Monitor {
 
   /** Adds the host's report to `reports`, if it responds. */
   async #hostStatus(id: NodeId, reports: Map<NodeId, HostReport>, deadline: Deadline): Promise<HostStatus> {
-    const { status, movedMembers } = this.#deps.node;
+    const { status, addresses } = this.#deps.node;
     let error: string | null = null;
     try {
       reports.set(id, await this.#fetchReport(id, deadline));
@@ -92,7 +93,7 @@ export class Monitor {
     const member = status.membership.membership.nodes.get(id);
     return {
       id,
-      address: member === undefined ? null : movedMembers.locate(id, member).addr,
+      address: member === undefined ? null : addresses.locate(id, member).addr,
       zone: hosts.get(id)?.zone ?? null,
       isReachable: error === null,
       error,
@@ -103,7 +104,7 @@ export class Monitor {
   }
 
   async #fetchReport(host: NodeId, { signal, remainingMs }: Deadline): Promise<HostReport> {
-    const { nodeId, timers } = this.#deps.node.context;
+    const { nodeId, timers } = this.#deps.node.env;
     if (host === nodeId) {
       return await this.reporter.report();
     }

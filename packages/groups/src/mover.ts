@@ -63,7 +63,7 @@ export class Mover {
   /** Records which hosts are down or full, so that all hosts know it. Forgets those that have left and are empty. */
   async updateHosts(): Promise<void> {
     const { node, catalogue } = this.#deps;
-    const { config } = node.context;
+    const { config } = node.env;
     for (const { id, isDown, hasSpace } of [...catalogue.state.hosts.values()]) {
       const view = node.coordinator.view();
       if (view === null || view.isChanging) {
@@ -85,7 +85,7 @@ export class Mover {
   /** Starts the moves that are due. It examines the groups only if something has changed since it last did. */
   async run(): Promise<void> {
     const { node, catalogue } = this.#deps;
-    const { clock } = node.context;
+    const { clock } = node.env;
     if (!node.group.core.isLeader || !catalogue.isRegistered) {
       return;
     }
@@ -106,11 +106,11 @@ export class Mover {
   }
 
   get #pauseMs(): number {
-    return PAUSE_TIMEOUTS * this.#deps.node.context.config.electionTimeoutMaxMs;
+    return PAUSE_TIMEOUTS * this.#deps.node.env.config.electionTimeoutMaxMs;
   }
 
   #endPauses(): void {
-    const nowMs = this.#deps.node.context.clock.nowMs();
+    const nowMs = this.#deps.node.env.clock.nowMs();
     for (const pauses of [this.#pausedGroups, this.#avoidedHosts]) {
       for (const [id, untilMs] of pauses) {
         if (untilMs <= nowMs) {
@@ -166,7 +166,7 @@ export class Mover {
     let layout: ClusterLayout | null = null;
     for (const [position, id] of ids.entries()) {
       if (position % GROUPS_PER_SLICE === GROUPS_PER_SLICE - 1) {
-        await sleep(node.context.timers, 1);
+        await sleep(node.env.timers, 1);
         layout = null;
       }
       if (layout === null) {
@@ -194,7 +194,7 @@ export class Mover {
 
   #start(record: GroupRecord, plan: MovePlan): void {
     const { node, catalogue } = this.#deps;
-    const { nodeId, clock, logger } = node.context;
+    const { nodeId, clock, logger } = node.env;
     const ended = this.#move(record, plan)
       .catch((error: unknown) => {
         if (node.stopped === null && node.group.core.isLeader && catalogue.state.groups.has(record.id)) {
@@ -233,7 +233,7 @@ export class Mover {
   /** Carries out the move of a group that the catalogue lists, if there is one. */
   async #complete(id: number): Promise<void> {
     const { node, catalogue } = this.#deps;
-    const { clock } = node.context;
+    const { clock } = node.env;
     const startedMs = clock.nowMs();
     while (node.group.core.isLeader) {
       const record = catalogue.state.groups.get(id);

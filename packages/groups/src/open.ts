@@ -24,7 +24,7 @@ export async function openGroup(
   given?: OpenableKind<unknown>['open'],
 ): Promise<unknown> {
   const { node, router, settings, checkName } = parts;
-  const { clock, config } = node.raft.runtime.context;
+  const { clock, config } = node.raft.runtime.env;
   checkName(name);
   const kind = settings.kinds[name.kind];
   const openHandle = given ?? (isOpenable(kind) ? kind.open.bind(kind) : null);

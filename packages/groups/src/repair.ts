@@ -118,7 +118,7 @@ export class Repair {
     }
     this.#absentSuspects ??= this.#addAll();
     await Promise.all([...this.#waiting].map(([host, groups]) => this.#resumeIfBack(host, groups)));
-    const nowMs = node.context.clock.nowMs();
+    const nowMs = node.env.clock.nowMs();
     const due = [...this.#due].filter((group) => (this.#woken.get(group)?.pausedUntilMs ?? nowMs) <= nowMs);
     const silentHosts = new Set(this.#waiting.keys());
     let wokenCount = 0;
@@ -137,7 +137,7 @@ export class Repair {
   /** Schedules every replica of this host. Returns the suspect ones of which the shared log has no record. */
   #addAll(): number[] {
     const { node, log, catalogue } = this.#deps;
-    const { nodeId, logger } = node.context;
+    const { nodeId, logger } = node.env;
     const { state } = catalogue;
     const groups = this.#ownGroups();
     for (const group of groups) {
@@ -255,7 +255,7 @@ export class Repair {
   /** Returns `null` if the host cannot respond now. */
   async #ask(host: NodeId, ids: readonly ReplicaId[]): Promise<readonly (Position | null)[] | null> {
     const { node, replicas } = this.#deps;
-    const { rpcTimeoutMs: timeoutMs } = node.context.config;
+    const { rpcTimeoutMs: timeoutMs } = node.env.config;
     const response = await askHost(node, replicas, host, {
       method: REPLICA_POSITIONS,
       body: is.encodeBody(replicaIds, ids),
@@ -350,7 +350,7 @@ export class Repair {
 
   async #wake(record: GroupRecord): Promise<void> {
     const { node, catalogue, router } = this.#deps;
-    const { nodeId, clock, config, logger } = node.context;
+    const { nodeId, clock, config, logger } = node.env;
     const count = this.#woken.get(record.id)?.count ?? 0;
     const pauseMs = config.electionTimeoutMaxMs * 2 ** Math.min(count, PAUSE_DOUBLINGS_MAX);
     this.#woken.set(record.id, { count: count + 1, pausedUntilMs: clock.nowMs() + pauseMs });

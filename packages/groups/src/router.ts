@@ -153,7 +153,7 @@ export class Router {
   /** Handles `GROUP_RELAY` from a host that the caller has authenticated. */
   async handle({ body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
     const { access, identity, request, ...id } = is.decodeBody(relayed, body);
-    const deadline = new Deadline(this.#deps.node.context.clock, { signal }, Math.max(1, timeoutMs));
+    const deadline = new Deadline(this.#deps.node.env.clock, { signal }, Math.max(1, timeoutMs));
     const local = (replica: Replica, limit: TimeLimit): Promise<Uint8Array> =>
       access === 'maintenance'
         ? this.#runMaintenance(replica, request, limit)
@@ -163,7 +163,7 @@ export class Router {
     } catch (error) {
       // The call had no effect, but the other host would turn a remote `UNREACHABLE` into `INDETERMINATE`.
       const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
-      throw isUnreachable ? new NotLeaderError(this.#deps.node.context.nodeId, null, null, error.message) : error;
+      throw isUnreachable ? new NotLeaderError(this.#deps.node.env.nodeId, null, null, error.message) : error;
     }
   }
 
@@ -187,7 +187,7 @@ export class Router {
   #targets({ remote }: GroupCall<unknown>, record: GroupRecord): readonly ReplicaRecord[] {
     const { node, catalogue } = this.#deps;
     return record.replicas.filter(
-      (replica) => !isLost(catalogue.state, replica) && (remote !== undefined || replica.host === node.context.nodeId),
+      (replica) => !isLost(catalogue.state, replica) && (remote !== undefined || replica.host === node.env.nodeId),
     );
   }
 
@@ -203,7 +203,7 @@ export class Router {
     );
     return (
       targets.find(({ host }) => host === attempts?.leaderId) ??
-      targets.find(({ host }) => host === node.context.nodeId) ??
+      targets.find(({ host }) => host === node.env.nodeId) ??
       targets.find(({ host }) => replicas.network.seemsReachable(host) && !catalogue.state.hosts.get(host)?.isDown) ??
       targets.find(({ host }) => replicas.network.seemsReachable(host)) ??
       targets[0]
@@ -218,7 +218,7 @@ export class Router {
     deadline: Deadline,
   ): Promise<void> {
     const { node, catalogue, replicas } = this.#deps;
-    const { nodeId, config } = node.context;
+    const { nodeId, config } = node.env;
     const targets = this.#targets(call, record);
     if (targets.length === 0 || attempts === null) {
       const addresses = catalogue.addressesOf(record);
@@ -232,11 +232,7 @@ export class Router {
       // The latest error may be that of a replica that has since been removed.
       throw [...attempts.failed.values()].at(-1);
     }
-    await sleep(
-      replicas.shared.timers,
-      Math.min(config.heartbeatIntervalMs / 4, deadline.remainingMs),
-      deadline.signal,
-    );
+    await sleep(replicas.timers, Math.min(config.heartbeatIntervalMs / 4, deadline.remainingMs), deadline.signal);
     if (deadline.remainingMs < 1) {
       throw this.#finalError(call, attempts);
     }
@@ -269,19 +265,19 @@ export class Router {
     }
     const refusal = error.code === 'PEER_REFUSED' ? ` (${error.message})` : '';
     const hint = `${labelOf(name)} has no leader that can be reached${refusal}; retry after an election`;
-    return new NotLeaderError(this.#deps.node.context.nodeId, null, null, hint);
+    return new NotLeaderError(this.#deps.node.env.nodeId, null, null, hint);
   }
 
   #attempt<T>(call: GroupCall<T>, target: ReplicaRecord & ReplicaId, deadline: Deadline): Promise<T> {
     const { remote, access } = call;
-    if (remote === undefined || target.host === this.#deps.node.context.nodeId) {
+    if (remote === undefined || target.host === this.#deps.node.env.nodeId) {
       return this.#runHere(call, target, deadline);
     }
     const { group, generation } = target;
     // The other host gives up first, so that its error arrives in place of an unknown outcome.
     const timeoutMs = Math.max(
       1,
-      Math.floor(deadline.remainingMs - this.#deps.node.context.config.heartbeatIntervalMs / 4),
+      Math.floor(deadline.remainingMs - this.#deps.node.env.config.heartbeatIntervalMs / 4),
     );
     const request = { ...remote.request(), timeoutMs, isUrgent: false };
     const body = is.encodeBody(relayed, {
@@ -296,7 +292,7 @@ export class Router {
 
   async #runHere<T>(call: Pick<GroupCall<T>, 'access' | 'local'>, id: ReplicaId, deadline: Deadline): Promise<T> {
     const { node, replicas } = this.#deps;
-    const { nodeId } = node.context;
+    const { nodeId } = node.env;
     if (call.access === 'write') {
       this.#checkDiskSpace(id.group);
     }
@@ -324,8 +320,8 @@ export class Router {
    */
   #checkDiskSpace(group: number): void {
     const { node, catalogue, replicas } = this.#deps;
-    const { nodeId, config } = node.context;
-    if (!replicas.shared.hasDiskSpace()) {
+    const { nodeId, config } = node.env;
+    if (!replicas.shared.diskSpace.hasSpace) {
       throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
     }
     const full = catalogue.hostsBlockingWrites(group);
@@ -337,7 +333,7 @@ export class Router {
   #wake(id: ReplicaId, deadline: Deadline): Promise<Replica> {
     const { replicas } = this.#deps;
     return new Promise((resolve, reject) => {
-      const timer = replicas.shared.timers.setTimer(deadline.remainingMs, () =>
+      const timer = replicas.timers.setTimer(deadline.remainingMs, () =>
         reject(new TimeoutError('waking the group', deadline.timeoutMs)),
       );
       abortable(replicas.wake(id), deadline.signal)
@@ -347,9 +343,9 @@ export class Router {
   }
 
   async #send(host: NodeId, request: PeerRequest, access: Access, deadline: Deadline): Promise<Uint8Array> {
-    const { network, shared } = this.#deps.replicas;
+    const { network, timers } = this.#deps.replicas;
     const context = { peerAddr: `host ${host}`, mayHaveAppended: access === 'write' };
-    const response = await withTimeout(shared.timers, deadline.rest, (signal) =>
+    const response = await withTimeout(timers, deadline.rest, (signal) =>
       network.call(host, request, signal).catch((error: unknown) => {
         const isAborted = signal.aborted && error === signal.reason;
         if (!isAborted && ConsensusError.is(error) && error.code !== 'INDETERMINATE') {

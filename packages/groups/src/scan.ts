@@ -30,14 +30,14 @@ export class CachedScan<T> {
 
   /** Scans again unless the value is recent. Never rejects: a failure is logged. */
   async refresh(): Promise<void> {
-    if (this.#node.stopped === null && this.#node.context.clock.nowMs() - this.#endedMs >= RESULT_MAX_AGE_MS) {
+    if (this.#node.stopped === null && this.#node.env.clock.nowMs() - this.#endedMs >= RESULT_MAX_AGE_MS) {
       this.#running ??= this.#run();
       await this.#running;
     }
   }
 
   async #run(): Promise<void> {
-    const { nodeId, clock, logger } = this.#node.context;
+    const { nodeId, clock, logger } = this.#node.env;
     this.value = await this.#scan().catch((error: unknown) => {
       logger.warn({ nodeId, error }, `failed to ${this.#action}`);
       return null;

@@ -46,7 +46,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
     role: 'write',
     isForGroup: true,
     async run({ node, catalogue }, { requestBytes, ...name }, deadline) {
-      const { maxRequestBytes } = node.raft.runtime.context.config;
+      const { maxRequestBytes } = node.raft.runtime.env.config;
       // A client does not know the limit, and a write that exceeds it must not leave an empty group.
       if (Number.isSafeInteger(requestBytes) && requestBytes > maxRequestBytes) {
         throw new PayloadTooLargeError(requestBytes, maxRequestBytes);
@@ -123,7 +123,7 @@ export class HostService {
 
   constructor(parts: HostParts) {
     const { node } = parts;
-    const { clock } = node.raft.runtime.context;
+    const { clock } = node.raft.runtime.env;
     this.#parts = parts;
     node.onCall(
       async (argument, { caller, ...limit }) => {
@@ -206,7 +206,7 @@ export class HostService {
         local: (replica, limit) => replica.handle(request, identity, limit),
         remote: { identity, request: () => request, decode: (bytes) => bytes },
       },
-      new Deadline(node.raft.runtime.context.clock, { signal }, Math.max(1, timeoutMs)),
+      new Deadline(node.raft.runtime.env.clock, { signal }, Math.max(1, timeoutMs)),
     );
     // Each group has its own leader, so the client must not follow this one.
     return encodeReply(method, { ...decodeReply(method, response), leader: null });

@@ -140,7 +140,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     return {
       stateMachine: Object.assign(stateMachine, { recoveryRequest }),
       attach: (node) => {
-        const { hooks } = node.raft.runtime.context;
+        const { hooks } = node.raft.runtime;
         // Deleting and moving groups frees up space. The placement of a new group checks the space.
         hooks.ignoresDiskSpace = true;
         hooks.intercept = (from, request, options) => {
@@ -162,7 +162,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     node: ConsensusNode<unknown, unknown>,
     openLog: (options: SharedLogOptions) => Promise<SharedLog>,
   ): Promise<Host<Of>> {
-    const { nodeId, config, clock, timers, random, logger, fail } = node.raft.runtime.context;
+    const { nodeId, config, clock, timers, random, logger, fail } = node.raft.runtime.env;
     let log: SharedLog | null = null;
     try {
       log = await openLog({

@@ -170,7 +170,7 @@ test('with too little disk space, writes fail with NO_SPACE, and reads and delet
   for (const id of hosts.ids) {
     hosts.machine(id).catalogueDisk.conditions.heal();
   }
-  await hosts.until(() => hosts.host(1).parts.replicas.shared.hasDiskSpace(), 'free space');
+  await hosts.until(() => hosts.host(1).parts.replicas.shared.diskSpace.hasSpace, 'free space');
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.equal(await hosts.run(group('a').propose('y')), 2);
 });
@@ -237,8 +237,8 @@ test('a host logs the stalled logs of many groups once, and then once in ten sec
   const keys = Array.from({ length: 8 }, (_, key) => String(key));
   await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('list', key).propose('x'))));
   for (const { runtime } of hosts.host(1).parts.replicas.awake.values()) {
-    runtime.context.events.emit({ type: 'reason-stated', reason: { code: 'LOG_STALLED', message: 'stalled' } });
-    runtime.context.events.emit({ type: 'reason-stated', reason: { code: 'LOG_DIVERGED', message: 'diverged' } });
+    runtime.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_STALLED', message: 'stalled' } });
+    runtime.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_DIVERGED', message: 'diverged' } });
   }
   const countOf = (text: string): number => hosts.logLines.filter((line) => line.endsWith(text)).length;
   await hosts.advance(1000);

@@ -37,8 +37,9 @@ for (const delayMs of [500, 10_000]) {
     await hosts.run(group.propose('x'));
     await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
     const runtimes = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()].map((own) => own.runtime));
-    for (const { context } of runtimes) {
-      context.hooks.beforeHibernate = () => sleep(context.timers, delayMs);
+    for (const { parts } of hosts.running) {
+      // A replica stores its wake time before it hibernates.
+      parts.log.setWakeTime = () => sleep(parts.replicas.timers, delayMs);
     }
     await hosts.until(() => runtimes.every(({ stopped }) => stopped !== null), 'the replicas to stop');
     assert.deepEqual(
@@ -224,7 +225,7 @@ test('a snapshot that fails before hibernation is logged, and the group keeps it
   const group = hosts.host(1).group('list', 'a');
   await hosts.run(Promise.all(Array.from({ length: 100 }, () => group.propose('x'))));
   const [replica = assert.fail()] = hosts.host(1).parts.replicas.awake.values();
-  replica.runtime.context.stateMachine.snapshot = () => Promise.reject(new Error('a bug in snapshot'));
+  replica.runtime.stateMachine.snapshot = () => Promise.reject(new Error('a bug in snapshot'));
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.match(hosts.logLines.join('\n'), /list\/"a": a snapshot could not be built.*a bug in snapshot/);
   assert.equal(await hosts.run(group.propose('x')), 101);

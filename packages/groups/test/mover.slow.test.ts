@@ -143,7 +143,7 @@ test('no acknowledged write is lost or doubled while groups move and the leader 
           () => acknowledged.push(item),
           (error: unknown) => ConsensusError.is(error) && error.code === 'INDETERMINATE' && unknown.add(item),
         );
-      await new Promise<void>((resolve) => writer.parts.replicas.shared.timers.setTimer(100, resolve));
+      await new Promise<void>((resolve) => writer.parts.replicas.timers.setTimer(100, resolve));
     }
     const items = await writer.group('list', key).query(null);
     assert.deepEqual(

@@ -172,7 +172,7 @@ test('the scrub finds a corrupt replica of a hibernating group, which is then re
   );
   assert.match(hosts.logLines.join('\n'), /host 3: the replica of group list\/"0" is corrupt/);
   assert.deepEqual(
-    hosts.running.map(({ parts }) => parts.node.raft.runtime.context.observer.counts.get('scrub.failed')),
+    hosts.running.map(({ parts }) => parts.node.raft.runtime.registry.counts.get('scrub.failed')),
     [0, 0, 1],
   );
   assert.equal(termsOf(hosts, 1)[1], terms[1]);

@@ -15,7 +15,8 @@ const ROUNDS = 100;
 async function* measure({ repeats }: ScenarioSettings): AsyncGenerator<Figure, void> {
   const cluster = await MemCluster.open({ size: 1, config: { maxQueueDelayMs: 10_000 } });
   const { node } = cluster.leader();
-  const { observer, clock } = node.raft.runtime.context;
+  const { registry: observer, env } = node.raft.runtime;
+  const { clock } = env;
   const nextRequest = requestSource(256);
   const measured: { readonly name: string; readonly ms: number }[] = [];
   const stopListening = observer.listen((name, ms) => measured.push({ name, ms }));

@@ -47,7 +47,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       {
         file: 'packages/consensus/src/core/state.ts',
         search: 'promisedUntilMs: mayHavePromised(',
-        replace: 'promisedUntilMs: !options.isReplica && mayHavePromised(',
+        replace: 'promisedUntilMs: !options.canHibernate && mayHavePromised(',
       },
     ],
     options: {

@@ -87,7 +87,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     origin: 'similar to etcd #13766, where one entry stopped all nodes that applied it',
     patches: [
       {
-        file: 'packages/consensus/src/node/runtime/runtime.ts',
+        file: 'packages/consensus/src/engine/group.ts',
         search: 'codec.check(bytes, start, end);',
         replace: 'undefined;',
       },

@@ -16,7 +16,7 @@ export interface ManagedNode {
 /** Starts the autopilot and joins the cluster. Resolves once the node is a member. */
 export async function manageItself({ cluster, node, kvNode, autopilot }: ManagedNode): Promise<void> {
   startAutopilot(kvNode, autopilot);
-  kvNode.raft.runtime.context.events.listen((event) => {
+  kvNode.raft.runtime.env.events.listen((event) => {
     if (event.type === 'members-managed') {
       cluster.trace.line(node.id, `promotes ${event.promoted} for ${event.replaced}: ${event.reason}`);
     }

@@ -64,11 +64,11 @@ function unfinishedWork({ id, host }: UpHost): string[] {
   if (replicas.closing.aborted) {
     problems.push('is shutting down');
   }
-  const { clock, config } = node.raft.runtime.context;
+  const { clock, config } = node.raft.runtime.env;
   if ([...replicas.failures.values()].some(({ atMs }) => clock.nowMs() < atMs + config.electionTimeoutMaxMs)) {
     problems.push('waits before it starts a failed replica again');
   }
-  if (!replicas.shared.hasDiskSpace() || [...catalogue.state.hosts.values()].some(({ hasSpace }) => !hasSpace)) {
+  if (!replicas.shared.diskSpace.hasSpace || [...catalogue.state.hosts.values()].some(({ hasSpace }) => !hasSpace)) {
     problems.push('has not noticed that all disks have space');
   }
   problems.push(...[...catalogue.state.deleting].map((group) => `is deleting group ${group}`));

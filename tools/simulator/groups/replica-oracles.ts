@@ -80,7 +80,7 @@ export class ReplicaOracles {
       seen = { replica, isAlive, traced: '' };
       this.#seen.set(group, ofGroup.set(host, seen));
       this.#trace.note(1, host, group, generation);
-      runtime.context.stopSignal.addEventListener('abort', () => {
+      runtime.env.stopSignal.addEventListener('abort', () => {
         if (runtime.hasHibernated) {
           this.counts.hibernations += 1;
           this.#hibernatedTerms.set(group, Math.max(runtime.group.core.term, this.#hibernatedTerms.get(group) ?? 0));
@@ -110,7 +110,7 @@ export class ReplicaOracles {
    */
   checkLease(host: NodeId, { group, runtime }: Replica): void {
     const { core } = runtime.group;
-    if (!core.isLeader || core.leaseUntilMs() <= runtime.context.clock.nowMs()) {
+    if (!core.isLeader || core.leaseUntilMs() <= runtime.env.clock.nowMs()) {
       return;
     }
     if (core.term <= (this.#hibernatedTerms.get(group) ?? 0)) {
@@ -145,5 +145,5 @@ function mayVote({ replica: { runtime }, isAlive }: Seen): boolean {
   if (runtime.stopped !== null || !isAlive()) {
     return runtime.hasHibernated;
   }
-  return Status.stateOf(runtime.status).promisedUntilMs <= runtime.context.clock.nowMs();
+  return Status.stateOf(runtime.status).promisedUntilMs <= runtime.env.clock.nowMs();
 }

@@ -122,9 +122,7 @@ describe('a jump of all wall clocks', () => {
   async function skewAfterWrite(cluster: FaultCluster): Promise<number> {
     await cluster.time.advance(1000);
     await cluster.write(1);
-    return (
-      (await cluster.elected()).node.raft.runtime.context.stateMachine.applied().lastTimeMs - cluster.time.wallMs()
-    );
+    return (await cluster.elected()).node.raft.runtime.stateMachine.applied().lastTimeMs - cluster.time.wallMs();
   }
 
   test('is held back through a rolling restart, reported, and followed once it is accepted', async (t) => {

@@ -1,6 +1,6 @@
 /** Keeps the recent write rate and latency, so that the dashboard can show history from before it was opened. */
 
-import type { Clock } from '../base/ports/clock.ts';
+import type { Environment } from '../base/environment.ts';
 import { BUCKET_ENDS_MS } from '../base/telemetry/histogram.ts';
 import type { LogIndex, NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
@@ -26,14 +26,13 @@ const INTERVAL_MS = 2000;
 const SAMPLES_MAX = 300;
 
 export interface ActivityDeps {
-  readonly nodeId: NodeId;
-  readonly clock: Clock;
   readonly group: Group;
   /** The bucket counts of this node's write latency since it started. */
   readonly latencyCounts: () => readonly number[];
 }
 
 export class Activity {
+  readonly #env: Environment;
   readonly #deps: ActivityDeps;
   readonly #samples: ActivitySample[] = [];
   #sampledMs: number;
@@ -44,12 +43,13 @@ export class Activity {
   /** The latency counts of the current interval; empty if there are none. */
   #counts: readonly number[] = [];
 
-  constructor(deps: ActivityDeps) {
+  constructor(env: Environment, deps: ActivityDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#sampledMs = deps.clock.nowMs();
+    this.#sampledMs = env.clock.nowMs();
     this.#countedIndex = deps.group.status.last.index;
-    this.#totals.set(deps.nodeId, []);
-    this.#add(deps.clock.wallMs(), 0, null);
+    this.#totals.set(env.nodeId, []);
+    this.#add(env.clock.wallMs(), 0, null);
   }
 
   /** The retained samples, oldest first. */
@@ -70,7 +70,8 @@ export class Activity {
 
   /** Call once per heartbeat interval. */
   tick(): void {
-    const { nodeId, clock, group, latencyCounts } = this.#deps;
+    const { nodeId, clock } = this.#env;
+    const { group, latencyCounts } = this.#deps;
     const elapsedMs = clock.nowMs() - this.#sampledMs;
     if (elapsedMs < INTERVAL_MS) {
       return;
@@ -97,7 +98,7 @@ export class Activity {
     if (wasIdle && entries === 0 && this.#counts.length === 0) {
       return;
     }
-    const atMs = this.#deps.clock.wallMs();
+    const atMs = this.#env.clock.wallMs();
     if (wasIdle && atMs - elapsedMs - last.atMs >= INTERVAL_MS / 2) {
       this.#add(atMs - elapsedMs, 0, null);
     }

@@ -1,10 +1,4 @@
-/**
- * The leader's view of the cluster. Every member sends its leader a `NodeReport`, and the leader combines the reports
- * with its replication progress into a `ClusterView`, which is the input of all policies (see policies.ts).
- */
-
-import type { ConsensusConfig } from '../base/config.ts';
-import type { Clock } from '../base/ports/clock.ts';
+import type { Environment } from '../base/environment.ts';
 import type { NodeReport } from '../codec/rpc/node-report.ts';
 import type { LogIndex, NodeId, Term } from '../core/ids.ts';
 import type { StoredMembership } from '../core/membership/membership.ts';
@@ -57,10 +51,7 @@ export interface Confirmation {
 }
 
 export interface ViewTrackerDeps {
-  readonly config: ConsensusConfig;
-  readonly clock: Clock;
   readonly group: Group;
-  readonly stopSignal: AbortSignal;
   readonly ownReport: () => NodeReport;
 }
 
@@ -73,6 +64,7 @@ interface ReceivedReport {
 
 /** Stores what the leader has learned in its current term, and builds the `ClusterView` from it. */
 export class ViewTracker {
+  readonly #env: Environment;
   readonly #deps: ViewTrackerDeps;
   #term: Term = 0;
   readonly #reports = new Map<NodeId, ReceivedReport>();
@@ -82,10 +74,11 @@ export class ViewTracker {
   /** Two samples of the commit index, an election timeout apart. Followers also sample it, in case they are elected. */
   #commitSamples: { readonly older: LogIndex; readonly newer: LogIndex; readonly sampledMs: number };
 
-  constructor(deps: ViewTrackerDeps) {
+  constructor(env: Environment, deps: ViewTrackerDeps) {
+    this.#env = env;
     this.#deps = deps;
     const { index } = deps.group.status.last;
-    this.#commitSamples = { older: index, newer: index, sampledMs: deps.clock.nowMs() };
+    this.#commitSamples = { older: index, newer: index, sampledMs: env.clock.nowMs() };
   }
 
   /** The members that have permission to stop; empty on a node that is not the leader. */
@@ -117,7 +110,8 @@ export class ViewTracker {
 
   /** Samples the commit index and the members' health. Call once per heartbeat interval. */
   tick(): void {
-    const { clock, config, group } = this.#deps;
+    const { clock, config } = this.#env;
+    const { group } = this.#deps;
     const nowMs = clock.nowMs();
     const { newer, sampledMs } = this.#commitSamples;
     if (nowMs - sampledMs >= config.electionTimeoutMinMs) {
@@ -134,7 +128,8 @@ export class ViewTracker {
    * only if it has responded to a later heartbeat round and holds everything that was committed at that moment.
    */
   view(confirmation?: Confirmation): ClusterView | null {
-    const { clock, group, stopSignal, ownReport } = this.#deps;
+    const { clock, stopSignal } = this.#env;
+    const { group, ownReport } = this.#deps;
     const { nodeId, role, term, membership, committed, last, isChanging, isTransferring } = group.status;
     if (role !== 'leader' || stopSignal.aborted || (confirmation !== undefined && confirmation.term !== term)) {
       return null;
@@ -175,7 +170,7 @@ export class ViewTracker {
   }
 
   #healthOf(peer: PeerStatus, caughtUpIndex: LogIndex, confirmation: Confirmation | undefined): MemberHealth {
-    const { clock, config } = this.#deps;
+    const { clock, config } = this.#env;
     const isUnconfirmed = confirmation !== undefined && peer.ackedRound <= confirmation.round;
     if (isUnconfirmed || clock.nowMs() - peer.contactMs >= config.electionTimeoutMinMs) {
       return 'unreachable';
@@ -184,7 +179,8 @@ export class ViewTracker {
   }
 
   #isDrained(id: NodeId): boolean {
-    const { clock, group, ownReport } = this.#deps;
+    const { clock } = this.#env;
+    const { group, ownReport } = this.#deps;
     if (id === group.status.nodeId) {
       return ownReport().drain === 'granted';
     }
@@ -193,7 +189,7 @@ export class ViewTracker {
 
   /** Long enough that a member that has stopped is `unreachable` before its report expires. */
   #expiryMs(): number {
-    const { clock, config } = this.#deps;
+    const { clock, config } = this.#env;
     return clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
   }
 

@@ -8,15 +8,11 @@
  */
 
 import { BackgroundTask } from '../base/background-task.ts';
-import type { ConsensusConfig } from '../base/config.ts';
 import { withTimeout } from '../base/deadline.ts';
+import type { Environment } from '../base/environment.ts';
 import { ConsensusError } from '../base/errors.ts';
-import type { Clock, Timers } from '../base/ports/clock.ts';
 import type { Network } from '../base/ports/network.ts';
-import type { Logger } from '../base/ports/telemetry.ts';
-import type { Events } from '../base/telemetry/events.ts';
 import { callPeer } from '../codec/rpc/methods.ts';
-import type { NodeId } from '../core/ids.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
 import type { Identity } from '../engine/identity.ts';
@@ -27,34 +23,29 @@ import { probe } from './probe.ts';
 const PROBE_INTERVAL_TIMEOUTS = 5;
 
 export interface CopiedStoreDeps {
-  readonly nodeId: NodeId;
-  readonly config: ConsensusConfig;
-  readonly clock: Clock;
-  readonly timers: Timers;
   readonly network: Network;
   readonly identity: Identity;
   readonly group: Group;
-  readonly logger: Logger;
-  readonly events: Events;
   readonly health: Health;
   readonly switches: Switches;
-  readonly stopSignal: AbortSignal;
 }
 
 export class CopiedStore {
+  readonly #env: Environment;
   readonly #deps: CopiedStoreDeps;
   readonly #task: BackgroundTask;
   #nextProbeMs = Number.NEGATIVE_INFINITY;
   /** When the copy was last detected, in monotonic ms. */
   #detectedMs: number | null = null;
 
-  constructor(deps: CopiedStoreDeps) {
+  constructor(env: Environment, deps: CopiedStoreDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#task = new BackgroundTask(deps.clock, (error) => this.#logFailure(error));
+    this.#task = new BackgroundTask(env.clock, (error) => this.#logFailure(error));
   }
 
   probeOnRoleChanges(): void {
-    this.#deps.events.listen(({ type }) => {
+    this.#env.events.listen(({ type }) => {
       if (type === 'role-changed') {
         this.#startProbe();
       }
@@ -63,7 +54,8 @@ export class CopiedStore {
 
   /** Call once per heartbeat interval. */
   tick(): void {
-    const { config, clock, health, switches } = this.#deps;
+    const { config, clock } = this.#env;
+    const { health, switches } = this.#deps;
     const intervalMs = PROBE_INTERVAL_TIMEOUTS * config.electionTimeoutMaxMs;
     if (clock.nowMs() < this.#nextProbeMs) {
       return;
@@ -79,7 +71,8 @@ export class CopiedStore {
 
   /** Reports a copy that responded to a probe or connected to this node. `where` describes it in the message. */
   onDetected(where: string): void {
-    const { nodeId, clock, health } = this.#deps;
+    const { nodeId, clock } = this.#env;
+    const { health } = this.#deps;
     this.#detectedMs = clock.nowMs();
     health.state(
       'COPIED_STORE',
@@ -89,7 +82,7 @@ export class CopiedStore {
   }
 
   #logFailure(error: unknown): void {
-    const { nodeId, logger, stopSignal } = this.#deps;
+    const { nodeId, logger, stopSignal } = this.#env;
     if (!stopSignal.aborted) {
       // Many nodes cannot reach their own advertised address, for example behind NAT, and a copy rejects the
       // notification. Only an error that the network port does not define is unexpected.
@@ -110,7 +103,8 @@ export class CopiedStore {
   }
 
   async #probe(addr: string): Promise<void> {
-    const { nodeId, network, timers, config, identity, switches, stopSignal } = this.#deps;
+    const { nodeId, timers, config, stopSignal } = this.#env;
+    const { network, identity, switches } = this.#deps;
     const options = { signal: stopSignal, timeoutMs: config.rpcTimeoutMs };
     const { instanceId, startId } = await probe({ network, timers }, addr, options);
     if (stopSignal.aborted || instanceId !== identity.local.instanceId || startId === identity.local.startId) {

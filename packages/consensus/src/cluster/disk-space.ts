@@ -1,21 +1,20 @@
 /** Measures the free and used space of this node's stores. `votersBlockingWrites` decides when writes are rejected. */
 
 import { BackgroundTask } from '../base/background-task.ts';
-import type { ConsensusConfig } from '../base/config.ts';
-import type { Clock } from '../base/ports/clock.ts';
+import type { Environment } from '../base/environment.ts';
 import type { LogStore } from '../base/ports/log-store.ts';
 import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
-import type { Logger } from '../base/ports/telemetry.ts';
-import type { NodeId } from '../core/ids.ts';
 
 /** Used space is measured less often than free space, because that requires the size of every file. */
 const USED_BYTES_INTERVAL_MS = 10_000;
 
+/** The disk is measured without a running node. */
+type DiskSpaceEnvironment = Pick<Environment, 'nodeId' | 'config' | 'clock' | 'logger'>;
+
+/** The last measurement. */
+export type DiskStatus = Readonly<Pick<DiskSpace, 'hasSpace' | 'freeBytes' | 'usedBytes'>>;
+
 export interface DiskSpaceDeps {
-  readonly nodeId: NodeId;
-  readonly config: ConsensusConfig;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
 }
@@ -27,25 +26,28 @@ export class DiskSpace {
   usedBytes: number | null = null;
   /** False if the last successful measurement found less than `minFreeDiskBytes` free. */
   hasSpace = true;
+  readonly #env: DiskSpaceEnvironment;
   readonly #deps: DiskSpaceDeps;
   readonly #measurement: BackgroundTask;
   #usedBytesDueMs: number;
   #hasFailed = false;
 
-  constructor(deps: DiskSpaceDeps) {
+  constructor(env: DiskSpaceEnvironment, deps: DiskSpaceDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#measurement = new BackgroundTask(deps.clock, (error) => this.#onFailure(error));
-    this.#usedBytesDueMs = deps.clock.nowMs() + USED_BYTES_INTERVAL_MS;
+    this.#measurement = new BackgroundTask(env.clock, (error) => this.#onFailure(error));
+    this.#usedBytesDueMs = env.clock.nowMs() + USED_BYTES_INTERVAL_MS;
   }
 
   tick(): void {
-    if (this.#deps.config.minFreeDiskBytes > 0) {
+    if (this.#env.config.minFreeDiskBytes > 0) {
       this.#measurement.run(() => this.#measure());
     }
   }
 
   async #measure(): Promise<void> {
-    const { logStore, snapshotStore, config, clock } = this.#deps;
+    const { config, clock } = this.#env;
+    const { logStore, snapshotStore } = this.#deps;
     const free = await Promise.all([logStore.freeBytes?.(), snapshotStore.freeBytes?.()]);
     const known = free.filter((bytes) => bytes !== undefined);
     this.freeBytes = known.length === 0 ? null : Math.min(...known);
@@ -61,26 +63,11 @@ export class DiskSpace {
 
   /** Logs the first of consecutive failures. Writes continue: on a full disk they fail, and that stops the node. */
   #onFailure(error: unknown): void {
-    const { nodeId, logger } = this.#deps;
+    const { nodeId, logger } = this.#env;
     this.freeBytes = null;
     if (!this.#hasFailed) {
       logger.warn({ nodeId, error }, `node ${nodeId} cannot measure its disk space: ${String(error)}`);
     }
     this.#hasFailed = true;
-  }
-}
-
-/** The disk space of a replica, which its host measures. */
-export class HostDiskSpace implements Pick<DiskSpace, 'hasSpace' | 'freeBytes' | 'usedBytes'> {
-  readonly freeBytes = null;
-  readonly usedBytes = null;
-  readonly #host: { readonly hasDiskSpace: () => boolean };
-
-  constructor(host: { readonly hasDiskSpace: () => boolean }) {
-    this.#host = host;
-  }
-
-  get hasSpace(): boolean {
-    return this.#host.hasDiskSpace();
   }
 }

@@ -1,16 +1,15 @@
 /** Detects conditions of this node that an operator should know about, and reports them through `Health`. */
 
-import type { ConsensusConfig } from '../base/config.ts';
+import type { Environment } from '../base/environment.ts';
 import { PeerRefusedError } from '../base/errors.ts';
-import type { Clock } from '../base/ports/clock.ts';
-import type { Observer } from '../base/ports/telemetry.ts';
-import type { Events } from '../base/telemetry/events.ts';
 import type { Effect } from '../core/effect.ts';
-import type { LogIndex, NodeId } from '../core/ids.ts';
+import type { LogIndex } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { CLOCK_TOLERANCE_MS } from '../core/role/log-time.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
+import type { Peers } from '../engine/replication/peers.ts';
+import type { Persister } from '../engine/replication/persister.ts';
 import type { Switches } from '../engine/switches.ts';
 
 type RejectedClaim = Extract<Effect, { type: 'claim-rejected' }>;
@@ -19,21 +18,15 @@ type RejectedClaim = Extract<Effect, { type: 'claim-rejected' }>;
 const SLOW_DISK_MS = 5000;
 
 export interface HealthChecksDeps {
-  readonly nodeId: NodeId;
-  readonly config: ConsensusConfig;
-  readonly clock: Clock;
-  readonly observer: Observer;
-  readonly events: Events;
   readonly health: Health;
   readonly group: Group;
   readonly switches: Switches;
-  /** The start of the oldest log write in flight, in monotonic ms; `null` if there is none. */
-  readonly oldestWriteMs: () => number | null;
-  /** The cause of the last failure to send to a peer. */
-  readonly lastSendError: (peer: NodeId) => string | null;
+  readonly persister: Pick<Persister, 'oldestWriteMs'>;
+  readonly peers: Pick<Peers, 'lastSendError'>;
 }
 
 export class HealthChecks {
+  readonly #env: Environment;
   readonly #deps: HealthChecksDeps;
   /** Increases while a log write is overdue, and decreases otherwise. */
   #slowDiskMs = 0;
@@ -43,9 +36,10 @@ export class HealthChecks {
   #matchedMs: number;
   #lastClaim: RejectedClaim | null = null;
 
-  constructor(deps: HealthChecksDeps) {
+  constructor(env: Environment, deps: HealthChecksDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#matchedMs = deps.clock.nowMs();
+    this.#matchedMs = env.clock.nowMs();
   }
 
   /** Call once per heartbeat interval. */
@@ -57,12 +51,12 @@ export class HealthChecks {
     }
     this.#checkLossMark();
     this.#checkClockSkew();
-    this.#checkDiskLatency();
   }
 
   /** Reports a leader that contradicts a committed entry. Committed entries never change, so this lasts until a restart. */
   onDivergedLog({ by, committed, received }: Extract<Effect, { type: 'committed-contradicted' }>): void {
-    const { nodeId, observer, health, switches } = this.#deps;
+    const { nodeId, observer } = this.#env;
+    const { health, switches } = this.#deps;
     observer.count('append.contradicted', 1);
     health.state(
       'LOG_DIVERGED',
@@ -76,7 +70,7 @@ export class HealthChecks {
 
   /** Reports a node that claims a term which has another leader. The claim repeats with each heartbeat; the event does not. */
   onRejectedClaim(claim: RejectedClaim): void {
-    const { nodeId, observer, events } = this.#deps;
+    const { nodeId, observer, events } = this.#env;
     const { by, leaderId, term } = claim;
     observer.count('claim.rejected', 1);
     const isRepeated = this.#lastClaim?.by === by && this.#lastClaim.term === term;
@@ -92,13 +86,14 @@ export class HealthChecks {
   }
 
   get #stallTimeoutMs(): number {
-    const { electionTimeoutMaxMs, rpcTimeoutMs } = this.#deps.config;
+    const { electionTimeoutMaxMs, rpcTimeoutMs } = this.#env.config;
     return Math.max(electionTimeoutMaxMs, rpcTimeoutMs);
   }
 
   /** Detects a follower that receives heartbeats but no entries. */
   #checkLogMatch(): void {
-    const { nodeId, clock, group, health } = this.#deps;
+    const { nodeId, clock } = this.#env;
+    const { group, health } = this.#deps;
     const { leaderId, isMatched } = group.status;
     if (leaderId === null || isMatched) {
       this.#matchedMs = clock.nowMs();
@@ -116,7 +111,8 @@ export class HealthChecks {
 
   /** Detects a leader that commits nothing although a quorum responds. */
   #checkCommitProgress(): void {
-    const { clock, config, group, health } = this.#deps;
+    const { clock, config } = this.#env;
+    const { group, health } = this.#deps;
     const { term, committed, last } = group.status;
     const nowMs = clock.nowMs();
     const index = committed.index + 1;
@@ -134,19 +130,20 @@ export class HealthChecks {
   }
 
   #stalledCommitMessage(index: LogIndex): string {
-    const { group, lastSendError } = this.#deps;
+    const { group } = this.#deps;
     const { nodeId, membership, durableIndex } = group.status;
     const peers = group.core.peers();
     const behind = voterIds(membership.membership).filter((id) =>
       id === nodeId ? durableIndex < index : (peers.get(id)?.matchIndex ?? 0) < index,
     );
-    const errors = behind.flatMap((id) => lastSendError(id) ?? []);
+    const errors = behind.flatMap((id) => this.#deps.peers.lastSendError(id) ?? []);
     const hint = errors.length > 0 ? `last send error: ${errors.join('; ')}` : 'check their disks';
     return `no write commits: a quorum responds, but nodes ${behind.join(', ')} do not acknowledge entry ${index}; ${hint}`;
   }
 
   #checkLossMark(): void {
-    const { nodeId, group, health } = this.#deps;
+    const { nodeId } = this.#env;
+    const { group, health } = this.#deps;
     if (group.status.lostUpTo === null) {
       health.withdraw('LOG_INCOMPLETE');
       return;
@@ -160,7 +157,8 @@ export class HealthChecks {
   }
 
   #checkClockSkew(): void {
-    const { nodeId, clock, group, health } = this.#deps;
+    const { nodeId, clock } = this.#env;
+    const { group, health } = this.#deps;
     const { heldClockJumpMs } = group.core;
     const skewMs = group.core.clockSkewMs({ nowMs: clock.nowMs(), wallMs: clock.wallMs() });
     // The messages omit the exact skew, because every new message is logged. The metric has it.
@@ -181,10 +179,12 @@ export class HealthChecks {
     }
   }
 
-  #checkDiskLatency(): void {
-    const { nodeId, clock, config, health, oldestWriteMs } = this.#deps;
+  /** Reports a slow disk, which concerns the whole process. Call once per heartbeat interval. */
+  checkDiskLatency(): void {
+    const { nodeId, clock, config } = this.#env;
+    const { health, persister } = this.#deps;
     const intervalMs = config.heartbeatIntervalMs;
-    const isSlow = clock.nowMs() - (oldestWriteMs() ?? Number.POSITIVE_INFINITY) > intervalMs;
+    const isSlow = clock.nowMs() - (persister.oldestWriteMs ?? Number.POSITIVE_INFINITY) > intervalMs;
     this.#slowDiskMs = Math.max(0, Math.min(SLOW_DISK_MS, this.#slowDiskMs + (isSlow ? intervalMs : -intervalMs)));
     if (this.#slowDiskMs === SLOW_DISK_MS) {
       health.state(

@@ -1,11 +1,6 @@
 /** Work that runs only on the leader: the tasks of `whileLeader`, and the timers and effects of an application. */
 
-import type { ConsensusConfig } from '../base/config.ts';
-import type { ConsensusError } from '../base/errors.ts';
-import type { Clock } from '../base/ports/clock.ts';
-import type { Logger } from '../base/ports/telemetry.ts';
-import type { Events } from '../base/telemetry/events.ts';
-import type { NodeId } from '../core/ids.ts';
+import type { Environment } from '../base/environment.ts';
 import type { ConditionWaiters } from '../engine/condition-waiters.ts';
 import type { Group } from '../engine/group.ts';
 
@@ -24,35 +19,31 @@ export interface LeaderJob {
 }
 
 export interface LeaderWorkDeps {
-  readonly nodeId: NodeId;
-  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'electionTimeoutMaxMs' | 'handoverTimeoutMs'>;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly events: Events;
   readonly group: Group;
   readonly waiters: ConditionWaiters;
-  readonly stopped: () => ConsensusError | null;
-  readonly fail: (error: unknown) => void;
 }
 
 export class LeaderWork {
+  readonly #env: Environment;
   readonly #deps: LeaderWorkDeps;
   readonly #jobs = new Set<LeaderJob>();
   #handovers = 0;
 
-  constructor(deps: LeaderWorkDeps) {
+  constructor(env: Environment, deps: LeaderWorkDeps) {
+    this.#env = env;
     this.#deps = deps;
-    deps.events.listen(({ type }) => {
+    env.events.listen(({ type }) => {
       if (this.#jobs.size > 0 && (type === 'role-changed' || type === 'stopped')) {
-        this.#followChange().catch(deps.fail);
+        this.#followChange().catch(env.fail);
       }
     });
   }
 
   get phase(): LeaderPhase {
-    const { config, clock, group, stopped } = this.#deps;
+    const { config, clock, stopSignal } = this.#env;
+    const { group } = this.#deps;
     const { core } = group;
-    if (stopped() !== null || !core.isLeader) {
+    if (stopSignal.aborted || !core.isLeader) {
       return 'following';
     }
     const nowMs = clock.nowMs();
@@ -63,12 +54,12 @@ export class LeaderWork {
 
   add(job: LeaderJob): void {
     this.#jobs.add(job);
-    this.#followChange().catch(this.#deps.fail);
+    this.#followChange().catch(this.#env.fail);
   }
 
   /** See `ConsensusNode.whileLeader`. */
   addTask(run: (signal: AbortSignal) => unknown): () => void {
-    const task: LeaderTask = new LeaderTask(this.#deps, run, () => this.#jobs.delete(task));
+    const task: LeaderTask = new LeaderTask(this.#env, this.#deps, run, () => this.#jobs.delete(task));
     this.add(task);
     return () => task.stop();
   }
@@ -93,7 +84,8 @@ export class LeaderWork {
   }
 
   async #finishThen<T>(transfer: () => Promise<T>, maxWaitMs: number): Promise<T> {
-    const { nodeId, config, logger, waiters } = this.#deps;
+    const { nodeId, config, logger } = this.#env;
+    const { waiters } = this.#deps;
     const isIdle = (): boolean => this.phase === 'following' || ![...this.#jobs].some(({ isBusy }) => isBusy);
     const waitMs = Math.min(config.handoverTimeoutMs, maxWaitMs);
     this.#handovers += 1;
@@ -111,7 +103,8 @@ export class LeaderWork {
 
   /** Updates the jobs outside the current step, and again as soon as a new leader can start them. */
   async #followChange(): Promise<void> {
-    const { config, waiters } = this.#deps;
+    const { config } = this.#env;
+    const { waiters } = this.#deps;
     await undefined;
     this.tick();
     if (this.phase === 'pausing') {
@@ -124,6 +117,7 @@ export class LeaderWork {
 
 /** A task of `whileLeader`. Its runs never overlap. */
 class LeaderTask implements LeaderJob {
+  readonly #env: Environment;
   readonly #deps: LeaderWorkDeps;
   readonly #run: (signal: AbortSignal) => unknown;
   readonly #remove: () => void;
@@ -132,14 +126,15 @@ class LeaderTask implements LeaderJob {
   #notBeforeMs = Number.NEGATIVE_INFINITY;
   isBusy = false;
 
-  constructor(deps: LeaderWorkDeps, run: (signal: AbortSignal) => unknown, remove: () => void) {
+  constructor(env: Environment, deps: LeaderWorkDeps, run: (signal: AbortSignal) => unknown, remove: () => void) {
+    this.#env = env;
     this.#deps = deps;
     this.#run = run;
     this.#remove = remove;
   }
 
   update(phase: LeaderPhase): void {
-    const { clock, fail } = this.#deps;
+    const { clock, fail } = this.#env;
     if (phase !== 'leading') {
       this.#abort();
     } else if (this.#controller === null && !this.isBusy && clock.nowMs() >= this.#notBeforeMs) {
@@ -160,7 +155,8 @@ class LeaderTask implements LeaderJob {
   }
 
   async #start(signal: AbortSignal): Promise<void> {
-    const { nodeId, config, clock, logger, waiters } = this.#deps;
+    const { nodeId, config, clock, logger } = this.#env;
+    const { waiters } = this.#deps;
     this.isBusy = true;
     try {
       await this.#run(signal);

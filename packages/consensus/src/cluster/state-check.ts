@@ -11,10 +11,11 @@
  * that was part of the majority (see `findRepairingVoter`).
  */
 
+import { callAll } from '../base/call-all.ts';
+import type { Environment } from '../base/environment.ts';
 import { SnapshotError } from '../base/errors.ts';
 import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
-import type { Events } from '../base/telemetry/events.ts';
 import { type NodeReport, RETAINED_CHECKSUMS } from '../codec/rpc/node-report.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
@@ -22,23 +23,23 @@ import { isQuorum } from '../core/quorum.ts';
 import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
+import type { SnapshotSender } from '../engine/snapshot/snapshot-sender.ts';
 import type { ClusterView } from './cluster-view.ts';
 
 export interface StateCheckDeps {
-  readonly nodeId: NodeId;
   readonly group: Group;
-  readonly events: Events;
   readonly health: Health;
   readonly snapshotStore: SnapshotStore;
   readonly stateMachine: Pick<ReplicatedState, 'checksumOf'>;
-  /** Sends this leader's state to a member whose own has diverged. */
-  readonly sendState: (to: NodeId) => void;
-  /** Called when `checksums` or `divergedFrom` has changed. */
-  readonly onChange: () => void;
 }
 
+/** Sends this leader's state to a member whose own has diverged. */
+export type StateSender = Pick<SnapshotSender, 'sendState'>;
+
 export class StateCheck {
+  readonly #env: Environment;
   readonly #deps: StateCheckDeps;
+  readonly #listeners: (() => void)[] = [];
   /** This node's latest checksums, oldest first. */
   #checksums: readonly StateChecksum[] = [];
   /** The latest position at which this node agreed with the majority, since its state was last replaced. */
@@ -51,7 +52,8 @@ export class StateCheck {
   /** The last stored snapshot that was read in order to recompute its checksum. */
   #verifiedSnapshotId: string | null = null;
 
-  constructor(deps: StateCheckDeps) {
+  constructor(env: Environment, deps: StateCheckDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
@@ -71,10 +73,15 @@ export class StateCheck {
     return this.#divergedFrom !== null || (latest !== undefined && compareLogIds(latest.at, this.#agreedAt) > 0);
   }
 
+  /** Calls `listener` whenever `checksums` or `divergedFrom` has changed. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
   /** Records the checksum of a snapshot at an index at which all nodes build one. */
   onBuilt(checksum: StateChecksum): void {
     this.#checksums = [...this.#checksums, checksum].slice(-RETAINED_CHECKSUMS);
-    this.#deps.onChange();
+    callAll(this.#listeners);
   }
 
   /** Called after a leader's snapshot has replaced this node's state. That leader may have diverged unnoticed. */
@@ -86,7 +93,7 @@ export class StateCheck {
       this.#deps.group.applyQueue.isStateWrong = false;
       this.#deps.health.withdraw('STATE_DIVERGED');
     }
-    this.#deps.onChange();
+    callAll(this.#listeners);
   }
 
   /** Compares the majority's checksum with this node's at the same position, if it has one. */
@@ -99,7 +106,8 @@ export class StateCheck {
       this.#noteAgreement(own.at);
       return;
     }
-    const { nodeId, group, health, onChange } = this.#deps;
+    const { nodeId } = this.#env;
+    const { group, health } = this.#deps;
     this.#divergedFrom = majority;
     group.applyQueue.isStateWrong = true;
     const history =
@@ -110,7 +118,7 @@ export class StateCheck {
         `instead of ${majority.value}); it ${history}. The leader's state will replace it. Check that apply depends only ` +
         'on its arguments, and that all nodes run the same releases of Node.js and of your program',
     );
-    onChange();
+    callAll(this.#listeners);
   }
 
   /** On the leader: compares its own latest checksum with those that the members have reported. */
@@ -122,7 +130,12 @@ export class StateCheck {
   }
 
   /** On the leader: repairs a diverged member, or returns the majority's checksum for the sender to compare with. */
-  handleReport(from: NodeId, { checksums, divergedFrom }: NodeReport, view: ClusterView): StateChecksum | null {
+  handleReport(
+    from: NodeId,
+    { checksums, divergedFrom }: NodeReport,
+    view: ClusterView,
+    sender: StateSender,
+  ): StateChecksum | null {
     const checksum = checksums.at(-1);
     if (checksum !== undefined) {
       const majority = this.#majorityAt(checksum.at, view);
@@ -133,12 +146,12 @@ export class StateCheck {
       return null;
     }
     if (this.mayRepair(from, divergedFrom, view)) {
-      this.#deps.sendState(from);
+      sender.sendState(from, this.#deps.group.status.term);
     } else {
       // The member repeats its report. If the snapshot cannot be read, the next comparison decides.
       this.#verifyStoredSnapshot(divergedFrom).catch((cause: unknown) => {
         const error = new SnapshotError("cannot read this node's snapshot to verify it before a repair", cause);
-        this.#deps.events.emit({ type: 'snapshot-failed', peer: from, error });
+        this.#env.events.emit({ type: 'snapshot-failed', peer: from, error });
       });
     }
     return null;
@@ -196,7 +209,7 @@ export class StateCheck {
     const { index, nodeCount } = this.#lastEvent;
     if (at.index > index ? differing.size > 0 : at.index === index && differing.size > nodeCount) {
       this.#lastEvent = { index: at.index, nodeCount: differing.size };
-      this.#deps.events.emit({ type: 'states-differ', at, checksums: differing });
+      this.#env.events.emit({ type: 'states-differ', at, checksums: differing });
     }
     this.#lastMajority = majority ?? this.#lastMajority;
     return majority;

@@ -34,8 +34,8 @@ export interface CoreOptions {
   readonly leaseReads: boolean;
   /** The fraction by which clock rates may differ, such as 0.1. The read lease is shortened by this fraction. */
   readonly clockDriftBound: number;
-  /** True for a replica of a host, which may hibernate and wake (see `handler/hibernate.ts`). Default `false`. */
-  readonly isReplica?: boolean;
+  /** True if the node may hibernate and wake (see `handler/hibernate.ts`). Default `false`. */
+  readonly canHibernate?: boolean;
   /** Initial values; the `switch` input changes them. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;

@@ -179,7 +179,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     initializing: null,
     transfer: null,
     hibernation: null,
-    mayWake: options.isReplica === true,
+    mayWake: options.canHibernate === true,
     tickEnabled: options.enableTick,
     heartbeatEnabled: options.enableHeartbeat,
     electEnabled: options.enableElect,

@@ -2,19 +2,9 @@
 
 import { whenAborted } from '../base/abort.ts';
 import { callAll } from '../base/call-all.ts';
+import type { Environment } from '../base/environment.ts';
 import { BusyError } from '../base/errors.ts';
-import type { Clock, TimerHandle, Timers } from '../base/ports/clock.ts';
-import type { RaftMetrics } from '../base/telemetry/metrics.ts';
-
-/** `metrics` is computed at most once per pass, and shared by all listeners. */
-export type Listener = (metrics: () => RaftMetrics) => void;
-
-export interface ConditionWaitersDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly metrics: () => RaftMetrics;
-  readonly onFailure: (error: unknown) => void;
-}
+import type { TimerHandle } from '../base/ports/clock.ts';
 
 /** Further waits are rejected with `BUSY`. */
 const WAITS_MAX = 65_536;
@@ -26,16 +16,18 @@ const WAITS_MAX = 65_536;
 const PAUSE_FACTOR = 50;
 
 export class ConditionWaiters {
-  readonly #deps: ConditionWaitersDeps;
-  readonly #listeners = new Set<Listener>();
+  readonly #env: Environment;
+  readonly #listeners = new Set<() => void>();
   #nextMs = Number.NEGATIVE_INFINITY;
   #lastLatencyMs = 0;
   #timer: TimerHandle | null = null;
   #changes = 0;
   #waits = 0;
+  /** The results of `oncePerPass` in the current pass; `null` between passes. */
+  #passResults: Map<() => unknown, unknown> | null = null;
 
-  constructor(deps: ConditionWaitersDeps) {
-    this.#deps = deps;
+  constructor(env: Environment) {
+    this.#env = env;
   }
 
   /** The number of times that the node may have changed. */
@@ -49,7 +41,7 @@ export class ConditionWaiters {
   }
 
   /** Calls `listener` after changes, which may be coalesced. Returns a function that unsubscribes. */
-  add(listener: Listener): () => void {
+  add(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -59,10 +51,10 @@ export class ConditionWaiters {
    * immediately and after changes. If it throws, the wait rejects; the node is not affected.
    * @throws BusyError or the signal's reason
    */
-  until(holds: (metrics: () => RaftMetrics) => boolean, ms: number, signal?: AbortSignal): Promise<boolean> {
+  until(holds: () => boolean, ms: number, signal?: AbortSignal): Promise<boolean> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
-      if (holds(this.#deps.metrics)) {
+      if (holds()) {
         resolve(true);
         return;
       }
@@ -79,18 +71,31 @@ export class ConditionWaiters {
         stopListening?.();
         how();
       };
-      const unsubscribe = this.add((metrics) => {
+      const unsubscribe = this.add(() => {
         try {
-          if (holds(metrics)) {
+          if (holds()) {
             settle(() => resolve(true));
           }
         } catch (error) {
           settle(() => reject(error));
         }
       });
-      const timer = this.#deps.timers.setTimer(ms, () => settle(() => resolve(false)));
+      const timer = this.#env.timers.setTimer(ms, () => settle(() => resolve(false)));
       const stopListening = signal && whenAborted(signal, () => settle(() => reject(signal.reason)));
     });
+  }
+
+  /** Returns the result of `compute`. During a pass it is computed only once, and shared by all listeners. */
+  oncePerPass<T>(compute: () => T): T {
+    const results = this.#passResults;
+    if (results === null) {
+      return compute();
+    }
+    if (!results.has(compute)) {
+      results.set(compute, compute());
+    }
+    // Safe: the value under a function is its result.
+    return results.get(compute) as T;
   }
 
   /** Must be called after anything that may have changed the node. */
@@ -99,7 +104,7 @@ export class ConditionWaiters {
     if (this.#listeners.size === 0 || this.#timer !== null) {
       return;
     }
-    const { clock, timers, onFailure } = this.#deps;
+    const { clock, timers, fail } = this.#env;
     const pauseMs = this.#nextMs - clock.nowMs();
     if (pauseMs <= 0) {
       this.#notify();
@@ -110,7 +115,7 @@ export class ConditionWaiters {
       try {
         this.#notify();
       } catch (error) {
-        onFailure(error);
+        fail(error);
       }
     });
   }
@@ -124,14 +129,14 @@ export class ConditionWaiters {
   }
 
   #notify(): void {
-    const { clock } = this.#deps;
+    const { clock } = this.#env;
     const startedMs = clock.nowMs();
-    let cached: RaftMetrics | null = null;
-    const metrics = (): RaftMetrics => {
-      cached ??= this.#deps.metrics();
-      return cached;
-    };
-    callAll([...this.#listeners].map((listener) => () => listener(metrics)));
+    this.#passResults = new Map();
+    try {
+      callAll([...this.#listeners]);
+    } finally {
+      this.#passResults = null;
+    }
     const endedMs = clock.nowMs();
     const tookMs = endedMs - startedMs;
     this.#nextMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastLatencyMs);

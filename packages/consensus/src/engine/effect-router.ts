@@ -1,11 +1,11 @@
-/** Executes the effects of a group by passing each one to the component that performs the I/O. */
-
-import type { Events } from '../base/telemetry/events.ts';
-import type { Effect, OutgoingMessage, PersistEffect } from '../core/effect.ts';
-import type { LogId, NodeId } from '../core/ids.ts';
+import type { Environment } from '../base/environment.ts';
+import type { Effect, PersistEffect } from '../core/effect.ts';
+import type { LogId } from '../core/ids.ts';
 import { assertNever } from '../core/invariants.ts';
 import type { Applier } from './apply/applier.ts';
-import type { ExternalEffect, Group } from './group.ts';
+import type { BatchSender } from './calls/forward-batch.ts';
+import type { LocalBatch } from './calls/proposals.ts';
+import type { ExternalEffect, Group, StepOutput } from './group.ts';
 import type { Hibernation } from './hibernation.ts';
 import type { LogCache } from './replication/log-cache.ts';
 import type { Peers } from './replication/peers.ts';
@@ -15,16 +15,17 @@ import type { Snapshots } from './snapshot/snapshots.ts';
 export interface EffectRouterDeps {
   readonly group: Group;
   readonly cache: LogCache;
-  readonly events: Events;
   readonly peers: Peers;
   readonly persister: Persister;
   readonly applier: Applier;
   readonly snapshots: Snapshots;
   readonly hibernation: Hibernation;
-  /** True while a call to the peer is in flight. */
-  readonly hasCallsTo: (peer: NodeId) => boolean;
-  readonly onDivergedLog: (effect: Extract<Effect, { type: 'committed-contradicted' }>) => void;
-  readonly onRejectedClaim: (effect: Extract<Effect, { type: 'claim-rejected' }>) => void;
+  readonly batchSender: BatchSender;
+  /** Reports peers that contradict this node. */
+  readonly healthChecks: {
+    onDivergedLog(effect: Extract<Effect, { type: 'committed-contradicted' }>): void;
+    onRejectedClaim(effect: Extract<Effect, { type: 'claim-rejected' }>): void;
+  };
 }
 
 /**
@@ -33,15 +34,18 @@ export interface EffectRouterDeps {
  */
 const CACHED_LAG_MAX = 4096;
 
-export class EffectRouter {
+export class EffectRouter implements StepOutput {
+  readonly #env: Environment;
   readonly #deps: EffectRouterDeps;
 
-  constructor(deps: EffectRouterDeps) {
+  constructor(env: Environment, deps: EffectRouterDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
   execute(effect: ExternalEffect): void {
-    const { peers, persister, applier, snapshots, events } = this.#deps;
+    const { events } = this.#env;
+    const { peers, persister, applier, snapshots } = this.#deps;
     switch (effect.type) {
       case 'persist':
         this.#persist(effect);
@@ -50,7 +54,7 @@ export class EffectRouter {
         peers.replicate(effect);
         break;
       case 'send':
-        this.#send(effect);
+        peers.send(effect);
         break;
       case 'commit':
         persister.saveCommitted(effect.logId);
@@ -73,14 +77,14 @@ export class EffectRouter {
         events.emit(effect);
         break;
       case 'membership-effective':
-        this.syncPeers();
+        peers.sync();
         events.emit({ type: 'membership-changed', membership: effect.membership, isCommitted: effect.isCommitted });
         break;
       case 'committed-contradicted':
-        this.#deps.onDivergedLog(effect);
+        this.#deps.healthChecks.onDivergedLog(effect);
         break;
       case 'claim-rejected':
-        this.#deps.onRejectedClaim(effect);
+        this.#deps.healthChecks.onRejectedClaim(effect);
         break;
       case 'hibernating':
         this.#deps.hibernation.onHibernating(effect.term);
@@ -97,33 +101,14 @@ export class EffectRouter {
     }
   }
 
-  /** Called when a write is durable: sends the messages that were waiting for it, and notifies the core. */
-  onDurable(seq: number, messages: readonly OutgoingMessage[]): void {
-    for (const outgoing of messages) {
-      this.#send(outgoing);
-    }
-    this.#deps.group.onPersisted(seq);
-  }
-
-  /** Connects to new members. A removed member keeps its connection while the leader still replicates to it. */
-  syncPeers(): void {
-    const { group, peers, hasCallsTo } = this.#deps;
-    const replicated = group.core.peers();
-    peers.sync(group.status.membership.membership.nodes, (peer) => replicated.has(peer) || hasCallsTo(peer));
+  forward(batch: LocalBatch): Promise<void> {
+    return this.#deps.batchSender.send(batch);
   }
 
   /** Releases the cached entries that are applied, durable and sent. */
   trimCache(): void {
     const { group, cache } = this.#deps;
     cache.releaseTo(Math.min(group.core.dispatchedIndex(CACHED_LAG_MAX), group.applyQueue.applied.index));
-  }
-
-  /** A response returns on the connection of its request. Other messages use this node's connection to the peer. */
-  #send({ to, message, replyId }: OutgoingMessage): void {
-    const { group, peers } = this.#deps;
-    if (replyId === 0 || !group.calls.respond(replyId, message)) {
-      peers.send(to, message);
-    }
   }
 
   #persist(effect: PersistEffect): void {
@@ -138,7 +123,8 @@ export class EffectRouter {
   }
 
   #purge(upTo: LogId): void {
-    const { cache, persister, events } = this.#deps;
+    const { events } = this.#env;
+    const { cache, persister } = this.#deps;
     cache.purgeTo(upTo.index);
     persister.purge(upTo);
     events.emit({ type: 'log-purged', upTo });

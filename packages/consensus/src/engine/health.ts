@@ -1,38 +1,28 @@
 /** Collects the reasons why a node is not ready. */
 
-import type { ConsensusConfig } from '../base/config.ts';
+import type { Environment } from '../base/environment.ts';
 import type { ConsensusError } from '../base/errors.ts';
-import type { Clock } from '../base/ports/clock.ts';
-import type { Events } from '../base/telemetry/events.ts';
 import {
   HEALTH_WARNINGS,
   type HealthCode,
   type HealthReason,
   type NodeHealth,
 } from '../base/telemetry/health-reason.ts';
-import type { NodeId } from '../core/ids.ts';
 import type { Group } from './group.ts';
 import { noClusterError } from './group.ts';
-
-export interface HealthDeps {
-  readonly nodeId: NodeId;
-  readonly clock: Clock;
-  readonly config: ConsensusConfig;
-  readonly events: Events;
-  readonly group: Group;
-  readonly stopped: () => ConsensusError | null;
-}
 
 /**
  * Components report a problem with `state` and clear it with `withdraw`; both emit an event. Reasons that follow from
  * the core's status, such as a missing leader, are computed on each `read` instead.
  */
 export class Health {
-  readonly #deps: HealthDeps;
+  readonly #env: Environment;
+  readonly #group: Group;
   readonly #stated = new Map<HealthCode, HealthReason>();
 
-  constructor(deps: HealthDeps) {
-    this.#deps = deps;
+  constructor(env: Environment, group: Group) {
+    this.#env = env;
+    this.#group = group;
   }
 
   /** Reports a reason until `withdraw` is called. A different message replaces the previous one for the same code. */
@@ -42,12 +32,12 @@ export class Health {
     }
     const reason = Object.freeze({ code, message });
     this.#stated.set(code, reason);
-    this.#deps.events.emit({ type: 'reason-stated', reason });
+    this.#env.events.emit({ type: 'reason-stated', reason });
   }
 
   withdraw(code: HealthCode): void {
     if (this.#stated.delete(code)) {
-      this.#deps.events.emit({ type: 'reason-withdrawn', code });
+      this.#env.events.emit({ type: 'reason-withdrawn', code });
     }
   }
 
@@ -61,9 +51,10 @@ export class Health {
 
   /** Returns the first reason that follows from the node's status. Each implies the later ones. */
   #current(): HealthReason | null {
-    const { nodeId, group, stopped } = this.#deps;
-    const error = stopped();
-    if (error !== null) {
+    const { nodeId, stopSignal } = this.#env;
+    const group = this.#group;
+    if (stopSignal.aborted) {
+      const error: ConsensusError = stopSignal.reason;
       const isFatal = error.code === 'FATAL';
       const advice = isFatal ? 'remove the cause, then start the process again' : 'start it again to use it';
       return { code: isFatal ? 'FATAL' : 'STOPPED', message: `${error.message}: ${advice}` };
@@ -89,7 +80,8 @@ export class Health {
    * leader's commit index may itself be out of date, so the node must also have applied an entry of its term (§8).
    */
   #notCaughtUp(): HealthReason | null {
-    const { nodeId, group } = this.#deps;
+    const { nodeId } = this.#env;
+    const group = this.#group;
     const { role, term, catchUpIndex } = group.status;
     const { applied } = group.applyQueue;
     const hasReached = role === 'leader' || (catchUpIndex !== null && applied.index >= catchUpIndex);
@@ -98,7 +90,8 @@ export class Health {
 
   /** A leader counts as live for `electionTimeoutMaxMs` after its last contact, which is when it would step down. */
   #leaderless(): HealthReason | null {
-    const { nodeId, group, clock, config } = this.#deps;
+    const { nodeId, clock, config } = this.#env;
+    const group = this.#group;
     const { role, leaderId, electionResetMs } = group.status;
     const nowMs = clock.nowMs();
     const contactMs = role === 'leader' ? (group.core.quorumContactMs(nowMs) ?? nowMs) : electionResetMs;

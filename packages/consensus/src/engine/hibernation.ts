@@ -9,8 +9,11 @@
  * ```
  */
 
+import type { Environment } from '../base/environment.ts';
 import type { Term } from '../core/ids.ts';
+import type { ConditionWaiters } from './condition-waiters.ts';
 import type { Group } from './group.ts';
+import type { Snapshots } from './snapshot/snapshots.ts';
 
 export interface HibernationHooks {
   /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
@@ -25,24 +28,27 @@ export interface HibernationHooks {
 export interface HibernationDeps {
   readonly group: Group;
   readonly hooks: HibernationHooks;
-  /** True while a caller waits, or a snapshot is being built, sent or received. */
-  readonly isBusy: () => boolean;
+  readonly waiters: ConditionWaiters;
+  readonly snapshots: Snapshots;
   readonly onHibernated: () => void;
-  readonly fail: (error: unknown) => void;
 }
 
 export class Hibernation {
+  readonly #env: Environment;
   readonly #deps: HibernationDeps;
   /** The preparations run one after the other: that of an abandoned hibernation may still be in progress. */
   #prepared: Promise<void> | null = null;
   #isStopped = false;
 
-  constructor(deps: HibernationDeps) {
+  constructor(env: Environment, deps: HibernationDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
+  /** True while a caller waits, or a snapshot is being built, sent or received. */
   get isBusy(): boolean {
-    return this.#deps.isBusy();
+    const { group, waiters, snapshots } = this.#deps;
+    return group.calls.size > 0 || waiters.hasWaits || snapshots.isBusy;
   }
 
   get isAllowed(): boolean {
@@ -53,7 +59,8 @@ export class Hibernation {
 
   /** The group has no leader any longer, so a replica that must stay awake starts an election at once. */
   onHibernating(term: Term): void {
-    const { group, fail } = this.#deps;
+    const { fail } = this.#env;
+    const { group } = this.#deps;
     if (this.isAllowed) {
       this.#prepared = this.#prepare(term, this.#prepared).catch(fail);
     } else {

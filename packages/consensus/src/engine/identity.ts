@@ -1,8 +1,8 @@
 /** The identity of this node's store and cluster, and the check that a connection is meant for it. */
 
 import { hasTakenOver } from '../base/cluster-id.ts';
+import type { Environment } from '../base/environment.ts';
 import { PeerRefusedError } from '../base/errors.ts';
-import type { Random } from '../base/ports/clock.ts';
 import type { LogStore, StoreIdentity } from '../base/ports/log-store.ts';
 import {
   type BootstrapInfo,
@@ -14,11 +14,6 @@ import {
 import type { NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 
-export interface IdentityDeps {
-  readonly logStore: LogStore;
-  readonly random: Random;
-}
-
 /** A store under which a cluster knows this node, other than the one it runs with. */
 export interface EarlierStore {
   readonly instanceId: string;
@@ -29,18 +24,18 @@ export class Identity {
   /** Set while `bootstrapIfNeeded` waits for the first membership; included in handshake responses. */
   bootstrapInfo: BootstrapInfo | null = null;
   readonly #logStore: LogStore;
-  readonly #onFailure: (error: unknown) => void;
+  readonly #fail: (error: unknown) => void;
   readonly #startId: string;
   #stored: StoreIdentity;
   #local: LocalIdentity;
   #earlierStore: EarlierStore | null = null;
 
-  constructor({ logStore, random }: IdentityDeps, stored: StoreIdentity, onFailure: (error: unknown) => void) {
+  constructor({ random, fail }: Environment, logStore: LogStore, stored: StoreIdentity) {
     this.#logStore = logStore;
     this.#startId = random.uniqueId();
     this.#stored = stored;
     this.#local = { ...stored, startId: this.#startId };
-    this.#onFailure = onFailure;
+    this.#fail = fail;
   }
 
   /** Returns the same object until the identity changes. */
@@ -67,7 +62,7 @@ export class Identity {
     try {
       await this.#logStore.saveIdentity(this.#stored);
     } catch (error) {
-      this.#onFailure(error);
+      this.#fail(error);
       throw error;
     }
   }

@@ -1,23 +1,27 @@
 /** Decides when a group processes its inputs (`StepScheduler`) and when the core's deadlines fire (`Ticker`). */
-import type { Clock, TimerHandle, Timers } from '../base/ports/clock.ts';
-import type { ExternalEffect, Group } from './group.ts';
 
-export interface StepSchedulerDeps {
-  readonly group: Group;
-  readonly clock: Clock;
-  readonly timers: Pick<Timers, 'scheduleImmediate'>;
-  readonly execute: (effect: ExternalEffect) => void;
+import type { Environment } from '../base/environment.ts';
+import type { TimerHandle, Timers } from '../base/ports/clock.ts';
+import type { Group, StepOutput } from './group.ts';
+
+/** Runs a callback after the event loop has read pending I/O. Several groups may share one. */
+export type Turn = Pick<Timers, 'scheduleImmediate'>;
+
+/** What runs in a step. */
+export interface Stepped {
+  readonly group: Pick<Group, 'step' | 'core'>;
+  readonly output: StepOutput;
   /** Called after all effects of a step have been executed. */
-  readonly onTurn: () => void;
-  /** A step threw an error, so the node must stop. */
-  readonly onFailure: (error: unknown) => void;
+  readonly afterStep: () => void;
 }
 
 /**
  * Runs a step after the event loop has read pending I/O, which makes batches as large as possible without adding delay.
  */
 export class StepScheduler {
-  readonly #deps: StepSchedulerDeps;
+  readonly #env: Environment;
+  readonly #turn: Turn;
+  #stepped: Stepped | null = null;
   #isScheduled = false;
   #isStepping = false;
   #isStopped = false;
@@ -26,8 +30,14 @@ export class StepScheduler {
     this.stepNow();
   };
 
-  constructor(deps: StepSchedulerDeps) {
-    this.#deps = deps;
+  constructor(env: Environment, turn: Turn) {
+    this.#env = env;
+    this.#turn = turn;
+  }
+
+  /** Must be called before the first step. The group requests its steps here, so it is constructed later. */
+  start(stepped: Stepped): void {
+    this.#stepped = stepped;
   }
 
   schedule(): void {
@@ -35,7 +45,7 @@ export class StepScheduler {
       return;
     }
     this.#isScheduled = true;
-    this.#deps.timers.scheduleImmediate(this.#callback);
+    this.#turn.scheduleImmediate(this.#callback);
   }
 
   stop(): void {
@@ -49,22 +59,23 @@ export class StepScheduler {
 
   /** Runs a step without waiting for the event loop. Must not be called during a step. */
   stepNow(): void {
-    if (this.#isStopped) {
+    if (this.#isStopped || this.#stepped === null) {
       return;
     }
     this.#isStepping = true;
-    const { group, clock, execute, onTurn, onFailure } = this.#deps;
+    const { clock, fail } = this.#env;
+    const { group, output, afterStep } = this.#stepped;
     try {
-      group.step({ nowMs: clock.nowMs(), wallMs: clock.wallMs() }, execute);
+      group.step({ nowMs: clock.nowMs(), wallMs: clock.wallMs() }, output);
       if (this.#isStopped) {
         return;
       }
-      onTurn();
+      afterStep();
       if (group.core.hasNotice) {
         this.schedule();
       }
     } catch (error) {
-      onFailure(error);
+      fail(error);
     } finally {
       this.#isStepping = false;
     }
@@ -77,16 +88,16 @@ export class StepScheduler {
  * takes effect only after the next poll for I/O.
  */
 export class Ticker {
-  readonly #clock: Clock;
-  readonly #timers: Timers;
+  readonly #env: Environment;
+  readonly #turn: Turn;
   readonly #onDue: () => void;
   #timer: TimerHandle | null = null;
   #armedMs = Number.POSITIVE_INFINITY;
   #isStopped = false;
 
-  constructor(clock: Clock, timers: Timers, onDue: () => void) {
-    this.#clock = clock;
-    this.#timers = timers;
+  constructor(env: Environment, turn: Turn, onDue: () => void) {
+    this.#env = env;
+    this.#turn = turn;
     this.#onDue = onDue;
   }
 
@@ -104,7 +115,7 @@ export class Ticker {
     if (deadlineMs === Number.POSITIVE_INFINITY) {
       return;
     }
-    this.#timer = this.#timers.setTimer(deadlineMs - this.#clock.nowMs(), () => this.#fire());
+    this.#timer = this.#env.timers.setTimer(deadlineMs - this.#env.clock.nowMs(), () => this.#fire());
   }
 
   stop(): void {
@@ -116,7 +127,7 @@ export class Ticker {
   #fire(): void {
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
-    this.#timers.scheduleImmediate(() => {
+    this.#turn.scheduleImmediate(() => {
       if (!this.#isStopped) {
         this.#onDue();
       }

@@ -1,47 +1,40 @@
 /** Detects a hanging disk, a slow state machine and a blocked event loop. Its timer also drives all periodic checks. */
 
-import type { Clock, TimerHandle, Timers } from '../base/ports/clock.ts';
-import type { Observer } from '../base/ports/telemetry.ts';
+import type { Environment } from '../base/environment.ts';
+import type { TimerHandle } from '../base/ports/clock.ts';
+import type { ApplyQueue } from './apply/apply-queue.ts';
+import type { Group } from './group.ts';
+import type { Persister } from './replication/persister.ts';
+import type { SnapshotBuilder } from './snapshot/snapshot-builder.ts';
+import { storageTimeoutError } from './storage-timeout.ts';
 
 export interface WatchdogDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly observer: Observer;
-  /** A replica leaves it to its host to report a slow disk or event loop. It still acts on a disk that hangs. */
-  readonly isReplica?: boolean;
-  /** The time between two ticks. An operation that takes longer counts as slow. */
-  readonly intervalMs: number;
-  /** `onDiskHang` is called while a log write has been in flight for longer than this. */
-  readonly diskHangMs: number;
-  /** `onDiskLost` is called once a log write has been in flight for this long. */
-  readonly diskLostMs: number;
-  /** The start of the oldest log write in flight, in monotonic ms; `null` if there is none. */
-  readonly oldestWriteMs: () => number | null;
-  /** The start of the apply in progress, in monotonic ms; `null` if there is none. */
-  readonly applyStartedMs: () => number | null;
-  /** Runs the other periodic checks. */
-  readonly onTick: () => void;
-  readonly onSlow: (what: 'disk' | 'apply' | 'event-loop', ms: number) => void;
-  readonly onDiskHang: () => void;
-  readonly onDiskLost: (ms: number) => void;
+  readonly group: Pick<Group, 'stepDown'> & { readonly applyQueue: Pick<ApplyQueue, 'startedMs'> };
+  readonly persister: Pick<Persister, 'oldestWriteMs'>;
+  readonly builder: Pick<SnapshotBuilder, 'isBuilding'>;
 }
 
+/** Ticks once per heartbeat interval. An operation that takes longer than that counts as slow. */
 export class Watchdog {
+  readonly #env: Environment;
   readonly #deps: WatchdogDeps;
   #timer: TimerHandle | null = null;
-  #dueMs = 0;
+  /** How late the current tick is. */
+  #lateMs = 0;
   #oldestWriteMs: number | null = null;
   /** The age of that write, counted in ticks so that time in which the process was suspended is excluded. */
   #waitedMs = 0;
 
-  constructor(deps: WatchdogDeps) {
+  constructor(env: Environment, deps: WatchdogDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
-  start(): void {
-    const { clock, timers, intervalMs } = this.#deps;
-    this.#dueMs = clock.nowMs() + intervalMs;
-    this.#timer = timers.setTimer(intervalMs, () => this.#tick());
+  /** @param runChecks - Called at the end of each tick. */
+  start(runChecks: () => void): void {
+    const { clock, timers, config } = this.#env;
+    const dueMs = clock.nowMs() + config.heartbeatIntervalMs;
+    this.#timer = timers.setTimer(config.heartbeatIntervalMs, () => this.#tick(dueMs, runChecks));
   }
 
   stop(): void {
@@ -49,49 +42,52 @@ export class Watchdog {
     this.#timer = null;
   }
 
-  #tick(): void {
-    if (this.#timer === null) {
-      return;
+  /** Reports a late tick and a slow log write, which concern the whole process. Call it from `runChecks`. */
+  reportDelays(): void {
+    const { observer, config, events } = this.#env;
+    const writeMs = this.#ageOf(this.#deps.persister.oldestWriteMs);
+    observer.record('event-loop.late.ms', this.#lateMs);
+    if (this.#lateMs > config.heartbeatIntervalMs) {
+      events.emit({ type: 'slow', what: 'event-loop', ms: this.#lateMs });
     }
-    const { clock, intervalMs, diskHangMs, oldestWriteMs, applyStartedMs, onTick, onSlow, onDiskHang } = this.#deps;
-    const nowMs = clock.nowMs();
-    const writeMs = nowMs - (oldestWriteMs() ?? nowMs);
-    if (!this.#deps.isReplica) {
-      this.#reportDelays(Math.max(0, nowMs - this.#dueMs), writeMs);
-    }
-    if (writeMs > diskHangMs) {
-      onDiskHang();
-    }
-    this.#checkWriteTimeout(oldestWriteMs());
-    const applyMs = nowMs - (applyStartedMs() ?? nowMs);
-    if (applyMs > intervalMs) {
-      onSlow('apply', applyMs);
-    }
-    onTick();
-    // A callback may have stopped the node.
-    if (this.#timer !== null) {
-      this.start();
+    if (writeMs > config.heartbeatIntervalMs) {
+      events.emit({ type: 'slow', what: 'disk', ms: writeMs });
     }
   }
 
-  #reportDelays(lateMs: number, writeMs: number): void {
-    const { observer, intervalMs, onSlow } = this.#deps;
-    observer.record('event-loop.late.ms', lateMs);
-    if (lateMs > intervalMs) {
-      onSlow('event-loop', lateMs);
+  #tick(dueMs: number, runChecks: () => void): void {
+    if (this.#timer === null) {
+      return;
     }
-    if (writeMs > intervalMs) {
-      onSlow('disk', writeMs);
+    const { clock, config, events } = this.#env;
+    const { group, persister, builder } = this.#deps;
+    this.#lateMs = Math.max(0, clock.nowMs() - dueMs);
+    if (this.#ageOf(persister.oldestWriteMs) > config.electionTimeoutMaxMs) {
+      group.stepDown();
+    }
+    this.#checkWriteTimeout(persister.oldestWriteMs);
+    const applyMs = this.#ageOf(group.applyQueue.startedMs);
+    if (applyMs > config.heartbeatIntervalMs) {
+      events.emit({ type: 'slow', what: builder.isBuilding ? 'snapshot' : 'apply', ms: applyMs });
+    }
+    runChecks();
+    // A check may have stopped the node.
+    if (this.#timer !== null) {
+      this.start(runChecks);
     }
   }
 
   #checkWriteTimeout(oldestWriteMs: number | null): void {
-    const { intervalMs, diskLostMs, onDiskLost } = this.#deps;
+    const { config, fail } = this.#env;
     const isSame = oldestWriteMs !== null && oldestWriteMs === this.#oldestWriteMs;
     this.#oldestWriteMs = oldestWriteMs;
-    this.#waitedMs = isSame ? this.#waitedMs + intervalMs : 0;
-    if (this.#waitedMs >= diskLostMs) {
-      onDiskLost(this.#waitedMs);
+    this.#waitedMs = isSame ? this.#waitedMs + config.heartbeatIntervalMs : 0;
+    if (this.#waitedMs >= config.storageTimeoutMs) {
+      fail(storageTimeoutError('write the log', this.#waitedMs));
     }
+  }
+
+  #ageOf(startedMs: number | null): number {
+    return startedMs === null ? 0 : this.#env.clock.nowMs() - startedMs;
   }
 }

@@ -37,8 +37,8 @@ export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: A
   if (!(voters >= 1)) {
     throw new ConfigError([{ field: 'autopilot.voters', value: voters, rule: 'must be at least 1' }]);
   }
-  const { coordinator, context } = node.raft.runtime;
-  const { nodeId, config, clock, logger, events, group, stopSignal } = context;
+  const { coordinator, group, env } = node.raft.runtime;
+  const { nodeId, config, clock, logger, events, stopSignal } = env;
   let lastWarning: string | null = null;
   // A change usually fails because of another change or a new leader. The next attempt is planned from a new view.
   const task = new BackgroundTask(clock, (error) => {

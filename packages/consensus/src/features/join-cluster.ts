@@ -35,7 +35,8 @@ export async function joinCluster(
   client: JoinClient,
   { metadata, signal, oldMemberTimeoutMs = OLD_MEMBER_TIMEOUT_MS }: JoinOptions = {},
 ): Promise<void> {
-  const { nodeId, address, config, logger } = runtime.context;
+  const { nodeId, config, logger } = runtime.env;
+  const { address } = runtime;
   let lastReason = '';
   let hasWaited = false;
   for (;;) {
@@ -70,8 +71,8 @@ export async function joinCluster(
 }
 
 /** Returns true if this node's own membership lists it with its current store. */
-function isMember({ status, context }: Runtime): boolean {
-  return status.membership.membership.nodes.get(context.nodeId)?.instanceId === context.identity.local.instanceId;
+function isMember({ status, identity }: Runtime): boolean {
+  return status.membership.membership.nodes.get(status.nodeId)?.instanceId === identity.local.instanceId;
 }
 
 /**
@@ -88,7 +89,7 @@ async function removeOldMembership(
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;
   }
-  const { nodeId } = runtime.context;
+  const { nodeId } = runtime.env;
   try {
     const { members } = await client.status();
     const contactAgeMs = members.find(({ id }) => id === nodeId)?.contactAgeMs ?? 0;
@@ -96,7 +97,7 @@ async function removeOldMembership(
       return `a member with the same ID and another store responded within the last ${timeoutMs} ms: if this node lost its data, wait for that time to pass; otherwise give each node its own ID`;
     }
     const reason = `node ${nodeId} lost its data: removing its old membership in order to join as a new node`;
-    runtime.context.events.emit({ type: 'action-requested', action: 'removeMember', identity: null, message: reason });
+    runtime.env.events.emit({ type: 'action-requested', action: 'removeMember', identity: null, message: reason });
     await client.removeMember(nodeId);
     return 'its old membership was removed; it joins as a new node next';
   } catch (failure) {

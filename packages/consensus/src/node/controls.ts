@@ -78,8 +78,8 @@ export class Trigger {
       checkNodeId(to);
     }
     this.#runtime.assertRunning();
-    const { group, context, coordinator, leaderWork } = this.#runtime;
-    const deadline = new Deadline(context.clock, options, context.config.proposeTimeoutMs);
+    const { group, env, coordinator, leaderWork } = this.#runtime;
+    const deadline = new Deadline(env.clock, options, env.config.proposeTimeoutMs);
     // Running effects may use half of the time.
     await leaderWork.handOver(
       () => group.changes.transfer(to ?? coordinator.preferredSuccessor(), deadline),
@@ -117,6 +117,6 @@ export class RuntimeSwitches {
       throw new TypeError(`${name} must be set to true or false, not ${describeValue(isOn)}`);
     }
     this.#runtime.assertRunning();
-    this.#runtime.context.switches.set(name, isOn);
+    this.#runtime.switches.set(name, isOn);
   }
 }

@@ -19,7 +19,7 @@ export function prepareShutdown(runtime: Runtime): Promise<void> {
  * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
  */
 async function leave(runtime: Runtime): Promise<void> {
-  const { clock, config, logger, nodeId } = runtime.context;
+  const { clock, config, logger, nodeId } = runtime.env;
   const deadline = new Deadline(clock, NO_OPTIONS, config.electionTimeoutMaxMs);
   try {
     if (isLiveLeader(runtime)) {
@@ -36,7 +36,7 @@ async function leave(runtime: Runtime): Promise<void> {
 
 async function transferLeadership(runtime: Runtime, deadline: Deadline): Promise<void> {
   // Queued proposals are appended in the current tick. A transfer that started first would reject them.
-  await new Promise<void>((resolve) => runtime.context.timers.scheduleImmediate(resolve));
+  await new Promise<void>((resolve) => runtime.env.timers.scheduleImmediate(resolve));
   runtime.assertRunning();
   if (runtime.status.isTransferring) {
     await waitForNextLeader(runtime, deadline);

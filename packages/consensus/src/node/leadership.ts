@@ -17,7 +17,7 @@ export interface LeaderInfo {
  * @internal
  */
 export function isLiveLeader(runtime: Runtime): boolean {
-  const { clock, config } = runtime.context;
+  const { clock, config } = runtime.env;
   if (runtime.stopped !== null) {
     return false;
   }
@@ -55,7 +55,7 @@ export async function retryOnLeader<T>(
   attempt: (startedMs: number) => Promise<T>,
   shouldRetry: RetryPolicy['shouldRetry'] = isLeaderChange,
 ): Promise<T> {
-  const { clock, config } = runtime.context;
+  const { clock, config } = runtime.env;
   const { core } = runtime.group;
   let triedLeaderId: NodeId | null = null;
   let startedMs = deadline.startedMs;
@@ -91,5 +91,5 @@ export function waitUntil(
     runtime.assertRunning();
     return condition();
   };
-  return runtime.context.waiters.until(holds, timeoutMs, signal);
+  return runtime.waiters.until(holds, timeoutMs, signal);
 }

@@ -81,7 +81,7 @@ export class LogReader {
 
 /** @throws TypeError if the node accepts sessions: its log may contain duplicates that were not applied */
 export function logOf(runtime: Runtime): LogReader {
-  const { group, cache, logStore, stateMachine } = runtime.context;
+  const { group, cache, logStore, stateMachine } = runtime;
   if (stateMachine.supportsSessions) {
     throw new TypeError('the log of a node that accepts sessions cannot be read: it may contain duplicate requests');
   }

@@ -25,14 +25,14 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
   }
 
   next(): Promise<IteratorResult<RaftMetrics>> {
-    const { waiters } = this.#runtime.context;
+    const { waiters } = this.#runtime;
     if (this.#isDone) {
       return Promise.resolve({ done: true, value: undefined });
     }
     if (this.#seenChanges !== waiters.changes) {
       return Promise.resolve(this.#take(this.#runtime.metrics()));
     }
-    this.#removeListener ??= waiters.add((read) => this.#onChange(read));
+    this.#removeListener ??= waiters.add(() => this.#onChange());
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
@@ -41,16 +41,16 @@ export class MetricsWatch implements AsyncIterableIterator<RaftMetrics> {
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  #onChange(read: () => RaftMetrics): void {
+  #onChange(): void {
     const first = this.#waiting.shift();
     if (this.#waiting.length === 0) {
       this.#unsubscribe();
     }
-    first?.(this.#take(read()));
+    first?.(this.#take(this.#runtime.sharedMetrics()));
   }
 
   #take(value: RaftMetrics): IteratorResult<RaftMetrics> {
-    this.#seenChanges = this.#runtime.context.waiters.changes;
+    this.#seenChanges = this.#runtime.waiters.changes;
     if (value.stopped !== null) {
       this.#end();
     }

@@ -32,7 +32,7 @@ export class Proposer {
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
-    this.#defaultLimit = { timeoutMs: runtime.context.config.proposeTimeoutMs };
+    this.#defaultLimit = { timeoutMs: runtime.env.config.proposeTimeoutMs };
   }
 
   /**
@@ -40,10 +40,10 @@ export class Proposer {
    * @throws SerializationError, PayloadTooLargeError or the errors of `timeLimit`
    */
   propose<T>(request: unknown, options: ProposeOptions, toResult: ResultMapper<T>): Promise<T> {
-    const { group, forwarder, context } = this.#runtime;
+    const { group, forwarder, codec } = this.#runtime;
     return forwarder.tracing === null
       ? group.proposals.addRequest(request, this.#limit(options), toResult, routeOf(options))
-      : this.#send(context.codec.encodeRequest(request), options, toResult);
+      : this.#send(codec.encodeRequest(request), options, toResult);
   }
 
   /**
@@ -77,7 +77,8 @@ export class Proposer {
     assertAvailable: () => void,
   ): Session<Request, Response, ProposeOptions> {
     const runtime = this.#runtime;
-    const { codec, timers, stateMachine } = runtime.context;
+    const { timers } = runtime.env;
+    const { codec, stateMachine } = runtime;
     if (!stateMachine.supportsSessions) {
       throw new TypeError('sessions are unavailable: the durable state machine of this node does not store `records`');
     }
@@ -94,7 +95,7 @@ export class Proposer {
   }
 
   #deadline(options: ProposeOptions): Deadline {
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     return new Deadline(clock, options, config.proposeTimeoutMs, PROPOSE_OPTIONS);
   }
 

@@ -107,12 +107,12 @@ export class Raft<Request, Response> {
 
   /** This node's ID. */
   get nodeId(): NodeId {
-    return this.#runtime.context.nodeId;
+    return this.#runtime.env.nodeId;
   }
 
   /** The `host:port` at which peers reach this node. */
   get address(): string {
-    return this.#runtime.context.address;
+    return this.#runtime.address;
   }
 
   /** The handler for messages and requests from peers. Network adapters and `raftService` call it. */
@@ -122,12 +122,12 @@ export class Raft<Request, Response> {
 
   /** Records measurements in this node's metrics, and passes them on to the application's observer. */
   get observer(): Observer {
-    return this.#runtime.context.observer;
+    return this.#runtime.env.observer;
   }
 
   /** Aborts when the node stops for any reason. `raftService` then closes the peers' connections. */
   get shutdownSignal(): AbortSignal {
-    return this.#runtime.context.stopSignal;
+    return this.#runtime.env.stopSignal;
   }
 
   /**
@@ -142,11 +142,11 @@ export class Raft<Request, Response> {
    * `NOT_LEADER` or `TIMEOUT` if the request was not applied
    */
   clientWrite(request: Request, options: CallOptions = NO_OPTIONS): Promise<ClientWriteResponse<Response>> {
-    const { group, context } = this.#runtime;
+    const { group, codec } = this.#runtime;
     try {
       // Safe: Response is the response type of this node's state machine.
       const mapResult = asWritten as ResultMapper<ClientWriteResponse<Response>>;
-      return group.calls.rejectIfOverloaded() ?? this.write(context.codec.encodeRequest(request), options, mapResult);
+      return group.calls.rejectIfOverloaded() ?? this.write(codec.encodeRequest(request), options, mapResult);
     } catch (error) {
       return Promise.reject(error);
     }
@@ -167,7 +167,7 @@ export class Raft<Request, Response> {
     const runtime = this.#runtime;
     runtime.assertRunning();
     assertInCluster(runtime.group);
-    const limit = timeLimit(options, runtime.context.config.proposeTimeoutMs);
+    const limit = timeLimit(options, runtime.env.config.proposeTimeoutMs);
     return runtime.group.proposals.add(payload, limit, mapResult);
   }
 
@@ -183,12 +183,12 @@ export class Raft<Request, Response> {
    * @throws ConsensusError with `NOT_LEADER`, `BUSY` or `TIMEOUT`
    */
   async ensureLinearizable(options: LinearizableOptions = NO_OPTIONS): Promise<LogId> {
-    const { context, group } = this.#runtime;
+    const { env, group } = this.#runtime;
     const { reads } = group;
     const deadline = this.#readDeadline(options);
     const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', deadline.rest);
     await reads.whenReadable(readLogId.index, deadline.rest);
-    if (leaseUntilMs !== null && context.clock.nowMs() >= leaseUntilMs) {
+    if (leaseUntilMs !== null && env.clock.nowMs() >= leaseUntilMs) {
       throw new LeaseExpiredError('the read lease expired before the read position was applied; retry');
     }
     return frozen(readLogId);
@@ -303,7 +303,7 @@ export class Raft<Request, Response> {
 
   /** Returns the node's configuration, with the defaults filled in. */
   config(): ConsensusConfig {
-    return publicConfig(this.#runtime.context.config);
+    return publicConfig(this.#runtime.env.config);
   }
 
   /** Returns the node's current role, term, log positions and membership. It also works after the node has stopped. */
@@ -313,7 +313,7 @@ export class Raft<Request, Response> {
 
   /** Reports whether this node should receive traffic, and why not. It also works after the node has stopped. */
   health(): NodeHealth {
-    return this.#runtime.context.health.read();
+    return this.#runtime.health.read();
   }
 
   /** Returns the metrics about the log, snapshots and replication (openraft's `data_metrics`). */
@@ -336,7 +336,7 @@ export class Raft<Request, Response> {
 
   /** Streams the node's events from now on, in order. The iteration ends after the `stopped` event. */
   events(): AsyncIterableIterator<NodeEvent> {
-    return this.#runtime.context.events.iterate();
+    return this.#runtime.env.events.iterate();
   }
 
   /**
@@ -347,7 +347,7 @@ export class Raft<Request, Response> {
    */
   wait(timeoutMs?: number, options: Pick<CallOptions, 'signal'> = NO_OPTIONS): Wait {
     checkOptions('wait', options, { signal: SIGNAL });
-    return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.#runtime.context.config.proposeTimeoutMs));
+    return new Wait(this.#runtime, timeLimit({ timeoutMs, ...options }, this.#runtime.env.config.proposeTimeoutMs));
   }
 
   /**
@@ -369,7 +369,7 @@ export class Raft<Request, Response> {
    */
   async getSnapshot(): Promise<SnapshotReader | null> {
     this.#runtime.assertRunning();
-    return await this.#runtime.context.snapshotStore.latest();
+    return await this.#runtime.snapshotStore.latest();
   }
 
   /**
@@ -444,7 +444,7 @@ export class Raft<Request, Response> {
 
   #deadline(options: CallOptions, rules?: OptionRules<CallOptions>): Deadline {
     this.#runtime.assertRunning();
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     return new Deadline(clock, options, config.proposeTimeoutMs, rules);
   }
 }

@@ -66,7 +66,7 @@ export class Reader {
   }
 
   async read<T>(query: Query<T>, options: ReadOptions): Promise<T> {
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     const { reads } = this.#runtime.group;
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
     const consistency = checkConsistency(options);
@@ -122,29 +122,29 @@ export class Reader {
 
   /** True if the lease was valid at the start of the call and all committed entries are applied. */
   #isLeased({ startedMs }: Deadline): boolean {
-    const { context, group } = this.#runtime;
+    const { env, group } = this.#runtime;
     const { core, reads } = group;
     if (this.#leaseReads === 0) {
       this.#leaseReadsSinceMs = startedMs;
-      context.timers.scheduleImmediate(() => {
+      env.timers.scheduleImmediate(() => {
         this.#leaseReads = 0;
       });
     }
     this.#leaseReads += 1;
     const hasTime = this.#leaseReads <= LEASE_READS_PER_TICK && startedMs - this.#leaseReadsSinceMs < LEASE_READS_MS;
-    const mayUseFastPath = context.config.leaseReads && hasTime;
+    const mayUseFastPath = env.config.leaseReads && hasTime;
     return mayUseFastPath && startedMs < core.leaseUntilMs() && reads.hasApplied(core.commitIndex);
   }
 
   async #confirmByLease(deadline: Deadline): Promise<void> {
-    const { context, group } = this.#runtime;
+    const { env, group } = this.#runtime;
     const { reads } = group;
-    if (context.config.leaseReads && isCoreLeader(this.#runtime)) {
+    if (env.config.leaseReads && isCoreLeader(this.#runtime)) {
       try {
         const { readLogId, leaseUntilMs } = await reads.position('lease', deadline);
         await reads.whenReadable(readLogId.index, deadline);
         // Check the lease when it is used: the process may have been paused since it was granted.
-        if (leaseUntilMs !== null && context.clock.nowMs() < leaseUntilMs) {
+        if (leaseUntilMs !== null && env.clock.nowMs() < leaseUntilMs) {
           return;
         }
       } catch (error) {
@@ -172,11 +172,11 @@ export class Reader {
   }
 
   #isTooOld(maxAgeMs: number | undefined): boolean {
-    return maxAgeMs !== undefined && this.#runtime.context.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
+    return maxAgeMs !== undefined && this.#runtime.env.clock.nowMs() - this.#freshAsOfMs > maxAgeMs;
   }
 
   #run<T>(query: Query<T>): T {
-    const { stateMachine } = this.#runtime.context;
+    const { stateMachine } = this.#runtime;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     if (types.isPromise(result)) {
@@ -215,7 +215,7 @@ class ReadIndexBatcher {
     if (this.#isInFlight) {
       return;
     }
-    const { group, context, forwarder } = this.#runtime;
+    const { group, env, forwarder } = this.#runtime;
     const ids = this.#waiting.filter((id) => group.calls.isWaiting(id));
     this.#waiting = [];
     if (ids.length === 0) {
@@ -224,7 +224,7 @@ class ReadIndexBatcher {
     this.#isInFlight = true;
     try {
       // A leader that is silent for longer than this is about to be replaced.
-      const readLogId = await forwarder.call('readIndex', {}, { timeoutMs: context.config.electionTimeoutMinMs });
+      const readLogId = await forwarder.call('readIndex', {}, { timeoutMs: env.config.electionTimeoutMinMs });
       for (const id of ids) {
         group.calls.resolve(id, readLogId);
       }

@@ -46,13 +46,13 @@ export class RpcCalls {
 
   /** Resolves with this node's response, once everything that it acknowledges is durable. */
   async request<R extends RequestMessage>(type: R['type'], from: NodeId, request: R): Promise<ResponseTo[R['type']]> {
-    const { inbound, group, context } = this.#runtime;
+    const { inbound, group, env } = this.#runtime;
     const { calls } = group;
     checkNodeId(from);
     const checked = validatedMessage(type, request);
     this.#runtime.assertRunning();
     // Safe: the core responds to each request with the matching message type.
-    return await calls.wait(HANDLE_MESSAGE, { timeoutMs: context.config.rpcTimeoutMs }, ({ id }) =>
+    return await calls.wait(HANDLE_MESSAGE, { timeoutMs: env.config.rpcTimeoutMs }, ({ id }) =>
       inbound.receive(from, checked, (message) => calls.resolve(id, message)),
     );
   }
@@ -76,8 +76,8 @@ export class RpcCalls {
     checkFunction('chunks', chunks);
     const checked = roundTrip('snapshot header', () => decodeSnapshotHeader(encodeSnapshotHeader(header)));
     this.#runtime.assertRunning();
-    const { snapshots, context } = this.#runtime;
-    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = context.config;
+    const { snapshots, env } = this.#runtime;
+    const { snapshotTimeoutMs: timeoutMs, snapshotChunkBytes } = env.config;
     try {
       return await streamSnapshot({
         header: checked,

@@ -48,8 +48,8 @@ export class Wait {
     const { signal, timeoutMs } = this.#options;
     const runtime = this.#runtime;
     let found: RaftMetrics | undefined;
-    const holds = (read: () => RaftMetrics): boolean => {
-      const metrics = read();
+    const holds = (): boolean => {
+      const metrics = runtime.sharedMetrics();
       if (predicate(metrics)) {
         found = metrics;
         return true;
@@ -57,7 +57,7 @@ export class Wait {
       runtime.assertRunning();
       return false;
     };
-    await runtime.context.waiters.until(holds, timeoutMs, signal);
+    await runtime.waiters.until(holds, timeoutMs, signal);
     if (found === undefined) {
       throw new TimeoutError(`waiting for ${what} (${lastSeen(runtime.metrics())})`, timeoutMs);
     }

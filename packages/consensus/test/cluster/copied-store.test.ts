@@ -5,19 +5,18 @@ import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/base/ports/network.ts';
 import type { FakeNode } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] =>
-  runtime.context.health.read().reasons.map(({ code }) => code);
+const codes = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
 
 test('steps down and notifies a copy that responds at its address, and leads again once the copy is gone', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
-  const { context, group } = node.runtime;
+  const { env, group } = node.runtime;
   const probed: string[] = [];
   network.onHandshake = async (addr) => {
     probed.push(addr);
     return { ...network.inbound.identity(), startId: 'another' };
   };
   await time.until(() => codes(node).includes('COPIED_STORE'));
-  await time.advance(3 * context.config.electionTimeoutMaxMs);
+  await time.advance(3 * env.config.electionTimeoutMaxMs);
   assert.equal(group.status.role, 'follower');
   assert.deepEqual([...new Set(probed)], ['n1:1']);
   const notified = network.connections.find(({ peer }) => peer.nodeId === 1);
@@ -51,7 +50,7 @@ test('does not mistake its own connection for a copy after taking over the addre
 
 test('reports nothing if the node itself or an unrelated store responds at its address', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
-  const { config } = node.runtime.context;
+  const { config } = node.runtime.env;
   for (const other of [{}, { instanceId: 'another store', startId: 'another' }]) {
     let responses = 0;
     network.onHandshake = async () => {

@@ -17,7 +17,7 @@ async function makeCluster(): Promise<{ readonly cluster: FakeCluster; readonly 
 }
 
 function healthOf(cluster: FakeCluster, id: NodeId): readonly unknown[] {
-  const { ready, reasons } = cluster.node(id).runtime.context.health.read();
+  const { ready, reasons } = cluster.node(id).runtime.health.read();
   return [ready, ...reasons.map(({ code }) => code)];
 }
 
@@ -62,7 +62,7 @@ for (const lateMs of [100, 3000]) {
       await leader.runtime.coordinator.handleReport(id, { ...runtime.reporter.report(), hasDiskSpace: false });
     }
     await assert.rejects(leader.propose('a'), { code: 'NO_SPACE' });
-    await time.advance(leader.runtime.context.config.electionTimeoutMaxMs);
+    await time.advance(leader.runtime.env.config.electionTimeoutMaxMs);
     await drive(time, leader.propose('b'));
   });
 }
@@ -78,7 +78,7 @@ test('does not count the disk space of an unreachable voter', async () => {
   free.set(low.id, 0);
   await time.advance(1000);
   await assert.rejects(leader.propose('b'), { code: 'NO_SPACE' });
-  assert.deepEqual(leader.runtime.context.health.read().reasons.length, 1);
+  assert.deepEqual(leader.runtime.health.read().reasons.length, 1);
 });
 
 test('rejects writes on a new leader too', async () => {
@@ -121,7 +121,7 @@ test('logs once, and reports free space as unknown, while the disk cannot be mea
   const { cluster } = await makeCluster();
   const { time, leader } = cluster;
   await time.advance(1000);
-  const warn = mock.method(leader.runtime.context.logger, 'warn');
+  const warn = mock.method(leader.runtime.env.logger, 'warn');
   leader.logStore.freeBytes = () => Promise.reject(new Error('EIO'));
   await time.advance(1000);
   assert.deepEqual(

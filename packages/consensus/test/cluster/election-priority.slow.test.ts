@@ -97,10 +97,10 @@ test('does not elect a voter that is far behind if another one can win', async (
 
 test('replaces a leader that is far behind within an election timeout', async () => {
   const cluster = await withFarBehindNode(1);
-  cluster.node(2).runtime.context.switches.set('elect', false);
+  cluster.node(2).runtime.switches.set('elect', false);
   await cluster.node(1).shutdown();
   await cluster.elected([3]);
-  cluster.node(2).runtime.context.switches.set('elect', true);
+  cluster.node(2).runtime.switches.set('elect', true);
   await cluster.time.advance(ELECTION_TIMEOUT_MS);
   assert.equal(cluster.leader.id, 2);
   await drive(cluster.time, cluster.leader.propose('b'));

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
-const codesOf = ({ runtime }: FakeNode): readonly string[] =>
-  runtime.context.health.read().reasons.map(({ code }) => code);
+const codesOf = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
 
 test('reports CATCHING_UP on a follower until it has applied the committed entries', async () => {
   const cluster = await new FakeCluster().form();
@@ -14,7 +13,7 @@ test('reports CATCHING_UP on a follower until it has applied the committed entri
   await cluster.time.advance(300);
   assert.deepEqual(codesOf(follower), [], 'a short delay is tolerated');
   await cluster.time.advance(1000);
-  assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
+  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [false, ['CATCHING_UP']]);
   follower.stateMachine.gate.release();
   await cluster.time.advance(200);
   assert.deepEqual(codesOf(follower), []);
@@ -39,7 +38,7 @@ for (const outage of ['a restart', 'a partition'] as const) {
   test(`reports a follower as not ready after ${outage} until it has installed the snapshot`, async () => {
     const cluster = await new FakeCluster({ config: { snapshotLogsSinceLast: 5, maxInSnapshotLogToKeep: 0 } }).form();
     const { time, leader, hub } = cluster;
-    hub.isolate(cluster.node(2).runtime.context.address);
+    hub.isolate(cluster.node(2).runtime.address);
     await time.advance(10_000);
     for (let count = 0; count < 20; count += 1) {
       await drive(time, leader.propose('a'));
@@ -59,7 +58,7 @@ for (const outage of ['a restart', 'a partition'] as const) {
       await time.advance(5);
     }
     assert.deepEqual([...seen], ['NO_LEADER', 'CATCHING_UP']);
-    await time.until(() => follower.runtime.context.health.read().ready);
+    await time.until(() => follower.runtime.health.read().ready);
     await cluster.close();
   });
 }
@@ -90,8 +89,8 @@ test('reports the warning DISK_SLOW while log writes stay slow', async () => {
   await cluster.time.advance(1000);
   assert.deepEqual(codesOf(follower), [], 'a short delay is tolerated');
   await cluster.time.advance(5000);
-  assert.deepEqual([follower.runtime.context.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
-  const { history } = follower.runtime.context.observer;
+  assert.deepEqual([follower.runtime.health.read().ready, codesOf(follower)], [true, ['DISK_SLOW']]);
+  const { history } = follower.runtime.registry;
   assert.equal(history.filter(({ message }) => message.startsWith('a write to the log is slow')).length, 1);
   follower.logStore.gate.release();
   await cluster.time.advance(6000);

@@ -19,19 +19,19 @@ test('reports LEADER_UNREACHABLE while a follower receives heartbeats but cannot
   };
   const cluster = await new FakeCluster({ wrap }).form();
   const { runtime } = cluster.node(2);
-  const { context } = runtime;
-  const codes = (): string[] => context.health.read().reasons.map(({ code }) => code);
-  await cluster.time.advance(2 * context.config.heartbeatIntervalMs);
+  const { env } = runtime;
+  const codes = (): string[] => runtime.health.read().reasons.map(({ code }) => code);
+  await cluster.time.advance(2 * env.config.heartbeatIntervalMs);
   await assert.rejects(
     drive(cluster.time, runtime.forwarder.call('readIndex', {}, { timeoutMs: 1000 })),
     UnreachableError,
   );
-  await cluster.time.advance(context.config.electionTimeoutMaxMs);
+  await cluster.time.advance(env.config.electionTimeoutMaxMs);
   assert.deepEqual(codes(), []);
-  await cluster.time.advance(2 * context.config.electionTimeoutMaxMs);
-  assert.deepEqual([codes(), context.health.read().ready], [['LEADER_UNREACHABLE'], false]);
+  await cluster.time.advance(2 * env.config.electionTimeoutMaxMs);
+  assert.deepEqual([codes(), runtime.health.read().ready], [['LEADER_UNREACHABLE'], false]);
   isBlocked = false;
-  await cluster.time.advance(3 * context.config.heartbeatIntervalMs);
+  await cluster.time.advance(3 * env.config.heartbeatIntervalMs);
   assert.deepEqual(codes(), []);
   await cluster.close();
 });

@@ -52,10 +52,10 @@ describe('members that moved', () => {
 
   test('are reported in the log if the leader cannot record their addresses', { timeout: 10_000 }, async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
-    const { group, context } = cluster.node(1).raft.runtime;
+    const { group, env } = cluster.node(1).raft.runtime;
     const logged = Promise.withResolvers<void>();
     t.mock.method(group.changes, 'changeMembership', () => Promise.reject(new Error('no quorum')));
-    t.mock.method(context.logger, 'warn', (_fields: object, message: string) => {
+    t.mock.method(env.logger, 'warn', (_fields: object, message: string) => {
       if (message.startsWith('failed to record')) {
         logged.resolve();
       }

@@ -65,7 +65,8 @@ test('does not activate a version on the report of a process that was replaced b
 
 test('logs an unexpected failure of the check for a copied store', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
-  const { network, logger } = cluster.node(1).runtime.context;
+  const { logger } = cluster.node(1).runtime.env;
+  const { network } = cluster.node(1).runtime;
   const error = new TypeError('injected');
   const warnings: object[] = [];
   Object.assign(network, { handshake: () => Promise.reject(error) });

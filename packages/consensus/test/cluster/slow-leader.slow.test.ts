@@ -27,7 +27,7 @@ async function load(
 
 test('transfers leadership only if the disk of the leader stays slower than the others', async () => {
   const cluster = await new FakeCluster().form();
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.env.config;
   assert.deepEqual(await load(cluster, 11 * electionTimeoutMaxMs), { leaderId: 1, lost: 0 });
   slowDown(cluster.leader, cluster, 120);
   assert.equal((await load(cluster, 5 * electionTimeoutMaxMs)).leaderId, 1, 'a short delay is tolerated');
@@ -37,7 +37,7 @@ test('transfers leadership only if the disk of the leader stays slower than the 
 
 test('transfers leadership even if the slow disk catches up between bursts', async () => {
   const cluster = await new FakeCluster().form();
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.env.config;
   slowDown(cluster.leader, cluster, 120);
   for (let round = 0; round < 6 && cluster.leader.id === 1; round += 1) {
     await load(cluster, 6 * electionTimeoutMaxMs);
@@ -51,7 +51,7 @@ test('keeps the leader if all disks are equally slow', async () => {
   for (const node of cluster.nodes.values()) {
     slowDown(node, cluster, 120);
   }
-  const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
+  const { electionTimeoutMaxMs } = cluster.leader.runtime.env.config;
   assert.equal((await load(cluster, 12 * electionTimeoutMaxMs)).leaderId, 1);
   await cluster.close();
 });
@@ -64,7 +64,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
 ]) {
   test(`ends with leader ${leaderId} if the nodes spend ${costsMs} of every 10 ms applying${mayLead ? '' : ' and node 3 must not lead'}`, async () => {
     const cluster = await new FakeCluster().form();
-    cluster.node(3).runtime.context.switches.set('elect', mayLead);
+    cluster.node(3).runtime.switches.set('elect', mayLead);
     for (const { id, stateMachine } of cluster.nodes.values()) {
       const apply = stateMachine.apply.bind(stateMachine);
       stateMachine.apply = async (commands) => {
@@ -74,7 +74,7 @@ for (const { costsMs, leaderId, mayLead = true } of [
         await new Promise<void>((resolve) => cluster.time.setTimer(count * (costsMs[id - 1] ?? 0), resolve));
       };
     }
-    const { electionTimeoutMaxMs } = cluster.leader.runtime.context.config;
+    const { electionTimeoutMaxMs } = cluster.leader.runtime.env.config;
     assert.equal((await load(cluster, 21 * electionTimeoutMaxMs)).leaderId, leaderId);
     await cluster.close();
   });

@@ -5,7 +5,7 @@ import { ScriptedPeers } from '../support/scripted-peers.ts';
 test('reports LOG_STALLED on a follower until the leader has matched its log', async () => {
   const peers = await new ScriptedPeers().follow();
   const { time, node } = peers;
-  const { heartbeatIntervalMs, rpcTimeoutMs, electionTimeoutMaxMs } = node.runtime.context.config;
+  const { heartbeatIntervalMs, rpcTimeoutMs, electionTimeoutMaxMs } = node.runtime.env.config;
   const receiveHeartbeats = async (commitIndex: number, forMs: number): Promise<readonly string[]> => {
     for (let ms = 0; ms < forMs; ms += heartbeatIntervalMs) {
       peers.receive(2, {
@@ -22,7 +22,7 @@ test('reports LOG_STALLED on a follower until the leader has matched its log', a
       await time.advance(heartbeatIntervalMs);
     }
     // The scripted leader commits nothing in its term, so the follower never catches up.
-    return node.runtime.context.health.read().reasons.flatMap(({ code }) => (code === 'CATCHING_UP' ? [] : [code]));
+    return node.runtime.health.read().reasons.flatMap(({ code }) => (code === 'CATCHING_UP' ? [] : [code]));
   };
   const timeoutMs = Math.max(rpcTimeoutMs, electionTimeoutMaxMs);
   assert.deepEqual(await receiveHeartbeats(0, timeoutMs / 2), [], 'a new leader needs time to match the log');

@@ -5,8 +5,7 @@ import { test } from 'node:test';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] =>
-  runtime.context.health.read().reasons.map(({ code }) => code);
+const codes = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
 
 async function formed(ids: readonly NodeId[]): Promise<FakeCluster> {
   return await new FakeCluster({ ids, config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 2 } }).form();
@@ -109,7 +108,7 @@ async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }
   const cluster = await formed(ids);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
-    runtime.context.switches.set('elect', false);
+    runtime.switches.set('elect', false);
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
   if (isWrong === true) {
@@ -232,7 +231,7 @@ test('repairs all states after a diverged leader has passed its state on (simula
   const cluster = await formed([1, 2, 3, 4, 5, 6, 7]);
   const { time, leader: wrong } = cluster;
   for (const { id, runtime } of cluster.followers) {
-    runtime.context.switches.set('elect', id === 2);
+    runtime.switches.set('elect', id === 2);
   }
   wrong.stateMachine.state[0] = 'bit flip';
   // Nodes 2 and 3 receive the leader's snapshot before node 7 completes the majority against it.
@@ -252,7 +251,7 @@ test('repairs all states after a diverged leader has passed its state on (simula
   await time.advance(2000);
   assert.deepEqual(codes(wrong), ['STATE_DIVERGED']);
 
-  cluster.node(5).runtime.context.switches.set('elect', true);
+  cluster.node(5).runtime.switches.set('elect', true);
   await time.until(() => codes(wrong).length === 0);
   await writeMany(cluster, 'c');
   await converged(cluster);

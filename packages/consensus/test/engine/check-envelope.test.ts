@@ -111,7 +111,7 @@ test('durably adopts the first cluster that addresses its store, and rejects lat
   );
   await node.shutdown();
   await node.start();
-  assert.equal(node.runtime.context.identity.local.clusterId, 'first');
+  assert.equal(node.runtime.identity.local.clusterId, 'first');
 });
 
 test('does not adopt the cluster of a peer that names the wrong store', async () => {
@@ -150,13 +150,13 @@ test('joins only one cluster, and resolves when its ID is durable', async () => 
   await node.start();
   node.logStore.holdWrites();
   let isDurable = false;
-  const joined = node.runtime.context.identity.join('c1').then(() => {
+  const joined = node.runtime.identity.join('c1').then(() => {
     isDurable = true;
   });
   await time.runTurns();
   assert.equal(isDurable, false);
   node.logStore.gate.release();
   await drive(time, joined);
-  await node.runtime.context.identity.join('c2');
-  assert.equal(node.runtime.context.identity.local.clusterId, 'c1');
+  await node.runtime.identity.join('c2');
+  assert.equal(node.runtime.identity.local.clusterId, 'c1');
 });

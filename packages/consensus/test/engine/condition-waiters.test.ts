@@ -1,34 +1,36 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RaftMetrics } from '../../src/base/telemetry/metrics.ts';
 import { ConditionWaiters } from '../../src/engine/condition-waiters.ts';
+import { fakeEnvironment } from '../support/fake-environment.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 function makeKit() {
   const time = new FakeTime();
-  const kit = { pictures: 0, failures: [] as unknown[] };
-  const metrics = (): RaftMetrics => {
-    kit.pictures += 1;
-    // The tests never read the contents.
-    return {} as RaftMetrics;
+  const kit = { failures: [] as unknown[] };
+  return {
+    time,
+    kit,
+    waiters: new ConditionWaiters(fakeEnvironment(time, { fail: (error) => kit.failures.push(error) })),
   };
-  const onFailure = (error: unknown): void => void kit.failures.push(error);
-  return { time, kit, waiters: new ConditionWaiters({ clock: time, timers: time, metrics, onFailure }) };
 }
 
-test('computes the metrics once per pass, and not at all without listeners', () => {
-  const { kit, waiters } = makeKit();
+test('computes a shared value once per pass, and every time between passes', () => {
+  const { waiters } = makeKit();
+  let count = 0;
+  const compute = (): number => {
+    count += 1;
+    return count;
+  };
+  const seen: number[] = [];
+  const stops = [1, 2].map(() => waiters.add(() => seen.push(waiters.oncePerPass(compute))));
   waiters.onChange();
-  assert.equal(kit.pictures, 0);
-  const seen = new Set<RaftMetrics>();
-  const stops = [1, 2, 3].map(() => waiters.add((metrics) => seen.add(metrics())));
   waiters.onChange();
-  assert.deepEqual([kit.pictures, seen.size], [1, 1]);
+  assert.deepEqual(seen, [1, 1, 2, 2]);
   for (const stop of stops) {
     stop();
   }
   waiters.onChange();
-  assert.equal(kit.pictures, 1);
+  assert.deepEqual([waiters.oncePerPass(compute), waiters.oncePerPass(compute)], [3, 4]);
 });
 
 test('limits the number of waits, except those whose condition already holds', async () => {

@@ -7,6 +7,7 @@ import { logId, NO_LOG_ID } from '../../src/core/ids.ts';
 import { Applier } from '../../src/engine/apply/applier.ts';
 import { ApplyQueue } from '../../src/engine/apply/apply-queue.ts';
 import { LogCache } from '../../src/engine/replication/log-cache.ts';
+import { fakeEnvironment } from '../support/fake-environment.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 import { UNOBSERVED, wrapState } from '../support/wrap-state.ts';
@@ -33,18 +34,14 @@ function counting(isDurable: boolean): { machine: StateMachine<unknown, unknown>
 function applierOf(machine: StateMachine<unknown, unknown>, log: { durableIndex: number }): Applier {
   const cache = new LogCache(0, 1_000_000);
   cache.append(ENTRIES);
-  const onFailure = (error: unknown): void => assert.fail(String(error));
   // With a real clock, a busy machine could end the time slice before all entries are applied.
   const time = new FakeTime();
-  const parts = {
-    logStore: new MemLogStore(),
-    cache,
-    clock: time,
-    timers: time,
-    ...UNOBSERVED,
-    onFailure,
-  };
-  return new Applier({ ...parts, ...wrapState(machine) }, new ApplyQueue({ stateMachine: machine, log }, NO_LOG_ID));
+  const parts = { logStore: new MemLogStore(), cache, ...UNOBSERVED };
+  return new Applier(
+    fakeEnvironment(time),
+    { ...parts, ...wrapState(machine) },
+    new ApplyQueue({ stateMachine: machine, log }, NO_LOG_ID),
+  );
 }
 
 describe('a durable state does not get ahead of the log', () => {

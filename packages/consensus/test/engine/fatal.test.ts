@@ -39,7 +39,7 @@ const PLACES: readonly (readonly [string, (peers: ScriptedPeers) => void])[] = [
   [
     'an event listener',
     ({ node }) => {
-      node.runtime.context.waiters.add(() => {
+      node.runtime.waiters.add(() => {
         throw BROKEN;
       });
     },
@@ -57,7 +57,7 @@ for (const [where, breakAt] of PLACES) {
       node.runtime.group.reads.whenApplied(1000, { timeoutMs: 60_000 }),
       node.runtime.group.changes.changeMembership({ type: 'remove-voters', ids: [3] }, {}, { timeoutMs: 60_000 }),
     ].map((call) => watch<unknown>(call));
-    const iterator = node.runtime.context.events.iterate();
+    const iterator = node.runtime.env.events.iterate();
     peers.silent.clear();
     breakAt(peers);
     await time.advance(300);

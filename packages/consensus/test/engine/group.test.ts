@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { resolveNodeConfig } from '../../src/base/config.ts';
-import { CorruptionError, NotLeaderError } from '../../src/base/errors.ts';
+import { CorruptionError } from '../../src/base/errors.ts';
 import type { Effect } from '../../src/core/effect.ts';
 import type { Input } from '../../src/core/input.ts';
 import type { InitialState } from '../../src/core/state.ts';
 import { type ExternalEffect, Group } from '../../src/engine/group.ts';
+import { MemberAddresses } from '../../src/engine/member-addresses.ts';
 import { loadInitialState } from '../../src/engine/recovery/recovery.ts';
 import { StepScheduler } from '../../src/engine/step-scheduler.ts';
-import { RecordingObserver, START_PORTS } from '../support/fake-ports.ts';
+import { fakeEnvironment } from '../support/fake-environment.ts';
+import { START_PORTS } from '../support/fake-ports.ts';
 import { FakeStateMachine } from '../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../support/fake-stores.ts';
 import { FakeTime } from '../support/fake-time.ts';
@@ -28,23 +29,18 @@ async function makeKit(found: Partial<InitialState> = {}) {
   const initial = await loadInitialState({ ...parts, ...ports, ...wrapState(stateMachine) });
   const kit = { batches: [] as string[][], effects: [] as ExternalEffect[], turns: 0, failures: [] as unknown[] };
   const control = { answer: (): Effect[] => [], onEffect: (): void => undefined };
-  const group: Group = new Group(
+  const env = fakeEnvironment(time, { fail: (error) => kit.failures.push(error) });
+  const turns = new StepScheduler(env, time);
+  const group = new Group(
+    env,
     {
-      nodeId: 1,
+      ...wrapState(stateMachine),
       instanceId: 'store-1',
-      config: resolveNodeConfig(),
-      clock: time,
-      timers: time,
-      random: START_PORTS.random,
-      observer: new RecordingObserver(),
-      hint: () => ({ nodeId: 1, leaderId: null, leaderNode: null }),
-      notLeader: () => new NotLeaderError(1, null, null),
-      forward: async () => undefined,
       responses: { copy: () => null, encode: () => new Uint8Array(0) },
-      codec: { encodeInto: () => undefined },
-      check: () => undefined,
-      stateMachine,
-      onInput: () => turns.schedule(),
+      addresses: new MemberAddresses(),
+      extensions: { current: {} },
+      scheduler: turns,
+      canHibernate: false,
     },
     { ...initial, ...found },
   );
@@ -52,18 +48,18 @@ async function makeKit(found: Partial<InitialState> = {}) {
     kit.batches.push(inputs.map(({ type }) => type));
     return control.answer();
   };
-  const turns: StepScheduler = new StepScheduler({
+  turns.start({
     group,
-    clock: time,
-    timers: time,
-    execute: (effect) => {
-      kit.effects.push(effect);
-      control.onEffect();
+    output: {
+      execute: (effect) => {
+        kit.effects.push(effect);
+        control.onEffect();
+      },
+      forward: async () => undefined,
     },
-    onTurn: () => {
+    afterStep: () => {
       kit.turns += 1;
     },
-    onFailure: (error) => kit.failures.push(error),
   });
   return { ...kit, kit, time, control, group, turns };
 }

@@ -64,10 +64,10 @@ describe('health', () => {
 
   test('reports NO_LEADER on a follower that cannot campaign', async () => {
     const { node, time } = await new ScriptedPeers().follow();
-    const { health } = node.runtime.context;
+    const { health } = node.runtime;
     assert.ok(health.read().reasons.every(({ code }) => code !== 'NO_LEADER'));
     node.runtime.group.post({ type: 'switch', tick: false, heartbeat: true, elect: false });
-    await time.advance(node.runtime.context.config.electionTimeoutMaxMs + 1);
+    await time.advance(node.runtime.env.config.electionTimeoutMaxMs + 1);
     assert.deepEqual(
       health.read().reasons.map(({ code }) => code),
       ['NO_LEADER'],
@@ -76,7 +76,8 @@ describe('health', () => {
 
   test('emits one event for a repeated reason, and keeps the reason until it is withdrawn', async () => {
     const { node } = await new ScriptedPeers().lead();
-    const { health, events } = node.runtime.context;
+    const { events } = node.runtime.env;
+    const { health } = node.runtime;
     const seen: NodeEvent[] = [];
     events.listen((event) => seen.push(event));
     health.state('NOT_MEMBER', 'reported by a component');

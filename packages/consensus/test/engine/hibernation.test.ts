@@ -14,7 +14,7 @@ async function idleGroup(group = new ReplicaGroup()): Promise<ReplicaGroup> {
 /** Holds the hibernation of a replica in `beforeHibernate` until the returned function is called. */
 function holdHibernation(group: ReplicaGroup, id: number): () => void {
   const { promise, resolve } = Promise.withResolvers<void>();
-  group.runtime(id).context.hooks.beforeHibernate = () => promise;
+  group.parts(id).hibernation.beforeHibernate = () => promise;
   return resolve;
 }
 
@@ -53,14 +53,14 @@ describe('hibernation', () => {
     assert.deepEqual([leader.isIdle, leader.hibernate()], [false, false]);
     await drive(group.time, written);
     await group.time.advance(group.config.heartbeatIntervalMs);
-    leader.context.hooks.canHibernate = () => false;
+    group.parts(1).hibernation.canHibernate = () => false;
     assert.deepEqual([leader.isIdle, leader.hibernate()], [true, false]);
   });
 
   test('does not start with a diverged state, or while a caller waits for a condition', async () => {
     const group = await idleGroup();
     const leader = group.runtime(1);
-    const waited = leader.context.waiters.until(() => false, 10);
+    const waited = leader.waiters.until(() => false, 10);
     assert.equal(leader.hibernate(), false);
     await group.time.run(waited);
     leader.group.applyQueue.isStateWrong = true;
@@ -75,7 +75,7 @@ describe('hibernation', () => {
     const steps: string[] = [];
     stateMachine.isDurable = true;
     await idleGroup(group);
-    group.runtime(2).context.hooks.beforeHibernate = async () => {
+    group.parts(2).hibernation.beforeHibernate = async () => {
       steps.push(`hook after ${logStore.writes.at(-1)}`);
     };
     stateMachine.gate.hold('apply');
@@ -93,7 +93,7 @@ describe('hibernation', () => {
   test('a follower that must stay awake elects a leader at once', async () => {
     const group = await idleGroup();
     const releases = [holdHibernation(group, 1), holdHibernation(group, 3)];
-    group.runtime(2).context.hooks.canHibernate = () => false;
+    group.parts(2).hibernation.canHibernate = () => false;
     group.runtime(1).hibernate();
     await group.time.runTurns();
     for (const release of releases) {
@@ -119,7 +119,7 @@ describe('hibernation', () => {
     const group = await idleGroup();
     const { writes } = group.parts(1).logStore;
     const count = writes.length;
-    group.runtime(1).context.hooks.beforeHibernate = () => Promise.reject(new Error('no space'));
+    group.parts(1).hibernation.beforeHibernate = () => Promise.reject(new Error('no space'));
     group.runtime(1).hibernate();
     await group.time.runTurns();
     assert.equal(group.runtime(1).stopped?.code, 'FATAL');

@@ -158,7 +158,7 @@ test('stops a bootstrapping node and rejects the call when its identity cannot b
   const cluster = new FakeCluster();
   const node = await cluster.add(1);
   node.logStore.gate.failNext('saveIdentity', BROKEN);
-  await assert.rejects(node.runtime.context.identity.join('cluster'), BROKEN);
+  await assert.rejects(node.runtime.identity.join('cluster'), BROKEN);
   await cluster.time.runTurns();
   assertFatal(node);
 });

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ticker } from '../../src/engine/step-scheduler.ts';
+import { fakeEnvironment } from '../support/fake-environment.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 function makeTicker(): { readonly time: FakeTime; readonly ticker: Ticker; readonly due: number[] } {
   const time = new FakeTime();
   const due: number[] = [];
-  return { time, ticker: new Ticker(time, time, () => due.push(time.nowMs())), due };
+  return { time, ticker: new Ticker(fakeEnvironment(time), time, () => due.push(time.nowMs())), due };
 }
 
 test('fires once when the deadline is due', async () => {
@@ -31,7 +32,7 @@ test('moves the timer for an earlier deadline but not for a later one', async ()
 test('reads pending I/O before it fires after a stall', async () => {
   const { time, ticker } = makeTicker();
   const order: string[] = [];
-  const stalled = new Ticker(time, time, () => order.push('deadline'));
+  const stalled = new Ticker(fakeEnvironment(time), time, () => order.push('deadline'));
   stalled.arm(100);
   time.spend(5000);
   time.io(() => order.push('heartbeat'));

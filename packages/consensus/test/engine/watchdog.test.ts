@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { storageTimeoutError } from '../../src/engine/storage-timeout.ts';
 import { Watchdog } from '../../src/engine/watchdog.ts';
+import { fakeEnvironment } from '../support/fake-environment.ts';
 import { RecordingObserver } from '../support/fake-ports.ts';
 import { FakeTime } from '../support/fake-time.ts';
+
+const TIMED_OUT = String(storageTimeoutError('write the log', 2000));
 
 function makeKit() {
   const time = new FakeTime();
@@ -14,27 +18,31 @@ function makeKit() {
     applyMs: null as number | null,
     slow: [] as string[],
     hangs: [] as number[],
-    lost: [] as number[],
+    lost: [] as string[],
     afterLost: (): void => undefined,
   };
-  const watchdog = new Watchdog({
-    clock: time,
-    timers: time,
-    observer,
-    intervalMs: 50,
-    diskHangMs: 600,
-    diskLostMs: 2000,
-    oldestWriteMs: () => kit.writeMs,
-    applyStartedMs: () => kit.applyMs,
-    onTick: () => undefined,
-    onSlow: (what, ms) => kit.slow.push(`${what} ${ms}`),
-    onDiskHang: () => kit.hangs.push(time.nowMs()),
-    onDiskLost: (ms) => {
-      kit.lost.push(ms);
-      kit.afterLost();
+  const config = { heartbeatIntervalMs: 50, electionTimeoutMaxMs: 600, storageTimeoutMs: 2000 };
+  const fail = (error: unknown): void => {
+    kit.lost.push(String(error));
+    kit.afterLost();
+  };
+  const env = fakeEnvironment(time, { config, observer, fail });
+  env.events.listen((event) => event.type === 'slow' && kit.slow.push(`${event.what} ${event.ms}`));
+  const applyQueue = {
+    get startedMs() {
+      return kit.applyMs;
     },
+  };
+  const watchdog = new Watchdog(env, {
+    group: { applyQueue, stepDown: () => kit.hangs.push(time.nowMs()) },
+    persister: {
+      get oldestWriteMs() {
+        return kit.writeMs;
+      },
+    },
+    builder: { isBuilding: false },
   });
-  watchdog.start();
+  watchdog.start(() => watchdog.reportDelays());
   return Object.assign(kit, { watchdog });
 }
 
@@ -70,7 +78,7 @@ test('times out a write after storageTimeoutMs, not counting time in which the p
   await kit.time.advance(1900);
   assert.deepEqual(kit.lost, []);
   await kit.time.advance(200);
-  assert.equal(kit.lost[0], 2000);
+  assert.equal(kit.lost[0], TIMED_OUT);
 });
 
 test('reports an apply that takes longer than an interval', async () => {
@@ -102,5 +110,5 @@ test('does not tick again after a callback has stopped it', async () => {
   kit.writeMs = 0;
   kit.afterLost = () => kit.watchdog.stop();
   await kit.time.advance(3000);
-  assert.deepEqual(kit.lost, [2000]);
+  assert.deepEqual(kit.lost, [TIMED_OUT]);
 });

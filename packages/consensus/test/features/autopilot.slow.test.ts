@@ -50,7 +50,8 @@ class ManagedCluster extends FakeCluster {
 
 test('retries a change that keeps failing, and logs the failure once', async (t) => {
   const cluster = await ManagedCluster.start([1], [2, 3]);
-  const { logger, group } = cluster.leader.runtime.context;
+  const { logger } = cluster.leader.runtime.env;
+  const { group } = cluster.leader.runtime;
   const warn = t.mock.method(logger, 'warn');
   const { mock } = t.mock.method(group.changes, 'changeMembership', () =>
     Promise.reject(new Error('injected failure')),

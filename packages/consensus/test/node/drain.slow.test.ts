@@ -66,11 +66,11 @@ test('times out and restores readiness if the quorum needs the node', async () =
   for (const { runtime } of [leader, follower]) {
     const drained = watch(drain(runtime, new Deadline(time, { timeoutMs: 5000 }, 0)));
     await time.advance(100);
-    assert.equal(runtime.context.health.read().ready, false);
+    assert.equal(runtime.health.read().ready, false);
     await time.advance(5000);
     assert.ok(drained.result?.status === 'rejected' && drained.result.reason instanceof TimeoutError);
     assert.match(drained.result.reason.message, /the other voters must form a healthy quorum/);
-    assert.deepEqual(runtime.context.health.read(), { ready: true, reasons: [] });
+    assert.deepEqual(runtime.health.read(), { ready: true, reasons: [] });
   }
   await drive(time, leader.propose('a'));
   await cluster.close();

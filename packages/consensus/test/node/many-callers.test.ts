@@ -23,7 +23,7 @@ test('shares one abort listener among writes, reads and waits, on leader and fol
 test('leaves no listener for a watch that is read once and abandoned', async (t) => {
   const cluster = await startCluster(t, { ids: [1] });
   const { raft } = cluster.node(1);
-  const add = t.mock.method(raft.runtime.context.waiters, 'add');
+  const add = t.mock.method(raft.runtime.waiters, 'add');
   await raft.watch().next();
   assert.equal(add.mock.callCount(), 0);
 });

@@ -43,7 +43,7 @@ function errorOf(code: ErrorCode): ConsensusError {
 async function askLeader(error: ConsensusError, type: 'propose' | 'read'): Promise<{ asked: number; isDone: boolean }> {
   const { node, network, time } = await new ScriptedPeers().follow();
   const { runtime } = node;
-  const { codec } = runtime.context;
+  const { codec } = runtime;
   const answer =
     type === 'read'
       ? ok('readIndex', NO_LOG_ID)

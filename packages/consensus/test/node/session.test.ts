@@ -55,7 +55,7 @@ describe('a client session', () => {
   test('is removed from the replicated state by close, and accepts no requests afterwards', async (t) => {
     const node = (await startCluster(t, { ids: [1] })).node(1);
     const hasSessions = async (): Promise<boolean> => {
-      const snapshot = await node.raft.runtime.context.stateMachine.snapshot();
+      const snapshot = await node.raft.runtime.stateMachine.snapshot();
       await snapshot.close();
       return snapshot.codecId.startsWith('client-sessions/');
     };

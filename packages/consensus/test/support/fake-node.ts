@@ -76,7 +76,7 @@ export class FakeNode {
       .withObserver(this.observer)
       .buildWith({ logStore, snapshotStore }, this.stateMachine, network);
     this.#node = await drive(time, starting);
-    this.runtime.context.events.listen((event) => this.events.push(event));
+    this.runtime.env.events.listen((event) => this.events.push(event));
     return this.runtime;
   }
 
@@ -205,7 +205,7 @@ export class FakeCluster extends NodeCluster<FakeNode> {
       await this.add(id);
     }
     const { runtime } = this.node(1);
-    await runtime.context.identity.join('cluster');
+    await runtime.identity.join('cluster');
     const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
     await drive(this.time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     runtime.group.post({ type: 'elect' });

@@ -7,10 +7,9 @@ import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import { wrapPlain } from '../../src/codec/session-bytes.ts';
 import { firstEntry } from '../../src/core/handler/change-membership.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { createReplicaHost } from '../../src/features/host/replica-host.ts';
+import type { HibernationHooks } from '../../src/engine/hibernation.ts';
+import { replicaProfile, SharedResources } from '../../src/node/runtime/replica-profile.ts';
 import { Runtime } from '../../src/node/runtime/runtime.ts';
-import type { ReplicaHost } from '../../src/node/runtime/runtime-deps.ts';
-import { MetricsRegistry } from '../../src/node/telemetry/metrics-registry.ts';
 import { addressOf, VIRTUAL_TIME_CONFIG } from './cluster.ts';
 import { basicNode, drive } from './fake-node.ts';
 import { RecordingLogger, RecordingObserver, SeededRandom, textCodec } from './fake-ports.ts';
@@ -23,7 +22,8 @@ export interface ReplicaParts {
   readonly logStore: FakeLogStore;
   readonly snapshotStore: FakeSnapshotStore;
   readonly stateMachine: FakeStateMachine & Partial<StateMachine<unknown, unknown>>;
-  readonly host: ReplicaHost;
+  readonly host: SharedResources;
+  readonly hibernation: HibernationHooks;
 }
 
 export class ReplicaGroup {
@@ -45,11 +45,12 @@ export class ReplicaGroup {
         logStore: new FakeLogStore(new MemLogStore(), basicNode(id).instanceId),
         snapshotStore: new FakeSnapshotStore(),
         stateMachine: new FakeStateMachine(),
-        host: createReplicaHost({
+        hibernation: {},
+        host: new SharedResources({
           clock: this.time,
-          timers: this.time,
+          turn: this.time,
           config: this.config,
-          metrics: new MetricsRegistry(new RecordingObserver()),
+          observer: new RecordingObserver(),
           hasDiskSpace: () => !this.fullDisks.has(id),
         }),
       });
@@ -86,8 +87,9 @@ export class ReplicaGroup {
     for (const nodeId of ids) {
       await drive(time, this.#runtimes.get(nodeId)?.shutdown() ?? Promise.resolve());
       const address = addressOf(nodeId);
-      const starting = Runtime.start({
-        ...this.parts(nodeId),
+      const { host, hibernation, ...stores } = this.parts(nodeId);
+      const deps = {
+        ...stores,
         nodeId,
         address,
         config,
@@ -97,9 +99,9 @@ export class ReplicaGroup {
         timers: time,
         random,
         logger,
-        observer: new RecordingObserver(),
         onStartProgress: () => undefined,
-      });
+      };
+      const starting = Runtime.start(deps, replicaProfile(host, config, hibernation));
       this.#runtimes.set(nodeId, await drive(time, starting));
     }
   }

@@ -24,7 +24,7 @@ export class ScriptedPeers {
   async form(): Promise<this> {
     const { node, network, time } = this;
     const { runtime } = { runtime: await node.start() };
-    await runtime.context.identity.join('cluster');
+    await runtime.identity.join('cluster');
     const nodes = new Map([1, 2, 3].map((id) => [id, basicNode(id)]));
     await drive(time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     for (const connection of network.connections) {

@@ -4,8 +4,8 @@ import { type ConsensusConfig, resolveConfig } from '../../src/base/config.ts';
 import { AdmissionControl, type AdmissionControlDeps } from '../../src/engine/calls/admission.ts';
 import { Calls } from '../../src/engine/calls/calls.ts';
 import type { LeaderHint } from '../../src/engine/calls/rejection-error.ts';
+import { fakeEnvironment } from './fake-environment.ts';
 import { basicNode } from './fake-node.ts';
-import { RecordingObserver } from './fake-ports.ts';
 import type { FakeTime } from './fake-time.ts';
 
 const HINT: LeaderHint = { nodeId: 1, leaderId: 2, leaderNode: basicNode(2) };
@@ -15,9 +15,9 @@ export function makeCalls(
   config: Partial<ConsensusConfig> = {},
   hint: () => LeaderHint = () => HINT,
 ): Calls {
-  const resolved = resolveConfig(config);
-  const admission = new AdmissionControl({ clock: time, config: resolved, ...SETTLED_LOG });
-  return new Calls({ clock: time, timers: time, config: resolved, admission, observer: new RecordingObserver(), hint });
+  const env = fakeEnvironment(time, { config: resolveConfig(config) });
+  const admission = new AdmissionControl(env, SETTLED_LOG);
+  return new Calls(env, { admission, hint });
 }
 
 /** A log whose entries are all applied and durable. */

@@ -23,10 +23,8 @@ export async function openState(machine: StateMachine<unknown, unknown>): Promis
 }
 
 /** The callbacks of an applier that nothing observes. */
-export const UNOBSERVED: Pick<ApplierDeps, 'snapshots' | 'claim' | 'onRequestFailed' | 'onApplied' | 'onEntryEnd'> = {
-  snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
+export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'onRequestFailed' | 'onApplied'> = {
   claim: () => null,
   onRequestFailed: () => undefined,
   onApplied: () => undefined,
-  onEntryEnd: () => undefined,
 };

@@ -76,7 +76,7 @@ export class Restores {
     if (restore === undefined) {
       return null;
     }
-    if (restore.seed !== node.context.nodeId) {
+    if (restore.seed !== node.env.nodeId) {
       return await this.#forward(restore.seed, args, deadline);
     }
     // This host has restarted since an earlier part.
@@ -120,7 +120,7 @@ export class Restores {
   /** Cancels the restores on this host, or on a lost one, whose client has failed. Their data is then erased. */
   async cancelAbandoned(): Promise<void> {
     const { node, catalogue } = this.#deps;
-    const { nodeId, clock } = node.context;
+    const { nodeId, clock } = node.env;
     for (const [id, upload] of this.#uploads) {
       if (!catalogue.state.restores.has(id)) {
         this.#uploads.delete(id);
@@ -155,11 +155,11 @@ export class Restores {
   }
 
   async #forward(seed: NodeId, args: ArgumentsOf<'write-restore'>, deadline: Deadline): ResultOf<'write-restore'> {
-    const { network, shared, codec } = this.#deps.replicas;
+    const { network, timers, codec } = this.#deps.replicas;
     const payload = codec.encodeRequest({ ...args, operation: 'write-restore' });
     const request = encodeRequest('call', { payload }, deadline.rest.timeoutMs);
     try {
-      const response = await withTimeout(shared.timers, deadline.rest, (signal) => network.call(seed, request, signal));
+      const response = await withTimeout(timers, deadline.rest, (signal) => network.call(seed, request, signal));
       if (response.type === 'failed') {
         throw fromRemoteFailure(response.error, { peerAddr: `host ${seed}`, mayHaveAppended: false });
       }

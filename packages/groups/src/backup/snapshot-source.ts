@@ -120,7 +120,8 @@ export class SnapshotSource {
 async function* partsOf(leader: Replica, limit: TimeLimit): Parts {
   await leader.node.ensureLinearizable(limit);
   leader.assertNotSealed();
-  const { hooks, random } = leader.runtime.context;
+  const { random } = leader.runtime.env;
+  const { hooks } = leader.runtime;
   const { applied, codecId, chunks, close } = await (hooks.copyState?.() ?? openStored(leader, limit));
   const { lastApplied: lastLogId, lastTimeMs } = applied;
   let snapshot: SnapshotInfo = { id: random.uniqueId(), codecId, lastLogId, lastTimeMs, sizeBytes: 0, checksum: 0 };
@@ -149,7 +150,7 @@ async function openStored({ runtime }: Replica, { signal }: TimeLimit): Promise<
   const { index } = runtime.appliedLogId;
   for (let buildCount = 0; ; buildCount += 1) {
     runtime.assertRunning();
-    const reader = await runtime.context.snapshotStore.latest();
+    const reader = await runtime.snapshotStore.latest();
     const isInPlace = reader?.snapshot.codecId.endsWith(IN_PLACE_FORMAT) === true;
     if (reader !== null && !isInPlace && reader.snapshot.meta.lastLogId.index >= index) {
       const { codecId, meta } = reader.snapshot;
@@ -161,7 +162,7 @@ async function openStored({ runtime }: Replica, { signal }: TimeLimit): Promise<
       const problem = isInPlace
         ? 'its snapshots do not contain its data'
         : "it cannot build one now; see the host's log";
-      throw new SnapshotError(`the replica on host ${runtime.context.nodeId} has no snapshot: ${problem}`);
+      throw new SnapshotError(`the replica on host ${runtime.env.nodeId} has no snapshot: ${problem}`);
     }
     await abortable(runtime.snapshots.builder.rebuild(), signal);
   }

@@ -36,13 +36,13 @@ export class Upload {
   }
 
   get idleMs(): number {
-    return this.#callCount > 0 ? 0 : this.#node.context.clock.nowMs() - this.#usedMs;
+    return this.#callCount > 0 ? 0 : this.#node.env.clock.nowMs() - this.#usedMs;
   }
 
   /** Ignores a part that has already been written. For the last one, it returns true once the replica is complete. */
   async write({ offset, bytes }: WritePart): Promise<boolean> {
-    const { nodeId, clock, config } = this.#node.context;
-    if (!this.#replicas.shared.hasDiskSpace()) {
+    const { nodeId, clock, config } = this.#node.env;
+    if (!this.#replicas.shared.diskSpace.hasSpace) {
       throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
     }
     this.#written = this.#written.then(async (writer) => {

@@ -35,7 +35,7 @@ async function startNode(context: TestContext, directory: string): Promise<Node>
 
 /** Sends a request with an explicit sequence number, as a client does when it retries. */
 const send = (node: Node, sessionId: number, number: number, acknowledgedUpTo = 0): Promise<unknown> => {
-  const payload = node.raft.runtime.context.codec.encodeForSession(5);
+  const payload = node.raft.runtime.codec.encodeForSession(5);
   putSessionHeader(payload, sessionId, number, acknowledgedUpTo);
   return node.raft.write(payload, {}, (_logId, response) => response);
 };

@@ -48,30 +48,30 @@ export class LogSource {
     if (this.#completeAtMs === null) {
       return null;
     }
-    return this.#node.raft.runtime.context.group.core.isLeader ? Math.round(nowMs() - this.#completeAtMs) : 0;
+    return this.#node.raft.runtime.group.core.isLeader ? Math.round(nowMs() - this.#completeAtMs) : 0;
   }
 
   /** Returns null until this node has applied everything that earlier leaders committed. */
   report({ lagMs, problem }: BackupStatus): Leadership | null {
-    const { appliedLogId, context } = this.#node.raft.runtime;
+    const { appliedLogId, health, group, identity, stopped } = this.#node.raft.runtime;
     this.#completeAtMs = nowMs() - lagMs;
     if (problem === null) {
-      context.health.withdraw('BACKUP_FAILS');
+      health.withdraw('BACKUP_FAILS');
     } else if (!this.#isFailing) {
       // Only the first failure is reported, because every change of the message would be logged.
-      context.health.state('BACKUP_FAILS', `the continuous backup fails, and is being retried: ${problem}`);
+      health.state('BACKUP_FAILS', `the continuous backup fails, and is being retried: ${problem}`);
     }
     this.#isFailing = problem !== null;
-    const { isLeader, term } = context.group.core;
-    const { clusterId } = context.identity.local;
-    const isCurrent = appliedLogId.term === term && context.stopped() === null;
+    const { isLeader, term } = group.core;
+    const { clusterId } = identity.local;
+    const isCurrent = appliedLogId.term === term && stopped === null;
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
   }
 
   /** Reads the applied batches that follow a point. */
   async read(after: Point): Promise<LogRead> {
-    const { appliedLogId, context } = this.#node.raft.runtime;
-    if (!context.group.core.hasEntry(after)) {
+    const { appliedLogId, group } = this.#node.raft.runtime;
+    if (!group.core.hasEntry(after)) {
       return { type: 'unavailable' };
     }
     try {
@@ -90,10 +90,10 @@ export class LogSource {
     const batches: LoggedBatch[] = [];
     let [point, bytes] = [after, 0];
     for (let index = after.index + 1; bytes < SEGMENT_BYTES; ) {
-      const { requests, nextIndex } = await log.read(index, { timeoutMs: runtime.context.config.storageTimeoutMs });
+      const { requests, nextIndex } = await log.read(index, { timeoutMs: runtime.env.config.storageTimeoutMs });
       for (const { logId, timeMs, payload } of requests) {
         // Safe: the state machine validates every request.
-        const { batch } = decodeEnvelope(runtime.context.codec.decodeRequest(payload) as Uint8Array);
+        const { batch } = decodeEnvelope(runtime.codec.decodeRequest(payload) as Uint8Array);
         if (batch.byteLength > 0) {
           batches.push({ index: logId.index, timeMs, batch });
         }

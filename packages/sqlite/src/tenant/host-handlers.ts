@@ -40,7 +40,7 @@ export async function serveHost({ kindNames, ...options }: ThreadHostOptions, de
   const host = await startHost({ ...options, kinds: Object.fromEntries(kindNames.map((name) => [name, kind])) });
   const { runtime } = host.parts.node.raft;
   runtime.assertRunning();
-  runtime.context.events.listen((event) => {
+  runtime.env.events.listen((event) => {
     void deps.call('emit', ['error' in event ? { ...event, error: serializeError(event.error) } : event]);
     if (event.type === 'stopped' && event.error !== null) {
       deps.onFatal();
@@ -152,7 +152,7 @@ function watchCatalogue(host: Host, onChange: () => void): () => void {
       onChange();
     }
   };
-  runtime.context.waiters.add(report);
+  runtime.waiters.add(report);
   return report;
 }
 

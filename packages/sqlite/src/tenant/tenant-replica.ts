@@ -83,7 +83,8 @@ export class TenantReplica extends InPlaceState {
   }
 
   #attach(node: ConsensusNode<Uint8Array, ApplyOutcome>): void {
-    const { hooks, fail } = node.raft.runtime.context;
+    const { fail } = node.raft.runtime.env;
+    const { hooks } = node.raft.runtime;
     this.#stopListening?.();
     // A request consists of raw pages, with which a caller could bypass every check of its SQL.
     hooks.prepareRequest = () =>

@@ -42,9 +42,9 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
       stateMachine,
     });
     const { handlers, lease, backup } = serveNode(node, { file, stateMachine, onFatal });
-    const { observer } = node.raft.runtime.context;
-    observer.writeLeaseHeldMs = () => lease.heldMs;
-    observer.backupLagMs = () => backup.lagMs;
+    const { registry } = node.raft.runtime;
+    registry.writeLeaseHeldMs = () => lease.heldMs;
+    registry.backupLagMs = () => backup.lagMs;
     return handlers;
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
@@ -62,16 +62,16 @@ export function serveNode(
   node: ConsensusNode<Uint8Array, ApplyOutcome>,
   { file, stateMachine, retain, onFatal }: NodeParts,
 ): { readonly handlers: Handlers; readonly lease: LeaseRenewer; readonly backup: LogSource } {
-  const { context } = node.raft.runtime;
-  const donor = new Donor(file, { nodeId: node.nodeId, idleMs: context.config.snapshotTimeoutMs, retain });
+  const { runtime } = node.raft;
+  const donor = new Donor(file, { nodeId: node.nodeId, idleMs: runtime.env.config.snapshotTimeoutMs, retain });
   node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
-  const lease = new LeaseRenewer(node, context);
+  const lease = new LeaseRenewer(node, { ...runtime.env, health: runtime.health });
   const backup = new LogSource(node);
   const onStop = (): void => {
     lease.stop();
     stateMachine.stop();
     donor.close();
-    if (context.stopped()?.code === 'FATAL') {
+    if (runtime.stopped?.code === 'FATAL') {
       onFatal?.();
     }
   };

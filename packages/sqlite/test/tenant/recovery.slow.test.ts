@@ -85,7 +85,7 @@ test('with too little disk space, writes and new tenants fail with NO_SPACE, and
   await insert(await shops.open(1, 'a'), 'old');
   await shops.host(1).shutdown();
   const host = await shops.start(1, { config: { ...CONFIG, minFreeDiskBytes: Number.MAX_SAFE_INTEGER } });
-  await until(() => !host.parts.replicas.shared.hasDiskSpace(), 'the measurement');
+  await until(() => !host.parts.replicas.shared.diskSpace.hasSpace, 'the measurement');
   const database = await shops.open(1, 'a');
   await assert.rejects(insert(database, 'new'), { code: 'NO_SPACE' });
   await assert.rejects(shops.open(1, 'b'), { code: 'NO_SPACE' });

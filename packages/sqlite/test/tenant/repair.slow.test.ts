@@ -48,7 +48,7 @@ function corruptValue(path: string, text: string): void {
 }
 
 function countOf(shops: Shops, id: number, name: string): number {
-  return shops.host(id).parts.node.raft.runtime.context.observer.counts.get(name) ?? 0;
+  return shops.host(id).parts.node.raft.runtime.registry.counts.get(name) ?? 0;
 }
 
 test('a host that returns gets the file of a tenant that has hibernated meanwhile, without any call', async (t) => {

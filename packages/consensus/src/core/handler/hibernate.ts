@@ -24,7 +24,7 @@ import type { Core } from '../state.ts';
 /** Makes a leader that has no work left step down, and then tells its peers. Does nothing on any other node. */
 export function startHibernation(core: Core): void {
   const { role, log } = core.state;
-  if (!core.options.isReplica || role.name !== 'leader' || !isQuiescent(core, role.leader)) {
+  if (!core.options.canHibernate || role.name !== 'leader' || !isQuiescent(core, role.leader)) {
     return;
   }
   const { term, progress } = role.leader;
@@ -62,7 +62,7 @@ function needsNothing({ state, options, time }: Core, progress: Progress): boole
 export function handleHibernate(core: Core, from: NodeId, { last }: Hibernate): void {
   const { leaderId, log, installing, hardState } = core.state;
   const isComplete = isSameLogId(log.lastLogId(), last) && installing === null && hardState.lostUpTo === null;
-  if (core.options.isReplica && leaderId === from && isComplete) {
+  if (core.options.canHibernate && leaderId === from && isComplete) {
     commitTo(core, last.index);
     enterHibernation(core);
   }

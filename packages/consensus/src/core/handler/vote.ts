@@ -98,7 +98,7 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
   const term = granted ? request.term : hardState.term;
   const { lostUpTo } = hardState;
   core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId(), lostUpTo }, replyId);
-  if (core.options.isReplica) {
+  if (core.options.canHibernate) {
     helpToWake(core, from, request, granted);
   }
 }

@@ -1,12 +1,11 @@
 /** Applies committed entries in order, in time slices that keep the event loop responsive. */
 
 import { types } from 'node:util';
+import type { Environment } from '../../base/environment.ts';
 import { CorruptionError } from '../../base/errors.ts';
 import { FailedRequest } from '../../base/ports/apply-function.ts';
-import type { Clock, Timers } from '../../base/ports/clock.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
-import type { Observer } from '../../base/ports/telemetry.ts';
 import { Slices } from '../../base/slices.ts';
 import { type Entry, lastIndexOf } from '../../core/entry.ts';
 import { type LogId, type LogIndex, logId } from '../../core/ids.ts';
@@ -32,26 +31,20 @@ export interface BatchReceiver {
   onResult(position: number, logId: LogId, response: unknown, nowMs: number): void;
 }
 
+/** The applier also replays the log at startup, before the node has an environment. */
+type ApplierEnvironment = Pick<Environment, 'clock' | 'timers' | 'observer' | 'fail'>;
+
 export interface ApplierDeps {
   readonly stateMachine: Pick<ReplicatedState, 'apply'>;
   readonly codec: Codec<unknown, unknown>;
   readonly logStore: Pick<LogStore, 'read'>;
   readonly cache: Pick<LogCache, 'borrow'>;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  /** Records the duration of `apply` calls. Absent while the log is replayed at startup. */
-  readonly observer?: Observer;
-  readonly snapshots: () => SnapshotBarrier;
   /** Called once for each entry of any kind, in log order, before its first request is applied. */
   readonly claim: (entry: Entry) => BatchReceiver | null;
   /** Called for each request for which the application threw. */
   readonly onRequestFailed: (logId: LogId, failed: FailedRequest) => void;
   /** Called after each call of `apply` with the last applied index, which may be within an entry. */
   readonly onApplied: (logId: LogId) => void;
-  /** Called after `onApplied` if that completed an entry, with the entry's last and first index. */
-  readonly onEntryEnd: (lastIndex: LogIndex, firstIndex: LogIndex) => void;
-  /** The state machine or the log store failed. No further entry is applied. */
-  readonly onFailure: (error: unknown) => void;
 }
 
 /** Lets the snapshot builder capture the state at the end of an exact entry. */
@@ -60,7 +53,15 @@ export interface SnapshotBarrier {
   readonly nextIndex: LogIndex;
   /** Nothing is applied until this resolves. It never rejects. */
   readonly barrier: Promise<void> | null;
+  /** Called after `ApplierDeps.onApplied` if that completed an entry, with the entry's last and first index. */
+  onEntryEnd(lastIndex: LogIndex, firstIndex: LogIndex): void;
 }
+
+const NO_SNAPSHOTS: SnapshotBarrier = {
+  nextIndex: Number.POSITIVE_INFINITY,
+  barrier: null,
+  onEntryEnd: () => undefined,
+};
 
 interface ClaimedPart extends EntryPart {
   readonly receiver: BatchReceiver | null;
@@ -68,11 +69,13 @@ interface ClaimedPart extends EntryPart {
 
 export class Applier {
   readonly queue: ApplyQueue;
+  readonly #env: ApplierEnvironment;
   readonly #deps: ApplierDeps;
   readonly #slices: Slices;
   readonly #size = new CallSizer();
   readonly #committed: CommittedEntries;
   readonly #capture: Capture = (response) => captureResponse(this.#deps.codec, response);
+  #snapshots = NO_SNAPSHOTS;
   #isRunning = false;
   #isPaused = false;
   #isStopped = false;
@@ -83,11 +86,17 @@ export class Applier {
   /** The last reading of the clock. */
   #nowMs = 0;
 
-  constructor(deps: ApplierDeps, queue: ApplyQueue) {
+  constructor(env: ApplierEnvironment, deps: ApplierDeps, queue: ApplyQueue) {
+    this.#env = env;
     this.#deps = deps;
     this.queue = queue;
-    this.#slices = new Slices(deps.clock, deps.timers);
+    this.#slices = new Slices(env.clock, env.timers);
     this.#committed = new CommittedEntries(deps.cache, deps.logStore);
+  }
+
+  /** Call it before anything is applied. Snapshots pause and resume the applier, so they are constructed later. */
+  attach(snapshots: SnapshotBarrier): void {
+    this.#snapshots = snapshots;
   }
 
   /** Continues if entries were waiting for this node's log to become durable. */
@@ -104,7 +113,7 @@ export class Applier {
       return;
     }
     this.#isRunning = true;
-    const nowMs = this.#deps.clock.nowMs();
+    const nowMs = this.#env.clock.nowMs();
     this.#slices.begin(nowMs);
     this.#run(nowMs);
   }
@@ -155,7 +164,7 @@ export class Applier {
    * Runs synchronously as long as the entries are cached and the state machine is synchronous. The clock is read as
    * rarely as possible, because that is a significant part of the cost of a small request.
    */
-  #run(nowMs: number = this.#deps.clock.nowMs()): void {
+  #run(nowMs: number = this.#env.clock.nowMs()): void {
     this.#nowMs = nowMs;
     try {
       while (this.#hasMore) {
@@ -177,7 +186,7 @@ export class Applier {
   }
 
   #isSliceOver(): boolean {
-    this.#nowMs = this.#deps.clock.nowMs();
+    this.#nowMs = this.#env.clock.nowMs();
     return this.#slices.isOverAt(this.#nowMs);
   }
 
@@ -187,7 +196,7 @@ export class Applier {
 
   /** If this returns a promise, it must be awaited before anything else is applied. */
   #applyNext(): Promise<void> | null {
-    const { nextIndex, barrier } = this.#deps.snapshots();
+    const { nextIndex, barrier } = this.#snapshots;
     if (barrier !== null) {
       return barrier;
     }
@@ -247,7 +256,7 @@ export class Applier {
       needsResponses ||= receiver?.needsResponses === true;
     }
     const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null);
-    this.#nowMs = this.#deps.clock.nowMs();
+    this.#nowMs = this.#env.clock.nowMs();
     // Only the synchronous part is measured, because the event loop is free while a promise is pending.
     this.#size.record(requests, this.#nowMs - startedMs);
     if (types.isPromise(results)) {
@@ -262,7 +271,7 @@ export class Applier {
    */
   async #finishLater(parts: readonly ClaimedPart[], results: Promise<readonly unknown[]>): Promise<void> {
     const ready = await results;
-    this.#finish(parts, ready, this.#deps.clock.nowMs());
+    this.#finish(parts, ready, this.#env.clock.nowMs());
     if (this.#isPaused || this.#isStopped) {
       return;
     }
@@ -271,7 +280,7 @@ export class Applier {
 
   #finish(parts: readonly ClaimedPart[], results: readonly unknown[], nowMs: number): void {
     if (this.queue.startedMs !== null) {
-      this.#deps.observer?.record('apply.ms', nowMs - this.queue.startedMs);
+      this.#env.observer.record('apply.ms', nowMs - this.queue.startedMs);
     }
     this.queue.startedMs = null;
     let offset = 0;
@@ -296,14 +305,14 @@ export class Applier {
     this.#deps.onApplied(this.queue.applied);
     if (this.#unfinished === null) {
       resolveAll(this.#entryEndWaiters);
-      this.#deps.onEntryEnd(this.queue.applied.index, firstIndex);
+      this.#snapshots.onEntryEnd(this.queue.applied.index, firstIndex);
     }
   }
 
   #fail(error: unknown): void {
     this.#isStopped = true;
     this.#becomeIdle();
-    this.#deps.onFailure(error);
+    this.#env.fail(error);
   }
 
   #becomeIdle(): void {

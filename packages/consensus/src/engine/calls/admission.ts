@@ -30,10 +30,9 @@
  */
 
 import type { ByteBudget } from '../../base/byte-budget.ts';
-import type { ConsensusConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import { BusyError } from '../../base/errors.ts';
 import { Lag } from '../../base/lag.ts';
-import type { Clock } from '../../base/ports/clock.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } from './load-estimators.ts';
 
@@ -63,8 +62,6 @@ export class Ticket {
 export type CallerLocation = 'here' | 'passing' | 'elsewhere';
 
 export interface AdmissionControlDeps {
-  readonly clock: Clock;
-  readonly config: Pick<ConsensusConfig, 'maxUncommittedBytes' | 'maxQueueDelayMs'>;
   /**
    * The last index that is both applied and durable on this node. Later entries count even if no caller waits for them.
    */
@@ -102,6 +99,7 @@ const REJECTION_CACHE_MS = 10;
 const LEADER_SHARE = 0.25;
 
 export class AdmissionControl {
+  readonly #env: Environment;
   readonly #deps: AdmissionControlDeps;
   readonly #throughput: ThroughputEstimator;
   readonly #overload: OverloadDetector;
@@ -118,10 +116,11 @@ export class AdmissionControl {
   #cachedRejection: { readonly error: BusyError; readonly untilMs: number; readonly isFromLeader: boolean } | null =
     null;
 
-  constructor(deps: AdmissionControlDeps) {
+  constructor(env: Environment, deps: AdmissionControlDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#overload = new OverloadDetector(deps.config.maxQueueDelayMs);
-    this.#throughput = new ThroughputEstimator(deps.config.maxQueueDelayMs);
+    this.#overload = new OverloadDetector(env.config.maxQueueDelayMs);
+    this.#throughput = new ThroughputEstimator(env.config.maxQueueDelayMs);
   }
 
   /**
@@ -133,7 +132,7 @@ export class AdmissionControl {
 
   /** The cached rejection, if it is still valid. */
   get rejection(): BusyError | null {
-    if (this.#cachedRejection !== null && this.#deps.clock.nowMs() >= this.#cachedRejection.untilMs) {
+    if (this.#cachedRejection !== null && this.#env.clock.nowMs() >= this.#cachedRejection.untilMs) {
       this.#cachedRejection = null;
     }
     return this.#cachedRejection?.error ?? null;
@@ -147,7 +146,7 @@ export class AdmissionControl {
   enter(
     ticket: Ticket,
     timeoutMs: number,
-    nowMs: number = this.#deps.clock.nowMs(),
+    nowMs: number = this.#env.clock.nowMs(),
     caller: CallerLocation = 'here',
   ): Ticket {
     const isOwn = caller !== 'elsewhere';
@@ -158,7 +157,7 @@ export class AdmissionControl {
     const isQueue = this.#ownCount >= QUEUE_MIN || (this.#ownCount > 0 && this.#bytes >= QUEUE_BYTES_MIN);
     const isKeptShort = isSustained && isOwn && isQueue;
     const isTooLong =
-      delayMs > this.#deps.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#throughput.shortQueueMs);
+      delayMs > this.#env.config.maxQueueDelayMs || (isKeptShort && delayMs > this.#throughput.shortQueueMs);
     const error =
       this.#checkCapacity(bytes) ?? this.#checkLogLag(nowMs) ?? (isTooLong ? queueDelayError(delayMs) : null);
     if (error !== null) {
@@ -200,7 +199,7 @@ export class AdmissionControl {
 
   onApplied(appliedIndex: LogIndex, committedIndex: LogIndex): void {
     if (appliedIndex < committedIndex) {
-      const nowMs = this.#deps.clock.nowMs();
+      const nowMs = this.#env.clock.nowMs();
       this.#applyRate.onApplied(nowMs, appliedIndex, committedIndex);
       this.#applyLag.note(nowMs, appliedIndex, committedIndex);
     } else {
@@ -211,7 +210,7 @@ export class AdmissionControl {
 
   /** The leader rejected a forwarded proposal. For a short time, this node rejects proposals on the leader's behalf. */
   onLeaderBusy(error: BusyError): void {
-    const { clock, config } = this.#deps;
+    const { clock, config } = this.#env;
     // A few callers are no burden for the leader, and it may have rejected one only because of its short deadline.
     if (error.retryAfterMs !== null && this.#count >= QUEUE_MIN) {
       const nowMs = clock.nowMs();
@@ -229,7 +228,7 @@ export class AdmissionControl {
    * this one would wait in the leader's queue as well.
    */
   overdue({ sinceMs }: Ticket, nowMs: number): BusyError | null {
-    const share = (nowMs - sinceMs) / this.#deps.config.maxQueueDelayMs;
+    const share = (nowMs - sinceMs) / this.#env.config.maxQueueDelayMs;
     const isOverdue =
       this.#leaderBusyMs >= sinceMs ? share > LEADER_SHARE : share > 1 && this.#overload.isSustained(nowMs);
     return isOverdue ? this.#lastRejection : null;
@@ -240,7 +239,7 @@ export class AdmissionControl {
     const queueMs = isSustained ? this.#throughput.msFor(this.#count) : this.#throughput.expectedMs(nowMs, this.#count);
     // Under a sustained overload, a node this far behind may never catch up, so it rejects even a few proposals.
     const behindMs = isSustained && caller === 'here' ? this.#applyLag.ageMs(nowMs) : 0;
-    if (behindMs > this.#deps.config.maxQueueDelayMs) {
+    if (behindMs > this.#env.config.maxQueueDelayMs) {
       return behindMs;
     }
     if (this.#count < FEW_CALLERS) {
@@ -248,16 +247,17 @@ export class AdmissionControl {
     }
     // A lagging node responds in large batches, which looks like high throughput. Admit only a few proposals until one
     // of them completes in time.
-    const isLate = isSustained && this.#lastLatencyMs > this.#deps.config.maxQueueDelayMs;
+    const isLate = isSustained && this.#lastLatencyMs > this.#env.config.maxQueueDelayMs;
     const applyMs =
       caller === 'passing'
         ? 0
-        : this.#applyRate.msUntil(this.#deps.log.lastIndex, nowMs - this.#deps.config.maxQueueDelayMs);
+        : this.#applyRate.msUntil(this.#deps.log.lastIndex, nowMs - this.#env.config.maxQueueDelayMs);
     return Math.max(queueMs, applyMs, isLate ? this.#lastLatencyMs : 0);
   }
 
   #checkCapacity(bytes: number): BusyError | null {
-    const { config, budget } = this.#deps;
+    const { config } = this.#env;
+    const { budget } = this.#deps;
     const waitingBytes = this.bytes;
     const limitBytes = Math.min(config.maxUncommittedBytes, budget?.shareOf(this.#bytes) ?? config.maxUncommittedBytes);
     if (this.#count >= WAITING_REQUESTS_MAX) {
@@ -277,7 +277,8 @@ export class AdmissionControl {
   }
 
   #checkLogLag(nowMs: number): BusyError | null {
-    const { config, log, settledIndex } = this.#deps;
+    const { config } = this.#env;
+    const { log, settledIndex } = this.#deps;
     const settled = settledIndex();
     this.#logLag.note(nowMs, settled, log.lastIndex);
     const entries = log.lastIndex - settled;

@@ -4,13 +4,11 @@
  */
 
 import { whenAborted } from '../../base/abort.ts';
-import type { ConsensusConfig } from '../../base/config.ts';
 import type { TimeLimit } from '../../base/deadline.ts';
 import { Deadlines } from '../../base/deadlines.ts';
+import type { Environment } from '../../base/environment.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../../base/errors.ts';
 import { IndexQueue } from '../../base/index-queue.ts';
-import type { Clock, Timers } from '../../base/ports/clock.ts';
-import type { Observer } from '../../base/ports/telemetry.ts';
 import { SerialMap } from '../../base/serial-map.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
@@ -69,11 +67,7 @@ export class Call extends Ticket {
 }
 
 export interface CallsDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly config: Pick<ConsensusConfig, 'maxPendingReads'>;
   readonly admission: AdmissionControl;
-  readonly observer: Observer;
   readonly hint: () => LeaderHint;
 }
 
@@ -88,6 +82,7 @@ const CHANGES_MAX = 1024;
 const SWEPT_PER_MS = 500;
 
 export class Calls {
+  readonly #env: Environment;
   readonly #deps: CallsDeps;
   readonly #deadlines: Deadlines;
   readonly #calls = new SerialMap<Call>();
@@ -100,14 +95,15 @@ export class Calls {
   #stopped: Error | null = null;
   #rejection: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
 
-  constructor(deps: CallsDeps) {
+  constructor(env: Environment, deps: CallsDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#deadlines = new Deadlines(deps.clock, deps.timers, (nowMs) => this.#expire(nowMs));
+    this.#deadlines = new Deadlines(env.clock, env.timers, (nowMs) => this.#expire(nowMs));
   }
 
   /** Registers a call and passes it to `start`, which begins the work. If `start` throws, the call is rejected. */
   wait<T>(kind: CallKind, limit: TimeLimit, start: (call: Call) => void): Promise<T> {
-    const call = new Call(kind, limit, limit.deadlineMs === undefined ? this.#deps.clock.nowMs() : 0);
+    const call = new Call(kind, limit, limit.deadlineMs === undefined ? this.#env.clock.nowMs() : 0);
     const promise = this.promise<T>(call);
     try {
       if (this.open(call, limit.signal)) {
@@ -170,7 +166,7 @@ export class Calls {
     if (this.#rejection?.error !== error) {
       this.#rejection = { error, promise: Promise.reject(error) };
     }
-    this.#deps.observer.count('request.failed.BUSY', 1);
+    this.#env.observer.count('request.failed.BUSY', 1);
     // Node.js tracks every promise that is rejected before it has a handler. A derived promise rejects later, which
     // avoids that cost.
     return this.#rejection.promise.then();
@@ -284,13 +280,13 @@ export class Calls {
   /** Counts failed proposals and reads by error code. */
   #countFailure({ kind: { countedAs }, count }: Call, error: unknown): void {
     if (countedAs === 'read' || countedAs === 'request') {
-      this.#deps.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, count);
+      this.#env.observer.count(`${countedAs}.failed.${ConsensusError.is(error) ? error.code : 'ABORTED'}`, count);
     }
   }
 
   #requireCapacity({ countedAs }: CallKind): void {
     const { read, change } = this.#counts;
-    if (countedAs === 'read' && read >= this.#deps.config.maxPendingReads) {
+    if (countedAs === 'read' && read >= this.#env.config.maxPendingReads) {
       throw new BusyError('maxPendingReads', `overloaded: ${read} reads are pending; retry later`);
     }
     if (countedAs === 'change' && change >= CHANGES_MAX) {
@@ -325,7 +321,8 @@ export class Calls {
     if (call.kind.countedAs !== undefined) {
       this.#counts[call.kind.countedAs] -= call.count;
     }
-    const { admission, clock, observer } = this.#deps;
+    const { clock, observer } = this.#env;
+    const { admission } = this.#deps;
     const respondedMs = isResolved && call.kind.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
     if (respondedMs !== null) {
       observer.record('propose.ms', respondedMs - call.deadlineMs + call.timeoutMs);

@@ -11,8 +11,8 @@
  */
 
 import type { ConsensusConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
-import type { Clock, Timers } from '../../base/ports/clock.ts';
 import type { RemoteFailure } from '../../base/ports/network.ts';
 import { isLeaderChange, sleep } from '../../base/retry.ts';
 import { type BatchTag, requestsOf, tagOf } from '../../codec/batch.ts';
@@ -25,34 +25,33 @@ import { EncodedResponse, RejectedResult, type ResultCodec } from '../apply/resu
 import type { CoreView, Group } from '../group.ts';
 import { Batch } from './batch-tracker.ts';
 import { Call, type Calls } from './calls.ts';
+import type { Forwarder } from './forwarder.ts';
 import { type LocalBatch, type Proposal, type QueuedBatch, REQUEST, reusable } from './proposals.ts';
 
 type ForwardRequest = RequestOf<'forward'>;
 type Decision = ResponseOf<'forward'>;
 
 export interface BatchSenderDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly config: Pick<ConsensusConfig, 'heartbeatIntervalMs'>;
   readonly group: Pick<Group, 'core' | 'calls' | 'admission' | 'proposals' | 'batches' | 'reads'>;
-  /** Calls `forward` on the current leader, once. */
-  readonly call: (request: ForwardRequest, timeoutMs: number) => Promise<Decision>;
-  readonly stopSignal: AbortSignal;
+  readonly forwarder: Pick<Forwarder, 'call'>;
 }
 
 /** The follower's side. */
 export class BatchSender {
+  readonly #env: Environment;
   readonly #deps: BatchSenderDeps;
   /** The sequence numbers of the batches that may still be sent, in ascending order. */
   readonly #sending: number[] = [];
 
-  constructor(deps: BatchSenderDeps) {
+  constructor(env: Environment, deps: BatchSenderDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
-  /** See `ProposalsDeps.forward`. */
+  /** See `StepOutput.forward`. */
   async send(batch: LocalBatch): Promise<void> {
-    const { timers, config, group, stopSignal } = this.#deps;
+    const { timers, config, stopSignal } = this.#env;
+    const { group } = this.#deps;
     const { core, batches } = group;
     const isWorthResending = (): boolean =>
       batch.firstIndex === null && batch.term === core.term && batch.isAwaited && batches.has(batch);
@@ -75,7 +74,8 @@ export class BatchSender {
 
   /** Returns false if the leader may or may not have the batch. */
   async #attempt(batch: LocalBatch, isFirst: boolean): Promise<boolean> {
-    const { clock, group, call } = this.#deps;
+    const { clock } = this.#env;
+    const { group, forwarder } = this.#deps;
     const { term, payload, count, proposals } = batch;
     const trace = proposals[0]?.route.trace;
     const wantsResults = trace !== undefined || proposals.some(({ route }) => !route.waitsForApply);
@@ -83,9 +83,10 @@ export class BatchSender {
     const deadlineMs = proposals.reduce((latest, each) => Math.max(latest, each.deadlineMs), 0);
     const timeoutMs = Math.max(1, Math.ceil(deadlineMs - clock.nowMs()));
     batch.isForwarding = true;
-    const outcome = await call({ term, batch: payload, count, oldestSequence, wantsResults, trace }, timeoutMs).catch(
-      (error: unknown) => ({ thrown: error }),
-    );
+    const request: ForwardRequest = { term, batch: payload, count, oldestSequence, wantsResults, trace };
+    const outcome = await forwarder
+      .call('forward', request, { timeoutMs })
+      .catch((error: unknown) => ({ thrown: error }));
     batch.isForwarding = false;
     let isDecided = true;
     if (!('thrown' in outcome)) {
@@ -176,8 +177,6 @@ function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): Cons
 }
 
 export interface ForwardHandlerDeps {
-  readonly clock: Clock;
-  readonly config: ConsensusConfig;
   readonly group: Group;
   readonly responses: ResultCodec;
   /** Like `ProposalsDeps.check`, for one whole request. */
@@ -201,11 +200,13 @@ const LAG_MARGIN_BYTES: number = 1024 * 1024;
 
 /** The leader's side. */
 export class ForwardHandler {
+  readonly #env: Environment;
   readonly #deps: ForwardHandlerDeps;
   #term: Term = 0;
   readonly #decisions = new Map<string, Decisions>();
 
-  constructor(deps: ForwardHandlerDeps) {
+  constructor(env: Environment, deps: ForwardHandlerDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
@@ -247,7 +248,8 @@ export class ForwardHandler {
   }
 
   async #decide(tag: BatchTag, request: ForwardRequest, { timeoutMs }: CallContext): Promise<Decision> {
-    const { clock, config, group, responses } = this.#deps;
+    const { clock, config } = this.#env;
+    const { group, responses } = this.#deps;
     const { calls, proposals, core } = group;
     const requests = requestsOf(request.batch, request.count, invalidBatch);
     const { byteLength } = request.batch;

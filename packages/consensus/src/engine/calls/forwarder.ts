@@ -1,7 +1,7 @@
 /** Calls methods on the current leader, and ends the calls that a leader change or a partition has left hanging. */
 
-import type { ConsensusConfig } from '../../base/config.ts';
 import { type TimeLimit, withTimeout } from '../../base/deadline.ts';
+import type { Environment } from '../../base/environment.ts';
 import {
   ConsensusError,
   IndeterminateError,
@@ -9,8 +9,6 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../base/errors.ts';
-import type { Clock, Timers } from '../../base/ports/clock.ts';
-import type { PeerConnection } from '../../base/ports/network.ts';
 import type { Tracing } from '../../base/ports/telemetry.ts';
 import { isIdentityMismatch } from '../../base/retry.ts';
 import {
@@ -23,20 +21,13 @@ import {
   unwrapResponse,
 } from '../../codec/rpc/methods.ts';
 import type { NodeId } from '../../core/ids.ts';
+import type { Group } from '../group.ts';
+import type { Peers } from '../replication/peers.ts';
 import type { Proposals } from './proposals.ts';
-import type { LeaderHint } from './rejection-error.ts';
 
 export interface ForwarderDeps {
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly proposals: Pick<Proposals, 'tick'>;
-  readonly config: Pick<ConsensusConfig, 'electionTimeoutMinMs' | 'heartbeatIntervalMs'>;
-  readonly hint: () => LeaderHint;
-  readonly connection: (peer: NodeId) => PeerConnection | null;
-  /** When this node last received a message from its leader or, as leader, from a quorum; `null` without a leader. */
-  readonly contactMs: () => number | null;
-  /** Called when a call ends whose target is no longer the leader, so that an unneeded connection can be closed. */
-  readonly onFormerLeaderCallEnd: () => void;
+  readonly group: Pick<Group, 'leaderHint' | 'leaderContactMs'> & { readonly proposals: Pick<Proposals, 'tick'> };
+  readonly peers: Pick<Peers, 'connection' | 'retain' | 'release'>;
 }
 
 /** A call in flight. */
@@ -52,6 +43,7 @@ interface LeaderCall {
 export class Forwarder {
   /** `null` unless `traceRequests` is active on this node. */
   tracing: Tracing | null = null;
+  readonly #env: Environment;
   readonly #deps: ForwarderDeps;
   readonly #inFlight = new Set<LeaderCall>();
   /** The `reject` functions of the promises that `untilIsolated` returned, and when each call began. */
@@ -61,16 +53,12 @@ export class Forwarder {
   #lastContactMs: number;
   #lastTickMs: number;
 
-  constructor(deps: ForwarderDeps) {
-    const { clock } = deps;
+  constructor(env: Environment, deps: ForwarderDeps) {
+    const { clock } = env;
+    this.#env = env;
     this.#deps = deps;
     this.#lastContactMs = clock.nowMs();
     this.#lastTickMs = clock.nowMs();
-  }
-
-  /** True while a response from `peer` is outstanding. Its connection must stay open, even if it has left the cluster. */
-  hasCallsTo(peer: NodeId): boolean {
-    return [...this.#inFlight].some(({ leaderId }) => leaderId === peer);
   }
 
   /**
@@ -83,10 +71,11 @@ export class Forwarder {
     request: RequestOf<Name>,
     options: TimeLimit,
   ): Promise<ResponseOf<Name>> {
-    const { timers, hint, connection, onFormerLeaderCallEnd } = this.#deps;
+    const { timers } = this.#env;
+    const { group, peers } = this.#deps;
     options.signal?.throwIfAborted();
-    const { nodeId, leaderId, leaderNode } = hint();
-    const leader = leaderId === null ? null : connection(leaderId);
+    const { nodeId, leaderId, leaderNode } = group.leaderHint();
+    const leader = leaderId === null ? null : peers.connection(leaderId);
     if (leader === null || leaderId === null || leaderNode === null) {
       throw new NotLeaderError(nodeId, leaderId, leaderNode);
     }
@@ -94,16 +83,14 @@ export class Forwarder {
     const response = await withTimeout(timers, options, async (signal, abort) => {
       const call = { signal, abort, leaderId, addr: leaderNode.addr, isSuperseded: false };
       this.#inFlight.add(call);
+      peers.retain(leaderId);
       try {
         return await leader.request(encoded, { signal: call.signal });
       } catch (error) {
         throw this.#onNoResponse(method, call, options, error);
       } finally {
         this.#inFlight.delete(call);
-        const now = hint();
-        if (now.leaderId !== leaderId || now.leaderNode === null) {
-          onFormerLeaderCallEnd();
-        }
+        peers.release(leaderId);
       }
     });
     return unwrapResponse(method, response, leaderNode.addr).result;
@@ -115,7 +102,7 @@ export class Forwarder {
     request: RequestOf<Name>,
     options: TimeLimit,
   ): Promise<ResponseOf<Name>> {
-    const { nodeId, leaderNode } = this.#deps.hint();
+    const { nodeId, leaderNode } = this.#deps.group.leaderHint();
     try {
       return await this.call(method, request, options);
     } catch (error) {
@@ -133,7 +120,7 @@ export class Forwarder {
     return new Promise((resolve, reject) => {
       const remove = (): boolean => this.#clientCalls.delete(reject);
       const promise = Promise.resolve(work);
-      this.#clientCalls.set(reject, this.#deps.clock.nowMs());
+      this.#clientCalls.set(reject, this.#env.clock.nowMs());
       promise.then(remove, remove);
       promise.then(resolve, reject);
     });
@@ -141,17 +128,18 @@ export class Forwarder {
 
   /** Call once per heartbeat interval. */
   tick(): void {
-    const { clock, config, proposals, hint, contactMs } = this.#deps;
+    const { clock, config } = this.#env;
+    const { group } = this.#deps;
     const nowMs = clock.nowMs();
     // A host has thousands of idle replicas, so it avoids reading the status of each.
     if (this.#clientCalls.size === 0 && this.#inFlight.size === 0) {
       this.#lastTickMs = nowMs;
       this.#leaderId = null;
-      proposals.tick();
+      group.proposals.tick();
       return;
     }
-    const { nodeId, leaderId } = hint();
-    this.#lastContactMs = contactMs() ?? this.#lastContactMs;
+    const { nodeId, leaderId } = group.leaderHint();
+    this.#lastContactMs = group.leaderContactMs() ?? this.#lastContactMs;
     // Measure up to when this tick was due: after a stall of the event loop, it runs before the sockets are read.
     const dueMs = Math.min(nowMs, this.#lastTickMs + config.heartbeatIntervalMs);
     for (const [reject, startMs] of this.#clientCalls) {
@@ -161,7 +149,7 @@ export class Forwarder {
       }
     }
     this.#lastTickMs = nowMs;
-    proposals.tick();
+    group.proposals.tick();
     if (leaderId !== null && leaderId === this.#leaderId) {
       this.#abortCallsToOthers(leaderId);
     }
@@ -183,7 +171,7 @@ export class Forwarder {
 
   /** Records a call that got no response, and returns the error for its caller. */
   #onNoResponse(method: MethodName, call: LeaderCall, { signal, timeoutMs }: TimeLimit, error: unknown): unknown {
-    const { leaderId, leaderNode } = this.#deps.hint();
+    const { leaderId, leaderNode } = this.#deps.group.leaderHint();
     const hasExpired = call.signal.aborted && !call.isSuperseded;
     // The caller's abort reason may be any error, and says nothing about the request.
     const code = ConsensusError.is(error) && !(hasExpired && error === call.signal.reason) ? error.code : null;

@@ -11,10 +11,9 @@
  * Each proposal keeps its own promise, deadline, signal, log index and failure.
  */
 
-import type { NodeConfig } from '../../base/config.ts';
 import type { TimeLimit } from '../../base/deadline.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { ConsensusError, NotLeaderError } from '../../base/errors.ts';
-import type { Clock, Random } from '../../base/ports/clock.ts';
 import type { TraceCarrier } from '../../base/ports/telemetry.ts';
 import { isLeaderChange } from '../../base/retry.ts';
 import {
@@ -26,7 +25,7 @@ import {
   type RequestRange,
 } from '../../codec/batch.ts';
 import { RequestBuffer } from '../../codec/request-buffer.ts';
-import { type LogId, logId, type NodeId, type Term } from '../../core/ids.ts';
+import { type LogId, logId, type Term } from '../../core/ids.ts';
 import type { Input } from '../../core/input.ts';
 import type { RaftCore } from '../../core/raft.ts';
 import type { CheckedCodec } from '../apply/checked-codec.ts';
@@ -154,11 +153,12 @@ export interface QueuedBatch extends Batch {
   markSubmitted(nowMs: number): boolean;
 }
 
+/** See `StepOutput.forward`. */
+interface BatchOutput {
+  forward(batch: LocalBatch): Promise<void>;
+}
+
 export interface ProposalsDeps {
-  readonly nodeId: NodeId;
-  readonly config: Pick<NodeConfig, 'maxPayloadEntries' | 'maxPayloadBytes'>;
-  readonly clock: Clock;
-  readonly random: Random;
   readonly core: Pick<RaftCore, 'isLeader' | 'leaderId' | 'term' | 'transferTarget'>;
   readonly calls: Calls;
   readonly batches: BatchTracker;
@@ -168,13 +168,12 @@ export interface ProposalsDeps {
   readonly notLeader: () => NotLeaderError;
   /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
   readonly check: (bytes: Uint8Array, start: number, end: number) => unknown;
-  /** Sends a batch to the leader, and resolves once it needs no further call. Never rejects. */
-  readonly forward: (batch: LocalBatch) => Promise<void>;
   /** Requests a step. */
   readonly onInput: () => void;
 }
 
 export class Proposals {
+  readonly #env: Environment;
   readonly #deps: ProposalsDeps;
   readonly #startId: number;
   readonly #buffer = new RequestBuffer();
@@ -190,11 +189,12 @@ export class Proposals {
   /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
   #pause: { readonly term: Term; readonly error: ConsensusError } | null = null;
 
-  constructor(deps: ProposalsDeps) {
+  constructor(env: Environment, deps: ProposalsDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#startId = Math.floor(deps.random.next() * Number.MAX_SAFE_INTEGER);
+    this.#startId = Math.floor(env.random.next() * Number.MAX_SAFE_INTEGER);
     // If a restarted node draws the same number, as with a seeded generator, its tags still differ from its old ones.
-    this.#lastSequence = Math.max(0, Math.floor(deps.clock.wallMs())) * 1000;
+    this.#lastSequence = Math.max(0, Math.floor(env.clock.wallMs())) * 1000;
   }
 
   /** Proposes `payload`, which must not be modified afterwards, and resolves with the mapped response. */
@@ -204,7 +204,7 @@ export class Proposals {
     toResult: PayloadResultMapper<T>,
     route: Route = LEADER_ONLY,
   ): Promise<T> {
-    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    const proposal = new Proposal(route, toResult, limit, this.#env.clock.nowMs());
     proposal.bytes = payload;
     proposal.byteLength = payload.byteLength;
     return this.#open(proposal, limit.signal);
@@ -215,7 +215,7 @@ export class Proposals {
    * @throws SerializationError or PayloadTooLargeError
    */
   addRequest<T>(request: unknown, limit: TimeLimit, toResult: ResultMapper<T>, route: Route): Promise<T> {
-    const proposal = new Proposal(route, toResult, limit, this.#deps.clock.nowMs());
+    const proposal = new Proposal(route, toResult, limit, this.#env.clock.nowMs());
     this.#deps.codec.encodeInto(this.#buffer, request, proposal);
     proposal.isBuffered = true;
     return this.#open(proposal, limit.signal);
@@ -240,7 +240,7 @@ export class Proposals {
 
   /** The size up to which requests are combined into one batch. */
   get maxBatchBytes(): number {
-    return Math.min(BATCH_BYTES_MAX, this.#deps.config.maxPayloadBytes);
+    return Math.min(BATCH_BYTES_MAX, this.#env.config.maxPayloadBytes);
   }
 
   /** True if another step would append or forward something. */
@@ -255,18 +255,18 @@ export class Proposals {
    * Seals the batches of one step. A follower forwards them; a leader returns them as inputs for the core. These must
    * be the first inputs of the step, so that the term cannot change before they are appended.
    */
-  flush(nowMs: number): Input[] {
+  flush(nowMs: number, output: BatchOutput): Input[] {
     const inputs: Input[] = [];
     this.#flushFromPeers(inputs, nowMs);
     const added = this.#enqueueAdded();
     if (this.#queue.length > 0 && !this.#isBlocked) {
-      this.#flushQueue(inputs, nowMs);
+      this.#flushQueue(inputs, nowMs, output);
     }
     this.#clearBuffer(added);
     return inputs;
   }
 
-  #flushQueue(inputs: Input[], nowMs: number): void {
+  #flushQueue(inputs: Input[], nowMs: number, output: BatchOutput): void {
     const { core, batches } = this.#deps;
     let bytes = 0;
     while (this.#queue.length > 0 && bytes < STEP_BYTES_MAX && this.#forwardingCount < FORWARDING_MAX) {
@@ -279,7 +279,7 @@ export class Proposals {
         inputs.push(batches.propose(batch));
       } else {
         batches.add(batch);
-        void this.#forward(batch);
+        void this.#forward(batch, output);
       }
     }
   }
@@ -378,7 +378,8 @@ export class Proposals {
 
   /** Returns the reason why this node cannot append: it is not the leader, or is transferring leadership. */
   #obstacle(): ConsensusError {
-    const { nodeId, core, notLeader } = this.#deps;
+    const { nodeId } = this.#env;
+    const { core, notLeader } = this.#deps;
     const to = core.transferTarget;
     return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
   }
@@ -432,7 +433,8 @@ export class Proposals {
 
   /** Takes the next batch from the queue. Returns `null` if all proposals that it took have ended. */
   #seal(nowMs: number): LocalBatch | null {
-    const { nodeId, config, core } = this.#deps;
+    const { nodeId, config } = this.#env;
+    const { core } = this.#deps;
     const countMax = Math.min(BATCH_REQUESTS_MAX, config.maxPayloadEntries);
     let count = 0;
     let freeBytes = this.maxBatchBytes - BATCH_HEADER_BYTES;
@@ -487,9 +489,9 @@ export class Proposals {
     return proposal.isChecked;
   }
 
-  async #forward(batch: LocalBatch): Promise<void> {
+  async #forward(batch: LocalBatch, output: BatchOutput): Promise<void> {
     this.#forwardingCount += batch.count;
-    await this.#deps.forward(batch);
+    await output.forward(batch);
     this.#forwardingCount -= batch.count;
     if (this.needsStep) {
       this.#deps.onInput();

@@ -10,8 +10,10 @@ import type { LogStore } from '../../base/ports/log-store.ts';
 import type { SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import type { Logger } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
+import { NO_OBSERVER } from '../../base/telemetry/logging.ts';
 import { entryBytes } from '../../core/entry.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../../core/ids.ts';
+import type { SnapshotBarrier } from '../apply/applier.ts';
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
@@ -67,23 +69,20 @@ export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgr
     return entries;
   };
   const applier = new Applier(
+    { clock, timers, observer: NO_OBSERVER, fail: (error) => failures.push(error) },
     {
       stateMachine,
-      clock,
-      timers,
       logStore: { read },
       cache: { borrow: () => null },
       codec: deps.codec,
-      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: checkpoints.building }),
       claim: () => null,
       onRequestFailed: () => undefined,
       onApplied: ({ index }) =>
         reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index }),
-      onEntryEnd: () => checkpoints.buildIfDue(),
-      onFailure: (error) => failures.push(error),
     },
     new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
   );
+  applier.attach(checkpoints);
   applier.commit(upTo.index);
   await applier.whenIdle();
   await checkpoints.stop();
@@ -101,10 +100,11 @@ export function buildSnapshot(deps: ReplayDeps): Promise<StoredSnapshot | null> 
 }
 
 /** Builds snapshots during a long replay. */
-class Checkpoints {
+class Checkpoints implements SnapshotBarrier {
+  readonly nextIndex = Number.POSITIVE_INFINITY;
   newest: StoredSnapshot | null = null;
   /** The build in progress. The replay pauses for it: no caller is waiting for an entry yet, and it finishes sooner. */
-  building: Promise<void> | null = null;
+  barrier: Promise<void> | null = null;
   readonly #deps: ReplayDeps;
   readonly #builder: SnapshotBuilder;
   #dueMs: number;
@@ -118,23 +118,23 @@ class Checkpoints {
       isEnabled && !stateMachine.isDurable ? clock.nowMs() + CHECKPOINT_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
-  /** Must be called between two entries. After a failed build, no further one is attempted. */
-  buildIfDue(): void {
+  /** Builds a snapshot if one is due. After a failed build, no further one is attempted. */
+  onEntryEnd(): void {
     const { clock, logger, nodeId } = this.#deps;
     const startedMs = clock.nowMs();
     if (startedMs < this.#dueMs) {
       return;
     }
     this.#dueMs = Number.POSITIVE_INFINITY;
-    this.building = this.#builder.build().then(
+    this.barrier = this.#builder.build().then(
       (snapshot) => {
-        this.building = null;
+        this.barrier = null;
         this.newest = snapshot ?? this.newest;
         const nowMs = clock.nowMs();
         this.#dueMs = nowMs + Math.max(CHECKPOINT_INTERVAL_MS, CHECKPOINT_COST_FACTOR * (nowMs - startedMs));
       },
       (error: unknown) => {
-        this.building = null;
+        this.barrier = null;
         const cause = isError(error) ? error.message : String(error);
         logger.warn({ nodeId, error }, `cannot build a snapshot during startup: ${cause}`);
       },
@@ -144,20 +144,18 @@ class Checkpoints {
   /** Abandons the build in progress, if there is one. */
   async stop(): Promise<void> {
     await this.#builder.stop();
-    await this.building;
+    await this.barrier;
   }
 }
 
 /** Returns a builder that builds only on request. */
 function createBuilder(deps: ReplayDeps, onStoreFailure: (error: unknown) => void): SnapshotBuilder {
-  const { stateMachine, snapshotStore, clock, timers, random } = deps;
+  const { stateMachine, snapshotStore } = deps;
   return new SnapshotBuilder(
+    deps,
     {
       stateMachine,
       snapshotStore: failStop(snapshotStore, onStoreFailure),
-      clock,
-      timers,
-      random,
       policy: { logsSinceLast: 0, logBytesSinceLast: 0, isLogDurable: false },
       logBytes: () => 0,
       backoffMinMs: 0,

@@ -26,22 +26,27 @@ const OBJECTS_BYTES = 208;
  */
 const TAIL_BYTES = 256 * 1024;
 
-/** The same for a replica of a host, of which there may be thousands. */
-const REPLICA_TAIL_BYTES = 4096;
+export interface LogCacheOptions {
+  /** `LogStore.copiesEntries` of the node's log store. Default false. */
+  readonly mayReuse?: boolean | undefined;
+  /** See `TAIL_BYTES`, which is the default. */
+  readonly tailBytes?: number | undefined;
+  /** Limits several caches together. Each is then also limited to its share. */
+  readonly budget?: ByteBudget | undefined;
+}
 
 export class LogCache {
   readonly #budget: ByteBudget | undefined;
   readonly #maxBytes: number;
+  readonly #tailBytes: number;
   readonly #mayReuse: boolean;
   #entries = new EntryList();
   #lastIndex: LogIndex;
   #bytes = 0;
 
-  /**
-   * @param mayReuse `LogStore.copiesEntries` of the node's log store.
-   * @param budget Shared by the caches of a host's replicas. The cache is then also limited to its share.
-   */
-  constructor(lastIndex: LogIndex, maxBytes: number, mayReuse: boolean = false, budget?: ByteBudget) {
+  constructor(lastIndex: LogIndex, maxBytes: number, options: LogCacheOptions = {}) {
+    const { mayReuse = false, tailBytes = TAIL_BYTES, budget } = options;
+    this.#tailBytes = Math.min(tailBytes, maxBytes / 2);
     this.#budget = budget;
     this.#mayReuse = mayReuse;
     this.#lastIndex = lastIndex;
@@ -117,8 +122,7 @@ export class LogCache {
    * and should have been sent to the peers.
    */
   releaseTo(index: LogIndex): void {
-    const tailBytes = this.#budget === undefined ? TAIL_BYTES : REPLICA_TAIL_BYTES;
-    this.#evict(index, Math.min(tailBytes, this.#maxBytes / 2), this.#mayReuse);
+    this.#evict(index, this.#tailBytes, this.#mayReuse);
   }
 
   /** Evicts all entries that end at or before `index`, which were purged from the log. */

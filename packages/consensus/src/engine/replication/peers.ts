@@ -1,30 +1,34 @@
 /** The connections to all peers, kept in sync with the membership. */
 
+import type { Environment } from '../../base/environment.ts';
 import { PeerRefusedError, UnreachableError } from '../../base/errors.ts';
 import type { PeerConnection } from '../../base/ports/network.ts';
-import type { Events } from '../../base/telemetry/events.ts';
-import type { ReplicateEffect } from '../../core/effect.ts';
+import type { OutgoingMessage, ReplicateEffect } from '../../core/effect.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
-import type { Message } from '../../core/message.ts';
+import type { Status } from '../../core/status.ts';
+import type { Calls } from '../calls/calls.ts';
+import type { CoreView } from '../group.ts';
 import type { Health } from '../health.ts';
+import type { MemberAddresses } from '../member-addresses.ts';
 import { Replicator, type ReplicatorDeps } from './replicator.ts';
-import { RoundTrip, type RoundTripDeps } from './round-trip.ts';
+import { RoundTrip } from './round-trip.ts';
 
-export interface PeersDeps extends ReplicatorDeps, RoundTripDeps {
-  readonly nodeId: NodeId;
-  readonly events: Events;
+export interface PeersDeps extends ReplicatorDeps {
+  readonly group: ReplicatorDeps['group'] & {
+    readonly core: Pick<CoreView, 'leaderId' | 'peers'>;
+    readonly status: Pick<Status, 'membership'>;
+    readonly calls: Pick<Calls, 'respond'>;
+  };
+  readonly addresses: MemberAddresses;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
-  readonly leaderId: () => NodeId | null;
-  /** Returns the member with its current address, which may differ from the one in the membership. */
-  readonly locate: (peer: NodeId, node: BasicNode) => BasicNode;
-  readonly onMessage: (from: NodeId, message: Message) => void;
 }
 
 /** The maximum number of distinct errors that are reported as events for one outage of a peer. */
 const REASONS_MAX = 8;
 
 export class Peers {
+  readonly #env: Environment;
   readonly #deps: PeersDeps;
   readonly #replicators = new Map<NodeId, Replicator>();
   readonly #roundTrips = new Map<NodeId, RoundTrip>();
@@ -38,24 +42,30 @@ export class Peers {
   #members: ReadonlyMap<NodeId, BasicNode> = new Map();
   /** Members that now belong to a cluster that was recovered from this one's data, with their error messages. */
   readonly #superseded = new Map<NodeId, string>();
-
+  /** The number of calls in flight to each peer. */
+  readonly #callCounts = new Map<NodeId, number>();
   #graceEndsMs = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: PeersDeps) {
+  constructor(env: Environment, deps: PeersDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
   /** Nodes start at slightly different times. For `graceMs`, a peer that has not been seen yet causes no event. */
   beginGracePeriod(graceMs: number): void {
-    this.#graceEndsMs = this.#deps.clock.nowMs() + graceMs;
+    this.#graceEndsMs = this.#env.clock.nowMs() + graceMs;
   }
 
   /**
-   * Opens and closes connections. A member with a new address is reconnected. A removed one stays if `keep` returns
-   * true.
+   * Opens and closes connections. A member with a new address is reconnected. A removed one stays while the
+   * leader still replicates to it, or a call to it is in flight.
    */
-  sync(members: ReadonlyMap<NodeId, BasicNode>, keep: (peer: NodeId) => boolean): void {
-    const nodes = new Map([...members].map(([peer, node]) => [peer, this.#deps.locate(peer, node)]));
+  sync(): void {
+    const { group, addresses } = this.#deps;
+    const members = group.status.membership.membership.nodes;
+    const nodes = new Map([...members].map(([peer, node]) => [peer, addresses.locate(peer, node)]));
+    const replicated = group.core.peers();
+    const keep = (peer: NodeId): boolean => replicated.has(peer) || this.#callCounts.has(peer);
     this.#members = nodes;
     for (const peer of this.#superseded.keys()) {
       if (!nodes.has(peer)) {
@@ -77,14 +87,18 @@ export class Peers {
       this.#setSuperseded(peer, null);
     }
     for (const [peer, node] of nodes) {
-      if (peer === this.#deps.nodeId || this.#replicators.has(peer)) {
+      if (peer === this.#env.nodeId || this.#replicators.has(peer)) {
         continue;
       }
       this.#replicators.set(peer, this.#open(peer, node));
     }
   }
 
-  send(to: NodeId, message: Message): void {
+  /** A response returns on the connection of its request. Other messages use this node's connection to the peer. */
+  send({ to, message, replyId }: OutgoingMessage): void {
+    if (replyId !== 0 && this.#deps.group.calls.respond(replyId, message)) {
+      return;
+    }
     this.#roundTrips.get(to)?.onSend(message);
     this.#replicators.get(to)?.send(message);
   }
@@ -95,6 +109,23 @@ export class Peers {
 
   connection(peer: NodeId): PeerConnection | null {
     return this.#replicators.get(peer)?.connection ?? null;
+  }
+
+  /** Keeps the connection to the peer open for a call, even if the peer leaves the cluster, until `release`. */
+  retain(peer: NodeId): void {
+    this.#callCounts.set(peer, (this.#callCounts.get(peer) ?? 0) + 1);
+  }
+
+  release(peer: NodeId): void {
+    const count = (this.#callCounts.get(peer) ?? 0) - 1;
+    if (count > 0) {
+      this.#callCounts.set(peer, count);
+      return;
+    }
+    this.#callCounts.delete(peer);
+    if (!this.#members.has(peer) && !this.#env.stopSignal.aborted) {
+      this.sync();
+    }
   }
 
   /** Returns the message of the last connection error for the peer, or `null` if there was none. */
@@ -130,50 +161,56 @@ export class Peers {
   }
 
   #open(peer: NodeId, node: BasicNode): Replicator {
-    const { clock, events, leaderId, onMessage, onLost } = this.#deps;
-    const roundTrip = new RoundTrip(this.#deps, peer);
+    const { clock, events } = this.#env;
+    const { group } = this.#deps;
+    const roundTrip = new RoundTrip(this.#env, peer);
     this.#roundTrips.set(peer, roundTrip);
     // A connection that was replaced may still report errors, which say nothing about the new one.
     const isClosed = (): boolean => opened !== null && this.#replicators.get(peer) !== opened;
     let opened: Replicator | null = null;
     let hasResponded = false;
-    const replicator = new Replicator(this.#deps, peer, node, {
-      onMessage: (message) => {
-        if (isClosed()) {
-          return;
-        }
-        hasResponded = true;
-        const reported = this.#unreachable.get(peer);
-        if (this.#unreachable.delete(peer) && reported?.size !== 0) {
-          this.#setSuperseded(peer, null);
-          events.emit({ type: 'peer-reachable', peer });
-        }
-        roundTrip.onMessage(message);
-        onMessage(peer, message);
+    const replicator = new Replicator(
+      this.#env,
+      this.#deps,
+      { peer, node },
+      {
+        onMessage: (message) => {
+          if (isClosed()) {
+            return;
+          }
+          hasResponded = true;
+          const reported = this.#unreachable.get(peer);
+          if (this.#unreachable.delete(peer) && reported?.size !== 0) {
+            this.#setSuperseded(peer, null);
+            events.emit({ type: 'peer-reachable', peer });
+          }
+          roundTrip.onMessage(message);
+          group.post({ type: 'message', from: peer, message, replyId: 0 });
+        },
+        onUnreachable: (error) => {
+          if (isClosed()) {
+            return;
+          }
+          group.post({ type: 'peer-unreachable', peer });
+          this.#sendErrors.set(peer, error.message);
+          if (error instanceof PeerRefusedError && error.reason === 'superseded') {
+            this.#setSuperseded(peer, error.message);
+          }
+          const reported = this.#unreachable.get(peer) ?? new Set();
+          this.#unreachable.set(peer, reported);
+          const mayBeStarting =
+            error instanceof UnreachableError &&
+            !hasResponded &&
+            peer !== group.core.leaderId &&
+            clock.nowMs() < this.#graceEndsMs;
+          if (mayBeStarting || reported.has(error.message) || reported.size === REASONS_MAX) {
+            return;
+          }
+          reported.add(error.message);
+          events.emit({ type: error instanceof PeerRefusedError ? 'peer-refused' : 'peer-unreachable', peer, error });
+        },
       },
-      onUnreachable: (error) => {
-        if (isClosed()) {
-          return;
-        }
-        onLost(peer);
-        this.#sendErrors.set(peer, error.message);
-        if (error instanceof PeerRefusedError && error.reason === 'superseded') {
-          this.#setSuperseded(peer, error.message);
-        }
-        const reported = this.#unreachable.get(peer) ?? new Set();
-        this.#unreachable.set(peer, reported);
-        const mayBeStarting =
-          error instanceof UnreachableError &&
-          !hasResponded &&
-          peer !== leaderId() &&
-          clock.nowMs() < this.#graceEndsMs;
-        if (mayBeStarting || reported.has(error.message) || reported.size === REASONS_MAX) {
-          return;
-        }
-        reported.add(error.message);
-        events.emit({ type: error instanceof PeerRefusedError ? 'peer-refused' : 'peer-unreachable', peer, error });
-      },
-    });
+    );
     opened = replicator;
     return replicator;
   }

@@ -3,9 +3,8 @@
  * durable.
  */
 
-import type { Clock } from '../../base/ports/clock.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
-import type { Observer } from '../../base/ports/telemetry.ts';
 import type { InstallSnapshotEffect, OutgoingMessage, PersistEffect } from '../../core/effect.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
@@ -28,16 +27,13 @@ interface Batch {
 
 export interface PersisterDeps {
   readonly logStore: LogStore;
-  readonly clock: Clock;
-  readonly observer: Observer;
   /** Replaces the state and the log with a received snapshot. Resolves once that is durable. */
   readonly install: (effect: InstallSnapshotEffect) => Promise<void>;
   readonly onDurable: (seq: number, messages: readonly OutgoingMessage[]) => void;
-  /** A write failed. The node must not write or acknowledge anything after this. */
-  readonly onFailure: (error: unknown) => void;
 }
 
 export class Persister {
+  readonly #env: Environment;
   readonly #deps: PersisterDeps;
   #queue: Work[] = [];
   readonly #inFlight: Batch[] = [];
@@ -50,7 +46,8 @@ export class Persister {
   #hasFailed = false;
   #idle: (() => void) | null = null;
 
-  constructor(deps: PersisterDeps) {
+  constructor(env: Environment, deps: PersisterDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
@@ -141,7 +138,7 @@ export class Persister {
   }
 
   #write(effects: readonly PersistEffect[]): void {
-    const { clock } = this.#deps;
+    const { clock } = this.#env;
     const messages =
       effects.length === 1 ? (effects[0]?.afterDurable ?? []) : effects.flatMap((effect) => effect.afterDurable);
     const batch: Batch = { seq: effects.at(-1)?.seq ?? 0, messages, startedMs: clock.nowMs(), isDone: false };
@@ -191,7 +188,8 @@ export class Persister {
   }
 
   #appendInChunks(entries: readonly Entry[]): Promise<unknown> {
-    const { logStore, clock } = this.#deps;
+    const { clock } = this.#env;
+    const { logStore } = this.#deps;
     const starts = [0];
     let bytes = 0;
     for (let at = 1; at < entries.length; at += 1) {
@@ -220,7 +218,7 @@ export class Persister {
 
   /** Reports batches in order, even if the store completes them out of order. */
   #onWritten(done: Batch): void {
-    const { clock, observer } = this.#deps;
+    const { clock, observer } = this.#env;
     const nowMs = clock.nowMs();
     observer.record('persist.ms', nowMs - done.startedMs);
     done.isDone = true;
@@ -259,7 +257,7 @@ export class Persister {
     this.#idle?.();
     if (!this.#hasFailed) {
       this.#hasFailed = true;
-      this.#deps.onFailure(error);
+      this.#env.fail(error);
     }
   };
 }

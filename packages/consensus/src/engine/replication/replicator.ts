@@ -1,39 +1,39 @@
 /** The connection to one peer. Turns the core's `replicate` effects into append requests that carry the entries. */
 
-import type { NodeConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { Network, PeerConnection, PeerEvents } from '../../base/ports/network.ts';
 import type { ReplicateEffect } from '../../core/effect.ts';
 import { type Entry, lastLogIdOf } from '../../core/entry.ts';
-import type { LogIndex, NodeId } from '../../core/ids.ts';
+import type { NodeId } from '../../core/ids.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
+import type { CoreView, Group } from '../group.ts';
 import type { LogCache } from './log-cache.ts';
 
 export interface ReplicatorDeps {
   readonly network: Network;
   readonly logStore: LogStore;
   readonly cache: LogCache;
-  readonly config: Pick<NodeConfig, 'maxPayloadBytes'>;
-  /** True if this node is still the leader of the effect's term. */
-  readonly isCurrent: (effect: ReplicateEffect) => boolean;
-  /** The entries before `toIndex` were sent. For an unsized effect, that may differ from its `toIndex`. */
-  readonly onSent: (effect: ReplicateEffect, toIndex: LogIndex) => void;
-  /** Reading from this node's log store failed. */
-  readonly onReadFailure: (error: unknown) => void;
-  /** A message could not be sent. */
-  readonly onLost: (peer: NodeId) => void;
+  readonly group: Pick<Group, 'post'> & { readonly core: Pick<CoreView, 'isLeader' | 'term'> };
 }
 
 export class Replicator {
   readonly peer: NodeId;
   readonly node: BasicNode;
   readonly connection: PeerConnection;
+  readonly #env: Environment;
   readonly #deps: ReplicatorDeps;
   /** The chain of appends that are waiting for the log store. Later appends must not overtake them. */
   #reading: Promise<void> | null = null;
 
-  constructor(deps: ReplicatorDeps, peer: NodeId, node: BasicNode, events: PeerEvents) {
+  constructor(
+    env: Environment,
+    deps: ReplicatorDeps,
+    { peer, node }: Pick<Replicator, 'peer' | 'node'>,
+    events: PeerEvents,
+  ) {
+    this.#env = env;
     this.#deps = deps;
     this.peer = peer;
     this.node = node;
@@ -42,7 +42,7 @@ export class Replicator {
 
   send(message: Message): void {
     if (!this.connection.send(message)) {
-      this.#deps.onLost(this.peer);
+      this.#reportLoss();
     }
   }
 
@@ -62,7 +62,7 @@ export class Replicator {
           this.#reading = null;
         }
       },
-      (error: unknown) => this.#deps.onReadFailure(error),
+      (error: unknown) => this.#env.fail(error),
     );
   }
 
@@ -71,18 +71,19 @@ export class Replicator {
   }
 
   async #readAndSend(effect: ReplicateEffect, cached: readonly Entry[] | null): Promise<void> {
-    const { logStore, config, isCurrent, onLost } = this.#deps;
-    if (!isCurrent(effect)) {
+    const { config } = this.#env;
+    const { logStore } = this.#deps;
+    if (!this.#isCurrent(effect)) {
       return;
     }
     const { fromIndex, toIndex } = effect;
     const entries = cached ?? (await logStore.read(fromIndex, toIndex, config.maxPayloadBytes));
-    if (!isCurrent(effect)) {
+    if (!this.#isCurrent(effect)) {
       return;
     }
     // The entries were purged or truncated in the meantime. The core will probe the peer again.
     if (cached === null && (entries[0]?.logId.index ?? Number.POSITIVE_INFINITY) > fromIndex) {
-      onLost(this.peer);
+      this.#reportLoss();
     } else {
       this.#sendAppend(effect, entries);
     }
@@ -91,7 +92,21 @@ export class Replicator {
   #sendAppend(effect: ReplicateEffect, entries: readonly Entry[]): void {
     const { term, epoch, round, prevLogId, commitIndex } = effect;
     this.send({ type: 'append-request', term, epoch, round, prevLogId, entries, commitIndex });
-    const last = entries.at(-1);
-    this.#deps.onSent(effect, (last === undefined ? prevLogId : lastLogIdOf(last)).index + 1);
+    // The core does not know the sizes of entries written before it started, so it needs to learn where the append ended.
+    if (effect.isUnsized) {
+      const last = entries.at(-1);
+      const toIndex = (last === undefined ? prevLogId : lastLogIdOf(last)).index + 1;
+      this.#deps.group.post({ type: 'replicated', to: this.peer, epoch, fromIndex: effect.fromIndex, toIndex });
+    }
+  }
+
+  /** True if this node is still the leader of the effect's term. */
+  #isCurrent({ term }: ReplicateEffect): boolean {
+    const { core } = this.#deps.group;
+    return core.isLeader && core.term === term;
+  }
+
+  #reportLoss(): void {
+    this.#deps.group.post({ type: 'peer-unreachable', peer: this.peer });
   }
 }

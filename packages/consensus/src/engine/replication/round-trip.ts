@@ -1,22 +1,14 @@
-/** Measures the round-trip time to a peer, from the first heartbeat of a round to its response. */
-
-import type { Clock } from '../../base/ports/clock.ts';
-import type { Observer } from '../../base/ports/telemetry.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 
-export interface RoundTripDeps {
-  readonly clock: Pick<Clock, 'nowMs'>;
-  readonly observer: Observer;
-}
-
 export class RoundTrip {
-  readonly #deps: RoundTripDeps;
+  readonly #env: Environment;
   readonly #name: string;
   #sent = { term: 0, round: 0, atMs: 0 };
 
-  constructor(deps: RoundTripDeps, peer: NodeId) {
-    this.#deps = deps;
+  constructor(env: Environment, peer: NodeId) {
+    this.#env = env;
     this.#name = `round-trip.${peer}.ms`;
   }
 
@@ -26,7 +18,7 @@ export class RoundTrip {
     }
     const { term, round } = message;
     if (term !== this.#sent.term || round > this.#sent.round) {
-      this.#sent = { term, round, atMs: this.#deps.clock.nowMs() };
+      this.#sent = { term, round, atMs: this.#env.clock.nowMs() };
     }
   }
 
@@ -35,7 +27,7 @@ export class RoundTrip {
     if (message.type !== 'heartbeat-response' || message.term !== term || message.round !== round || atMs < 0) {
       return;
     }
-    this.#deps.observer.record(this.#name, this.#deps.clock.nowMs() - atMs);
+    this.#env.observer.record(this.#name, this.#env.clock.nowMs() - atMs);
     // Further responses in this round belong to later heartbeats, so they are not measured.
     this.#sent = { term, round, atMs: -1 };
   }

@@ -1,6 +1,6 @@
 /** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
 
-import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import type { AppliedState, ContentChecksum, StateSnapshot } from '../../base/ports/state-machine.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
@@ -15,9 +15,6 @@ export interface SnapshotBuilderDeps {
   readonly stateMachine: Pick<ReplicatedState, 'applied' | 'verify'> & { snapshot(): Promise<CapturedState> };
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
   readonly policy: SnapshotPolicy;
   /** The minimum time between a failed build and the next attempt. */
   readonly backoffMinMs: number;
@@ -47,6 +44,7 @@ const BACKOFF_FACTOR = 4;
 const SAMPLED_ENTRIES = 10_000;
 
 export class SnapshotBuilder {
+  readonly #env: Pick<Environment, 'clock' | 'timers' | 'random'>;
   readonly #deps: SnapshotBuilderDeps;
   /** The last index and the size of the newest usable snapshot. The index is 0 if there is none. */
   #snapshotIndex: LogIndex;
@@ -66,7 +64,13 @@ export class SnapshotBuilder {
   #isStopped = false;
 
   /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot. */
-  constructor(deps: SnapshotBuilderDeps, lastSnapshot: LogId, lastBytes: number) {
+  constructor(
+    env: Pick<Environment, 'clock' | 'timers' | 'random'>,
+    deps: SnapshotBuilderDeps,
+    lastSnapshot: LogId,
+    lastBytes: number,
+  ) {
+    this.#env = env;
     this.#deps = deps;
     this.#snapshotIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
     this.#snapshotBytes = lastBytes;
@@ -158,7 +162,8 @@ export class SnapshotBuilder {
     if (this.#isBackingOff) {
       throw this.#backoff?.error;
     }
-    const { clock, backoffMinMs } = this.#deps;
+    const { clock } = this.#env;
+    const { backoffMinMs } = this.#deps;
     const startedMs = clock.nowMs();
     try {
       return await this.build();
@@ -187,7 +192,7 @@ export class SnapshotBuilder {
   }
 
   get #isBackingOff(): boolean {
-    return this.#backoff !== null && this.#deps.clock.nowMs() < this.#backoff.untilMs;
+    return this.#backoff !== null && this.#env.clock.nowMs() < this.#backoff.untilMs;
   }
 
   #endInterval(appliedIndex: LogIndex): EndedInterval {
@@ -263,7 +268,8 @@ export class SnapshotBuilder {
     writer: SnapshotWriter,
     isCommon: boolean,
   ): Promise<StoredSnapshot | null> {
-    const { stateMachine, timers, whenDurable, isStateWrong, onBuilt } = this.#deps;
+    const { timers } = this.#env;
+    const { stateMachine, whenDurable, isStateWrong, onBuilt } = this.#deps;
     const { index } = meta.lastLogId;
     for await (const chunk of view.chunks()) {
       await writer.write(chunk);
@@ -287,7 +293,7 @@ export class SnapshotBuilder {
   }
 
   #meta({ lastApplied, lastTimeMs, membership }: AppliedState): SnapshotMeta {
-    const id = `${lastApplied.term}-${lastApplied.index}-${this.#deps.random.uniqueId()}`;
+    const id = `${lastApplied.term}-${lastApplied.index}-${this.#env.random.uniqueId()}`;
     return { id, lastLogId: lastApplied, lastTimeMs, membership };
   }
 }

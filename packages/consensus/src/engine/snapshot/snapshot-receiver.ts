@@ -3,6 +3,7 @@
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
 
+import type { Environment } from '../../base/environment.ts';
 import { SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
@@ -18,11 +19,11 @@ import type { Applier } from '../apply/applier.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { CallKind, Calls } from '../calls/calls.ts';
 import type { LogCache } from '../replication/log-cache.ts';
-import { restoreWithTimeout, type StorageTimeoutDeps } from '../storage-timeout.ts';
+import { restoreWithTimeout } from '../storage-timeout.ts';
 import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snapshot-inbox.ts';
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
-export interface SnapshotReceiverDeps extends StorageTimeoutDeps {
+export interface SnapshotReceiverDeps {
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
@@ -54,6 +55,7 @@ const DECISION: CallKind = Object.freeze({ what: 'the decision on a snapshot' })
 const UPGRADE_HINT = 'run the same release and state machine as the leader';
 
 export class SnapshotReceiver {
+  readonly #env: Environment;
   readonly #deps: SnapshotReceiverDeps;
   readonly #inbox: SnapshotInbox;
   /** A complete and verified transfer that is waiting for the core's decision. */
@@ -62,9 +64,10 @@ export class SnapshotReceiver {
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
   #isStopped = false;
 
-  constructor(deps: SnapshotReceiverDeps) {
+  constructor(env: Environment, deps: SnapshotReceiverDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#inbox = new SnapshotInbox({ timers: deps.timers, receive: (from, header) => this.receive(from, header) });
+    this.#inbox = new SnapshotInbox({ timers: env.timers, receive: (from, header) => this.receive(from, header) });
   }
 
   /** True while a chunk is being written or a snapshot installed. */
@@ -199,11 +202,11 @@ export class SnapshotReceiver {
     const { stateMachine } = this.#deps;
     const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
     if (!stateMachine.isDurable) {
-      await restoreWithTimeout(this.#deps, source, writer.chunks());
+      await restoreWithTimeout({ ...this.#env, stateMachine: this.#deps.stateMachine }, source, writer.chunks());
     }
     const snapshot = await writer.publish();
     if (stateMachine.isDurable) {
-      await restoreWithTimeout(this.#deps, source, writer.chunks());
+      await restoreWithTimeout({ ...this.#env, stateMachine: this.#deps.stateMachine }, source, writer.chunks());
     }
     await writer.close({ keep: false });
     return snapshot;

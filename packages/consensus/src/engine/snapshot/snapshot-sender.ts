@@ -1,8 +1,8 @@
 /** Sends the newest snapshot to peers that need entries which this node has already purged (§7). */
 
-import type { ConsensusConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
-import type { Clock, TimerHandle, Timers } from '../../base/ports/clock.ts';
+import type { TimerHandle } from '../../base/ports/clock.ts';
 import type { PeerConnection } from '../../base/ports/network.ts';
 import type { SnapshotHeader, SnapshotReader, SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
@@ -14,9 +14,6 @@ import { streamSnapshot } from './snapshot-stream.ts';
 
 export interface SnapshotSenderDeps {
   readonly snapshotStore: SnapshotStore;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly config: Pick<ConsensusConfig, 'snapshotTimeoutMs' | 'snapshotChunkBytes' | 'heartbeatIntervalMs'>;
   readonly connection: (peer: NodeId) => PeerConnection | null;
   /** Builds a snapshot, even if one was already built at the same index. */
   readonly rebuild: () => Promise<unknown>;
@@ -40,12 +37,14 @@ interface Transfer {
 }
 
 export class SnapshotSender {
+  readonly #env: Environment;
   readonly #deps: SnapshotSenderDeps;
   readonly #transfers = new Map<NodeId, AbortController>();
   /** The ID of a snapshot that a peer rejected for a repair, usually because the peer's log starts after it. */
   #rejectedRepairId: string | null = null;
 
-  constructor(deps: SnapshotSenderDeps) {
+  constructor(env: Environment, deps: SnapshotSenderDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
@@ -138,7 +137,7 @@ export class SnapshotSender {
       return response;
     };
     const chunks = (fromOffset: number): AsyncIterable<Uint8Array> => reader.chunks(fromOffset);
-    const maxChunkBytes = this.#deps.config.snapshotChunkBytes;
+    const maxChunkBytes = this.#env.config.snapshotChunkBytes;
     try {
       for (;;) {
         const bytesBefore = arrivedBytes;
@@ -157,7 +156,8 @@ export class SnapshotSender {
   }
 
   async #sendChunk(to: NodeId, chunk: SnapshotChunk, signal: AbortSignal): Promise<SnapshotResponse> {
-    const { connection, config } = this.#deps;
+    const { config } = this.#env;
+    const { connection } = this.#deps;
     const peerConnection = connection(to);
     if (peerConnection === null) {
       throw new SnapshotError(`the connection to node ${to} was closed`);
@@ -168,7 +168,7 @@ export class SnapshotSender {
 
   /** Waits one heartbeat interval for the connection to recover, as the core does after a failed transfer. */
   #pause(signal: AbortSignal): Promise<void> {
-    const { timers, config } = this.#deps;
+    const { timers, config } = this.#env;
     return new Promise((resolve, reject) => {
       const onAbort = (): void => {
         timer.cancel();
@@ -219,7 +219,7 @@ export class SnapshotSender {
    * needs.
    */
   #watchProgress(to: NodeId): { note: () => void; stop: () => void } {
-    const { clock, timers, config } = this.#deps;
+    const { clock, timers, config } = this.#env;
     const timeoutMs = config.snapshotTimeoutMs;
     let lastMs = clock.nowMs();
     let timer: TimerHandle | null = null;

@@ -1,42 +1,33 @@
 /** Connects the snapshot builder, sender and receiver to the group, and reports their outcomes as events and health. */
 
-import type { ConsensusConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { SnapshotError } from '../../base/errors.ts';
-import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
-import type { PeerConnection } from '../../base/ports/network.ts';
 import type { SnapshotHeader, SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import type { ContentChecksum, StateChecksum } from '../../base/ports/state-machine.ts';
 import { isError } from '../../base/realm.ts';
-import type { Events } from '../../base/telemetry/events.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { InitialState } from '../../core/state.ts';
-import type { Applier } from '../apply/applier.ts';
+import type { Applier, SnapshotBarrier } from '../apply/applier.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Group } from '../group.ts';
 import type { Health } from '../health.ts';
 import type { LogCache } from '../replication/log-cache.ts';
+import type { Peers } from '../replication/peers.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
 import { SnapshotReceiver } from './snapshot-receiver.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 import { failStop, StoreLock } from './store-access.ts';
 
 export interface SnapshotsDeps {
-  readonly nodeId: NodeId;
-  readonly config: ConsensusConfig;
-  readonly clock: Clock;
-  readonly timers: Timers;
-  readonly random: Random;
-  readonly events: Events;
   readonly health: Health;
-  readonly fail: (error: unknown) => void;
   readonly group: Group;
   readonly stateMachine: ReplicatedState;
   readonly snapshotStore: SnapshotStore;
   readonly logStore: LogStore;
   readonly cache: LogCache;
   readonly applier: Applier;
-  readonly connection: (peer: NodeId) => PeerConnection | null;
+  readonly peers: Peers;
   readonly stateCheck: {
     /** Receives the checksum of a snapshot at an index at which all nodes build one. */
     onBuilt(checksum: StateChecksum): void;
@@ -53,18 +44,20 @@ export interface FoundSnapshot extends Pick<InitialState, 'snapshot' | 'applied'
   readonly replayedBytes: number;
 }
 
-export class Snapshots {
+export class Snapshots implements SnapshotBarrier {
   readonly builder: SnapshotBuilder;
   readonly sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
+  readonly #env: Environment;
   readonly #deps: SnapshotsDeps;
   /** The number of consecutive failed builds. */
   #failures = 0;
   /** The last index of a snapshot that this node needs but had to reject. */
   #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
 
-  constructor(deps: SnapshotsDeps, found: FoundSnapshot) {
+  constructor(env: Environment, deps: SnapshotsDeps, found: FoundSnapshot) {
     const lock = new StoreLock();
+    this.#env = env;
     this.#deps = deps;
     this.builder = this.#createBuilder(lock, found);
     this.receiver = this.#createReceiver(lock);
@@ -76,8 +69,15 @@ export class Snapshots {
     return this.builder.isBuilding || this.sender.isSending || this.receiver.isBusy;
   }
 
-  /** Called at the end of an entry. See `SnapshotBuilder.onApplied`. */
-  onApplied(index: LogIndex, firstIndex: LogIndex): void {
+  get nextIndex(): LogIndex {
+    return this.builder.nextIndex;
+  }
+
+  get barrier(): Promise<void> | null {
+    return this.builder.barrier;
+  }
+
+  onEntryEnd(index: LogIndex, firstIndex: LogIndex): void {
     this.builder.onApplied(index, firstIndex);
     this.#clearRejection(index);
   }
@@ -88,14 +88,13 @@ export class Snapshots {
   }
 
   #createBuilder(lock: StoreLock, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot): SnapshotBuilder {
-    const { config, clock, timers, random, fail, group, stateMachine, snapshotStore, logStore } = this.#deps;
+    const { config, fail } = this.#env;
+    const { group, stateMachine, snapshotStore, logStore } = this.#deps;
     return new SnapshotBuilder(
+      this.#env,
       {
         stateMachine,
         lock,
-        clock,
-        timers,
-        random,
         snapshotStore: failStop(snapshotStore, fail),
         policy: {
           logsSinceLast: config.snapshotLogsSinceLast,
@@ -110,7 +109,7 @@ export class Snapshots {
         whenDurable: (index) => group.whenDurable(index),
         isStateWrong: () => group.applyQueue.isStateWrong,
         onBuilt: (built, checksum, isCommon) => this.#onBuilt(built, checksum, isCommon),
-        onPausing: (reason) => this.#deps.events.emit({ type: 'snapshot-pauses-writes', reason }),
+        onPausing: (reason) => this.#env.events.emit({ type: 'snapshot-pauses-writes', reason }),
         onFailed: (error) => this.#onBuildFailed(error),
       },
       snapshot,
@@ -119,13 +118,10 @@ export class Snapshots {
   }
 
   #createSender(): SnapshotSender {
-    const { config, clock, timers, group, snapshotStore, connection } = this.#deps;
-    return new SnapshotSender({
-      config,
-      clock,
-      timers,
+    const { group, snapshotStore, peers } = this.#deps;
+    return new SnapshotSender(this.#env, {
       snapshotStore,
-      connection,
+      connection: (peer) => peers.connection(peer),
       post: (input) => group.post(input),
       rebuild: () => this.builder.rebuild(),
       purgedIndex: () => group.status.purged.index,
@@ -135,10 +131,9 @@ export class Snapshots {
   }
 
   #createReceiver(lock: StoreLock): SnapshotReceiver {
-    const { config, timers, fail, group, stateMachine, snapshotStore, logStore, cache, applier } = this.#deps;
-    return new SnapshotReceiver({
-      config,
-      timers,
+    const { fail } = this.#env;
+    const { group, stateMachine, snapshotStore, logStore, cache, applier } = this.#deps;
+    return new SnapshotReceiver(this.#env, {
       stateMachine,
       lock,
       logStore,
@@ -160,12 +155,14 @@ export class Snapshots {
   }
 
   async #availableBytes(): Promise<number> {
-    const { snapshotStore, config } = this.#deps;
+    const { config } = this.#env;
+    const { snapshotStore } = this.#deps;
     return ((await snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
   }
 
   #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean): void {
-    const { events, group } = this.#deps;
+    const { events } = this.#env;
+    const { group } = this.#deps;
     const { lastLogId } = meta;
     group.post({ type: 'snapshot-built', meta });
     this.#clearFailures();
@@ -188,12 +185,13 @@ export class Snapshots {
     this.#clearRejection(meta.lastLogId.index);
     this.#deps.stateCheck.onReplaced();
     this.#clearFailures();
-    this.#deps.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
+    this.#env.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
   }
 
   /** The leader offers a snapshot only when it no longer has the entries that this node needs. */
   #onRejected({ offer: { meta } }: SnapshotHeader, error: SnapshotError): void {
-    const { health, nodeId } = this.#deps;
+    const { nodeId } = this.#env;
+    const { health } = this.#deps;
     this.#rejectedIndex = meta.lastLogId.index;
     health.state('SNAPSHOT_REFUSED', `node ${nodeId} cannot catch up: ${error.message}`);
   }
@@ -207,7 +205,8 @@ export class Snapshots {
 
   /** One failure may be transient. Repeated failures block compaction, so they are reported as a health warning. */
   #onBuildFailed(error: unknown): void {
-    const { health, nodeId } = this.#deps;
+    const { nodeId } = this.#env;
+    const { health } = this.#deps;
     this.#emitFailure(null, error);
     this.#failures += 1;
     if (this.#failures >= 2) {
@@ -224,6 +223,6 @@ export class Snapshots {
 
   #emitFailure(peer: NodeId | null, cause: unknown): void {
     const error = isError(cause) ? cause : new Error(String(cause));
-    this.#deps.events.emit({ type: 'snapshot-failed', peer, error });
+    this.#env.events.emit({ type: 'snapshot-failed', peer, error });
   }
 }

@@ -32,7 +32,7 @@ const asResult: ResultMapper<unknown> = (_logId, response) => resultOf(response)
 
 export function attach(node: AnyNode, replica: Replica): OperatorApi & { commands: object; queries: object } {
   const { runtime, registry, executor, store } = replica;
-  const { hooks } = runtime.context;
+  const { hooks } = runtime;
   hooks.appStatus = () => replica.status();
   hooks.prepareRequest = (request) => prepareForClient(replica, request);
   hooks.query = (request, options) => {

@@ -49,7 +49,7 @@ export class Dispatcher implements LeaderJob {
     }
     this.#isScheduled = true;
     const { runtime } = this.#replica;
-    runtime.context.timers.scheduleImmediate(() => {
+    runtime.env.timers.scheduleImmediate(() => {
       this.#isScheduled = false;
       try {
         this.#poll();
@@ -74,13 +74,14 @@ export class Dispatcher implements LeaderJob {
     this.#timer?.cancel();
     this.#dueMs = dueMs;
     this.#timer = Number.isFinite(dueMs)
-      ? this.#replica.runtime.context.timers.setTimer(Math.max(0, dueMs - this.#logTimeMs()), () => this.wake())
+      ? this.#replica.runtime.env.timers.setTimer(Math.max(0, dueMs - this.#logTimeMs()), () => this.wake())
       : null;
   }
 
   /** Estimates the `timeMs` of an entry that is appended now. It errs on the early side, since the clocks are rounded. */
   #logTimeMs(): number {
-    const { clock, group } = this.#replica.runtime.context;
+    const { clock } = this.#replica.runtime.env;
+    const { group } = this.#replica.runtime;
     const time = { nowMs: clock.nowMs(), wallMs: clock.wallMs() };
     return Math.floor(time.wallMs + group.core.clockSkewMs(time)) - 1;
   }

@@ -99,7 +99,7 @@ export class EffectRunner {
   #reportMissing(effect: string, count: number): void {
     if (count > 0 && !this.#missing.has(effect)) {
       this.#missing.add(effect);
-      this.#replica.runtime.context.events.emit({ type: 'effect-unhandled', effect });
+      this.#replica.runtime.env.events.emit({ type: 'effect-unhandled', effect });
     }
   }
 
@@ -111,13 +111,13 @@ export class EffectRunner {
       await this.#fail(job, outcome.error, job.row.failures + 1 >= (job.effect.maxAttempts ?? 20));
     }
     this.#running.get(job.name)?.delete(job.row.key);
-    this.#replica.runtime.context.waiters.onChange();
+    this.#replica.runtime.waiters.onChange();
     this.#wake();
   }
 
   /** Resolves with `null` if the attempt failed after a leader change aborted it. That does not count as a failure. */
   async #attempt({ name, effect, row, controller }: Job): Promise<{ result: unknown } | { error: unknown } | null> {
-    const { timers, stopSignal } = this.#replica.runtime.context;
+    const { timers, stopSignal } = this.#replica.runtime.env;
     const { timeoutMs = 30_000 } = effect;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     let isTimedOut = false;
@@ -153,7 +153,7 @@ export class EffectRunner {
   }
 
   async #fail({ name, effect, row }: Job, error: unknown, isDead: boolean): Promise<void> {
-    const { events, random, stopSignal } = this.#replica.runtime.context;
+    const { events, random, stopSignal } = this.#replica.runtime.env;
     const { backoffMs = 1000, maxBackoffMs = 300_000 } = effect;
     const { key, id, failures } = row;
     stopSignal.throwIfAborted();
@@ -172,12 +172,12 @@ export class EffectRunner {
 
   #activeNameOf(command: unknown): string | null {
     const { registry, runtime } = this.#replica;
-    return registry.activeNameOf(command, runtime.context.stateMachine.version);
+    return registry.activeNameOf(command, runtime.stateMachine.version);
   }
 
   /** Proposes an outcome until it is applied, through the next leader if necessary. */
   async #record(request: SystemRequest): Promise<void> {
-    const { clock, timers, config, stopSignal } = this.#replica.runtime.context;
+    const { clock, timers, config, stopSignal } = this.#replica.runtime.env;
     const untilStopped = new Deadline(clock, { signal: stopSignal }, Number.POSITIVE_INFINITY);
     // The leader refuses a node that has been removed, which says nothing about the effect or its result.
     const shouldRetry = (error: unknown): boolean => isTransient(error) || error instanceof PeerRefusedError;

@@ -54,7 +54,7 @@ export class Replica {
     this.runtime.assertRunning();
     const { maxEffects } = this.registry.limits;
     const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
-    if (sinceVersion > 1 && this.runtime.context.stateMachine.version < sinceVersion) {
+    if (sinceVersion > 1 && this.runtime.stateMachine.version < sinceVersion) {
       throw new BusyError(
         'version',
         `the command '${name}' needs request version ${sinceVersion}; upgrade all members`,

@@ -57,7 +57,7 @@ export class TimerRunner {
   }
 
   async #fire(timer: TimerRow, nowMs: number): Promise<void> {
-    const { timers, config, stopSignal } = this.#replica.runtime.context;
+    const { timers, config, stopSignal } = this.#replica.runtime.env;
     this.#firing.add(timer.key);
     const pauseMs = await this.#propose(this.#requestFor(timer, nowMs));
     if (pauseMs > 0) {
@@ -69,7 +69,7 @@ export class TimerRunner {
 
   /** Resolves with the time to wait before the timer is tried again, if it is still due. */
   async #propose(request: SystemRequest): Promise<number> {
-    const { events, stopSignal } = this.#replica.runtime.context;
+    const { events, stopSignal } = this.#replica.runtime.env;
     try {
       stopSignal.throwIfAborted();
       return await this.#proposer.propose(request, ON_LEADER, (_at, early) => Number(early ?? 0));
@@ -92,7 +92,7 @@ export class TimerRunner {
     try {
       return { system: 'fire', key, id, nextMs: this.#nextTime(timer, nowMs) };
     } catch (error) {
-      this.#replica.runtime.context.events.emit({ type: 'timer-delayed', key, error });
+      this.#replica.runtime.env.events.emit({ type: 'timer-delayed', key, error });
       return { system: 'postpone', key, id, error: thrownOf(error).message };
     }
   }

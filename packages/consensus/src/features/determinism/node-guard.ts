@@ -41,7 +41,8 @@ export class NodeGuard {
 
   /** Call once the node has replayed its log. */
   connect(runtime: Runtime): void {
-    const { hooks, timers } = runtime.context;
+    const { timers } = runtime.env;
+    const { hooks } = runtime;
     hooks.results = this.#samples;
     let isScheduled = false;
     this.#samples.onChange = () => {

@@ -46,8 +46,8 @@ export class Replica implements ReplicaId {
     this.generation = generation;
     this.node = node;
     this.runtime = node.raft.runtime;
-    this.lastUsedMs = this.runtime.context.clock.nowMs();
-    this.runtime.context.hooks.checkProposal = () => this.assertNotSealed();
+    this.lastUsedMs = this.runtime.env.clock.nowMs();
+    this.runtime.hooks.checkProposal = () => this.assertNotSealed();
   }
 
   get isInUse(): boolean {
@@ -65,7 +65,7 @@ export class Replica implements ReplicaId {
 
   /** The rate of the calls that have ended here, as an exponential moving average. */
   get callsPerSecond(): number {
-    return (1000 * this.#recentCallsAt(this.runtime.context.clock.nowMs())) / RATE_WINDOW_MS;
+    return (1000 * this.#recentCallsAt(this.runtime.env.clock.nowMs())) / RATE_WINDOW_MS;
   }
 
   /** False while the replica is being added to its group, and once it knows that it was removed. */
@@ -97,7 +97,7 @@ export class Replica implements ReplicaId {
   /** Delays the hibernation of the group. */
   onCall(isMaintenance = false): void {
     this.#use = isMaintenance && this.#use !== 'calls' ? 'maintenance' : 'calls';
-    this.lastUsedMs = this.runtime.context.clock.nowMs();
+    this.lastUsedMs = this.runtime.env.clock.nowMs();
     this.#recentCalls = this.#recentCallsAt(this.lastUsedMs) + (isMaintenance ? 0 : 1);
     this.#countedMs = this.lastUsedMs;
   }
@@ -125,7 +125,7 @@ export class Replica implements ReplicaId {
    */
   async waitForLeader({ signal, timeoutMs }: TimeLimit): Promise<void> {
     const { runtime } = this;
-    const limit = { signal, timeoutMs: Math.min(timeoutMs, runtime.context.config.electionTimeoutMaxMs) };
+    const limit = { signal, timeoutMs: Math.min(timeoutMs, runtime.env.config.electionTimeoutMaxMs) };
     if (!(await waitUntil(runtime, () => this.hasLeader, limit))) {
       throw notLeaderError(runtime);
     }
@@ -165,7 +165,7 @@ export class Replica implements ReplicaId {
   async handle(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
     const { runtime } = this;
     const deadline = this.#deadline(limit);
-    const options = { signal: limit.signal ?? runtime.context.stopSignal, caller: { identity, isAnonymous: false } };
+    const options = { signal: limit.signal ?? runtime.env.stopSignal, caller: { identity, isAnonymous: false } };
     const attempt = (): Promise<Uint8Array> =>
       runtime.server.handle(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
     if (request.method === 'propose') {
@@ -186,6 +186,6 @@ export class Replica implements ReplicaId {
   }
 
   #deadline({ signal, timeoutMs }: TimeLimit): Deadline {
-    return new Deadline(this.runtime.context.clock, { signal }, timeoutMs);
+    return new Deadline(this.runtime.env.clock, { signal }, timeoutMs);
   }
 }

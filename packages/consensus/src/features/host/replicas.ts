@@ -6,31 +6,31 @@
 import { gracePeriodMs, type NodeConfig } from '../../base/config.ts';
 import { type TimeLimit, withTimeout } from '../../base/deadline.ts';
 import { BusyError, NoReplicaError, NotLeaderError, StoppedError } from '../../base/errors.ts';
-import type { Random, TimerHandle } from '../../base/ports/clock.ts';
+import type { Random, TimerHandle, Timers } from '../../base/ports/clock.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { PeerRequest } from '../../base/ports/network.ts';
 import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import type { Logger, Observer } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
-import { NO_OBSERVER } from '../../base/telemetry/logging.ts';
 import type { GroupMetrics } from '../../base/telemetry/metrics.ts';
 import { callPeer } from '../../codec/rpc/methods.ts';
 import { msgpackCodec } from '../../codec/value/msgpack-codec.ts';
 import { firstEntry } from '../../core/handler/change-membership.ts';
 import type { LogIndex, NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
+import type { HibernationHooks } from '../../engine/hibernation.ts';
 import { ConsensusNode } from '../../node/consensus-node.ts';
 import type { AppInstance } from '../../node/node-app.ts';
 import { Raft } from '../../node/raft.ts';
+import { replicaProfile, SharedResources } from '../../node/runtime/replica-profile.ts';
 import { Runtime } from '../../node/runtime/runtime.ts';
-import type { ReplicaHost } from '../../node/runtime/runtime-deps.ts';
-import { MetricsRegistry } from '../../node/telemetry/metrics-registry.ts';
 import { memberOf, Replica } from './replica.ts';
-import { createReplicaHost } from './replica-host.ts';
 import { type ReplicaSource, writeRestoredReplica } from './restored-replica.ts';
 import type { GroupId, SharedLog } from './shared-log.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';
+import { SharedTurn } from './shared-turn.ts';
+import { TimerWheel } from './timer-wheel.ts';
 import { WakeTimes } from './wake-times.ts';
 
 /** The parameters for starting a replica. */
@@ -95,7 +95,9 @@ const WAKE_AT_ONCE = 0;
 
 export class Replicas {
   readonly network: SharedNetwork;
-  readonly shared: ReplicaHost;
+  readonly shared: SharedResources;
+  /** The timers of all replicas. */
+  readonly timers: Timers;
   readonly codec: Codec<unknown, unknown> = msgpackCodec();
   readonly #deps: ReplicasDeps;
   readonly #config: NodeConfig;
@@ -114,18 +116,24 @@ export class Replicas {
 
   constructor(deps: ReplicasDeps) {
     const { node, log } = deps;
-    const { clock, timers, random, config } = node.context;
+    const { clock, timers, random, config } = node.env;
     this.#deps = deps;
     this.#config = {
       ...config,
       maxInSnapshotLogToKeep: Math.min(config.maxInSnapshotLogToKeep, HIBERNATED_ENTRIES_MAX),
     };
     this.#wakeTimes = new WakeTimes(log);
-    const metrics = new MetricsRegistry(forwardingTo(node.context.observer));
-    this.shared = createReplicaHost({ clock, timers, config, metrics, hasDiskSpace: () => node.diskSpace.hasSpace });
+    this.timers = new TimerWheel(clock, timers);
+    this.shared = new SharedResources({
+      clock,
+      config,
+      observer: forwardingTo(node.env.observer),
+      turn: new SharedTurn(clock, timers),
+      hasDiskSpace: () => node.diskSpace.hasSpace,
+    });
     this.network = new SharedNetwork({
       clock,
-      timers: this.shared.timers,
+      timers: this.timers,
       random,
       config,
       connection: (host) => node.connection(host),
@@ -194,7 +202,7 @@ export class Replicas {
     const call = { group: to.group };
     this.#calls.add(call);
     try {
-      const { payload } = await withTimeout(this.shared.timers, limit, (signal) =>
+      const { payload } = await withTimeout(this.timers, limit, (signal) =>
         callPeer(connection, 'call', request, { signal, timeoutMs: limit.timeoutMs, peerAddr: `host ${host}` }),
       );
       return this.codec.decodeResponse(payload);
@@ -206,7 +214,7 @@ export class Replicas {
   /** Wakes the groups that have a timer that is due soon. Call it once per heartbeat interval. */
   wakeDue(): void {
     const { node, log, maxAwakeGroups } = this.#deps;
-    const { clock, config } = node.context;
+    const { clock, config } = node.env;
     const room = Math.ceil(CROWDED_SHARE * maxAwakeGroups) - this.#awake.size - this.#starting.size;
     const dueMs = clock.wallMs() + this.#wakeLeadMs;
     const groups = this.#wakeTimes.takeDue(dueMs, room);
@@ -247,7 +255,7 @@ export class Replicas {
       if (spec === null) {
         throw this.#absentError();
       }
-      await writeRestoredReplica(this.#storageOf(id, spec), node.context, source);
+      await writeRestoredReplica(this.#storageOf(id, spec), node.env, source);
       await (await this.#start(id, spec)).runtime.shutdown();
       await log.setWakeTime(id.group, WAKE_AT_ONCE);
       this.#wakeTimes.set(id.group, WAKE_AT_ONCE);
@@ -275,7 +283,7 @@ export class Replicas {
 
   #reportLateTimers(areWaiting: boolean): void {
     const { node, maxAwakeGroups } = this.#deps;
-    const { nodeId, clock, logger } = node.context;
+    const { nodeId, clock, logger } = node.env;
     if (!areWaiting) {
       this.#lateTimersWarningDueMs = null;
       return;
@@ -292,7 +300,7 @@ export class Replicas {
   async #close(): Promise<void> {
     const isGraceful = this.#deps.node.stopped === null;
     this.#idleTimer?.cancel();
-    this.#stopping.abort(new StoppedError(this.#deps.node.context.nodeId));
+    this.#stopping.abort(new StoppedError(this.#deps.node.env.nodeId));
     await Promise.all([...this.#awake.values()].map(({ node, runtime }) => (isGraceful ? node : runtime).shutdown()));
     while (this.#busy.size > 0) {
       await Promise.all(this.#busy.values());
@@ -303,7 +311,7 @@ export class Replicas {
     const deliver = (replica: Replica): void => {
       const isFromLeader = message.type === 'heartbeat-request' || message.type === 'append-request';
       if (isFromLeader || replica.lastContactMs === null) {
-        replica.lastContactMs = this.#deps.node.context.clock.nowMs();
+        replica.lastContactMs = this.#deps.node.env.clock.nowMs();
       }
       replica.runtime.inbound.receive(from, message, reply);
     };
@@ -333,7 +341,7 @@ export class Replicas {
 
   #begin(id: ReplicaId, isForPeer: boolean): Promise<Replica> {
     const { node, log, directory, maxAwakeGroups } = this.#deps;
-    const { clock, config } = node.context;
+    const { clock, config } = node.env;
     const failure = this.#failures.get(id.group);
     this.#assertOpen();
     if (failure !== undefined && clock.nowMs() < failure.atMs + config.electionTimeoutMaxMs) {
@@ -388,30 +396,32 @@ export class Replicas {
 
   async #start(id: ReplicaId, spec: ReplicaSpec): Promise<Replica> {
     const { node } = this.#deps;
-    const { nodeId, clock, timers, random, logger } = node.context;
+    const { nodeId, clock, random, logger } = node.env;
     const { group, generation } = id;
     const { stateMachine, attach } = await spec.instantiate();
     const { logStore, snapshotStore } = this.#storageOf(id, spec);
-    const runtime = await Runtime.start({
-      nodeId,
-      address: memberOf(nodeId, generation).addr,
-      config: this.#config,
-      logStore,
-      snapshotStore,
-      stateMachine,
-      codec: this.codec,
-      network: this.network.view(group),
-      clock,
-      timers,
-      random: rankedRandom(random, spec),
-      logger: withLabel(logger, spec.label),
-      observer: NO_OBSERVER,
-      onStartProgress: () => undefined,
-      host: this.shared,
-    });
+    const hibernation: HibernationHooks = {};
+    const runtime = await Runtime.start(
+      {
+        nodeId,
+        address: memberOf(nodeId, generation).addr,
+        config: this.#config,
+        logStore,
+        snapshotStore,
+        stateMachine,
+        codec: this.codec,
+        network: this.network.view(group),
+        clock,
+        timers: this.timers,
+        random: rankedRandom(random, spec),
+        logger: withLabel(logger, spec.label),
+        onStartProgress: () => undefined,
+      },
+      replicaProfile(this.shared, this.#config, hibernation),
+    );
     try {
       const replica = new Replica(id, attach(new ConsensusNode(new Raft(runtime))));
-      this.#addHibernationHooks(replica, logStore);
+      this.#addHibernationHooks(replica, logStore, hibernation);
       return replica;
     } catch (error) {
       await runtime.shutdown();
@@ -419,10 +429,11 @@ export class Replicas {
     }
   }
 
-  #addHibernationHooks(replica: Replica, logStore: LogStore): void {
+  #addHibernationHooks(replica: Replica, logStore: LogStore, hibernation: HibernationHooks): void {
     const { log } = this.#deps;
     const { runtime, group } = replica;
-    const { hooks, fail } = runtime.context;
+    const { fail } = runtime.env;
+    const { hooks } = runtime;
     let wakeAtMs = log.summary(group)?.wakeAtMs ?? null;
     if (hooks.appStatus !== undefined) {
       // The journal keeps the order of writes, so no entry is durable without this record, even if all hosts crash.
@@ -435,8 +446,8 @@ export class Replicas {
         return append(entries);
       };
     }
-    hooks.canHibernate = () => !replica.isInUse;
-    hooks.beforeHibernate = async () => {
+    hibernation.canHibernate = () => !replica.isInUse;
+    hibernation.beforeHibernate = async () => {
       const { last, snapshot } = runtime.status;
       wakeAtMs = wakeTimeOf(runtime);
       const storing = log.setWakeTime(group, wakeAtMs);
@@ -448,9 +459,9 @@ export class Replicas {
 
   #watch(replica: Replica, spec: ReplicaSpec): void {
     const { group, runtime } = replica;
-    const { clock, config, events } = runtime.context;
+    const { clock, config, events } = runtime.env;
     this.#awake.set(group, replica);
-    this.#deps.node.context.observer.count('replica.woken', 1);
+    this.#deps.node.env.observer.count('replica.woken', 1);
     this.#failures.delete(group);
     this.#wakeTimes.set(group, null);
     this.#scheduleIdleCheck();
@@ -472,7 +483,7 @@ export class Replicas {
   }
 
   #onFailure(group: GroupId, { label }: ReplicaSpec, cause: unknown): NoReplicaError {
-    const { nodeId, clock, logger } = this.#deps.node.context;
+    const { nodeId, clock, logger } = this.#deps.node.env;
     const reason = isError(cause) ? cause.message : String(cause);
     const error = new NoReplicaError(`the replica of ${label} on host ${nodeId} has failed: ${reason}`, [], cause);
     if (this.#failures.get(group)?.error.message !== error.message) {
@@ -495,7 +506,7 @@ export class Replicas {
   #scheduleIdleCheck(): void {
     if (this.#idleTimer === null && this.#awake.size > 0 && this.#closing === null) {
       const intervalMs = Math.min(this.#deps.hibernateAfterMs, this.#config.heartbeatIntervalMs);
-      this.#idleTimer = this.shared.timers.setTimer(intervalMs, () => {
+      this.#idleTimer = this.timers.setTimer(intervalMs, () => {
         this.#idleTimer = null;
         this.#stopIdle();
         this.#scheduleIdleCheck();
@@ -506,7 +517,7 @@ export class Replicas {
   /** Lets the idle groups that this host leads hibernate, and stops idle replicas that have no leader. */
   #stopIdle(): void {
     const { node, hibernateAfterMs, maxAwakeGroups } = this.#deps;
-    const { clock, config } = node.context;
+    const { clock, config } = node.env;
     const nowMs = clock.nowMs();
     const idleMs = this.#awake.size >= CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
     const quietMs = Math.min(idleMs, config.electionTimeoutMinMs / 2);
@@ -546,18 +557,18 @@ export class Replicas {
 
   #assertOpen(): void {
     if (this.#closing !== null) {
-      throw new StoppedError(this.#deps.node.context.nodeId);
+      throw new StoppedError(this.#deps.node.env.nodeId);
     }
   }
 
   #absentError(): NotLeaderError {
-    return new NotLeaderError(this.#deps.node.context.nodeId, null, null, 'its replica of the group is not running');
+    return new NotLeaderError(this.#deps.node.env.nodeId, null, null, 'its replica of the group is not running');
   }
 }
 
 /** Returns the time of the group's next timer, or `WAKE_AT_ONCE` while it has effects to run. */
-function wakeTimeOf({ context }: Runtime): number | null {
-  const status = context.hooks.appStatus?.();
+function wakeTimeOf({ hooks }: Runtime): number | null {
+  const status = hooks.appStatus?.();
   const hasEffects = status?.effects.some(({ pending, failing }) => pending + failing > 0) === true;
   return hasEffects ? WAKE_AT_ONCE : (status?.nextTimerMs ?? null);
 }

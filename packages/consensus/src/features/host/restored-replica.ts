@@ -1,5 +1,6 @@
 /** Fills the stores of a new replica from a backup, as `restoreBackup` does for a node. */
 
+import type { Environment } from '../../base/environment.ts';
 import { CorruptionError } from '../../base/errors.ts';
 import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
@@ -11,7 +12,6 @@ import { INITIAL_HARD_STATE } from '../../core/hard-state.ts';
 import { logId, type NodeId } from '../../core/ids.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
-import type { NodeContext } from '../../node/runtime/context.ts';
 
 /** The snapshot from which a replica is restored. */
 export interface ReplicaSource extends Omit<SnapshotMeta, 'membership'>, Omit<StoredSnapshot, 'meta'> {
@@ -29,7 +29,7 @@ const MICROSECONDS_PER_MS = 1000;
  */
 export async function writeRestoredReplica(
   { logStore, snapshotStore }: NodeStorage,
-  { nodeId, config, clock, random }: Pick<NodeContext, 'nodeId' | 'config' | 'clock' | 'random'>,
+  { nodeId, config, clock, random }: Environment,
   { id, lastLogId, lastTimeMs, codecId, sizeBytes, checksum, voters, fill }: ReplicaSource,
 ): Promise<void> {
   const { clusterName, storageTimeoutMs } = config;

@@ -127,11 +127,11 @@ export interface BackedUpNode {
   readonly raft: {
     readonly shutdownSignal: AbortSignal;
     readonly runtime: {
-      readonly context: {
+      readonly env: {
         readonly nodeId: number;
         readonly logger: Logger;
-        readonly identity: { readonly local: { readonly clusterId: string | null } };
       };
+      readonly identity: { readonly local: { readonly clusterId: string | null } };
     };
     trigger(): { snapshot(): Promise<StoredSnapshot | null> };
   };
@@ -186,7 +186,7 @@ export function startBackups(node: BackedUpNode, options: StartBackupsOptions): 
 
 async function runSchedule(node: BackedUpNode, options: StartBackupsOptions, signal: AbortSignal): Promise<void> {
   const { everyMs = DAY_MS, folder, send } = options;
-  const { nodeId, logger } = node.raft.runtime.context;
+  const { nodeId, logger } = node.raft.runtime.env;
   let failures = 0;
   // A failed `send` is retried with the same backup. A new backup for each attempt would soon displace all older ones.
   let unsent: BackupIntoReport | null = null;
@@ -224,7 +224,7 @@ async function backUp(
   { send: _send, everyMs: _everyMs, ...options }: StartBackupsOptions,
   signal: AbortSignal,
 ): Promise<BackupIntoReport> {
-  const { identity } = node.raft.runtime.context;
+  const { identity } = node.raft.runtime;
   await node.read(() => null);
   const { ready, reasons } = node.health();
   if (!ready) {

@@ -11,9 +11,9 @@ export function sampleNode<Request, Response>(raft: Raft<Request, Response>): No
     metrics: raft.metrics(),
     health: raft.health(),
     config: raft.config(),
-    registry: raft.runtime.context.observer,
+    registry: raft.runtime.registry,
     view: raft.runtime.coordinator.view(),
-    groups: raft.runtime.context.hooks.groups?.metrics() ?? null,
+    groups: raft.runtime.hooks.groups?.metrics() ?? null,
   };
 }
 
@@ -63,5 +63,5 @@ function measuredOf<T>(spec: MeasuredSpec, values: ReadonlyMap<string, T>): read
 export function measurementsOf(node: {
   readonly raft: Raft<unknown, unknown>;
 }): Pick<NodeSample['registry'], 'counts' | 'durations'> {
-  return node.raft.runtime.context.observer;
+  return node.raft.runtime.registry;
 }

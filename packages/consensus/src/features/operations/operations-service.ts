@@ -113,7 +113,7 @@ export function operationsService(target: OperationsTarget, options: OperationsO
     const node = nodeOf();
     serve({ path, route: routeOf(path), node, request, response, config }).catch((error: unknown) => {
       if (node !== null && ['unauthenticated', 'forbidden'].includes(toRejection(error).kind)) {
-        const own = counters.get(node) ?? new ServiceCounters(node.raft.runtime.context);
+        const own = counters.get(node) ?? new ServiceCounters(node.raft.runtime.env);
         counters.set(node, own);
         own.onRejected(error, request);
       }

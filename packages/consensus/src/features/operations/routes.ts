@@ -71,7 +71,7 @@ function readRoute(run: Route['run']): Route {
 }
 
 async function serveGroups({ node, caller, response }: OperationsCall): Promise<void> {
-  const { groups } = node.raft.runtime.context.hooks;
+  const { groups } = node.raft.runtime.hooks;
   if (groups === undefined) {
     throw new HttpRejection('no-such-endpoint', new ProtocolError('this node is not a host of groups'));
   }

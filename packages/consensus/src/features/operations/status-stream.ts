@@ -43,7 +43,8 @@ export async function streamStatus(
   { mayAct, isWithdrawn }: { readonly mayAct: boolean; readonly isWithdrawn: () => boolean },
   response: ServerResponse,
 ): Promise<void> {
-  const { timers, hooks } = raft.runtime.context;
+  const { timers } = raft.runtime.env;
+  const { hooks } = raft.runtime;
   const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
   response.once('close', onClosed);
   response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });
@@ -78,7 +79,7 @@ export class StatusReader {
   }
 
   async next(): Promise<Omit<StatusUpdate, 'mayAct'>> {
-    const { clock } = this.#raft.runtime.context;
+    const { clock } = this.#raft.runtime.env;
     const requestedMs = clock.nowMs();
     let recorded: Omit<NodeUpdate, 'status'> = { history: [], samples: [] };
     let leaderError: string | null = null;
@@ -110,7 +111,7 @@ export class StatusReader {
     if (runtime.group.core.isLeader) {
       return leaderUpdate(this.#raft, this.#leaderCursor);
     }
-    const limit = { timeoutMs: LEADER_TIMEOUT_MS, signal: runtime.context.stopSignal };
+    const limit = { timeoutMs: LEADER_TIMEOUT_MS, signal: runtime.env.stopSignal };
     // Safe: a node of this protocol version responds with `leaderUpdate`.
     return (await runtime.forwarder.call('watch', this.#leaderCursor, limit)) as unknown as NodeUpdate;
   }

@@ -67,7 +67,7 @@ function attributesOf(target: ConsensusNode<unknown, unknown> | TracedClient): S
   if (!('raft' in target)) {
     return { 'zlayer.consensus.cluster': target.clusterName };
   }
-  const { config, nodeId } = target.raft.runtime.context;
+  const { config, nodeId } = target.raft.runtime.env;
   return { 'zlayer.consensus.cluster': config.clusterName, 'zlayer.consensus.node': nodeId };
 }
 

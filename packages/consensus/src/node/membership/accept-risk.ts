@@ -10,7 +10,8 @@ import { Wait } from '../wait.ts';
 export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Promise<void> {
   runtime.assertRunning();
   const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
-  const { clock, config, hooks } = runtime.context;
+  const { clock, config } = runtime.env;
+  const { hooks } = runtime;
   if (lostUpTo === null) {
     if (await hooks.acceptLossOfReplicas?.(options)) {
       return;
@@ -26,7 +27,7 @@ export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Pro
 /** See `ConsensusNode.acceptClockJump`. Runs on the leader. */
 export async function acceptClockJump(runtime: Runtime, options: CallOptions): Promise<void> {
   const { core } = runtime.group;
-  const { nodeId } = runtime.context;
+  const { nodeId } = runtime.env;
   if (core.heldClockJumpMs === 0) {
     throw new ProtocolError(`leader ${nodeId} is not holding back a jump of the wall clocks`);
   }
@@ -37,7 +38,7 @@ export async function acceptClockJump(runtime: Runtime, options: CallOptions): P
 }
 
 async function submit(runtime: Runtime, input: Input, options: CallOptions, isDone: () => boolean): Promise<void> {
-  const wait = new Wait(runtime, timeLimit(options, runtime.context.config.proposeTimeoutMs));
+  const wait = new Wait(runtime, timeLimit(options, runtime.env.config.proposeTimeoutMs));
   options.signal?.throwIfAborted();
   runtime.group.post(input);
   await wait.metrics(isDone, input.type);

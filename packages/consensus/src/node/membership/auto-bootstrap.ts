@@ -12,7 +12,6 @@ import type { OptionRules } from '../../base/validation.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { BasicNode, JsonValue } from '../../core/membership/membership.ts';
 import { waitUntil } from '../leadership.ts';
-import type { NodeContext } from '../runtime/context.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { formCluster, isInitialized, lostStoreError } from './bootstrap.ts';
 import { type HandshakeRequest, handshake, ownPeer } from './verify-candidate.ts';
@@ -156,8 +155,9 @@ const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cl
  * @internal
  */
 export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOptions): Promise<boolean> {
-  const { address, clock, config } = runtime.context;
-  const peers = checkPeers(options.peers, runtime.context);
+  const { clock, config } = runtime.env;
+  const { address } = runtime;
+  const peers = checkPeers(options.peers, runtime);
   const deadline = new Deadline(clock, options, Number.MAX_SAFE_INTEGER, OPTIONS);
   const metadata = checkedMetadata(options.metadata ?? null);
   runtime.movedMembers.hint(peers);
@@ -165,7 +165,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
     return false;
   }
   const others = peers.filter((addr) => addr !== address);
-  runtime.context.identity.bootstrapInfo = { peers, unreached: others, metadata };
+  runtime.identity.bootstrapInfo = { peers, unreached: others, metadata };
   let hasFormedCluster = false;
   let waitsFor: readonly string[] = [];
   let pauseMs = config.heartbeatIntervalMs;
@@ -182,7 +182,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
       waitsFor = reasons ?? WAITING_FOR_LEADER;
       // The cluster may have formed during the handshakes.
       if (!isSame && waitsFor !== WAITING_FOR_LEADER && !knowsMembers(runtime)) {
-        runtime.context.events.emit({ type: 'waiting', for: waitsFor });
+        runtime.env.events.emit({ type: 'waiting', for: waitsFor });
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
       if (deadline.remainingMs === 0) {
@@ -195,7 +195,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
     }
     return hasFormedCluster;
   } finally {
-    runtime.context.identity.bootstrapInfo = null;
+    runtime.identity.bootstrapInfo = null;
   }
 }
 
@@ -207,17 +207,17 @@ async function tryToForm(
   isStarting: boolean,
 ): Promise<readonly string[] | null> {
   const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
-  const { bootstrapInfo } = runtime.context.identity;
+  const { bootstrapInfo } = runtime.identity;
   // A concurrent call has finished, or a leader has contacted this node.
   if (bootstrapInfo === null || knowsMembers(runtime)) {
     return WAITING_FOR_LEADER;
   }
   const unreached = results.filter((result) => 'failure' in result).map(({ addr }) => addr);
-  runtime.context.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
-  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.context.address, bootstrapInfo };
+  runtime.identity.bootstrapInfo = { ...bootstrapInfo, unreached };
+  const own = { ...runtime.inbound.handshakeResponse(), addr: runtime.address, bootstrapInfo };
   const decision = decideBootstrap(own, results, isStarting);
   if (decision.type === 'lost-store') {
-    runtime.context.identity.noteEarlierStore(decision);
+    runtime.identity.noteEarlierStore(decision);
     throw lostStoreError(runtime, decision);
   }
   // Repeat the handshakes with `caller` set, which makes each peer connect back to this node. Before this node creates
@@ -229,7 +229,7 @@ async function tryToForm(
     ? await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline, caller })))
     : [];
   if (isInitialized(runtime)) {
-    const { clusterId } = runtime.context.identity.local;
+    const { clusterId } = runtime.identity.local;
     return [
       `cluster ${clusterId} has contacted this node, but has not sent its membership yet; if that cluster no longer exists, start this node with an empty store`,
     ];
@@ -287,7 +287,7 @@ function timeoutError({ timeoutMs }: Deadline, waitsFor: readonly string[]): Tim
 }
 
 /** @throws ConfigError */
-function checkPeers(peers: unknown, { address: own, network }: NodeContext): readonly string[] {
+function checkPeers(peers: unknown, { address: own, network }: Runtime): readonly string[] {
   const invalid = (rule: string): Error => new ConfigError([{ field: 'peers', value: peers, rule }]);
   if (!Array.isArray(peers)) {
     throw invalid(`must list the addresses of all initial voters, such as ['${own}'] for a cluster of this node alone`);

@@ -23,7 +23,7 @@ export function isInitialized(runtime: Runtime): boolean {
   if (runtime.status.last.index > 0) {
     return true;
   }
-  return runtime.context.identity.local.clusterId !== null && !isClusterIdLocal(runtime.context.identity.local);
+  return runtime.identity.local.clusterId !== null && !isClusterIdLocal(runtime.identity.local);
 }
 
 /** Returns true if this store generated the cluster ID. */
@@ -40,7 +40,7 @@ export async function initialize(
   nodes: ReadonlyMap<NodeId, NodeInfo>,
   deadline: Deadline,
 ): Promise<StoredMembership> {
-  const { nodeId } = runtime.context;
+  const { nodeId } = runtime.env;
   requireNew(runtime);
   if (!nodes.has(nodeId)) {
     throw notInMembersError(nodeId, [...nodes.keys()]);
@@ -57,10 +57,10 @@ export async function formCluster(
   deadline.signal?.throwIfAborted();
   // Another cluster may have contacted this node during the verification.
   requireNew(runtime);
-  const { random } = runtime.context;
-  const { instanceId, clusterId } = runtime.context.identity.local;
+  const { random } = runtime.env;
+  const { instanceId, clusterId } = runtime.identity.local;
   if (clusterId === null) {
-    await runtime.context.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
+    await runtime.identity.join(`${instanceId}${SEPARATOR}${random.uniqueId()}`);
   }
   runtime.assertRunning();
   return await runtime.group.changes.initialize(members, deadline.rest);
@@ -70,9 +70,9 @@ function requireNew(runtime: Runtime): void {
   runtime.assertRunning();
   if (isInitialized(runtime)) {
     const { last, term } = runtime.status;
-    throw new AlreadyInitializedError(runtime.context.nodeId, last, term);
+    throw new AlreadyInitializedError(runtime.env.nodeId, last, term);
   }
-  const { earlierStore } = runtime.context.identity;
+  const { earlierStore } = runtime.identity;
   if (earlierStore !== null) {
     throw lostStoreError(runtime, earlierStore);
   }
@@ -80,10 +80,11 @@ function requireNew(runtime: Runtime): void {
 
 /** The error for a node that is empty only because it lost its data. It must not create a second cluster. */
 export function lostStoreError(runtime: Runtime, earlier: EarlierStore): IdentityError {
-  const { nodeId, address } = runtime.context;
+  const { nodeId } = runtime.env;
+  const { address } = runtime;
   return new IdentityError(
     `node ${nodeId} is a member of cluster ${earlier.clusterId} with store ${earlier.instanceId}, but runs with the new store ` +
-      `${runtime.context.identity.local.instanceId}: its data was lost or replaced. Restore its data directory, or replace it: on the ` +
+      `${runtime.identity.local.instanceId}: its data was lost or replaced. Restore its data directory, or replace it: on the ` +
       `leader of that cluster call removeMember(${nodeId}), then addVoter(${nodeId}, '${address}')`,
     'data-lost',
   );
@@ -98,7 +99,7 @@ function notInMembersError(ownId: NodeId, ids: readonly NodeId[]): Error {
  * Creates a single-node cluster, and resolves when this node leads it. Resumes an earlier call that has not finished.
  */
 export async function bootstrap(runtime: Runtime, own: NodeInfo, deadline: Deadline): Promise<void> {
-  const { nodeId } = runtime.context;
+  const { nodeId } = runtime.env;
   try {
     await initialize(runtime, new Map([[nodeId, own]]), deadline);
   } catch (error) {
@@ -123,6 +124,6 @@ export async function bootstrap(runtime: Runtime, own: NodeInfo, deadline: Deadl
 /** Returns true if this node has created a single-node membership, but has not led the cluster yet. */
 function isBeingFormed(runtime: Runtime): boolean {
   const { nodes } = runtime.status.membership.membership;
-  const isAlone = nodes.size === 1 && nodes.has(runtime.context.nodeId);
-  return isAlone && isClusterIdLocal(runtime.context.identity.local) && runtime.appliedLogId.term === 0;
+  const isAlone = nodes.size === 1 && nodes.has(runtime.env.nodeId);
+  return isAlone && isClusterIdLocal(runtime.identity.local) && runtime.appliedLogId.term === 0;
 }

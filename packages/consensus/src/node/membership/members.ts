@@ -30,7 +30,7 @@ import { verifyCandidate } from './verify-candidate.ts';
  * @throws TimeoutError with the progress so far; the node remains a learner and continues to catch up
  */
 async function catchUp(runtime: Runtime, learner: NodeId, deadline: Deadline): Promise<RaftMetrics> {
-  const { clock, config } = runtime.context;
+  const { clock, config } = runtime.env;
   let roundStartMs = clock.nowMs();
   let targetIndex = runtime.status.last.index;
   const hasCaughtUp = ({ replication, lastLogIndex }: RaftMetrics): boolean => {
@@ -170,7 +170,7 @@ export class Members {
     deadline: Deadline,
   ): Promise<StoredMembership> {
     const runtime = this.#runtime;
-    checkNode(runtime.context.network, nodeId, address);
+    checkNode(runtime.network, nodeId, address);
     checkedMetadata(metadata ?? null);
     this.#requireLeader();
     const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, deadline);
@@ -180,7 +180,7 @@ export class Members {
       // The handshake has proved that this is the known member, possibly at a new address.
       return { type: known === undefined ? 'add-nodes' : 'set-nodes', nodes: new Map([[nodeId, node]]) };
     });
-    if (isBlocking && nodeId !== runtime.context.nodeId) {
+    if (isBlocking && nodeId !== runtime.env.nodeId) {
       await catchUpAdded(runtime, nodeId, deadline);
     }
     return stored;
@@ -189,7 +189,7 @@ export class Members {
   /** Waits for those of `ids` that are learners or are being demoted, including any that are demoted meanwhile. */
   async #catchUpLearners(ids: readonly NodeId[], deadline: Deadline): Promise<void> {
     const runtime = this.#runtime;
-    const unchecked = new Set(ids.filter((id) => id !== runtime.context.nodeId));
+    const unchecked = new Set(ids.filter((id) => id !== runtime.env.nodeId));
     const nextLearner = (): NodeId | undefined => {
       const { nodes, configs } = runtime.status.membership.membership;
       return [...unchecked].find((id) => nodes.has(id) && configs.at(-1)?.includes(id) !== true);
@@ -215,7 +215,7 @@ export class Members {
     const pause = ({ signal, remainingMs }: Deadline): Promise<boolean> =>
       waitUntil(runtime, isRetryDue, {
         signal,
-        timeoutMs: Math.min(remainingMs, runtime.context.config.heartbeatIntervalMs),
+        timeoutMs: Math.min(remainingMs, runtime.env.config.heartbeatIntervalMs),
       });
     const stored = await retry(deadline, { shouldRetry, pause }, async () => {
       this.#requireLeader();
@@ -235,7 +235,7 @@ export class Members {
   }
 
   #deadline(options: CallOptions, names?: OptionRules<CallOptions>): Deadline {
-    const { clock, config } = this.#runtime.context;
+    const { clock, config } = this.#runtime.env;
     return new Deadline(clock, options, config.proposeTimeoutMs, names);
   }
 }
@@ -287,11 +287,11 @@ export async function resolveNodes(
   for (const [nodeId, { addr }] of nodes) {
     checkInfo(runtime, nodeId, addr);
   }
-  const from = nodes.get(runtime.context.nodeId)?.addr;
+  const from = nodes.get(runtime.env.nodeId)?.addr;
   const named = [...nodes].map(async ([nodeId, info]): Promise<[NodeId, BasicNode]> => {
     const { instanceId } =
-      nodeId === runtime.context.nodeId
-        ? runtime.context.identity.local
+      nodeId === runtime.env.nodeId
+        ? runtime.identity.local
         : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, deadline)));
     return [nodeId, basicNode(info, instanceId)];
   });
@@ -308,16 +308,16 @@ function membersOf(runtime: Runtime): ReadonlyMap<NodeId, BasicNode> {
 }
 
 function checkInfo(runtime: Runtime, nodeId: NodeId, addr: string): void {
-  const problem = addressProblem(runtime.context.network, addr);
+  const problem = addressProblem(runtime.network, addr);
   const reason = isNodeId(nodeId) ? problem && `the address ${problem}` : 'the id is not a positive safe integer';
   if (reason !== null) {
-    throw rejectionError({ code: 'invalid-node', nodeId, reason }, runtime.context.nodeId);
+    throw rejectionError({ code: 'invalid-node', nodeId, reason }, runtime.env.nodeId);
   }
 }
 
 /** Logs a warning after a membership change if the failure of one more voter would stall writes. */
-export function warnIfNoFaultTolerance({ context, coordinator }: Runtime): void {
-  const { nodeId, logger } = context;
+export function warnIfNoFaultTolerance({ env, coordinator }: Runtime): void {
+  const { nodeId, logger } = env;
   const view = coordinator.view();
   const voters = view?.membership.membership.configs.at(-1) ?? [];
   if (view !== null && voters.length > 1 && faultTolerance(view) <= 0) {

@@ -26,7 +26,7 @@ export async function verifyCandidate(
   deadline: Deadline,
 ): Promise<LocalIdentity> {
   const { nodeId, address } = candidate;
-  const own = runtime.context.identity.local;
+  const own = runtime.identity.local;
   const identity = await handshake(runtime, address, { deadline });
   if (identity.nodeId !== nodeId) {
     const message = `node ${identity.nodeId} responds at ${address}, not node ${nodeId}: correct the ID or the address`;
@@ -43,7 +43,7 @@ export async function verifyCandidate(
     throw new PeerRefusedError('cluster', message);
   }
   checkInstance(runtime, identity);
-  const { version } = runtime.context.stateMachine;
+  const { version } = runtime.stateMachine;
   if (identity.versions.max < version) {
     const known = `node ${nodeId} at ${address} supports request versions up to ${identity.versions.max}`;
     throw new PeerRefusedError('version', `${known}, but the cluster uses ${version}: upgrade that node`);
@@ -70,10 +70,10 @@ function checkInstance(runtime: Runtime, { nodeId, instanceId }: LocalIdentity):
 }
 
 /** Describes this node as its peers should find it. */
-export function ownPeer({ status, context }: Runtime, addr?: string): Peer {
-  const { nodeId, address } = context;
+export function ownPeer({ status, address, identity }: Runtime, addr?: string): Peer {
+  const { nodeId } = status;
   const known = status.membership.membership.nodes.get(nodeId)?.addr;
-  return { nodeId, instanceId: context.identity.local.instanceId, addr: addr ?? known ?? address };
+  return { nodeId, instanceId: identity.local.instanceId, addr: addr ?? known ?? address };
 }
 
 export interface HandshakeRequest {
@@ -91,7 +91,8 @@ export async function handshake(
   address: string,
   { deadline, caller }: HandshakeRequest,
 ): Promise<HandshakeResponse> {
-  const { network, timers, config } = runtime.context;
+  const { timers, config } = runtime.env;
+  const { network } = runtime;
   const timeoutMs = Math.max(1, Math.min(config.rpcTimeoutMs, deadline.remainingMs));
   const limitMs = timeoutMs < config.rpcTimeoutMs ? deadline.timeoutMs : config.rpcTimeoutMs;
   try {

@@ -1,5 +1,8 @@
 /** The `InboundHandler` of a node: receives handshakes, Raft messages and remote calls from the network adapter. */
+
+import type { Environment } from '../../base/environment.ts';
 import { type ConsensusError, PeerRefusedError } from '../../base/errors.ts';
+import type { Network } from '../../base/ports/network.ts';
 import {
   type Envelope,
   type HandshakeResponse,
@@ -17,41 +20,37 @@ import { callBack } from '../../cluster/probe.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
+import type { ReplicatedState } from '../../engine/apply/replicated-state.ts';
+import type { Group } from '../../engine/group.ts';
+import type { Identity } from '../../engine/identity.ts';
 import { checkEnvelope, isForEarlierStore } from '../../engine/identity.ts';
-import type { NodeContext } from '../runtime/context.ts';
+import type { MemberAddresses } from '../../engine/member-addresses.ts';
+import type { NodeHooks } from '../runtime/node-hooks.ts';
 import { type RpcServer, undeliverableError } from './server.ts';
 
 /** Bounds the set of reported nodes, since a caller can claim any ID. */
 const REPORTED_MAX = 100;
 
-export interface InboundDeps
-  extends Pick<
-    NodeContext,
-    | 'nodeId'
-    | 'config'
-    | 'timers'
-    | 'network'
-    | 'logger'
-    | 'observer'
-    | 'identity'
-    | 'events'
-    | 'stopped'
-    | 'group'
-    | 'stateMachine'
-    | 'post'
-    | 'hooks'
-  > {
+export interface InboundDeps {
+  readonly group: Group;
+  readonly identity: Identity;
+  readonly network: Network;
+  readonly stateMachine: ReplicatedState;
+  readonly hooks: NodeHooks;
+  readonly addresses: MemberAddresses;
   readonly movedMembers: MovedMembers;
   readonly copiedStore: CopiedStore;
   readonly server: RpcServer;
 }
 
 export class Inbound implements InboundHandler {
+  readonly #env: Environment;
   readonly #deps: InboundDeps;
   /** The nodes of a superseded cluster whose rejection has been reported. */
   readonly #superseded = new Set<NodeId>();
 
-  constructor(deps: InboundDeps) {
+  constructor(env: Environment, deps: InboundDeps) {
+    this.#env = env;
     this.#deps = deps;
   }
 
@@ -60,10 +59,10 @@ export class Inbound implements InboundHandler {
   }
 
   handshakeResponse(): HandshakeResponse {
-    const { identity, movedMembers, stateMachine } = this.#deps;
+    const { identity, stateMachine } = this.#deps;
     const { nodes } = this.#membership;
     const members = new Map([...nodes].map(([id, node]) => [id, node.instanceId]));
-    const addresses = [...nodes].map(([id, node]) => movedMembers.locate(id, node).addr);
+    const addresses = [...nodes].map(([id, node]) => this.#deps.addresses.locate(id, node).addr);
     return {
       ...identity.local,
       members,
@@ -74,14 +73,14 @@ export class Inbound implements InboundHandler {
   }
 
   async callBack(caller: Peer, { signal }: { readonly signal: AbortSignal }): Promise<void> {
-    this.#assertRunning();
-    await callBack(this.#deps, caller, signal);
+    this.#env.stopSignal.throwIfAborted();
+    await callBack({ ...this.#env, network: this.#deps.network }, caller, signal);
     await this.#deps.movedMembers.onFound(caller, caller.addr);
   }
 
   admit(envelope: Envelope): void {
     const { identity, copiedStore } = this.#deps;
-    this.#assertRunning();
+    this.#env.stopSignal.throwIfAborted();
     const { local } = identity;
     // An envelope from this ID to another member can be this node's own, sent to an address that it has taken over.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
@@ -111,16 +110,16 @@ export class Inbound implements InboundHandler {
   }
 
   receive(from: NodeId, message: Message, reply: (message: Message) => void): void {
-    if (this.#deps.stopped() !== null || isClientId(from)) {
+    if (this.#env.stopSignal.aborted || isClientId(from)) {
       return;
     }
     const isRequest = message.type.endsWith('-request');
     const replyId = isRequest ? this.#deps.group.calls.registerPeerRequest(reply) : 0;
-    this.#deps.post({ type: 'message', from, message, replyId });
+    this.#deps.group.post({ type: 'message', from, message, replyId });
   }
 
   async request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
-    this.#assertRunning();
+    this.#env.stopSignal.throwIfAborted();
     const { hooks, server } = this.#deps;
     return await (hooks.intercept?.(from, request, options) ?? server.handle(from, request, options));
   }
@@ -132,13 +131,13 @@ export class Inbound implements InboundHandler {
   /** Counts only members, which bounds the number of counters. */
   countBytes(peer: NodeId, direction: 'sent' | 'received', bytes: number): void {
     if (this.#membership.nodes.has(peer)) {
-      this.#deps.observer.count(`${direction}.${peer}.bytes`, bytes);
+      this.#env.observer.count(`${direction}.${peer}.bytes`, bytes);
     }
   }
 
   /** Reports, once per node, that a node still runs the cluster from whose data this one was restored. */
   #reportSuperseded(peer: NodeId, error: PeerRefusedError): void {
-    const { nodeId, logger, events } = this.#deps;
+    const { nodeId, logger, events } = this.#env;
     if (this.#superseded.has(peer)) {
       return;
     }
@@ -152,12 +151,5 @@ export class Inbound implements InboundHandler {
 
   get #membership(): Membership {
     return this.#deps.group.status.membership.membership;
-  }
-
-  #assertRunning(): void {
-    const stopped = this.#deps.stopped();
-    if (stopped !== null) {
-      throw stopped;
-    }
   }
 }

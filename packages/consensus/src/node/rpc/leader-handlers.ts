@@ -1,8 +1,7 @@
 /** The handlers of the methods that members call on each other. */
 
-import type { ConsensusConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import { PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
-import type { Clock } from '../../base/ports/clock.ts';
 import type { TraceCarrier, Tracing } from '../../base/ports/telemetry.ts';
 import type { ResponseOf } from '../../codec/rpc/methods.ts';
 import { isActivation, needsSessions, requestHeaderOf } from '../../codec/session-bytes.ts';
@@ -16,8 +15,6 @@ import type { NodeHooks } from '../runtime/node-hooks.ts';
 import type { Handlers } from './server.ts';
 
 export interface LeaderHandlersDeps {
-  readonly clock: Clock;
-  readonly config: ConsensusConfig;
   readonly group: Group;
   readonly responses: ResultCodec;
   readonly codec: CheckedCodec;
@@ -29,13 +26,16 @@ export interface LeaderHandlersDeps {
 const FOR_CLIENT: Route = Object.freeze({ ...LEADER_ONLY, isRemote: true });
 
 /** Returns the handlers for writes and reads that other nodes send to the leader. */
-export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | 'forward' | 'readIndex'> {
-  const { clock, config, group, responses } = deps;
+export function leaderHandlers(
+  env: Environment,
+  deps: LeaderHandlersDeps,
+): Handlers<'propose' | 'forward' | 'readIndex'> {
+  const { group, responses } = deps;
   const check = (payload: Uint8Array): unknown => {
-    checkPayload(deps, payload);
+    checkPayload(env, deps, payload);
     return group.check(payload, 0, payload.byteLength);
   };
-  const forwarded = new ForwardHandler({ clock, config, group, responses, check });
+  const forwarded = new ForwardHandler(env, { group, responses, check });
   const traced = <T>(trace: TraceCarrier | undefined, run: () => Promise<T>): Promise<T> => {
     const tracing = deps.tracing();
     return trace === undefined || tracing === null ? run() : tracing.trace('append', trace, run);
@@ -44,11 +44,11 @@ export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | '
     propose: ({ payload, trace }, context) =>
       traced(trace, () => {
         const add = (ready: Uint8Array): Promise<ResponseOf<'propose'>> => {
-          checkPayload(deps, ready);
+          checkPayload(env, deps, ready);
           return group.proposals.add(ready, context, toResponse, FOR_CLIENT);
         };
         const { prepareRequest } = deps.hooks;
-        return prepareRequest === undefined ? add(payload) : prepared(deps, prepareRequest, payload).then(add);
+        return prepareRequest === undefined ? add(payload) : prepared(env, deps, prepareRequest, payload).then(add);
       }),
     forward: (request, context) => traced(request.trace, () => forwarded.handle(request, context)),
     readIndex: async (_request, context) => (await group.reads.positionFor(context.from, context)).readLogId,
@@ -57,11 +57,12 @@ export function leaderHandlers(deps: LeaderHandlersDeps): Handlers<'propose' | '
 
 /** Replaces the request in a client's payload, and keeps its session header. */
 async function prepared(
+  env: Environment,
   deps: LeaderHandlersDeps,
   prepare: (request: unknown) => Promise<unknown>,
   payload: Uint8Array,
 ): Promise<Uint8Array> {
-  checkPayload(deps, payload);
+  checkPayload(env, deps, payload);
   const header = requestHeaderOf(payload);
   if (header === null) {
     return payload;
@@ -76,7 +77,7 @@ function toResponse(logId: LogId, encoded: unknown): ResponseOf<'propose'> {
 }
 
 /** @throws ProtocolError or PayloadTooLargeError for a payload that no caller may append */
-function checkPayload({ config, supportsSessions }: LeaderHandlersDeps, payload: Uint8Array): void {
+function checkPayload({ config }: Environment, { supportsSessions }: LeaderHandlersDeps, payload: Uint8Array): void {
   const { maxRequestBytes } = config;
   if (!supportsSessions && needsSessions(payload)) {
     throw new ProtocolError(

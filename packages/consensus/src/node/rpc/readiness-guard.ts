@@ -47,7 +47,7 @@ export class ReadinessGuard {
   }
 
   #scheduleCheck(): TimerHandle {
-    const { timers, config } = this.#raft.runtime.context;
+    const { timers, config } = this.#raft.runtime.env;
     return timers.setTimer(config.heartbeatIntervalMs, () => this.#check());
   }
 
@@ -75,6 +75,6 @@ export class ReadinessGuard {
   }
 
   #errorFor({ message }: HealthReason): NotLeaderError {
-    return Object.assign(new NotLeaderError(this.#raft.runtime.context.nodeId, null, null), { message });
+    return Object.assign(new NotLeaderError(this.#raft.runtime.env.nodeId, null, null), { message });
   }
 }

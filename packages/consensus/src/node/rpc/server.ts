@@ -1,6 +1,7 @@
 /** Dispatches the remote calls that a node receives: access check, validation, routing to the leader, handler. */
 
 import type { CallOptions } from '../../base/deadline.ts';
+import type { Environment } from '../../base/environment.ts';
 import {
   type ConsensusError,
   IndeterminateError,
@@ -24,7 +25,6 @@ import {
   type PeerResponse,
 } from '../../base/ports/network.ts';
 import { isError } from '../../base/realm.ts';
-import type { Events } from '../../base/telemetry/events.ts';
 import type { CallContext } from '../../codec/rpc/methods.ts';
 import {
   type AdminMethod,
@@ -46,7 +46,6 @@ import { unwrapRequests, withOwner } from '../../codec/session-bytes.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { CheckedCodec } from '../../engine/apply/checked-codec.ts';
 import type { Forwarder } from '../../engine/calls/forwarder.ts';
-import type { LeaderHint } from '../../engine/calls/rejection-error.ts';
 import type { Group } from '../../engine/group.ts';
 import { AuditLog } from './audit-log.ts';
 
@@ -80,9 +79,7 @@ export interface Service {
 export interface RpcServerDeps {
   readonly group: Group;
   readonly codec: Pick<CheckedCodec, 'decodeRequest'>;
-  readonly events: Pick<Events, 'emit'>;
   readonly forwarder: Forwarder;
-  readonly leaderHint: () => LeaderHint;
   readonly handlers: Handlers<EngineMethod>;
 }
 
@@ -95,9 +92,9 @@ export class RpcServer {
   #service: Service | null = null;
   #handlers: Partial<Handlers<MethodName>>;
 
-  constructor(deps: RpcServerDeps) {
+  constructor(env: Environment, deps: RpcServerDeps) {
     this.#deps = deps;
-    this.#audit = new AuditLog(deps.events);
+    this.#audit = new AuditLog(env.events);
     this.#handlers = deps.handlers;
   }
 
@@ -113,7 +110,7 @@ export class RpcServer {
     { method, body, timeoutMs }: PeerRequest,
     { signal, caller = TRUSTED }: InboundRequestOptions,
   ): Promise<Uint8Array> {
-    const { group, leaderHint } = this.#deps;
+    const { group } = this.#deps;
     if (!isMethodName(method)) {
       throw new ProtocolError(`unknown method "${method.slice(0, 100)}"; the caller may run a newer release`);
     }
@@ -133,7 +130,7 @@ export class RpcServer {
       ? // Safe: the request was decoded for this method.
         this.#routeAdmin(method, request as RequestOf<AdminMethod>, context, caller.identity)
       : this.#route(method, request, context));
-    const leader = group.core.isLeader ? null : (leaderHint().leaderNode?.addr ?? null);
+    const leader = group.core.isLeader ? null : (group.leaderHint().leaderNode?.addr ?? null);
     return encodeReply(method, { result, leader });
   }
 
@@ -227,7 +224,7 @@ export class RpcServer {
     context: CallContext,
     onBehalfOf?: Identity,
   ): ResponseOf<Name> | Promise<ResponseOf<Name>> {
-    const { group, forwarder, leaderHint, handlers } = this.#deps;
+    const { group, forwarder, handlers } = this.#deps;
     const { leaderOnly, access } = METHODS[method];
     const isClient = isClientId(context.from);
     if (!isClient && (leaderOnly || access !== 'peer')) {
@@ -250,7 +247,7 @@ export class RpcServer {
     }
     // Calls from members are never relayed, so they cannot circle between nodes that disagree about the leader.
     if (!group.core.isLeader) {
-      const { nodeId, leaderId, leaderNode } = leaderHint();
+      const { nodeId, leaderId, leaderNode } = group.leaderHint();
       throw new NotLeaderError(nodeId, leaderId, leaderNode);
     }
     return this.#run(method, request, context);

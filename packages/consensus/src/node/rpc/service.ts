@@ -136,7 +136,8 @@ export class NodeService implements Service {
   /** See `ConsensusNode.call`. */
   async call(argument: unknown, deadline: Deadline): Promise<unknown> {
     const runtime = this.#runtime;
-    const { codec, timers } = runtime.context;
+    const { timers } = runtime.env;
+    const { codec } = runtime;
     const request = { payload: codec.encode(argument) };
     const attempt = (): Promise<ResponseOf<'call'>> => {
       const limit = deadline.rest;
@@ -158,7 +159,7 @@ export class NodeService implements Service {
     onBehalfOf?: Identity,
   ): Promise<void> {
     const runtime = this.#runtime;
-    const { clock, config } = runtime.context;
+    const { clock, config } = runtime.env;
     // A node that has lost its log may not know its cluster any longer.
     if (method !== 'acceptLogLoss') {
       this.assertAvailable();
@@ -183,7 +184,7 @@ export class NodeService implements Service {
 
   async #waitForMembership({ index, memberIds }: MembershipResult, deadline: Deadline): Promise<void> {
     const runtime = this.#runtime;
-    const { nodeId, config } = runtime.context;
+    const { nodeId, config } = runtime.env;
     // The leader informs a removed node on a best-effort basis only, so such a node must not depend on it.
     const isMember = memberIds.includes(nodeId);
     const timeoutMs = isMember ? deadline.remainingMs : Math.min(deadline.remainingMs, config.electionTimeoutMinMs);
@@ -204,7 +205,7 @@ export class NodeService implements Service {
     signal: AbortSignal,
     handler: (argument: unknown) => unknown,
   ): Promise<ResponseOf<'call' | 'query'>> {
-    const { codec } = this.#runtime.context;
+    const { codec } = this.#runtime;
     this.#assertBootstrapped();
     const argument = codec.decodeRequest(payload);
     try {
@@ -217,7 +218,8 @@ export class NodeService implements Service {
 
   /** An application registers its handlers after bootstrap has resolved. Until then, callers must use another node. */
   #assertBootstrapped(): void {
-    const { nodeId, identity } = this.#runtime.context;
+    const { nodeId } = this.#runtime.env;
+    const { identity } = this.#runtime;
     if (identity.bootstrapInfo !== null) {
       throw new NotLeaderError(nodeId, null, null);
     }
@@ -229,7 +231,7 @@ function adminHandlers(
   ensureLinearizable: NodeServiceDeps['ensureLinearizable'],
 ): Handlers<AdminMethod, CallOptions> {
   const { runtime } = raft;
-  const { clock, config } = runtime.context;
+  const { clock, config } = runtime.env;
   const members = new Members(runtime);
   const limits = ({ signal, timeoutMs }: CallOptions): CallOptions => ({ signal, timeoutMs });
   const done = (work: Promise<unknown>): Promise<object> => work.then(() => ({}));

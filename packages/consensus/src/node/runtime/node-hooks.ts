@@ -7,14 +7,13 @@ import type { AppliedState, StateSnapshot } from '../../base/ports/state-machine
 import type { AppStatus, GroupMetrics } from '../../base/telemetry/metrics.ts';
 import type { SampledResults } from '../../cluster/reporter.ts';
 import type { NodeId } from '../../core/ids.ts';
-import type { HibernationHooks } from '../../engine/hibernation.ts';
 
 /** A view of the whole state, in a format that the state machine's `restore` accepts. */
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
 }
 
-export interface NodeHooks extends HibernationHooks {
+export interface NodeHooks {
   /** Converts the decoded request of a client into the one that is appended, or rejects with a `ConsensusError`. */
   prepareRequest?: (request: unknown) => Promise<unknown>;
   /** Answers queries, unless the node has an `onQuery` handler. It validates `options`, which are `ReadOptions`. */

@@ -4,45 +4,63 @@
 
 import { callAll } from '../../base/call-all.ts';
 import { gracePeriodMs } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import { type ConsensusError, fatalError, StoppedError } from '../../base/errors.ts';
-import type { InboundHandler, PeerConnection } from '../../base/ports/network.ts';
+import type { LogStore } from '../../base/ports/log-store.ts';
+import type { InboundHandler, Network, PeerConnection } from '../../base/ports/network.ts';
+import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import { Events, type NodeEvent } from '../../base/telemetry/events.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import type { Activity } from '../../cluster/activity.ts';
 import type { Coordinator } from '../../cluster/coordinator.ts';
-import type { DiskSpace } from '../../cluster/disk-space.ts';
+import type { DiskStatus } from '../../cluster/disk-space.ts';
 import type { LeaderWork } from '../../cluster/leader-work.ts';
 import type { MovedMembers } from '../../cluster/moved-members.ts';
 import type { Reporter } from '../../cluster/reporter.ts';
 import type { LogId, NodeId } from '../../core/ids.ts';
-import type { Input } from '../../core/input.ts';
 import type { Status } from '../../core/status.ts';
 import { CheckedCodec } from '../../engine/apply/checked-codec.ts';
 import { ReplicatedState } from '../../engine/apply/replicated-state.ts';
-import { ResultCodec } from '../../engine/apply/result-codec.ts';
+import type { ResultCodec } from '../../engine/apply/result-codec.ts';
 import type { Forwarder } from '../../engine/calls/forwarder.ts';
-import { type LeaderHint, notLeaderError } from '../../engine/calls/rejection-error.ts';
-import { ConditionWaiters } from '../../engine/condition-waiters.ts';
-import { Group } from '../../engine/group.ts';
-import { Health } from '../../engine/health.ts';
-import { Identity } from '../../engine/identity.ts';
+import type { LeaderHint } from '../../engine/calls/rejection-error.ts';
+import type { ConditionWaiters } from '../../engine/condition-waiters.ts';
+import type { Group } from '../../engine/group.ts';
+import type { Health } from '../../engine/health.ts';
+import type { Identity } from '../../engine/identity.ts';
+import type { MemberAddresses } from '../../engine/member-addresses.ts';
 import { type OpenedStores, openStores } from '../../engine/recovery/recovery.ts';
-import { LogCache } from '../../engine/replication/log-cache.ts';
+import type { LogCache } from '../../engine/replication/log-cache.ts';
 import type { Snapshots } from '../../engine/snapshot/snapshots.ts';
 import { withStoreTimeouts } from '../../engine/storage-timeout.ts';
-import { Switches } from '../../engine/switches.ts';
+import type { Switches } from '../../engine/switches.ts';
 import type { RpcServer } from '../rpc/server.ts';
-import { eventSource } from '../telemetry/event-messages.ts';
-import { MetricsRegistry } from '../telemetry/metrics-registry.ts';
+import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
 import { readMetrics } from '../telemetry/read-metrics.ts';
-import type { NodeContext } from './context.ts';
+import type { NodeHooks } from './node-hooks.ts';
+import type { Profile } from './profile.ts';
 import type { CheckedDeps, RuntimeDeps } from './runtime-deps.ts';
 import { type Components, createComponents } from './wiring.ts';
 
 /** A running node. `Raft` and `ConsensusNode` are built on its public members; the other components are private. */
 export class Runtime {
+  readonly env: Environment;
+  readonly registry: MetricsRegistry;
+  readonly address: string;
+  readonly network: Network;
+  readonly logStore: LogStore;
+  readonly snapshotStore: SnapshotStore;
+  readonly stateMachine: ReplicatedState;
+  readonly codec: CheckedCodec;
+  readonly responses: ResultCodec;
+  readonly hooks: NodeHooks;
   readonly group: Group;
-  readonly context: NodeContext;
+  readonly identity: Identity;
+  readonly health: Health;
+  readonly switches: Switches;
+  readonly waiters: ConditionWaiters;
+  readonly cache: LogCache;
+  readonly addresses: MemberAddresses;
   readonly inbound: InboundHandler;
   readonly forwarder: Forwarder;
   readonly server: RpcServer;
@@ -51,9 +69,10 @@ export class Runtime {
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
-  readonly diskSpace: DiskSpace;
+  readonly diskSpace: DiskStatus;
   readonly leaderWork: LeaderWork;
   readonly #components: Components;
+  readonly #readMetrics = (): RaftMetrics => this.metrics();
   readonly #stopping: AbortController = new AbortController();
   #stopped: ConsensusError | null = null;
   #hasHibernated = false;
@@ -65,34 +84,59 @@ export class Runtime {
    * been applied.
    * @throws CorruptionError, IdentityError or StorageError, after closing everything that was opened
    */
-  static async start(given: RuntimeDeps): Promise<Runtime> {
+  static async start(given: RuntimeDeps, profile: Profile): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
     const stateMachine = new ReplicatedState(given.stateMachine, codec);
-    const observer = given.host?.metrics ?? new MetricsRegistry(given.observer);
-    const timers = given.host?.timers ?? given.timers;
-    const ports = { ...withStoreTimeouts({ ...given, timers }), observer, codec, stateMachine };
+    const ports = { ...withStoreTimeouts(given), codec, stateMachine };
     try {
       const stores = await openStores(ports);
-      const runtime = new Runtime(ports, stores);
-      stores.onLateFailure(runtime.context.fail);
+      const runtime = new Runtime(ports, stores, profile);
+      const runChecks = profile.monitor(runtime.env, runtime.#components);
+      stores.onLateFailure(runtime.env.fail);
       await ports.network.open(runtime.inbound, ports.config);
-      await runtime.#run();
+      await runtime.#run(runChecks);
       return runtime;
     } catch (error) {
-      await closeAll(ports, []);
+      await closeAll(ports, ports, []);
       throw error;
     }
   }
 
-  private constructor(ports: CheckedDeps, stores: OpenedStores) {
-    const responses = new ResultCodec(ports.codec);
-    this.group = this.#createGroup(ports, stores, responses);
-    this.context = this.#createContext(ports, stores, responses);
-    const components = createComponents(this.context, stores.initial, () => {
+  private constructor(ports: CheckedDeps, stores: OpenedStores, profile: Profile) {
+    const { nodeId, config, clock, timers, random, logger } = ports;
+    this.registry = profile.registry;
+    this.env = Object.freeze({
+      nodeId,
+      config,
+      clock,
+      timers,
+      random,
+      logger,
+      observer: profile.registry,
+      events: new Events(),
+      stopSignal: this.#stopping.signal,
+      fail: (error: unknown) => this.fail(error),
+    });
+    const components = createComponents(this.env, { ports, stores, options: profile }, () => {
       this.#hasHibernated = true;
-      this.#stop(new StoppedError(ports.nodeId));
+      this.#stop(new StoppedError(nodeId));
     });
     this.#components = components;
+    this.address = components.address;
+    this.network = components.network;
+    this.logStore = components.logStore;
+    this.snapshotStore = components.snapshotStore;
+    this.stateMachine = components.stateMachine;
+    this.codec = components.codec;
+    this.responses = components.responses;
+    this.hooks = components.hooks;
+    this.group = components.group;
+    this.identity = components.identity;
+    this.health = components.health;
+    this.switches = components.switches;
+    this.waiters = components.waiters;
+    this.cache = components.cache;
+    this.addresses = components.addresses;
     this.inbound = components.inbound;
     this.forwarder = components.forwarder;
     this.server = components.server;
@@ -130,7 +174,7 @@ export class Runtime {
   }
 
   leaderHint(): LeaderHint {
-    return this.movedMembers.locateLeader(this.group.status);
+    return this.group.leaderHint();
   }
 
   /** Returns `null` unless the peer is a member. */
@@ -139,7 +183,12 @@ export class Runtime {
   }
 
   metrics(): RaftMetrics {
-    return readMetrics(this.context, this.#components);
+    return readMetrics(this.env, this.#components, this.#stopped);
+  }
+
+  /** Like `metrics`, but all listeners in one pass of the waiters get the same object. */
+  sharedMetrics(): RaftMetrics {
+    return this.waiters.oncePerPass(this.#readMetrics);
   }
 
   /**
@@ -177,99 +226,33 @@ export class Runtime {
   /** Stops the node because of an error from which it cannot recover safely. It no longer responds or writes. */
   fail(cause: unknown): void {
     if (this.#stopped === null) {
-      this.#stop(fatalError(this.context.nodeId, cause));
+      this.#stop(fatalError(this.env.nodeId, cause));
     }
   }
 
   /** Rejects pending and future calls and releases all resources. Idempotent. */
   async shutdown(): Promise<void> {
     if (this.#closing === null) {
-      this.#stop(new StoppedError(this.context.nodeId));
+      this.#stop(new StoppedError(this.env.nodeId));
     }
     await this.#closing;
   }
 
-  #createGroup(ports: CheckedDeps, { identity, initial }: OpenedStores, responses: ResultCodec): Group {
-    const { nodeId, config, clock, timers, random, observer, stateMachine, codec } = ports;
-    return new Group(
-      {
-        nodeId,
-        config,
-        clock,
-        timers,
-        random,
-        observer,
-        stateMachine,
-        instanceId: identity.instanceId,
-        host: ports.host,
-        hint: () => this.leaderHint(),
-        notLeader: () => notLeaderError(this),
-        responses,
-        codec,
-        check: (bytes, start, end) => {
-          const { coordinator } = this.#components;
-          const { checkProposal, ignoresDiskSpace } = this.context.hooks;
-          checkProposal?.();
-          if (ignoresDiskSpace !== true) {
-            coordinator.checkDiskSpace();
-          }
-          stateMachine.checkVersionAccepted(bytes, start);
-          return codec.check(bytes, start, end);
-        },
-        forward: (batch) => this.#components.batchSender.send(batch),
-        onInput: () => this.#components.scheduler.schedule(),
-      },
-      initial,
-    );
-  }
-
-  #createContext(ports: CheckedDeps, { identity, initial }: OpenedStores, responses: ResultCodec): NodeContext {
-    const { nodeId, config, clock, timers, random, observer, logStore } = ports;
-    const { group } = this;
-    const events = new Events();
-    const stopped = (): ConsensusError | null => this.#stopped;
-    const fail = (error: unknown): void => this.fail(error);
-    const metrics = (): RaftMetrics => this.metrics();
-    const post = (input: Input): void => group.post(input);
-    if (ports.host === undefined) {
-      observer.follow(events, { ...eventSource(group), clock });
-    } else {
-      events.listen(({ type }) => observer.count(`event.${type}`, 1));
-    }
-    return {
-      ...ports,
-      group,
-      events,
-      stopped,
-      fail,
-      metrics,
-      post,
-      stopSignal: this.#stopping.signal,
-      cache: new LogCache(initial.last.index, config.logCacheBytes, logStore.copiesEntries, ports.host?.cacheBudget),
-      responses,
-      identity: new Identity({ logStore, random }, identity, fail),
-      switches: new Switches(post, config),
-      hooks: {},
-      health: new Health({ nodeId, config, clock, events, group, stopped }),
-      waiters: new ConditionWaiters({ clock, timers, metrics, onFailure: fail }),
-    };
-  }
-
   /** Applies the entries that are known to be committed, then starts the timers. */
-  async #run(): Promise<void> {
-    const { router, applier, peers, ticker, watchdog } = this.#components;
+  async #run(runChecks: () => void): Promise<void> {
+    const { applier, peers, ticker, watchdog } = this.#components;
     const { index } = this.status.committed;
-    router.syncPeers();
+    peers.sync();
     applier.commit(index);
     await this.group.reads.whenApplied(index, { timeoutMs: Number.MAX_SAFE_INTEGER });
     this.assertRunning();
-    peers.beginGracePeriod(gracePeriodMs(this.context.config));
+    peers.beginGracePeriod(gracePeriodMs(this.env.config));
     ticker.arm(this.group.core.deadlineMs);
-    watchdog.start();
+    watchdog.start(runChecks);
   }
 
   #stop(error: ConsensusError): void {
-    const { events, waiters, host, cache } = this.context;
+    const { env, waiters, cache } = this;
     const { peers, applier, snapshots, persister, scheduler, ticker, watchdog, hibernation } = this.#components;
     this.#stopped = error;
     for (const timed of [scheduler, ticker, watchdog]) {
@@ -277,14 +260,12 @@ export class Runtime {
     }
     this.#stopping.abort(error);
     this.group.stop(error);
-    if (host !== undefined) {
-      // Returns the cache's memory to the host's budget.
-      cache.reset(cache.lastIndex);
-    }
-    this.#closing = closeAll(this.context, [snapshots, persister, applier, hibernation]);
+    // Returns the cache's memory to its budget, if it has one.
+    cache.reset(cache.lastIndex);
+    this.#closing = closeAll(env, this, [snapshots, persister, applier, hibernation]);
     const event: NodeEvent = { type: 'stopped', error: error instanceof StoppedError ? null : error };
     try {
-      callAll([() => peers.close(), () => events.emit(event), () => waiters.stop()]);
+      callAll([() => peers.close(), () => env.events.emit(event), () => waiters.stop()]);
     } catch {
       // A listener threw. The other listeners were still called, and the node is already stopping.
     }
@@ -296,16 +277,13 @@ export class Runtime {
  * that a store that hangs cannot block shutdown.
  */
 async function closeAll(
+  { nodeId, config, timers, logger }: Pick<Environment, 'nodeId' | 'config' | 'timers' | 'logger'>,
   {
-    nodeId,
-    config,
-    timers,
-    logger,
     network,
     stateMachine,
     snapshotStore,
     logStore,
-  }: Omit<CheckedDeps, 'onStartProgress'>,
+  }: Pick<Runtime, 'network' | 'stateMachine' | 'snapshotStore' | 'logStore'>,
   components: readonly { stop(): Promise<void> }[],
 ): Promise<void> {
   const { storageTimeoutMs } = config;

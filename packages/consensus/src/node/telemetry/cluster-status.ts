@@ -104,13 +104,14 @@ const SHOWN_DURATIONS = ['propose.ms', 'persist.ms', 'apply.ms', 'event-loop.lat
 export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
   const { runtime } = raft;
   const metrics = raft.metrics();
-  const { clock, observer, config, address, stateMachine } = runtime.context;
-  const { durations, leaderSinceMs } = observer;
+  const { clock, config } = runtime.env;
+  const { address, stateMachine } = runtime;
+  const { durations, leaderSinceMs } = runtime.registry;
   const view = runtime.coordinator.view();
   return {
     atMs: clock.wallMs(),
     clusterName: config.clusterName,
-    clusterId: runtime.context.identity.local.clusterId,
+    clusterId: runtime.identity.local.clusterId,
     nodeId: metrics.id,
     address,
     state: metrics.state,
@@ -205,10 +206,10 @@ export function leaderUpdate(raft: Raft<unknown, unknown>, cursor: Cursor): Node
 
 /** @internal */
 export function updateAfter(raft: Raft<unknown, unknown>, { eventNumber, sampleNumber }: Cursor): NodeUpdate {
-  const { context, activity } = raft.runtime;
+  const { registry, activity } = raft.runtime;
   return {
     status: clusterStatus(raft),
-    history: context.observer.history.filter(({ number }) => number > eventNumber),
+    history: registry.history.filter(({ number }) => number > eventNumber),
     samples: activity.samples.filter(({ number }) => number > sampleNumber),
   };
 }

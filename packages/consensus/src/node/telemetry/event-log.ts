@@ -1,68 +1,30 @@
-/** Writes events to the logger, rate-limited by subject. */
-import type { Clock } from '../../base/ports/clock.ts';
-import type { Logger } from '../../base/ports/telemetry.ts';
-import type { Events, NodeEvent } from '../../base/telemetry/events.ts';
-import type { HealthCode } from '../../base/telemetry/health-reason.ts';
+import { gracePeriodMs } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
+import type { NodeEvent } from '../../base/telemetry/events.ts';
 import type { Health } from '../../engine/health.ts';
 import { type EventLine, type EventSource, lineOf } from './event-messages.ts';
 import { LineLimiter } from './line-limiter.ts';
 
-export interface EventLogDeps extends EventSource {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly events: Events;
+export interface EventLogDeps {
+  readonly source: EventSource;
   readonly health: Pick<Health, 'read'>;
-  /** The time without a leader, in ms, that a normal election may take. A longer time is logged. */
-  readonly electionMs: number;
-  /** Set for a replica, which logs only what concerns its own group, and nothing about elections. */
-  readonly host?: { readonly logLines: LineLimiter } | undefined;
-}
-
-const HOST_REASONS: ReadonlySet<HealthCode> = new Set(['NO_SPACE', 'CLOCK_SKEW', 'LEADER_UNREACHABLE']);
-
-/**
- * One group can be the cause of these, but usually all awake replicas have them at once, because their host is overloaded
- * or has lost writes. The replicas therefore share one rate limit for each.
- */
-const SHARED_SUBJECTS: ReadonlySet<string | null> = new Set<HealthCode | 'slow apply'>([
-  'LOG_STALLED',
-  'LOG_INCOMPLETE',
-  'CATCHING_UP',
-  'slow apply',
-]);
-
-/** True if every wake causes the event, or if it has the same cause on all replicas of a host. */
-function isLeftToHost(event: NodeEvent): boolean {
-  switch (event.type) {
-    case 'role-changed':
-    case 'membership-changed':
-    case 'peer-unreachable':
-    case 'peer-reachable':
-    case 'peer-recovering':
-    case 'clock-wrong':
-      return true;
-    case 'stopped':
-      return event.error === null;
-    case 'reason-stated':
-      return HOST_REASONS.has(event.reason.code);
-    case 'reason-withdrawn':
-      return HOST_REASONS.has(event.code);
-    default:
-      return false;
-  }
+  /** Sees the line of each event first. Returns true if it has written or dropped the line itself. */
+  readonly divert?: (event: NodeEvent, line: EventLine) => boolean;
 }
 
 export class EventLog {
+  readonly #env: Environment;
   readonly #deps: EventLogDeps;
   readonly #lines: LineLimiter;
   #leaderlessSinceMs: number | null = null;
 
-  constructor(deps: EventLogDeps) {
+  constructor(env: Environment, deps: EventLogDeps) {
+    this.#env = env;
     this.#deps = deps;
-    this.#lines = new LineLimiter(deps.clock);
-    deps.events.listen((event) => {
-      const line = deps.host !== undefined && isLeftToHost(event) ? null : lineOf(event, deps);
-      if (line !== null) {
+    this.#lines = new LineLimiter(env.clock);
+    env.events.listen((event) => {
+      const line = lineOf(event, deps.source);
+      if (line !== null && deps.divert?.(event, line) !== true) {
         this.#add(line);
       }
       if (event.type === 'stopped') {
@@ -71,13 +33,14 @@ export class EventLog {
     });
   }
 
-  /** Called periodically. Writes delayed lines, and reports a missing leader. */
-  look(): void {
-    const nowMs = this.#deps.clock.nowMs();
-    this.#lines.writeWaiting(nowMs);
-    if (this.#deps.host !== undefined) {
-      return;
-    }
+  /** Writes the lines that the rate limit has delayed. Call it periodically. */
+  writeDelayed(): void {
+    this.#lines.writeWaiting(this.#env.clock.nowMs());
+  }
+
+  /** Logs a missing leader once that has lasted longer than a normal election. Call it periodically. */
+  reportMissingLeader(): void {
+    const nowMs = this.#env.clock.nowMs();
     const reason = this.#deps.health.read().reasons.find(({ code }) => code === 'NO_LEADER');
     if (reason === undefined) {
       this.#leaderlessSinceMs = null;
@@ -85,7 +48,7 @@ export class EventLog {
     }
     this.#leaderlessSinceMs ??= nowMs;
     const forMs = nowMs - this.#leaderlessSinceMs;
-    if (forMs <= this.#deps.electionMs) {
+    if (forMs <= gracePeriodMs(this.#env.config)) {
       return;
     }
     // Shares its subject with role changes, so that a delayed warning is dropped once there is a leader.
@@ -93,13 +56,7 @@ export class EventLog {
   }
 
   #add(line: EventLine): void {
-    const { host, logger, nodeId } = this.#deps;
-    const fields = { nodeId, ...line.fields };
-    if (host !== undefined && SHARED_SUBJECTS.has(line.subject)) {
-      // The recovery of one group must not replace the error of another.
-      host.logLines.add({ ...line, fields, subject: `${line.level} ${line.subject}` }, logger);
-    } else {
-      this.#lines.add({ ...line, fields }, logger);
-    }
+    const { logger, nodeId } = this.#env;
+    this.#lines.add({ ...line, fields: { nodeId, ...line.fields } }, logger);
   }
 }

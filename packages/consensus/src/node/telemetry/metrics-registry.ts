@@ -65,6 +65,11 @@ export class MetricsRegistry implements Observer {
     return this.#durations;
   }
 
+  /** The bucket counts of the latency of writes since the start. */
+  latencyCounts(): readonly number[] {
+    return [...(this.#durations.get('propose.ms')?.counts ?? [])];
+  }
+
   count(name: string, count: number): void {
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + count);
     this.#observer.count(name, count);

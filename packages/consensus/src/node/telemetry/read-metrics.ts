@@ -1,16 +1,21 @@
 /** Gathers the metrics of a node. */
 
+import type { Environment } from '../../base/environment.ts';
+import type { ConsensusError } from '../../base/errors.ts';
 import type { RaftMetrics, ReplicationStatus } from '../../base/telemetry/metrics.ts';
 import { frozen } from '../../core/frozen.ts';
 import { type LogId, logId, type NodeId } from '../../core/ids.ts';
 import type { CoreView } from '../../engine/group.ts';
 import type { Peers } from '../../engine/replication/peers.ts';
-import type { NodeContext } from '../runtime/context.ts';
 import type { Components } from '../runtime/wiring.ts';
 
-export function readMetrics(context: NodeContext, { peers, coordinator, diskSpace }: Components): RaftMetrics {
-  const { group, cache } = context;
-  const [nowMs, identity, stopped] = [context.clock.nowMs(), context.identity.local, context.stopped()];
+export function readMetrics(
+  { clock }: Environment,
+  components: Components,
+  stopped: ConsensusError | null,
+): RaftMetrics {
+  const { group, cache, peers, coordinator, diskSpace, hooks } = components;
+  const [nowMs, identity] = [clock.nowMs(), components.identity.local];
   const { core, status, calls, admission } = group;
   const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
   return {
@@ -32,7 +37,7 @@ export function readMetrics(context: NodeContext, { peers, coordinator, diskSpac
     membership: status.membership,
     committedMembership: status.committedMembership,
     millisSinceQuorumAck: contactMs === null ? null : Math.max(0, nowMs - contactMs),
-    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: context.clock.wallMs() }) : 0,
+    clockSkewMs: stopped === null ? core.clockSkewMs({ nowMs, wallMs: clock.wallMs() }) : 0,
     replication: stopped === null ? readReplication(core, peers, nowMs) : null,
     draining: coordinator.drainedIds,
     pendingProposals: calls.requestCount,
@@ -41,7 +46,7 @@ export function readMetrics(context: NodeContext, { peers, coordinator, diskSpac
     logCacheBytes: cache.bytes,
     freeDiskBytes: diskSpace.freeBytes,
     usedDiskBytes: diskSpace.usedBytes,
-    app: context.hooks.appStatus?.() ?? null,
+    app: hooks.appStatus?.() ?? null,
   };
 }
 

@@ -16,7 +16,7 @@ class Run {
 
   constructor(seed: number) {
     const voters = seed % 2 === 0 ? [1, 2, 3] : [1, 2, 3, 4, 5];
-    this.cluster = new CoreCluster({ voters, seed, options: { isReplica: true, leaseReads: true } });
+    this.cluster = new CoreCluster({ voters, seed, options: { canHibernate: true, leaseReads: true } });
     this.#random = seededRandom(seed);
     this.cluster.filter = (envelope) => this.#sent.push(envelope) > 0;
   }

@@ -6,8 +6,8 @@ import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, heartbeatRequest } from '../../support/core-kit.ts';
 import type { TestNode } from '../../support/core-node.ts';
 
-function elected(voters: readonly NodeId[] = [1, 2, 3], isReplica = true): CoreCluster {
-  const cluster = new CoreCluster({ voters, options: { isReplica, leaseReads: true } });
+function elected(voters: readonly NodeId[] = [1, 2, 3], canHibernate = true): CoreCluster {
+  const cluster = new CoreCluster({ voters, options: { canHibernate, leaseReads: true } });
   cluster.elect(1).propose('x');
   cluster.deliver();
   return cluster;

@@ -7,6 +7,7 @@ import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import { Applier, type ApplierDeps } from '../../../src/engine/apply/applier.ts';
 import { ApplyQueue } from '../../../src/engine/apply/apply-queue.ts';
 import { LogCache } from '../../../src/engine/replication/log-cache.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { batchOf, entries, watch } from '../../support/fake-node.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../../support/fake-state-machine.ts';
 import { FakeLogStore } from '../../support/fake-stores.ts';
@@ -60,22 +61,18 @@ async function kitOf(
       Readable.from([encodeText('[]')]),
     );
   const applier = new Applier(
+    fakeEnvironment(time, { fail: (error) => kit.failures.push(error) }),
     {
       ...wrapped,
       logStore: store,
       cache,
-      clock: time,
-      timers: time,
-      snapshots: () => ({ nextIndex: Number.POSITIVE_INFINITY, barrier: null }),
       claim: () => ({
         decoded: null,
         needsResponses: true,
         onResult: (_position, id, response) => kit.results.push(`${id.index}=${String(response)}`),
       }),
       onRequestFailed: () => undefined,
-      onEntryEnd: () => undefined,
       onApplied: (id) => kit.applied.push(id.index),
-      onFailure: (error) => kit.failures.push(error),
       ...overrides,
     },
     new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
@@ -317,7 +314,8 @@ test('gives each request of a batch its own index, and claims each entry once', 
 
 test('pauses within a batch, but reports only the ends of batches for snapshots', async () => {
   const ends: number[][] = [];
-  const { time, applier, machine } = await batchKit([10, 10], { onEntryEnd: (...end) => ends.push(end) });
+  const { time, applier, machine } = await batchKit([10, 10]);
+  applier.attach({ nextIndex: Number.POSITIVE_INFINITY, barrier: null, onEntryEnd: (...end) => ends.push(end) });
   machine.onApply = () => time.spend(1);
   applier.commit(20);
   assert.equal(applier.queue.applied.index, 2);
@@ -335,8 +333,8 @@ test('pauses within a batch, but reports only the ends of batches for snapshots'
 
 test('ends a call of apply with the first batch that reaches the next snapshot index', async () => {
   const ends: number[] = [];
-  const snapshots = () => ({ nextIndex: 1000, barrier: null });
-  const { applier } = await batchKit(new Array(400).fill(3), { snapshots, onEntryEnd: (last) => ends.push(last) });
+  const { applier } = await batchKit(new Array(400).fill(3));
+  applier.attach({ nextIndex: 1000, barrier: null, onEntryEnd: (last) => ends.push(last) });
   applier.commit(1200);
   assert.equal(
     ends.find((last) => last >= 1000),

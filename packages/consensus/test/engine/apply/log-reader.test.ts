@@ -11,14 +11,14 @@ test('rejects a node that accepts sessions', async (t) => {
 test('starts within a batch, gives each request its own log ID, and fails once it is purged', async (t) => {
   const node = (await startCluster(t, { ids: [1], config: { maxInSnapshotLogToKeep: 0 } })).node(1);
   const { runtime } = node.raft;
-  Object.assign(runtime.context.stateMachine, { supportsSessions: false });
+  Object.assign(runtime.stateMachine, { supportsSessions: false });
   const before = node.metrics().lastApplied.index;
   const read = () => logOf(runtime).read(before + 2, { timeoutMs: 10_000 });
   // Requests that are proposed in one iteration of the event loop share an entry.
   await Promise.all(['a', 'b', 'c'].map((key) => node.propose({ key, value: 1 })));
   const { requests } = await read();
   assert.deepEqual(
-    requests.map(({ logId, payload }) => [logId.index - before, runtime.context.codec.decodeRequest(payload)]),
+    requests.map(({ logId, payload }) => [logId.index - before, runtime.codec.decodeRequest(payload)]),
     [
       [2, { key: 'b', value: 1 }],
       [3, { key: 'c', value: 1 }],

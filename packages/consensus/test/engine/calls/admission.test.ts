@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { BusyError } from '../../../src/base/errors.ts';
 import { AdmissionControl, Ticket } from '../../../src/engine/calls/admission.ts';
 import { ThroughputEstimator } from '../../../src/engine/calls/load-estimators.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 
 const SMALL_BYTES = 72;
@@ -13,7 +14,10 @@ function makeKit(maxUncommittedBytes = 1000) {
   const kit = { time, unappliedBytes: 0, settledIndex: 0 };
   const config = { maxUncommittedBytes, maxQueueDelayMs: 500 };
   const log = { lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
-  const admission = new AdmissionControl({ clock: time, config, log, settledIndex: () => kit.settledIndex });
+  const admission = new AdmissionControl(fakeEnvironment(time, { config }), {
+    log,
+    settledIndex: () => kit.settledIndex,
+  });
   return Object.assign(kit, { admission, log });
 }
 

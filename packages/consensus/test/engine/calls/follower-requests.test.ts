@@ -26,10 +26,10 @@ test('sends a deferred follower its own write immediately', async () => {
   const cluster = await clusterWithDeferredNode3();
   const {
     group: { proposals },
-    context,
+    codec,
   } = cluster.node(3).runtime;
   const route = { mayForward: true, waitsForApply: true };
-  const writing = proposals.add(context.codec.encodeRequest('c'), CALL, ({ index }) => index, route);
+  const writing = proposals.add(codec.encodeRequest('c'), CALL, ({ index }) => index, route);
   assert.equal(await drive(cluster.time, writing), cluster.leader.runtime.appliedLogId.index);
   await cluster.close();
 });

@@ -176,7 +176,7 @@ test('abandons appended proposals, but keeps queued ones, when there is no leade
 
 test('rejects a bad request alone, and sends the rest of its batch again', async (t) => {
   const kit = await start(t);
-  t.mock.method(kit.cluster.leader.runtime.context.codec, 'check').mock.mockImplementationOnce(() => {
+  t.mock.method(kit.cluster.leader.runtime.codec, 'check').mock.mockImplementationOnce(() => {
     throw new SerializationError('not this one');
   }, 1);
   const calls = ['a', 'b', 'c'].map((text) => kit.propose(text));
@@ -186,10 +186,10 @@ test('rejects a bad request alone, and sends the rest of its batch again', async
 test('rejects the bad requests of a batch even if their errors together exceed the message limit', async (t) => {
   const kit = await start(t);
   const limitBytes = 1000;
-  const { group, context } = kit.cluster.leader.runtime;
+  const { group, codec } = kit.cluster.leader.runtime;
   t.mock.getter(group.proposals, 'maxBatchBytes', () => limitBytes);
-  const check = context.codec.check.bind(context.codec);
-  t.mock.method(context.codec, 'check', (payload: Uint8Array) => {
+  const check = codec.check.bind(codec);
+  t.mock.method(codec, 'check', (payload: Uint8Array) => {
     if (Buffer.from(payload).includes('bad')) {
       throw new SerializationError('x'.repeat(400));
     }

@@ -14,6 +14,7 @@ import type { PeerRequest } from '../../../src/base/ports/network.ts';
 import { encodeRequest } from '../../../src/codec/rpc/methods.ts';
 import { logId, type NodeId } from '../../../src/core/ids.ts';
 import { Forwarder } from '../../../src/engine/calls/forwarder.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeConnection, failed, ok } from '../../support/fake-network.ts';
 import { basicNode, watch } from '../../support/fake-node.ts';
 import { encodeText } from '../../support/fake-state-machine.ts';
@@ -39,16 +40,13 @@ function makeKit() {
     leaderId: kit.leaderId,
     leaderNode: kit.leaderId === null ? null : basicNode(kit.leaderId),
   });
-  const forwarder = new Forwarder({
-    clock: time,
-    timers: time,
-    proposals: { tick: () => undefined },
-    config: { electionTimeoutMinMs: 1000, heartbeatIntervalMs: 50 },
-    hint,
-    connection: (id) => connections.get(id) ?? null,
-    contactMs: () => time.nowMs(),
-    onFormerLeaderCallEnd: () => undefined,
-  });
+  const forwarder = new Forwarder(
+    fakeEnvironment(time, { config: { electionTimeoutMinMs: 1000, heartbeatIntervalMs: 50 } }),
+    {
+      group: { proposals: { tick: () => undefined }, leaderHint: hint, leaderContactMs: () => time.nowMs() },
+      peers: { connection: (id) => connections.get(id) ?? null, retain: () => undefined, release: () => undefined },
+    },
+  );
   const peer = (nodeId: NodeId): FakeConnection => {
     const found = connections.get(nodeId);
     assert.ok(found !== undefined);

@@ -62,7 +62,7 @@ test('appends a megabyte per step, and processes other inputs in between', async
 
 test('rejects a bad request alone', async (t) => {
   const { node, time, term } = await startLeader();
-  const check = t.mock.method(node.runtime.context.codec, 'check');
+  const check = t.mock.method(node.runtime.codec, 'check');
   check.mock.mockImplementationOnce(() => {
     throw new SerializationError('not this one');
   }, 1);

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { BusyError } from '../../../src/base/errors.ts';
 import { AdmissionControl, Ticket } from '../../../src/engine/calls/admission.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 import { SETTLED_LOG } from '../../support/waiting-calls.ts';
 
@@ -28,7 +29,7 @@ function serve({ durationMs, arrivals, turnMs = () => 1, latencyMs = 1, isStill 
   const { request = REQUEST, perMs = PER_MS } = rest;
   const time = new FakeTime();
   const config = { maxUncommittedBytes: Number.MAX_SAFE_INTEGER, maxQueueDelayMs: 500 };
-  const admission = new AdmissionControl({ clock: time, config, ...SETTLED_LOG });
+  const admission = new AdmissionControl(fakeEnvironment(time, { config }), SETTLED_LOG);
   const taken: Ticket[] = [];
   const seen = { refused: 0, done: 0, longestMs: 0, lastMs: 0, refusedAtMs: 0 };
   let [room, nextMs] = [0, 0];

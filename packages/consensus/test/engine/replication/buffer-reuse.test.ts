@@ -23,7 +23,7 @@ const isReleased = ({ payload }: Entry): boolean => payload.length === 0;
 
 describe('the log cache', () => {
   function filled(mayReuse: boolean): { cache: LogCache; entries: Entry[] } {
-    const cache = new LogCache(0, 600_000, mayReuse);
+    const cache = new LogCache(0, 600_000, { mayReuse });
     const entries = [1, 2, 3, 4, 5].map(received);
     cache.append(entries);
     return { cache, entries };

@@ -4,8 +4,8 @@ import type { InstallSnapshotEffect, OutgoingMessage, PersistEffect } from '../.
 import { logId } from '../../../src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import { Persister } from '../../../src/engine/replication/persister.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { entries } from '../../support/fake-node.ts';
-import { RecordingObserver } from '../../support/fake-ports.ts';
 import { FakeLogStore } from '../../support/fake-stores.ts';
 import { FakeTime, settle } from '../../support/fake-time.ts';
 
@@ -32,10 +32,8 @@ async function makeKit(): Promise<Kit> {
     installs: [],
     finishInstall: () => undefined,
   } as unknown as Kit;
-  const persister = new Persister({
+  const persister = new Persister(fakeEnvironment(time, { fail: (error) => kit.failures.push(error) }), {
     logStore: store,
-    clock: time,
-    observer: new RecordingObserver(),
     install: ({ seq }) => {
       kit.installs.push(seq);
       return new Promise((resolve) => {
@@ -43,7 +41,6 @@ async function makeKit(): Promise<Kit> {
       });
     },
     onDurable: (seq, messages) => kit.durable.push(`${seq}: ${messages.map(({ to }) => to).join(' ')}`),
-    onFailure: (error) => kit.failures.push(error),
   });
   return Object.assign(kit, { persister });
 }

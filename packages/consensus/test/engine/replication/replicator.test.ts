@@ -2,13 +2,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ReplicateEffect } from '../../../src/core/effect.ts';
 import { logId } from '../../../src/core/ids.ts';
+import type { Input } from '../../../src/core/input.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { LogCache } from '../../../src/engine/replication/log-cache.ts';
 import { Replicator } from '../../../src/engine/replication/replicator.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeNetwork } from '../../support/fake-network.ts';
 import { basicNode, entries } from '../../support/fake-node.ts';
 import { FakeLogStore } from '../../support/fake-stores.ts';
-import { settle } from '../../support/fake-time.ts';
+import { FakeTime, settle } from '../../support/fake-time.ts';
 
 /** A log with entries 1 to 20, of which 11 to 20 are cached. */
 async function makeKit() {
@@ -20,19 +22,19 @@ async function makeKit() {
   cache.append(cached);
   const network = new FakeNetwork();
   const kit = { store, cache, cached, network, lost: [] as number[], failures: [] as unknown[], currentTerm: 1 };
-  const replicator = new Replicator(
-    {
-      network,
-      logStore: store,
-      cache,
-      config: { maxPayloadBytes: 1e6 },
-      isCurrent: ({ term }) => term === kit.currentTerm,
-      onSent: () => undefined,
-      onReadFailure: (error) => kit.failures.push(error),
-      onLost: (peer) => kit.lost.push(peer),
+  const group = {
+    core: {
+      isLeader: true,
+      get term() {
+        return kit.currentTerm;
+      },
     },
-    2,
-    basicNode(2),
+    post: (input: Input) => input.type === 'peer-unreachable' && kit.lost.push(input.peer),
+  };
+  const replicator = new Replicator(
+    fakeEnvironment(new FakeTime(), { config: { maxPayloadBytes: 1e6 }, fail: (error) => kit.failures.push(error) }),
+    { network, logStore: store, cache, group },
+    { peer: 2, node: basicNode(2) },
     { onMessage: () => undefined, onUnreachable: () => undefined },
   );
   return Object.assign(kit, { replicator, connection: network.to(2) });

@@ -4,8 +4,8 @@ import type { StoredSnapshot } from '../../../src/base/ports/snapshot-store.ts';
 import { logId } from '../../../src/core/ids.ts';
 import { SnapshotBuilder } from '../../../src/engine/snapshot/snapshot-builder.ts';
 import { StoreLock } from '../../../src/engine/snapshot/store-access.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { drive, entries, unbatched, watch } from '../../support/fake-node.ts';
-import { SeededRandom } from '../../support/fake-ports.ts';
 import { FakeStateMachine } from '../../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
 import { FakeTime } from '../../support/fake-time.ts';
@@ -28,12 +28,10 @@ async function makeKit(options: KitOptions = {}) {
   await store.open();
   const kit = { time, machine, store, built: [] as StoredSnapshot[], failures: [] as unknown[], lock: new StoreLock() };
   const builder = new SnapshotBuilder(
+    fakeEnvironment(time),
     {
       stateMachine: machine,
       snapshotStore: store,
-      timers: time,
-      random: new SeededRandom(1),
-      clock: time,
       lock: kit.lock,
       policy: {
         logsSinceLast: options.logsSinceLast ?? 10,

@@ -15,6 +15,7 @@ import type { SnapshotSink } from '../../../src/engine/snapshot/snapshot-inbox.t
 import { SnapshotReceiver } from '../../../src/engine/snapshot/snapshot-receiver.ts';
 import { StoreLock } from '../../../src/engine/snapshot/store-access.ts';
 import { membershipOf } from '../../support/core-kit.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { entries, watch } from '../../support/fake-node.ts';
 import { encodeText, FakeStateMachine, LIST_CODEC_ID } from '../../support/fake-state-machine.ts';
 import { FakeLogStore, FakeSnapshotStore } from '../../support/fake-stores.ts';
@@ -40,25 +41,14 @@ async function makeKit(inner?: SnapshotStore) {
   const room = { bytes: 1000 };
   const wrapped = wrapState(machine);
   const applier = new Applier(
-    {
-      ...wrapped,
-      logStore,
-      cache,
-      clock: time,
-      timers: time,
-      ...UNOBSERVED,
-      onFailure: (error) => {
-        throw error;
-      },
-    },
+    fakeEnvironment(time),
+    { ...wrapped, logStore, cache, ...UNOBSERVED },
     new ApplyQueue({ stateMachine: machine, log: { durableIndex: Number.MAX_SAFE_INTEGER } }, NO_LOG_ID),
   );
   const calls = makeCalls(time);
   const lock = new StoreLock();
   const repair = { isNeeded: false };
-  const receiver = new SnapshotReceiver({
-    timers: time,
-    config: { storageTimeoutMs: 30_000 },
+  const receiver = new SnapshotReceiver(fakeEnvironment(time, { config: { storageTimeoutMs: 30_000 } }), {
     stateMachine: override(machine, { restore: (...given) => wrapped.stateMachine.restore(...given) }),
     snapshotStore: snapshots,
     logStore,

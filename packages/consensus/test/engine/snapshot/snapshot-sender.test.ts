@@ -8,6 +8,7 @@ import type { Input } from '../../../src/core/input.ts';
 import { NO_MEMBERSHIP } from '../../../src/core/membership/membership.ts';
 import type { Message } from '../../../src/core/message.ts';
 import { SnapshotSender } from '../../../src/engine/snapshot/snapshot-sender.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeConnection } from '../../support/fake-network.ts';
 import { LIST_CODEC_ID } from '../../support/fake-state-machine.ts';
 import { FakeSnapshotStore } from '../../support/fake-stores.ts';
@@ -42,23 +43,23 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
     builds: 0,
     purgedIndex: 0,
   };
-  const sender = new SnapshotSender({
-    snapshotStore: snapshots,
-    clock: time,
-    timers: time,
-    config: { snapshotTimeoutMs: 1000, snapshotChunkBytes: 3, heartbeatIntervalMs: 50 },
-    connection: (peer) => (peer === 2 ? connection : null),
-    purgedIndex: () => kit.purgedIndex,
-    isStateWrong: () => false,
-    rebuild: async () => {
-      kit.builds += 1;
-      if (canBuild) {
-        await store(snapshots, 30);
-      }
+  const sender = new SnapshotSender(
+    fakeEnvironment(time, { config: { snapshotTimeoutMs: 1000, snapshotChunkBytes: 3, heartbeatIntervalMs: 50 } }),
+    {
+      snapshotStore: snapshots,
+      connection: (peer) => (peer === 2 ? connection : null),
+      purgedIndex: () => kit.purgedIndex,
+      isStateWrong: () => false,
+      rebuild: async () => {
+        kit.builds += 1;
+        if (canBuild) {
+          await store(snapshots, 30);
+        }
+      },
+      post: (input) => kit.posted.push(input),
+      onFailed: (peer, error) => kit.failures.push([peer, error]),
     },
-    post: (input) => kit.posted.push(input),
-    onFailed: (peer, error) => kit.failures.push([peer, error]),
-  });
+  );
   return Object.assign(kit, { sender });
 }
 

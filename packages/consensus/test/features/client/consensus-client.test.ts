@@ -188,7 +188,7 @@ describe('a client', () => {
     const { cluster, client } = await start(t, { ids: [1] });
     await client.propose({ key: 'a', value: 1 });
     await client.close();
-    const snapshot = await cluster.node(1).raft.runtime.context.stateMachine.snapshot();
+    const snapshot = await cluster.node(1).raft.runtime.stateMachine.snapshot();
     await snapshot.close();
     assert.doesNotMatch(snapshot.codecId, /^client-sessions/);
   });
@@ -219,6 +219,6 @@ test('a client fails over from a node that has not finished bootstrapping', asyn
   const cluster = await startCluster(t, { ids: [1, 2] });
   cluster.node(1).onQuery(() => 'answered');
   // The last moment of `bootstrapIfNeeded`: the node is a member, but the application has not registered handlers.
-  cluster.node(2).raft.runtime.context.identity.bootstrapInfo = { peers: [], unreached: [], metadata: null };
+  cluster.node(2).raft.runtime.identity.bootstrapInfo = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
 });

@@ -90,8 +90,7 @@ describe('a client fails over from a node that is not ready', () => {
     'was removed': (cluster) => cluster.node(1).removeMember(2),
     drains: (cluster) => cluster.node(2).drain(),
     'was shut down': (cluster) => cluster.node(2).shutdown(),
-    'has a diverged state': (cluster) =>
-      cluster.node(2).raft.runtime.context.health.state('STATE_DIVERGED', 'diverged'),
+    'has a diverged state': (cluster) => cluster.node(2).raft.runtime.health.state('STATE_DIVERGED', 'diverged'),
   };
   for (const [what, cause] of Object.entries(causes)) {
     test(`during a waiting call, if the node ${what}`, async (t) => {

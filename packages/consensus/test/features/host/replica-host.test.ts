@@ -26,7 +26,7 @@ describe('a replica', () => {
     }
     await group.found();
     await group.time.advance(2 * group.config.electionTimeoutMinMs);
-    assert.equal(group.runtime(3).context.stateMachine.version, 2);
+    assert.equal(group.runtime(3).stateMachine.version, 2);
   });
 
   test('detects that its state has diverged, and has it replaced', async () => {

@@ -81,12 +81,12 @@ async function schedulerDelays(
   });
   syncBuiltinESMExports();
   const ignore = (): void => undefined;
-  const host = { nodeId: 1, identity, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
+  const env = { nodeId: 1, logger: { debug: ignore, info: ignore, warn: ignore, error: ignore } };
   const node: BackedUpNode = {
     read: async () => null,
     health: () => ({ ready: true, reasons: [] }),
     metrics: () => ({ lastApplied: { index: 1 } }),
-    raft: { shutdownSignal: new AbortController().signal, runtime: { context: host }, trigger: () => ({ snapshot }) },
+    raft: { shutdownSignal: new AbortController().signal, runtime: { env, identity }, trigger: () => ({ snapshot }) },
   };
   const stop = startBackups(node, options);
   await done.promise;
@@ -181,7 +181,7 @@ async function failedBackup(workspace: Workspace, node: KvNode, directory: strin
     metrics: () => node.metrics(),
     raft: {
       shutdownSignal: raft.shutdownSignal,
-      runtime: { context: { nodeId, logger, identity: raft.runtime.context.identity } },
+      runtime: { env: { nodeId, logger }, identity: raft.runtime.identity },
       trigger: () => raft.trigger(),
     },
   };
@@ -209,7 +209,7 @@ test('a removed node reports an error and deletes no backup', async (t) => {
 test('a node that is current but not ready reports an error and deletes no backup', async (t) => {
   const workspace = await Workspace.prepare(t);
   const { node } = await workspace.single(1);
-  node.raft.runtime.context.health.state('STATE_DIVERGED', 'its state differs');
+  node.raft.runtime.health.state('STATE_DIVERGED', 'its state differs');
   assert.match(await failedBackup(workspace, node, workspace.directory(1)), /not ready: its state differs/);
 });
 

@@ -96,7 +96,7 @@ describe('the history of writes', () => {
     const { cluster, time } = await startVirtualCluster(t);
     const record = (id: number, count: number, ms: number): void => {
       for (let write = 0; write < count; write += 1) {
-        cluster.node(id).raft.runtime.context.observer.record('propose.ms', ms);
+        cluster.node(id).raft.runtime.env.observer.record('propose.ms', ms);
       }
     };
     const { activity } = cluster.node(1).raft.runtime;
@@ -127,13 +127,13 @@ describe('the history of writes', () => {
 
   test('does not grow while the cluster is idle, and is limited while it is busy', async (t) => {
     const { cluster, time } = await startVirtualCluster(t);
-    const { activity, context } = cluster.node(1).raft.runtime;
+    const { activity, env } = cluster.node(1).raft.runtime;
     await time.advance(6000);
     const before = [...activity.samples];
     await time.advance(6000);
     assert.deepEqual(activity.samples, before);
     for (let interval = 0; interval < 400; interval += 1) {
-      context.observer.record('propose.ms', 1);
+      env.observer.record('propose.ms', 1);
       time.spend(2000);
       activity.tick();
     }

@@ -14,7 +14,7 @@ const infoOf = (id: number): { addr: string } => ({ addr: addressOf(id) });
 
 /** Returns the last membership that a node's state machine has applied. */
 function appliedMembership(cluster: Cluster, id: number): readonly unknown[] {
-  const { logId, membership } = cluster.node(id).raft.runtime.context.stateMachine.applied().membership;
+  const { logId, membership } = cluster.node(id).raft.runtime.stateMachine.applied().membership;
   return [logId.index, membership.configs, [...membership.nodes.keys()]];
 }
 

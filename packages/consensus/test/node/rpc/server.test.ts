@@ -70,7 +70,8 @@ describe('the leader', () => {
   test('returns the encoded result of a proposal, and rejects an oversized one', async (t) => {
     const kit = await startVirtualCluster(t);
     const leader = kit.cluster.node(1);
-    const { codec, config } = leader.raft.runtime.context;
+    const { config } = leader.raft.runtime.env;
+    const { codec } = leader.raft.runtime;
     const { logId, payload } = await call(kit, 2, 'propose', { payload: codec.encodeRequest({ key: 'a', value: 1 }) });
     assert.deepEqual([logId, codec.decodeResponse(payload)], [leader.metrics().lastApplied, null]);
     const oversized = { payload: new Uint8Array(config.maxRequestBytes + 1) };
@@ -82,7 +83,7 @@ describe('the leader', () => {
 describe('a call through a follower', () => {
   test('rejects with INDETERMINATE when the result of an applied write cannot be decoded', async (t) => {
     const { cluster, run } = await startVirtualCluster(t);
-    t.mock.method(cluster.node(2).raft.runtime.context.codec, 'decodeResponse', () => {
+    t.mock.method(cluster.node(2).raft.runtime.codec, 'decodeResponse', () => {
       throw new SerializationError('other version');
     });
     const writing = cluster.node(2).propose({ key: 'a', value: 1 }, { waitForLocalApply: false });

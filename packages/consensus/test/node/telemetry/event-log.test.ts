@@ -4,6 +4,7 @@ import { UnreachableError } from '../../../src/base/errors.ts';
 import { Events } from '../../../src/base/telemetry/events.ts';
 import type { HealthReason } from '../../../src/base/telemetry/health-reason.ts';
 import { EventLog } from '../../../src/node/telemetry/event-log.ts';
+import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { basicNode } from '../../support/fake-node.ts';
 import { RecordingLogger } from '../../support/fake-ports.ts';
 import { FakeTime } from '../../support/fake-time.ts';
@@ -13,21 +14,20 @@ class Kit {
   readonly logger = new RecordingLogger();
   readonly events = new Events();
   reasons: HealthReason[] = [];
-  readonly #log = new EventLog({
-    nodeId: 1,
-    isLearner: () => false,
-    clock: this.time,
-    logger: this.logger,
-    events: this.events,
-    health: { read: () => ({ ready: this.reasons.length === 0, reasons: this.reasons }) },
-    electionMs: 6000,
-  });
+  readonly #log = new EventLog(
+    fakeEnvironment(this.time, { logger: this.logger, events: this.events, config: { electionTimeoutMaxMs: 3000 } }),
+    {
+      source: { nodeId: 1, isLearner: () => false },
+      health: { read: () => ({ ready: this.reasons.length === 0, reasons: this.reasons }) },
+    },
+  );
 
   /** Advances time, polling every second, and returns the lines written meanwhile. */
   async after(seconds: number): Promise<string[]> {
     for (let second = 0; second < seconds; second += 1) {
       await this.time.advance(1000);
-      this.#log.look();
+      this.#log.writeDelayed();
+      this.#log.reportMissingLeader();
     }
     return this.logger.lines.splice(0).map(({ level, message }) => `${level} ${message}`);
   }

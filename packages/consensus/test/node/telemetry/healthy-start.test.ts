@@ -44,7 +44,7 @@ test('a first start and a restart log no warning, no connection error and no lea
     const alarming = lines.filter((line) => !CALM.test(line) || line.includes('cannot reach'));
     assert.deepEqual(alarming, [], round);
     assert.equal(lines.filter((line) => line.includes('is a follower')).length, 2, round);
-    const events = IDS.flatMap((id) => cluster.node(id).raft.runtime.context.observer.history);
+    const events = IDS.flatMap((id) => cluster.node(id).raft.runtime.registry.history);
     assert.deepEqual(
       events.filter(({ level, message }) => !CALM.test(`${level} ${message}`)),
       [],

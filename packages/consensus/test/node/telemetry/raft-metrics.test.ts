@@ -62,7 +62,7 @@ test('notifies a watcher of changes until it unsubscribes', async () => {
   const peers = await new ScriptedPeers().lead();
   const { time, node } = peers;
   const seen: number[] = [];
-  const stop = node.runtime.context.waiters.add((metrics) => seen.push(metrics().lastApplied.index));
+  const stop = node.runtime.waiters.add(() => seen.push(node.runtime.sharedMetrics().lastApplied.index));
   const answer = node.propose('a');
   await time.runTurns();
   await answer;

@@ -241,7 +241,7 @@ describe('authorization by the application', () => {
     assert.equal(await client.propose('yes'), 2, 'the session continues');
     assert.equal(await statusOf(address, '/metrics', tokenOf('monitor')), 403);
     assert.deepEqual(calls.slice(0, 3), ['write propose yes', 'write propose truthy', 'write query truthy']);
-    assert.equal(node.raft.runtime.context.observer.counts.get('http.rejected.forbidden'), 9);
+    assert.equal(node.raft.runtime.registry.counts.get('http.rejected.forbidden'), 9);
   });
 
   test('a call needs the role that roleOf returns, and write by default', async (t) => {
@@ -268,7 +268,7 @@ test('audit events name the original caller and the result, also on the leader, 
   t.after(() => learner.shutdown());
   const [onLeader = [], onLearner = []] = [leader, learner].map(({ raft }) => {
     const events: (NodeEvent & { type: 'action-completed' })[] = [];
-    raft.runtime.context.events.listen((event) => {
+    raft.runtime.env.events.listen((event) => {
       if (event.type === 'action-completed' && event.identity.name === 'admin') {
         events.push(event);
       }

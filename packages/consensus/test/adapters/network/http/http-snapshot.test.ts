@@ -11,6 +11,7 @@ import { NO_MEMBERSHIP } from '../../../../src/core/membership/membership.ts';
 import type { Message } from '../../../../src/core/message.ts';
 import { SnapshotInbox } from '../../../../src/engine/snapshot/snapshot-inbox.ts';
 import { SnapshotSender } from '../../../../src/engine/snapshot/snapshot-sender.ts';
+import { fakeEnvironment } from '../../../support/fake-environment.ts';
 import { FakeSnapshotStore } from '../../../support/fake-stores.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
@@ -71,18 +72,20 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
   const connection = network.connect(peer, new RecordingEvents());
 
   const posted: Input[] = [];
-  const sender = new SnapshotSender({
-    snapshotStore: snapshots,
-    clock: time,
-    timers: time,
-    config: { snapshotTimeoutMs: 60_000, snapshotChunkBytes: 64 * KIB, heartbeatIntervalMs: 50 },
-    connection: () => connection,
-    purgedIndex: () => 0,
-    isStateWrong: () => false,
-    rebuild: async () => assert.fail('there is one'),
-    post: (input) => posted.push(input),
-    onFailed: (_peer, error) => assert.fail(String(error)),
-  });
+  const sender = new SnapshotSender(
+    fakeEnvironment(time, {
+      config: { snapshotTimeoutMs: 60_000, snapshotChunkBytes: 64 * KIB, heartbeatIntervalMs: 50 },
+    }),
+    {
+      snapshotStore: snapshots,
+      connection: () => connection,
+      purgedIndex: () => 0,
+      isStateWrong: () => false,
+      rebuild: async () => assert.fail('there is one'),
+      post: (input) => posted.push(input),
+      onFailed: (_peer, error) => assert.fail(String(error)),
+    },
+  );
   sender.send(2, 3, 9);
   while (posted.length === 0) {
     await new Promise((resolve) => setImmediate(resolve));

@@ -103,7 +103,7 @@ test('a connection moves to a new stream when its token changes, so the old toke
 
 test('a node warns 14 days before its certificate expires, or in the last tenth of a shorter lifetime', async (t) => {
   const node = (await startCluster(t, { ids: [1] })).node(1);
-  const { context } = node.raft.runtime;
+  const { runtime } = node.raft;
   const dayMs = 86_400_000;
   for (const [lifetime, left, warns] of [
     [365, 15, false],
@@ -111,10 +111,9 @@ test('a node warns 14 days before its certificate expires, or in the last tenth 
     [10, 2, false],
     [10, 0.5, true],
   ] as const) {
-    const { health, observer } = context;
-    const clock = { nowMs: () => 0, wallMs: () => 0 };
-    reportExpiry({ clock, health, observer }, { fromMs: (left - lifetime) * dayMs, toMs: left * dayMs });
-    assert.equal(observer.certificateDays, left);
+    const nowMs = runtime.env.clock.wallMs();
+    reportExpiry(runtime, { fromMs: nowMs + (left - lifetime) * dayMs, toMs: nowMs + left * dayMs });
+    assert.equal(runtime.registry.certificateDays, left);
     assert.equal(
       node.health().reasons.some(({ code }) => code === 'CERTIFICATE_EXPIRING'),
       warns,

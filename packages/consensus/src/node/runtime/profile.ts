@@ -1,0 +1,54 @@
+/** What differs between a node that has its process to itself and a replica, which shares one with thousands of others. */
+
+import { BackgroundTask } from '../../base/background-task.ts';
+import { callAll } from '../../base/call-all.ts';
+import type { Environment } from '../../base/environment.ts';
+import type { Observer } from '../../base/ports/telemetry.ts';
+import { DiskSpace } from '../../cluster/disk-space.ts';
+import { EventLog } from '../telemetry/event-log.ts';
+import { eventSource } from '../telemetry/event-messages.ts';
+import { MetricsRegistry } from '../telemetry/metrics-registry.ts';
+import type { RuntimeDeps } from './runtime-deps.ts';
+import type { Components, WiringOptions } from './wiring.ts';
+
+export interface Profile extends WiringOptions {
+  /** Starts logging and counting events. Returns the checks that the watchdog runs once per heartbeat interval. */
+  monitor(env: Environment, components: Components): () => void;
+}
+
+/** Returns the profile of a node that measures its own disk, files and event loop. See also `startReplica`. */
+export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profile {
+  const registry = new MetricsRegistry(observer);
+  const diskSpace = new DiskSpace(deps, deps);
+  return {
+    registry,
+    diskSpace,
+    turn: deps.timers,
+    routineReportIntervalMs: 0,
+    applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,
+    monitor(env, components) {
+      const { group, health, watchdog, healthChecks, copiedStore, logStore, snapshotStore, stateMachine } = components;
+      const { forwarder, movedMembers, reporter, coordinator, activity, leaderWork, waiters } = components;
+      const source = eventSource(group);
+      registry.follow(env.events, { ...source, clock: env.clock });
+      copiedStore.probeOnRoleChanges();
+      const eventLog = new EventLog(env, { source, health });
+      // Stops the node if its files were removed or replaced.
+      const filesCheck = new BackgroundTask(env.clock, env.fail);
+      const checkFiles = (): Promise<unknown> =>
+        Promise.all([logStore.checkFiles?.(), snapshotStore.checkFiles?.(), stateMachine.checkFiles()]);
+      const ticked = [forwarder, movedMembers, copiedStore, diskSpace, reporter, coordinator, activity, leaderWork];
+      const checks = [
+        () => watchdog.reportDelays(),
+        () => eventLog.writeDelayed(),
+        () => eventLog.reportMissingLeader(),
+        () => filesCheck.run(checkFiles),
+        () => healthChecks.tick(),
+        () => healthChecks.checkDiskLatency(),
+        ...ticked.map((component) => () => component.tick()),
+        () => waiters.onChange(),
+      ];
+      return () => callAll(checks);
+    },
+  };
+}

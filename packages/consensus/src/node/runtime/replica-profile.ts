@@ -1,0 +1,154 @@
+/**
+ * The profile of a replica: one of many nodes in a process. It leaves to its host everything that concerns the process:
+ * the event loop, disk space, log files, addresses, copies of its store, and the log lines about them.
+ */
+
+import { BackgroundTask } from '../../base/background-task.ts';
+import { ByteBudget } from '../../base/byte-budget.ts';
+import { callAll } from '../../base/call-all.ts';
+import type { NodeConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
+import type { Observer } from '../../base/ports/telemetry.ts';
+import type { NodeEvent } from '../../base/telemetry/events.ts';
+import type { HealthCode } from '../../base/telemetry/health-reason.ts';
+import type { DiskStatus } from '../../cluster/disk-space.ts';
+import type { HibernationHooks } from '../../engine/hibernation.ts';
+import type { Turn } from '../../engine/step-scheduler.ts';
+import { EventLog } from '../telemetry/event-log.ts';
+import { type EventLine, eventSource } from '../telemetry/event-messages.ts';
+import { LineLimiter } from '../telemetry/line-limiter.ts';
+import { MetricsRegistry } from '../telemetry/metrics-registry.ts';
+import type { Profile } from './profile.ts';
+import type { Components } from './wiring.ts';
+
+/** See `LogCacheOptions.tailBytes`. It is small, because a host may have thousands of replicas. */
+const CACHE_TAIL_BYTES = 4096;
+
+/** A replica that has no news reports once in this many election timeouts. */
+const ROUTINE_REPORT_TIMEOUTS = 10;
+
+const HOST_REASONS: ReadonlySet<string> = new Set<HealthCode>(['NO_SPACE', 'CLOCK_SKEW', 'LEADER_UNREACHABLE']);
+
+/**
+ * One group can be the cause of these, but usually all awake replicas have them at once, because their host is overloaded
+ * or has lost writes. The replicas therefore share one rate limit for each.
+ */
+const SHARED_SUBJECTS: ReadonlySet<string | null> = new Set<HealthCode | 'slow apply'>([
+  'LOG_STALLED',
+  'LOG_INCOMPLETE',
+  'CATCHING_UP',
+  'slow apply',
+]);
+
+export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
+  /** These limits apply to all replicas together. */
+  readonly config: Pick<NodeConfig, 'logCacheBytes' | 'maxUncommittedBytes'>;
+  /** Receives the counters and durations of all replicas. */
+  readonly observer: Observer;
+  /** Runs the steps. */
+  readonly turn: Turn;
+  /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it once per heartbeat interval. */
+  readonly hasDiskSpace: () => boolean;
+}
+
+/** What the replicas of one host share. */
+export class SharedResources {
+  readonly registry: MetricsRegistry;
+  readonly turn: Turn;
+  readonly diskSpace: DiskStatus;
+  /** Limits the log lines that many replicas write at once. The host must write the delayed ones. */
+  readonly logLines: LineLimiter;
+  readonly cacheBudget: ByteBudget;
+  readonly proposalBudget: ByteBudget;
+
+  constructor({ clock, config, observer, turn, hasDiskSpace }: SharedResourcesOptions) {
+    this.registry = new MetricsRegistry(observer);
+    this.turn = turn;
+    this.diskSpace = {
+      freeBytes: null,
+      usedBytes: null,
+      get hasSpace(): boolean {
+        return hasDiskSpace();
+      },
+    };
+    this.logLines = new LineLimiter(clock);
+    this.cacheBudget = new ByteBudget(config.logCacheBytes);
+    this.proposalBudget = new ByteBudget(config.maxUncommittedBytes);
+  }
+}
+
+export function replicaProfile(shared: SharedResources, config: NodeConfig, hibernation: HibernationHooks): Profile {
+  const { registry, turn, diskSpace, cacheBudget, proposalBudget } = shared;
+  return {
+    registry,
+    turn,
+    diskSpace,
+    cache: { budget: cacheBudget, tailBytes: CACHE_TAIL_BYTES },
+    proposalBudget,
+    hibernation,
+    routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
+    // The durations in the registry are those of all replicas.
+    applyTimeMs: () => 0,
+    monitor: (env, components) => monitor(env, components, shared),
+  };
+}
+
+/** Health and policies are evaluated only once per election timeout, unless the replica has something to report. */
+function monitor(env: Environment, components: Components, { logLines }: SharedResources): () => void {
+  const { nodeId, config, clock, logger, observer, events, fail } = env;
+  const { group, health, stateMachine, waiters, router, forwarder } = components;
+  const { healthChecks, reporter, coordinator, leaderWork } = components;
+  const divert = (event: NodeEvent, line: EventLine): boolean => {
+    if (isLeftToHost(event)) {
+      return true;
+    }
+    if (SHARED_SUBJECTS.has(line.subject)) {
+      // The recovery of one group must not replace the error of another.
+      logLines.add({ ...line, fields: { nodeId, ...line.fields }, subject: `${line.level} ${line.subject}` }, logger);
+      return true;
+    }
+    return false;
+  };
+  events.listen(({ type }) => observer.count(`event.${type}`, 1));
+  const eventLog = new EventLog(env, { source: eventSource(group), health, divert });
+  const filesCheck = new BackgroundTask(clock, fail);
+  let dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+  const check = (): void => {
+    forwarder.tick();
+    leaderWork.tick();
+    if (clock.nowMs() < dueMs && !reporter.hasNews) {
+      return;
+    }
+    dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+    eventLog.writeDelayed();
+    filesCheck.run(() => stateMachine.checkFiles());
+    router.trimCache();
+    group.proposals.releaseBuffer();
+    healthChecks.tick();
+    reporter.tick();
+    coordinator.tick();
+  };
+  const checks = [check, () => waiters.onChange()];
+  return () => callAll(checks);
+}
+
+/** True if every wake causes the event, or if it has the same cause on all replicas of a host. */
+function isLeftToHost(event: NodeEvent): boolean {
+  switch (event.type) {
+    case 'role-changed':
+    case 'membership-changed':
+    case 'peer-unreachable':
+    case 'peer-reachable':
+    case 'peer-recovering':
+    case 'clock-wrong':
+      return true;
+    case 'stopped':
+      return event.error === null;
+    case 'reason-stated':
+      return HOST_REASONS.has(event.reason.code);
+    case 'reason-withdrawn':
+      return HOST_REASONS.has(event.code);
+    default:
+      return false;
+  }
+}
