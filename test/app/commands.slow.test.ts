@@ -4,7 +4,7 @@ import { ConsensusError, ERROR_CODES, IndeterminateError, InvalidRequestError, N
 import { type AppLimits, appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { z } from 'zod';
-import { eventsOf, failureOf, sameType } from './support.ts';
+import { eventsOf, failureOf, sameType, startReleases } from './support.ts';
 
 const { command, query, effect, define } = appBuilder(() => new Map<string, number>());
 
@@ -85,6 +85,35 @@ describe('commands and queries', () => {
     }
     assert.deepEqual(await cluster.agreedState(), new Map([['a', 3]]));
     assert.equal(parses(), 3);
+  });
+
+  test('run an asynchronous check of zod once, and keep the order and the input of the calls', async () => {
+    const checked: string[] = [];
+    const slow = Promise.withResolvers<boolean>();
+    const run = (balances: Map<string, number>, [name = '']: string[]) => void balances.set(name, 0);
+    const isFree = (names: string[]) => {
+      checked.push(...names);
+      return slow.promise;
+    };
+    const app = define({
+      commands: {
+        waits: command({ input: z.array(z.string()).refine(isFree), run }),
+        parsed: command({ input: z.custom<string[]>(), run }),
+        plain: command({ run }),
+      },
+    });
+    const cluster = await startTestCluster({ app, nodes: 1 });
+    const { commands } = cluster.node(1);
+    const waiting = commands.waits(['last']);
+    const reused: string[] = [];
+    const calls = (['parsed', 'plain', 'parsed', 'plain'] as const).map((name, position) => {
+      reused[0] = `${position}`;
+      return commands[name](reused, position === 0 ? { idempotencyKey: 'key' } : undefined);
+    });
+    await cluster.run(Promise.all(calls));
+    slow.resolve(true);
+    await cluster.run(waiting);
+    assert.deepEqual([[...cluster.state(1).keys()], checked], [['0', '1', '2', '3', 'last'], ['last']]);
   });
 
   test('preserve shared references in their input, with and without options', async () => {
@@ -204,6 +233,81 @@ describe('an idempotency key', () => {
     const deposit = (input: Params) => cluster.run(cluster.node(1).commands.deposit(input, once));
     assert.deepEqual([(await deposit(new Params())).value, (await deposit(new Params())).value], [1, 1]);
     assert.equal((await failureOf(deposit(Object.assign(new Params(), { account: 'b' })))).code, 'INVALID_REQUEST');
+  });
+
+  test('compares the content of inputs, whatever their order and class', async () => {
+    class Money {
+      readonly currency = 'EUR';
+      readonly #cents: number;
+      constructor(cents: number) {
+        this.#cents = cents;
+      }
+      toString(): string {
+        return `${this.#cents}`;
+      }
+    }
+    const form = (...values: (string | Blob)[]): FormData => {
+      const data = new FormData();
+      for (const value of values) {
+        data.append('a', value);
+      }
+      return data;
+    };
+    const cycle = (name: string): object => Object.assign(Object.create(null), { name }, { all: new Set() });
+    const [loop, sameLoop, otherLoop] = ['a', 'a', 'b'].map(cycle).map((each) => Object(each).all.add(each));
+    const shared = { a: 1 };
+    const inputs: readonly (readonly [first: unknown, same: unknown, other: unknown])[] = [
+      [
+        { a: 1, b: { c: 2, d: 3 } },
+        { b: { d: 3, c: 2 }, a: 1 },
+        { a: 1, b: { c: 3, d: 2 } },
+      ],
+      [
+        [shared, shared],
+        [{ a: 1 }, { a: 1 }],
+        [{ a: '1' }, { a: 1 }],
+      ],
+      [['a,b'], ['a,b'], ['a', 'b']],
+      [loop, sameLoop, otherLoop],
+      [new URLSearchParams('a=1&b=2'), new URLSearchParams('b=2&a=1'), new URLSearchParams('a=100&b=2')],
+      [form('1', '2'), form('1', '2'), form('2', '1')],
+      [form(new Blob(['1'])), form(new Blob(['1'])), form(new Blob(['12']))],
+      [new Money(5), new Money(5), new Money(500)],
+      [new Map([[1n, new Date(1)]]), new Map([[1n, new Date(1)]]), new Map([[1n, new Date(2)]])],
+      [Uint8Array.of(1), Buffer.of(1), Int8Array.of(1)],
+    ];
+    const input = z
+      .unknown()
+      .transform((given) => (given instanceof FormData ? Object(given.get('a')).size : `${given}`));
+    const count = command({ input, run: (calls) => calls.set(`${calls.size}`, 1).size });
+    const cluster = await startTestCluster({ app: define({ commands: { count } }), nodes: 1 });
+    for (const [position, [first, same, other]] of inputs.entries()) {
+      const call = (given: unknown) =>
+        cluster.run(cluster.node(1).commands.count(given, { idempotencyKey: `${position}` }));
+      assert.deepEqual([(await call(first)).value, (await call(same)).value], [position + 1, position + 1]);
+      assert.match((await failureOf(call(other))).message, /different input/, `input ${position}`);
+    }
+  });
+
+  test('gets its first outcome from a release that would refuse the call', async () => {
+    const notify = effect({ run: () => new Promise(() => undefined) });
+    const release = (maxCents: number, limits: AppLimits = {}) => {
+      const pay = command({
+        input: z.int().max(maxCents),
+        run: (_balances, cents, { emit }) => emit(notify, undefined) && cents,
+      });
+      return define({ commands: { pay }, effects: { notify }, ...limits });
+    };
+    const { cluster, deploy } = await startReleases(release(1000), 1);
+    const pay = (cents: number, options = once) => cluster.run(cluster.node(1).commands.pay(cents, options));
+    await pay(500);
+    await deploy(1, release(100));
+    assert.equal((await pay(500)).value, 500);
+    assert.match((await failureOf(pay(600))).message, /does not match its schema/);
+    assert.match((await failureOf(pay(500, { idempotencyKey: 'other' }))).message, /does not match its schema/);
+    await deploy(1, release(1000, { maxEffects: 1 }));
+    assert.equal((await pay(500)).value, 500);
+    assert.equal((await failureOf(pay(500, { idempotencyKey: 'other' }))).code, 'BUSY');
   });
 
   test('repeats rejections and failures, and refuses another input', async () => {

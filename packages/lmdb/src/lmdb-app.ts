@@ -106,7 +106,12 @@ class LmdbTransaction extends LmdbTables implements AppTransaction {
     const exists = this.#removeTime(table, key);
     if (exists) {
       this.state.table(byKey(table)).remove(key);
-      this.state.table(SIZES).put(table, this.size(table) - 1);
+      const size = this.size(table) - 1;
+      if (size === 0) {
+        this.state.table(SIZES).remove(table);
+      } else {
+        this.state.table(SIZES).put(table, size);
+      }
     }
     return exists;
   }

@@ -52,6 +52,11 @@ export class LeaderWork {
     return hasContact && isCurrent && this.#handovers === 0 && core.transferTarget === null ? 'leading' : 'pausing';
   }
 
+  /** True during a handover, and once the node is shutting down. */
+  get isHandingOver(): boolean {
+    return this.#handovers > 0;
+  }
+
   add(job: LeaderJob): void {
     this.#jobs.add(job);
     this.#followChange().catch(this.#env.fail);

@@ -1,23 +1,25 @@
 /** Connects an application to a running node: its calls, those of clients, and the leader's timers and effects. */
 
-import { CALL_OPTIONS, NO_OPTIONS } from '../../base/deadline.ts';
+import { copyOfData } from '../../base/copy-data.ts';
+import { CALL_OPTIONS, type CallOptions, NO_OPTIONS } from '../../base/deadline.ts';
 import { ConsensusError, describeValue, InvalidRequestError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
+import type { Timers } from '../../base/ports/clock.ts';
 import { checkOptions, type OptionRules } from '../../base/validation.ts';
 import type { ResultMapper } from '../../engine/calls/proposals.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import type { ReadOptions } from '../../node/reader.ts';
 import type { CommandCallOptions } from './calls.ts';
 import { Dispatcher } from './dispatcher.ts';
-import { idempotencyOf } from './idempotency.ts';
+import { KeyedCall } from './idempotency.ts';
 import { type OperatorApi, operatorApi } from './operator-api.ts';
-import type { AnyCommand } from './registry.ts';
 import type { Replica } from './replica.ts';
-import type { CommandRequest } from './requests.ts';
+import type { CommandRequest, SystemRequest } from './requests.ts';
 import { resultOf } from './result.ts';
 import { parseThen } from './schema.ts';
 
 type AnyNode = ConsensusNode<unknown, unknown>;
+type Request = CommandRequest | SystemRequest;
 
 /** A call of a command whose input has not been parsed yet. */
 interface Call {
@@ -34,7 +36,7 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   const { runtime, registry, executor, store } = replica;
   const { hooks } = runtime;
   hooks.appStatus = () => replica.status();
-  hooks.prepareRequest = (request) => prepareForClient(replica, request);
+  hooks.prepareRequest = (request) => prepareForClient(node, replica, request);
   hooks.query = (request, options) => {
     const { query, input } = Object(request);
     return runQuery(node, replica, { query, input }, options);
@@ -42,7 +44,8 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   const dispatcher = new Dispatcher(replica);
   executor.onChange = () => dispatcher.wake();
   runtime.leaderWork.add(dispatcher);
-  const commands = [...registry.commands].map(([name, handler]) => [name, callerOf(node, replica, name, handler)]);
+  const order = new CallOrder(runtime.env.timers);
+  const commands = [...registry.commands.keys()].map((name) => [name, callerOf(node, replica, order, name)]);
   const queries = [...registry.queries.keys()].map((query) => [
     query,
     (input: unknown, options?: ReadOptions) => runQuery(node, replica, { query, input }, options),
@@ -50,56 +53,89 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries), ...operatorApi(node, store) };
 }
 
-/** Avoids allocating a closure or a second promise per call, because their cost would be measurable. */
-function callerOf(node: AnyNode, replica: Replica, command: string, handler: AnyCommand): unknown {
-  const send = (input: unknown): Promise<unknown> => node.write({ command, input }, NO_OPTIONS, asResult);
+/** Without options, this allocates no closure or second promise per call, because their cost would be measurable. */
+function callerOf(node: AnyNode, replica: Replica, order: CallOrder, command: string): unknown {
+  const requestOf = (input: unknown): Request => ({ command, input });
+  const send = (request: Request): Promise<unknown> => node.write(request, NO_OPTIONS, asResult);
   return (input: unknown, options: CommandCallOptions = NO_OPTIONS): unknown => {
     try {
-      if (options !== NO_OPTIONS) {
-        return callWithOptions(node, replica, handler, { command, input, options });
+      if (options === NO_OPTIONS) {
+        return order.send(admitAndParse(replica, command, input, requestOf), send);
       }
-      replica.admit(command, handler);
-      return handler.input === undefined ? send(input) : parseThen(command, handler.input, input, send);
+      checkOptions('a command', options, COMMAND_OPTIONS);
+      const { idempotencyKey, ...limits } = options;
+      const prepared = prepare(node, replica, { command, input, idempotencyKey }, limits);
+      return order.send(prepared, (request) => node.write(request, limits, asResult));
     } catch (error) {
       return Promise.reject(error);
     }
   };
 }
 
-function callWithOptions(
-  node: AnyNode,
-  replica: Replica,
-  handler: AnyCommand,
-  { command, input, options }: Omit<Call, 'idempotencyKey'> & { readonly options: CommandCallOptions },
-): unknown {
-  checkOptions('a command', options, COMMAND_OPTIONS);
-  const { idempotencyKey, ...limits } = options;
-  return prepareThen(replica, handler, { command, input, idempotencyKey }, (request) =>
-    node.write(request, limits, asResult),
-  );
+/** Sends one node's calls in the order in which they were made, although some schemas parse asynchronously. */
+class CallOrder {
+  readonly #timers: Timers;
+  /** While it is set, calls wait for it. A parse that takes longer, as with I/O, does not hold back later calls. */
+  #turn: Promise<void> | null = null;
+
+  constructor(timers: Timers) {
+    this.#timers = timers;
+  }
+
+  send(request: Request | Promise<Request>, write: (request: Request) => Promise<unknown>): Promise<unknown> {
+    if (this.#turn === null && !('then' in request)) {
+      return write(request);
+    }
+    this.#turn ??= new Promise((resolve) => {
+      this.#timers.scheduleImmediate(() => {
+        this.#turn = null;
+        resolve();
+      });
+    });
+    // The caller may reuse its input as soon as the call returns.
+    return Promise.all(['then' in request ? request : copyOfData(request), this.#turn]).then(([ready]) => write(ready));
+  }
 }
 
-/** Checks a call and passes its request to `next`. It is synchronous unless the schema is asynchronous. */
-function prepareThen<T>(
-  replica: Replica,
-  handler: AnyCommand,
-  { command, input: given, idempotencyKey }: Call,
-  next: (request: CommandRequest) => T | Promise<T>,
-): T | Promise<T> {
-  replica.admit(command, handler);
-  const idempotency =
-    idempotencyKey === undefined ? null : idempotencyOf(replica.registry, command, idempotencyKey, given);
-  const build = (input: unknown): T | Promise<T> =>
-    next(idempotency === null ? { command, input } : { command, input, idempotency });
-  return handler.input === undefined ? build(given) : parseThen(command, handler.input, given, build);
-}
-
-/** A client's request may have any shape. Only a public command's name, its input and the key are taken from it. */
-async function prepareForClient(replica: Replica, request: unknown): Promise<CommandRequest> {
-  const { command, input, idempotencyKey } = Object(request);
-  const handler = handlerOf('command', replica.registry.commands, command);
+/**
+ * Checks a call and returns its request. A retry may fail checks that the first call passed, because of a newer release,
+ * a limit, or a schema that reads other data. Its first outcome is therefore looked up before it is refused.
+ */
+function prepare(node: AnyNode, replica: Replica, call: Call, limits: CallOptions): Request | Promise<Request> {
+  const { command, input: given, idempotencyKey } = call;
+  const { registry, store } = replica;
+  const check = (requestOf: (input: unknown) => Request): Request | Promise<Request> =>
+    admitAndParse(replica, command, given, requestOf);
+  if (idempotencyKey === undefined) {
+    return check((input) => ({ command, input }));
+  }
+  const keyed = new KeyedCall(command, idempotencyKey, given);
+  const repeatOrThrow = async (error: unknown): Promise<Request> =>
+    (await node.read(() => store.readTables((tables) => keyed.repetition(tables)), limits)) ?? Promise.reject(error);
   try {
-    return await prepareThen(replica, handler, { command, input, idempotencyKey }, (prepared) => prepared);
+    const request = check((input) => ({ command, input, idempotency: keyed.idempotency(registry, input) }));
+    return 'then' in request ? request.catch(repeatOrThrow) : request;
+  } catch (error) {
+    return repeatOrThrow(error);
+  }
+}
+
+function admitAndParse(
+  replica: Replica,
+  command: string,
+  given: unknown,
+  requestOf: (input: unknown) => Request,
+): Request | Promise<Request> {
+  const handler = handlerOf('command', replica.registry.commands, command);
+  replica.admit(command, handler);
+  return handler.input === undefined ? requestOf(given) : parseThen(command, handler.input, given, requestOf);
+}
+
+/** A client's request may have any shape. Only a command's name, its input and the key are taken from it. */
+async function prepareForClient(node: AnyNode, replica: Replica, request: unknown): Promise<Request> {
+  const { command, input, idempotencyKey } = Object(request);
+  try {
+    return await prepare(node, replica, { command, input, idempotencyKey }, NO_OPTIONS);
   } catch (error) {
     throw ConsensusError.is(error) ? error : new InvalidRequestError(thrownOf(error));
   }

@@ -10,19 +10,18 @@ import {
   checkedTime,
   checkKey,
   type EffectRow,
+  effectKey,
   effectTable,
   type Packed,
   pack,
-  TIMERS,
+  type TableName,
   type TimerRow,
 } from './tables.ts';
 
-/** A row to put, or to remove if `row` is `null`. */
-export interface Write {
-  readonly table: string;
-  readonly key: string;
-  readonly row: TimerRow | EffectRow | null;
-}
+/** A timer to set, or to cancel if `timer` is `null`; or an effect to add. */
+export type Write =
+  | { readonly key: string; readonly timer: TimerRow | null }
+  | { readonly table: TableName<EffectRow>; readonly row: EffectRow };
 
 /** The maximum encoded size of the input of a timer or an effect. */
 const INPUT_BYTES_MAX = 1024 * 1024;
@@ -74,7 +73,7 @@ export class Context implements CommandContext {
   get cancel(): CommandContext['cancel'] {
     return (key) => {
       checkKey('the key of a timer', key);
-      this.#add({ table: TIMERS, key, row: null });
+      this.#add({ key, timer: null });
     };
   }
 
@@ -103,16 +102,16 @@ export class Context implements CommandContext {
     const dueMs = atMs ?? this.timeMs;
     const row = { key, dueMs, id: this.logId.index, command, input: packInput(input), atMs, repeat, error: null };
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
-      this.#add({ table: TIMERS, key, row });
+      this.#add({ key, timer: row });
     }
   }
 
   #emit(handler: EffectTaking<never>, input: unknown): string {
     const table = effectTable('pending', this.#registry.nameOf('effect', handler));
-    const id = this.logId.index;
-    // The time distinguishes clusters. The padding makes effects with the same time start in the order of emission.
-    const key = `${this.timeMs.toString(16)}-${hex(id, 14)}-${hex(this.#emitted, 6)}`;
-    this.#add({ table, key, row: { key, dueMs: this.timeMs, id, input: packInput(input), failures: 0, error: null } });
+    const key = effectKey(this, this.#emitted);
+    const { timeMs: dueMs, logId } = this;
+    const row = { key, dueMs, id: logId.index, input: packInput(input), failures: 0, unfinished: 0, error: null };
+    this.#add({ table, row });
     this.#emitted += 1;
     return key;
   }
@@ -151,8 +150,4 @@ function packInput(input: unknown): Packed {
     );
   }
   return packed;
-}
-
-function hex(value: number, digits: number): string {
-  return value.toString(16).padStart(digits, '0');
 }

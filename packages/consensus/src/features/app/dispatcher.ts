@@ -33,6 +33,8 @@ export class Dispatcher implements LeaderJob {
     this.#isLeading = phase === 'leading';
     if (phase === 'following') {
       this.#effects.abort();
+    } else if (phase === 'pausing' && this.#replica.runtime.leaderWork.isHandingOver) {
+      this.#effects.withdrawAttempts();
     }
     if (!this.#isLeading) {
       this.#sleepUntil(Number.NEGATIVE_INFINITY);

@@ -1,6 +1,10 @@
 /**
  * Runs effects on the leader, and records each outcome in the log. An effect stays in its table until its success is
  * applied, so the next leader runs exactly those whose success was not committed.
+ *
+ * An attempt that ends its process has no outcome. A leader therefore records the attempt before it runs an effect that
+ * it has inherited, and withdraws that record if it hands over or outlives the attempt. The records that remain count
+ * towards `maxAttempts`. Effects that are emitted under the current leader need no such entry.
  */
 
 import { abortable } from '../../base/abort.ts';
@@ -8,6 +12,7 @@ import { Deadline, NO_OPTIONS } from '../../base/deadline.ts';
 import { ConsensusError, PeerRefusedError, TimeoutError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { fixedPause, isTransient, retry } from '../../base/retry.ts';
+import type { LogIndex } from '../../core/ids.ts';
 import { Proposer } from '../../node/proposer.ts';
 import type { AnyEffect } from './registry.ts';
 import type { Replica } from './replica.ts';
@@ -19,10 +24,17 @@ interface Job {
   readonly effect: AnyEffect;
   readonly row: EffectRow;
   readonly controller: AbortController;
+  /** The applied index when the row was read. */
+  readonly seenAt: LogIndex;
+  /** True while the running attempt is counted in `EffectRow.unfinished`. */
+  isRecorded: boolean;
 }
 
 /** The stored message of a failure is cut to this length. */
 const ERROR_LENGTH_MAX = 500;
+
+/** Fewer unfinished attempts never make a dead letter, whatever `maxAttempts` is, since leaders also fail by themselves. */
+const UNFINISHED_MIN = 4;
 
 export class EffectRunner {
   readonly #replica: Replica;
@@ -32,6 +44,8 @@ export class EffectRunner {
   readonly #running: ReadonlyMap<string, Map<string, Job>>;
   /** The effects without a handler that have been reported. */
   readonly #missing = new Set<string>();
+  /** The applied index when this node began to run effects as the leader. */
+  #inheritedUpTo: LogIndex | null = null;
 
   constructor(replica: Replica, wake: () => void) {
     this.#replica = replica;
@@ -47,10 +61,16 @@ export class EffectRunner {
   /** Aborts the signals of the running effects, because this node no longer leads. */
   abort(): void {
     const { runtime } = this.#replica;
-    for (const jobs of this.#running.values()) {
-      for (const { controller } of jobs.values()) {
-        controller.abort(runtime.stopped ?? runtime.group.notLeader());
-      }
+    this.#inheritedUpTo = null;
+    for (const { controller } of this.#jobs()) {
+      controller.abort(runtime.stopped ?? runtime.group.notLeader());
+    }
+  }
+
+  /** Call during a handover. The process may then end at any time, which says nothing about the running effects. */
+  withdrawAttempts(): void {
+    for (const job of this.#jobs()) {
+      this.#withdrawAttempt(job).catch((error: unknown) => this.#replica.runtime.fail(error));
     }
   }
 
@@ -61,13 +81,30 @@ export class EffectRunner {
     const nextMs = store.readTables((tables) =>
       Math.min(...emittedEffects(tables).map((name) => this.#collect(tables, name, nowMs, due))),
     );
-    for (const job of due) {
+    this.#inheritedUpTo ??= runtime.appliedLogId.index;
+    for (const job of this.#startable(due)) {
+      this.#running.get(job.name)?.set(job.row.key, job);
       this.#run(job).catch((error: unknown) => runtime.fail(error));
     }
     return nextMs;
   }
 
-  /** Reserves the free slots of one effect. Retries that are due come first, so that new effects cannot starve them. */
+  #jobs(): Job[] {
+    return [...this.#running.values()].flatMap((jobs) => [...jobs.values()]);
+  }
+
+  /** An attempt whose loss would make a dead letter runs alone, so that it is not blamed for another effect. */
+  #startable(due: readonly Job[]): readonly Job[] {
+    const isLast = ({ effect, row }: Job): boolean =>
+      isExhausted(effect, row.failures, row.unfinished + 1) && !isExhausted(effect, row.failures, row.unfinished);
+    const last = due.find(isLast);
+    if (last !== undefined) {
+      return this.isBusy ? [] : [last];
+    }
+    return due.length > 0 && this.#jobs().some(isLast) ? [] : due;
+  }
+
+  /** Fills the free slots of one effect. Retries that are due come first, so that new effects cannot starve them. */
   #collect(tables: ReadTables, name: string, nowMs: number, due: Job[]): number {
     const [effect, running] = [this.#replica.registry.effects.get(name), this.#running.get(name)];
     const [failing, pending] = [effectTable('failing', name), effectTable('pending', name)];
@@ -76,9 +113,10 @@ export class EffectRunner {
       this.#reportMissing(name, tables.size(failing) + tables.size(pending));
       return nextMs;
     }
+    let free = (effect.concurrency ?? 16) - running.size;
     for (const table of [failing, pending]) {
       for (const { key, dueMs } of tables.earliest(table)) {
-        if (running.size >= (effect.concurrency ?? 16)) {
+        if (free === 0) {
           break;
         }
         if (table === failing && dueMs > nowMs) {
@@ -87,9 +125,9 @@ export class EffectRunner {
         }
         const row = running.has(key) ? undefined : tables.get(table, key);
         if (row !== undefined) {
-          const job = { name, effect, row, controller: new AbortController() };
-          running.set(key, job);
-          due.push(job);
+          const seenAt = this.#replica.runtime.appliedLogId.index;
+          due.push({ name, effect, row, controller: new AbortController(), seenAt, isRecorded: false });
+          free -= 1;
         }
       }
     }
@@ -104,15 +142,42 @@ export class EffectRunner {
   }
 
   async #run(job: Job): Promise<void> {
-    const outcome = await this.#attempt(job);
-    if (outcome !== null && 'result' in outcome) {
-      await this.#succeed(job, outcome.result);
-    } else if (outcome !== null) {
-      await this.#fail(job, outcome.error, job.row.failures + 1 >= (job.effect.maxAttempts ?? 20));
+    const { effect, row } = job;
+    if (isExhausted(effect, row.failures, row.unfinished)) {
+      const message = `the leader's process ended during ${row.unfinished} consecutive attempts`;
+      await this.#fail(job, new Error(message), true);
+    } else {
+      const isInherited = row.id <= (this.#inheritedUpTo ?? 0);
+      const outcome = isInherited && !(await this.#recordAttempt(job)) ? null : await this.#attempt(job);
+      if (outcome === null) {
+        await this.#withdrawAttempt(job);
+      } else if ('result' in outcome) {
+        await this.#succeed(job, outcome.result);
+      } else {
+        await this.#fail(job, outcome.error, row.failures + 1 >= maxAttemptsOf(effect));
+      }
     }
-    this.#running.get(job.name)?.delete(job.row.key);
+    this.#running.get(job.name)?.delete(row.key);
     this.#replica.runtime.waiters.onChange();
     this.#wake();
+  }
+
+  /** Resolves with true if the attempt may run. */
+  async #recordAttempt(job: Job): Promise<boolean> {
+    const { key, id, failures, unfinished } = job.row;
+    // A single lost attempt is usually an ordinary failover, which should not delay the effect.
+    const retryAfterMs = unfinished === 0 ? null : this.#backoffMs(job.effect, failures + unfinished - 1);
+    const request = { system: 'attempt', effect: job.name, key, id, unfinished: unfinished + 1, retryAfterMs } as const;
+    job.isRecorded = (await this.#record(request)) === true;
+    return job.isRecorded && !job.controller.signal.aborted && this.#replica.runtime.leaderWork.phase === 'leading';
+  }
+
+  async #withdrawAttempt(job: Job): Promise<void> {
+    if (job.isRecorded) {
+      job.isRecorded = false;
+      const { key, id } = job.row;
+      await this.#record({ system: 'attempt', effect: job.name, key, id, unfinished: 0, retryAfterMs: null });
+    }
   }
 
   /** Resolves with `null` if the attempt failed after a leader change aborted it. That does not count as a failure. */
@@ -128,7 +193,7 @@ export class EffectRunner {
       reject(error);
       controller.abort(error);
     });
-    const context = { key: row.key, signal: controller.signal, attempt: row.failures + 1 };
+    const context = { key: row.key, signal: controller.signal, attempt: row.failures + row.unfinished + 1 };
     (async () => await effect.run(unpack(row.input), context))().then(resolve, reject);
     try {
       return { result: await abortable(promise, stopSignal) };
@@ -140,11 +205,11 @@ export class EffectRunner {
   }
 
   async #succeed(job: Job, returned: unknown): Promise<void> {
-    const { name: effect, row } = job;
+    const { name: effect, row, seenAt } = job;
     const command = this.#activeNameOf(job.effect.onResult);
     const result = command === null ? undefined : returned;
     try {
-      await this.#record({ system: 'succeed', effect, key: row.key, id: row.id, command, result });
+      await this.#record({ system: 'succeed', effect, key: row.key, id: row.id, seenAt, command, result });
     } catch (cause) {
       // Another attempt would repeat the work, and its result would fail in the same way.
       const message = `the effect succeeded, but its result cannot be recorded: ${thrownOf(cause).message}`;
@@ -152,22 +217,26 @@ export class EffectRunner {
     }
   }
 
-  async #fail({ name, effect, row }: Job, error: unknown, isDead: boolean): Promise<void> {
-    const { events, random, stopSignal } = this.#replica.runtime.env;
-    const { backoffMs = 1000, maxBackoffMs = 300_000 } = effect;
-    const { key, id, failures } = row;
+  async #fail({ name, effect, row, seenAt }: Job, error: unknown, isDead: boolean): Promise<void> {
+    const { events, stopSignal } = this.#replica.runtime.env;
+    const { key, id, failures, unfinished } = row;
     stopSignal.throwIfAborted();
-    events.emit({ type: 'effect-failed', effect: name, key, attempt: failures + 1, isDead, error });
-    const pauseMs = Math.min(maxBackoffMs, backoffMs * 2 ** failures);
+    events.emit({ type: 'effect-failed', effect: name, key, attempt: failures + unfinished + 1, isDead, error });
     await this.#record({
       system: 'fail',
       effect: name,
       key,
       id,
+      seenAt,
       command: isDead ? this.#activeNameOf(effect.onDead) : null,
       error: thrownOf(error).message.slice(0, ERROR_LENGTH_MAX).toWellFormed(),
-      retryAfterMs: isDead ? null : Math.ceil(pauseMs * (1 - random.next() / 2)),
+      retryAfterMs: isDead ? null : this.#backoffMs(effect, failures),
     });
+  }
+
+  #backoffMs({ backoffMs = 1000, maxBackoffMs = 300_000 }: AnyEffect, failures: number): number {
+    const pauseMs = Math.min(maxBackoffMs, backoffMs * 2 ** failures);
+    return Math.ceil(pauseMs * (1 - this.#replica.runtime.env.random.next() / 2));
   }
 
   #activeNameOf(command: unknown): string | null {
@@ -175,21 +244,30 @@ export class EffectRunner {
     return registry.activeNameOf(command, runtime.stateMachine.version);
   }
 
-  /** Proposes an outcome until it is applied, through the next leader if necessary. */
-  async #record(request: SystemRequest): Promise<void> {
+  /** Proposes a request until it is applied, through the next leader if necessary. Resolves with its response. */
+  async #record(request: SystemRequest): Promise<unknown> {
     const { clock, timers, config, stopSignal } = this.#replica.runtime.env;
     const untilStopped = new Deadline(clock, { signal: stopSignal }, Number.POSITIVE_INFINITY);
     // The leader refuses a node that has been removed, which says nothing about the effect or its result.
     const shouldRetry = (error: unknown): boolean => isTransient(error) || error instanceof PeerRefusedError;
     try {
-      await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs, shouldRetry), () =>
-        this.#proposer.propose(request, NO_OPTIONS, () => undefined),
+      return await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs, shouldRetry), () =>
+        this.#proposer.propose(request, NO_OPTIONS, (_at, response) => response),
       );
     } catch (error) {
       // If `onResult` or `onDead` threw, the outcome is recorded, and every node has emitted `request-failed`.
       if (!(ConsensusError.is(error) && error.code === 'APPLY_FAILED')) {
         throw error;
       }
+      return undefined;
     }
   }
+}
+
+function maxAttemptsOf({ maxAttempts = 20 }: AnyEffect): number {
+  return maxAttempts;
+}
+
+function isExhausted(effect: AnyEffect, failures: number, unfinished: number): boolean {
+  return unfinished >= UNFINISHED_MIN && failures + unfinished >= maxAttemptsOf(effect);
 }

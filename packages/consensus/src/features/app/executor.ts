@@ -7,20 +7,12 @@ import type { AppHost } from '../../node/node-app.ts';
 import { Context, type Write } from './context.ts';
 import type { CommandContext } from './handlers.ts';
 import { runOnce } from './idempotency.ts';
+import { Outbox } from './outbox.ts';
 import type { Registry } from './registry.ts';
-import { type CommandRequest, SYSTEM_REQUESTS, type SystemRequest } from './requests.ts';
+import { type CommandRequest, SYSTEM_REQUESTS, type System, type SystemRequest } from './requests.ts';
 import { type AppResponse, isRejected, isRejection, responseOf } from './result.ts';
-import {
-  type AppTransaction,
-  EFFECT_STAGES,
-  effectTable,
-  emittedEffects,
-  TIMERS,
-  type TimerRow,
-  unpack,
-} from './tables.ts';
+import { type AppTransaction, setTimer, TIMERS, type TimerRow, unpack } from './tables.ts';
 
-type System<Name> = SystemRequest & { readonly system: Name };
 type Outcome = AppResponse | FailedRequest;
 type Run = (state: unknown, call: CommandRequest, context: Context) => AppResponse;
 
@@ -35,6 +27,7 @@ export class Executor {
   readonly addsEffects: Set<string> = new Set();
   readonly #registry: Registry;
   readonly #run: Run;
+  readonly #outbox = new Outbox();
 
   constructor(registry: Registry, { guard }: AppHost, isInMemory: boolean) {
     this.#registry = registry;
@@ -122,17 +115,16 @@ export class Executor {
   }
 
   #write(transaction: AppTransaction, command: string, writes: readonly Write[], firedKey: string | undefined): void {
-    for (const { table, key, row } of writes) {
-      if (row === null) {
-        transaction.remove(table, key);
+    for (const write of writes) {
+      if ('row' in write) {
+        this.addsEffects.add(command);
+        transaction.put(write.table, write.row);
         continue;
       }
-      if (table !== TIMERS) {
-        this.addsEffects.add(command);
-      } else if (key !== firedKey && transaction.get(TIMERS, key) === undefined) {
+      const previous = setTimer(transaction, write.key, write.timer);
+      if (previous === undefined && write.timer !== null && write.key !== firedKey) {
         this.addsTimers.add(command);
       }
-      transaction.put(table, row);
     }
     this.onChange();
   }
@@ -144,14 +136,20 @@ export class Executor {
       case 'postpone':
         return postpone(transaction, request, context);
       case 'cancel':
-        return transaction.remove(TIMERS, request.key);
+        return setTimer(transaction, request.key, null) !== undefined;
+      case 'attempt':
+        return this.#outbox.attempt(transaction, request, context);
       case 'succeed':
         return this.#succeed(transaction, request, context);
       case 'fail':
         return this.#fail(transaction, request, context);
       case 'retry':
       case 'discard':
-        return resolveDeadLetter(transaction, request, context);
+      case 'discard-pending':
+        return this.#outbox.resolve(transaction, request, context);
+      case 'repeat':
+        // Safe: `runOnce` has packed it.
+        return unpack(request.response) as AppResponse;
       default:
         throw new StorageError(`entry ${context.logId.index} was written by a newer release of zlayer-consensus`);
     }
@@ -168,13 +166,13 @@ export class Executor {
     }
     const followingMs = typeof timer.repeat === 'number' ? nextInterval(timer, timer.repeat, context.timeMs) : nextMs;
     if (followingMs === null) {
-      transaction.remove(TIMERS, key);
+      setTimer(transaction, key, null);
     } else {
       transaction.put(TIMERS, {
         ...timer,
-        dueMs: followingMs,
+        dueMs: followingMs === 'unknown' ? context.timeMs : followingMs,
         id: context.logId.index,
-        atMs: followingMs,
+        atMs: followingMs === 'unknown' ? null : followingMs,
         error: null,
       });
     }
@@ -184,32 +182,18 @@ export class Executor {
       : this.#follow(transaction, { command, input: unpack(input) }, context, { key, atMs });
   }
 
-  /** Any attempt may report the success, even one that a former leader started. Only the first report counts. */
   #succeed(transaction: AppTransaction, request: System<'succeed'>, context: ApplyContext): Outcome {
-    const { effect, key, command, result } = request;
-    for (const table of EFFECT_STAGES.map((stage) => effectTable(stage, effect))) {
-      const row = transaction.get(table, key);
-      if (row !== undefined) {
-        transaction.remove(table, key);
-        const input = { input: unpack(row.input), result };
-        return command === null ? undefined : this.#follow(transaction, { command, input }, context, null);
-      }
-    }
-    return undefined;
+    const { command, result } = request;
+    const row = this.#outbox.succeed(transaction, request);
+    return row === undefined || command === null
+      ? undefined
+      : this.#follow(transaction, { command, input: { input: unpack(row.input), result } }, context, null);
   }
 
   #fail(transaction: AppTransaction, request: System<'fail'>, context: ApplyContext): Outcome {
-    const { effect, key, id, command, error, retryAfterMs } = request;
-    const [pending, failing] = [effectTable('pending', effect), effectTable('failing', effect)];
-    const row = transaction.get(pending, key) ?? transaction.get(failing, key);
-    if (row === undefined || row.id !== id) {
-      return undefined;
-    }
-    transaction.remove(row.failures === 0 ? pending : failing, key);
-    const dueMs = context.timeMs + (retryAfterMs ?? 0);
-    const failed = { ...row, dueMs, id: context.logId.index, failures: row.failures + 1, error };
-    transaction.put(retryAfterMs === null ? effectTable('dead', effect) : failing, failed);
-    return command === null
+    const { key, command, error } = request;
+    const row = this.#outbox.fail(transaction, request, context);
+    return row === undefined || command === null
       ? undefined
       : this.#follow(transaction, { command, input: { input: unpack(row.input), error, key } }, context, null);
   }
@@ -240,28 +224,4 @@ function postpone(
   if (timer?.id === id) {
     transaction.put(TIMERS, { ...timer, dueMs: context.timeMs + POSTPONE_MS, id: context.logId.index, error });
   }
-}
-
-/** Returns false if there is no such dead letter. */
-function resolveDeadLetter(
-  transaction: AppTransaction,
-  { system, key }: System<'retry' | 'discard'>,
-  { logId, timeMs }: ApplyContext,
-): boolean {
-  for (const effect of emittedEffects(transaction)) {
-    const row = transaction.get(effectTable('dead', effect), key);
-    if (row !== undefined && system === 'retry') {
-      transaction.put(effectTable('pending', effect), {
-        ...row,
-        dueMs: timeMs,
-        id: logId.index,
-        failures: 0,
-        error: null,
-      });
-    }
-    if (row !== undefined) {
-      return transaction.remove(effectTable('dead', effect), key);
-    }
-  }
-  return false;
 }

@@ -15,7 +15,8 @@ export interface CommandOptions<State, Given, Input, Returned> {
   readonly run: (state: State, input: Input, context: CommandContext) => Returned;
   /**
    * For timers that are scheduled with `{ recurring: true }`: returns the first occurrence after `afterMs`, as a `Date`
-   * or in ms since 1970, or nothing to end the timer. Only the leader calls it, so it need not be deterministic.
+   * or in ms since 1970, or nothing to end the timer. Only the leader calls it, so it need not be deterministic. If it
+   * throws, the occurrence that is due still fires, and it is called again every ten seconds.
    */
   readonly nextTime?: ((input: Input, afterMs: number) => Date | number | null | undefined) | undefined;
   /**
@@ -61,7 +62,10 @@ export interface EffectOptions<State, Input, Result> {
   readonly concurrency?: number | undefined;
   /** After this time an attempt counts as failed, and its signal aborts. Default 30,000. */
   readonly timeoutMs?: number | undefined;
-  /** After this many failed attempts the effect becomes a dead letter. Default 20. */
+  /**
+   * After this many failed attempts the effect becomes a dead letter. Attempts during which the leader's process ended
+   * count too, but make a dead letter only when five leaders in a row were lost. Default 20.
+   */
   readonly maxAttempts?: number | undefined;
   /**
    * The delay before the first retry. It doubles after each failure, and jitter shortens it by up to half. Default
@@ -89,7 +93,10 @@ export interface EffectContext {
   readonly key: string;
   /** Aborts after `timeoutMs`, and when this node loses its leadership or stops. */
   readonly signal: AbortSignal;
-  /** One more than the number of recorded failures. An attempt that a leader change interrupted is not counted. */
+  /**
+   * One more than the number of attempts that count towards `maxAttempts`. An attempt that a handover or a single failover
+   * interrupted is not counted.
+   */
   readonly attempt: number;
 }
 

@@ -1,12 +1,12 @@
 /** Idempotency keys: the outcome of a command is stored under its key, and a repeated call receives that outcome. */
 
-import { createHash } from 'node:crypto';
 import { type ApplyContext, FailedRequest, isLocalFailure } from '../../base/ports/apply-function.ts';
 import type { LogId } from '../../core/ids.ts';
+import { fingerprintOf } from './fingerprint.ts';
 import type { Registry } from './registry.ts';
-import type { Idempotency } from './requests.ts';
+import type { Idempotency, SystemRequest } from './requests.ts';
 import type { AppResponse } from './result.ts';
-import { checkKey, firstRow, KEYS, type Packed, pack, type Tables, unpack } from './tables.ts';
+import { checkKey, firstRow, KEYS, type Packed, pack, type ReadTables, type Tables, unpack } from './tables.ts';
 
 /** A larger result is not retained. A repeated call is still not applied, and fails with `INDETERMINATE`. */
 const RETAINED_RESULT_BYTES_MAX = 64 * 1024;
@@ -14,19 +14,29 @@ const RETAINED_RESULT_BYTES_MAX = 64 * 1024;
 /** Each new key removes at most this many old ones, so the table shrinks without a pause and without a timer. */
 const REMOVALS_PER_KEY = 4;
 
-/** @throws TypeError for an invalid key */
-export function idempotencyOf({ limits }: Registry, command: string, key: unknown, given: unknown): Idempotency {
-  checkKey('idempotencyKey', key);
-  const fingerprint = createHash('sha256').update(textOf(given)).digest().toString('base64url', 0, 12);
-  return { key: `${command}/${key}`, fingerprint, retentionMs: limits.keyRetentionMs, maxKeys: limits.maxKeys };
-}
+/** A call with an idempotency key, before its input is parsed. */
+export class KeyedCall {
+  readonly #key: string;
+  /** `null` if only the schema can read the input. */
+  readonly #fingerprint: string | null;
 
-/** An input need not be plain data before it is parsed: Fastify's parameters are a class instance, for example. */
-function textOf(given: unknown): string {
-  try {
-    return pack(given);
-  } catch {
-    return String(JSON.stringify(given, (_name, value) => (typeof value === 'bigint' ? String(value) : value)));
+  /** @throws TypeError for an invalid key */
+  constructor(command: string, key: unknown, given: unknown) {
+    checkKey('idempotencyKey', key);
+    this.#key = `${command}/${key}`;
+    this.#fingerprint = fingerprintOf(given);
+  }
+
+  /** `input` is the parsed input. If it has no fingerprint either, it is not plain data, and cannot be proposed. */
+  idempotency({ limits }: Registry, input: unknown): Idempotency {
+    const fingerprint = this.#fingerprint ?? `parsed ${fingerprintOf(input)}`;
+    return { key: this.#key, fingerprint, retentionMs: limits.keyRetentionMs, maxKeys: limits.maxKeys };
+  }
+
+  /** Returns a request that responds with the outcome of this call, or `null` if it has not been applied. */
+  repetition(tables: ReadTables): SystemRequest | null {
+    const known = tables.get(KEYS, this.#key);
+    return known?.fingerprint === this.#fingerprint ? { system: 'repeat', response: known.response } : null;
   }
 }
 

@@ -108,9 +108,9 @@ class MemoryTables<State> implements AppTransaction {
 
   put<Of extends Row>(table: TableName<Of>, row: Of): void {
     const { tables } = this.#root;
+    this.remove(table, row.key);
     const rows = tables.get(table) ?? new Map<string, Row>();
     tables.set(table, rows);
-    this.remove(table, row.key);
     rows.set(row.key, row);
     this.#index(table).add(row);
   }
@@ -121,6 +121,9 @@ class MemoryTables<State> implements AppTransaction {
     if (row !== undefined) {
       rows?.delete(key);
       this.#index(table).remove(row);
+    }
+    if (rows?.size === 0) {
+      this.#root.tables.delete(table);
     }
     return row !== undefined;
   }

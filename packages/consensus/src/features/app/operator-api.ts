@@ -1,4 +1,4 @@
-/** The methods with which an operator inspects and repairs timers and dead letters. */
+/** The methods with which an operator inspects and repairs timers, effects and dead letters. */
 
 import type { CallOptions } from '../../base/deadline.ts';
 import { POSITIVE } from '../../base/validation.ts';
@@ -7,6 +7,8 @@ import type { ReadOptions } from '../../node/reader.ts';
 import {
   type AppStore,
   checkKey,
+  type EffectRow,
+  type EffectStage,
   effectTable,
   emittedEffects,
   type ReadTables,
@@ -28,6 +30,19 @@ export interface PendingTimer {
   readonly error: string | null;
 }
 
+/** An effect that is running, or is waiting for its first or next attempt. */
+export interface PendingEffect {
+  readonly key: string;
+  readonly effect: string;
+  readonly input: unknown;
+  /** The number of recorded attempts: failures, and attempts after a failover that have no outcome yet. */
+  readonly attempts: number;
+  /** When the effect became due, or its next attempt will, in ms since 1970. */
+  readonly atMs: number;
+  /** The message of the last failure; `null` if there was none. */
+  readonly error: string | null;
+}
+
 /** An effect that has used up its attempts. */
 export interface DeadLetter {
   readonly key: string;
@@ -45,7 +60,7 @@ export interface ListOptions extends ReadOptions {
   readonly limit?: number | undefined;
 }
 
-/** Timers and dead letters. The methods work on every node, and fail like `read` or `propose`. */
+/** Timers, effects and dead letters. The methods work on every node, and fail like `read` or `propose`. */
 export interface OperatorApi {
   readonly timers: {
     /** Lists the pending timers, the next one first. */
@@ -54,6 +69,15 @@ export interface OperatorApi {
     get(key: string, options?: ReadOptions): Promise<PendingTimer | null>;
     /** Cancels a timer. Resolves with `false` if there is none with this key. */
     cancel(key: string, options?: CallOptions): Promise<boolean>;
+  };
+  readonly effects: {
+    /** Lists the pending effects: first those that await a retry, and then the others, the oldest first. */
+    list(options?: ListOptions): Promise<PendingEffect[]>;
+    /**
+     * Deletes a pending effect without calling `onResult` or `onDead`. An attempt that is running is not interrupted, and
+     * its outcome is ignored. Resolves with `false` if no effect with this key is pending.
+     */
+    discard(key: string, options?: CallOptions): Promise<boolean>;
   };
   readonly deadLetters: {
     /** Lists the dead letters, the oldest first. */
@@ -66,10 +90,11 @@ export interface OperatorApi {
 }
 
 export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppStore<unknown>): OperatorApi {
-  const change = (system: 'cancel' | 'retry' | 'discard') => async (key: string, options?: CallOptions) => {
-    checkKey('the key', key);
-    return (await node.propose({ system, key }, options)) === true;
-  };
+  const change =
+    (system: 'cancel' | 'retry' | 'discard' | 'discard-pending') => async (key: string, options?: CallOptions) => {
+      checkKey('the key', key);
+      return (await node.propose({ system, key }, options)) === true;
+    };
   const list =
     <Item>(read: (tables: ReadTables, limit: number) => Item[]) =>
     async ({ limit = 100, ...options }: ListOptions = {}) => {
@@ -88,6 +113,7 @@ export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppSto
       },
       cancel: change('cancel'),
     },
+    effects: { list: list(pendingEffects), discard: change('discard-pending') },
     deadLetters: { list: list(deadLetters), retry: change('retry'), discard: change('discard') },
   };
 }
@@ -96,19 +122,35 @@ function pendingTimer({ key, command, input, atMs, error }: TimerRow): PendingTi
   return { key, command, input: unpack(input), atMs, error };
 }
 
-function deadLetters(tables: ReadTables, limit: number): DeadLetter[] {
-  return emittedEffects(tables)
-    .flatMap((effect) => firstRows(tables, effectTable('dead', effect), limit).map((row) => ({ effect, ...row })))
-    .sort((a, b) => a.dueMs - b.dueMs)
+function pendingEffects(tables: ReadTables, limit: number): PendingEffect[] {
+  return [...firstEffects(tables, 'failing', limit), ...firstEffects(tables, 'pending', limit)]
     .slice(0, limit)
-    .map(({ key, effect, input, failures, error, dueMs }) => ({
+    .map(({ key, effect, input, failures, unfinished, dueMs, error }) => ({
       key,
       effect,
       input: unpack(input),
-      attempts: failures,
-      error: error ?? '',
-      failedAtMs: dueMs,
+      attempts: failures + unfinished,
+      atMs: dueMs,
+      error,
     }));
+}
+
+function deadLetters(tables: ReadTables, limit: number): DeadLetter[] {
+  return firstEffects(tables, 'dead', limit).map(({ key, effect, input, failures, error, dueMs }) => ({
+    key,
+    effect,
+    input: unpack(input),
+    attempts: failures,
+    error: error ?? '',
+    failedAtMs: dueMs,
+  }));
+}
+
+function firstEffects(tables: ReadTables, stage: EffectStage, limit: number): (EffectRow & { effect: string })[] {
+  return emittedEffects(tables)
+    .flatMap((effect) => firstRows(tables, effectTable(stage, effect), limit).map((row) => ({ effect, ...row })))
+    .sort((a, b) => a.dueMs - b.dueMs || (a.key < b.key ? -1 : 1))
+    .slice(0, limit);
 }
 
 function firstRows<Of extends Row>(tables: ReadTables, table: TableName<Of>, limit: number): Of[] {

@@ -1,5 +1,6 @@
 /** Input schemas, in the Standard Schema format (https://standardschema.dev) of zod, valibot and ArkType. */
 
+import { copyOfData } from '../../base/copy-data.ts';
 import { InvalidRequestError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { type Rule, rule } from '../../base/validation.ts';
@@ -32,7 +33,7 @@ export const SCHEMA: Rule<Schema<unknown, unknown>> = rule(
 const ISSUES_MAX = 10;
 
 /**
- * Parses `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous.
+ * Parses `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous or zod's.
  * @param name - The command or query, for the error.
  * @throws InvalidRequestError with `thrown.fields.issues`, a list of `{ path, message }`
  */
@@ -44,13 +45,31 @@ export function parseThen<T>(
 ): T | Promise<T> {
   let result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>;
   try {
-    result = schema['~standard'].validate(given);
+    result = isZod(schema) ? parseWithZod(schema, given) : schema['~standard'].validate(given);
   } catch (error) {
     throwInvalid(error);
   }
   return 'then' in result
     ? result.then((ready) => next(parsedValue(name, ready)), throwInvalid)
     : next(parsedValue(name, result));
+}
+
+interface ZodSchema {
+  safeParseAsync(given: unknown): Promise<{ data?: unknown; error?: SchemaResult<never> }>;
+}
+
+function isZod(schema: Schema<unknown, unknown>): schema is Schema<unknown, unknown> & ZodSchema {
+  return Object(schema['~standard']).vendor === 'zod' && 'safeParseAsync' in schema;
+}
+
+/**
+ * The `validate` of zod 4.6.7 parses synchronously, and starts over when it meets a promise. Checks and transforms then run
+ * twice, and a rejection in the first run is unhandled.
+ */
+async function parseWithZod(schema: ZodSchema, given: unknown): Promise<SchemaResult<unknown>> {
+  // The result may share parts with the input, which the caller may reuse as soon as the call returns.
+  const { data, error } = await schema.safeParseAsync(copyOfData(given));
+  return error ?? { value: data };
 }
 
 function throwInvalid(error: unknown): never {

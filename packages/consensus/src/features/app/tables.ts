@@ -20,9 +20,9 @@ export interface Row {
 /** The name of a table, with the type of its rows. */
 export type TableName<Of extends Row> = string & { readonly row?: Of };
 
-/** Read access to the tables. A table that was never written is empty. */
+/** Read access to the tables. A table without rows leaves no trace in the state. */
 export interface ReadTables {
-  /** Returns the names of all tables that have had a row. */
+  /** Returns the names of all tables that have a row. */
   names(): Iterable<string>;
   /** Returns the number of rows. */
   size(table: string): number;
@@ -78,12 +78,21 @@ export interface TimerRow extends Row {
   readonly error: string | null;
 }
 
+/** The number of timers that need a handler, so that a missing one is found without reading all timers. */
+export interface TimerCountRow extends Row {
+  readonly command: string;
+  readonly needsNextTime: boolean;
+  readonly count: number;
+}
+
 /** Its `dueMs` is the time of the next attempt or, for a dead letter, of the last failure. */
 export interface EffectRow extends Row {
   /** See `TimerRow.id`. */
   readonly id: LogIndex;
   readonly input: Packed;
   readonly failures: number;
+  /** The number of consecutive attempts that were recorded before they ran, and whose process has not reported since. */
+  readonly unfinished: number;
   readonly error: string | null;
 }
 
@@ -94,19 +103,56 @@ export interface KeyRow extends Row {
 }
 
 export const TIMERS: TableName<TimerRow> = 'timers';
+export const TIMER_COUNTS: TableName<TimerCountRow> = 'timer-counts';
 export const KEYS: TableName<KeyRow> = 'keys';
+
+/** Adds, replaces or, with `null`, removes a timer. Returns the previous row. */
+export function setTimer(tables: Tables, key: string, row: TimerRow | null): TimerRow | undefined {
+  const previous = tables.get(TIMERS, key);
+  if (row === null) {
+    tables.remove(TIMERS, key);
+  } else {
+    tables.put(TIMERS, row);
+  }
+  if (previous?.command !== row?.command || previous?.repeat !== row?.repeat) {
+    countTimer(tables, previous ?? null, -1);
+    countTimer(tables, row, 1);
+  }
+  return previous;
+}
+
+function countTimer(tables: Tables, timer: TimerRow | null, change: number): void {
+  if (timer === null) {
+    return;
+  }
+  const { command } = timer;
+  const needsNextTime = timer.repeat === 'next-time';
+  const key = needsNextTime ? `${command}/next-time` : command;
+  const count = (tables.get(TIMER_COUNTS, key)?.count ?? 0) + change;
+  if (count === 0) {
+    tables.remove(TIMER_COUNTS, key);
+  } else {
+    tables.put(TIMER_COUNTS, { key, dueMs: 0, command, needsNextTime, count });
+  }
+}
 
 export const EFFECT_STAGES = ['pending', 'failing', 'dead'] as const;
 
+export type EffectStage = (typeof EFFECT_STAGES)[number];
+
 /** Each effect has its own tables, so that the backlog of one does not delay the others. */
-export function effectTable(stage: (typeof EFFECT_STAGES)[number], effect: string): TableName<EffectRow> {
+export function effectTable(stage: EffectStage, effect: string): TableName<EffectRow> {
   return `${stage}/${effect}`;
 }
 
-/** Returns the names of the effects that have ever been emitted, including those that this release does not define. */
+/** Returns the names of the effects that have a row, including those that this release does not define. */
 export function emittedEffects(tables: ReadTables): string[] {
-  const prefix = effectTable('pending', '');
-  return [...tables.names()].filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
+  return [...new Set([...tables.names()].flatMap((name) => name.split('/')[1] ?? []))];
+}
+
+/** The time distinguishes clusters. The padding makes effects with the same time start in the order of emission. */
+export function effectKey({ logId, timeMs }: ApplyContext, position: number): string {
+  return `${timeMs.toString(16)}-${logId.index.toString(16).padStart(14, '0')}-${position.toString(16).padStart(6, '0')}`;
 }
 
 export function firstRow(tables: ReadTables, table: string): Row | undefined {

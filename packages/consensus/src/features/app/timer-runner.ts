@@ -8,9 +8,10 @@ import { ConsensusError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { isLeaderChange, sleep } from '../../base/retry.ts';
 import { Proposer } from '../../node/proposer.ts';
+import type { AnyCommand } from './registry.ts';
 import type { Replica } from './replica.ts';
-import type { SystemRequest } from './requests.ts';
-import { checkedTime, type ReadTables, TIMERS, type TimerRow, unpack } from './tables.ts';
+import type { NextTime, System } from './requests.ts';
+import { checkedTime, type Packed, type ReadTables, TIMERS, type TimerRow, unpack } from './tables.ts';
 
 /** Further timers that are due wait until some of these are applied. */
 const FIRING_TIMERS_MAX = 1024;
@@ -68,7 +69,7 @@ export class TimerRunner {
   }
 
   /** Resolves with the time to wait before the timer is tried again, if it is still due. */
-  async #propose(request: SystemRequest): Promise<number> {
+  async #propose(request: System<'fire' | 'postpone'>): Promise<number> {
     const { events, stopSignal } = this.#replica.runtime.env;
     try {
       stopSignal.throwIfAborted();
@@ -87,7 +88,7 @@ export class TimerRunner {
   }
 
   /** A timer that this leader cannot fire is postponed, so that it does not block the others. */
-  #requestFor(timer: TimerRow, nowMs: number): SystemRequest {
+  #requestFor(timer: TimerRow, nowMs: number): System<'fire' | 'postpone'> {
     const { key, id } = timer;
     try {
       return { system: 'fire', key, id, nextMs: this.#nextTime(timer, nowMs) };
@@ -98,24 +99,34 @@ export class TimerRunner {
   }
 
   /** Checks that the timer can fire, and returns its next occurrence if the command's `nextTime` defines that. */
-  #nextTime({ command, input, atMs, dueMs, repeat }: TimerRow, nowMs: number): number | null {
+  #nextTime({ command, input, atMs, dueMs, repeat }: TimerRow, nowMs: number): NextTime {
     const handler = this.#replica.registry.allCommands.get(command);
     if (handler === undefined || (repeat === 'next-time' && handler.nextTime === undefined)) {
       throw new TypeError(`the leader has no command '${command}'${handler === undefined ? '' : ' with a nextTime'}`);
     }
-    if (atMs !== null) {
-      this.#replica.admit(command, handler, true);
+    if (atMs === null) {
+      // The first occurrence is computed from the time of scheduling, so that an outage cannot skip it.
+      return occurrenceAfter(dueMs, command, handler, input);
     }
-    // The first occurrence is computed from the time of scheduling, so that an outage cannot skip it.
-    const afterMs = atMs === null ? dueMs : nowMs;
-    const next = repeat === 'next-time' ? handler.nextTime?.(unpack(input), afterMs) : null;
-    if (next === null || next === undefined) {
-      return null;
+    this.#replica.admit(command, handler, true);
+    try {
+      return repeat === 'next-time' ? occurrenceAfter(nowMs, command, handler, input) : null;
+    } catch {
+      // The occurrence that is due does not depend on the next one. `nextTime` is called again once it has fired, and
+      // that failure is reported.
+      return 'unknown';
     }
-    const nextMs = checkedTime(`the nextTime of '${command}'`, types.isDate(next) ? next.getTime() : next);
-    if (nextMs <= afterMs) {
-      throw new RangeError(`the nextTime of '${command}' must be after ${afterMs}, not ${nextMs}`);
-    }
-    return nextMs;
   }
+}
+
+function occurrenceAfter(afterMs: number, command: string, handler: AnyCommand, input: Packed): number | null {
+  const next = handler.nextTime?.(unpack(input), afterMs);
+  if (next === null || next === undefined) {
+    return null;
+  }
+  const nextMs = checkedTime(`the nextTime of '${command}'`, types.isDate(next) ? next.getTime() : next);
+  if (nextMs <= afterMs) {
+    throw new RangeError(`the nextTime of '${command}' must be after ${afterMs}, not ${nextMs}`);
+  }
+  return nextMs;
 }

@@ -1,0 +1,80 @@
+/** Hashes the input of a command, to tell a retry from another call with the same idempotency key. */
+
+import { createHash } from 'node:crypto';
+import { types } from 'node:util';
+import { prototypeOf } from '../../base/realm.ts';
+import { bytesOf, containerTypeOf } from '../../codec/value/value-format.ts';
+
+/** The text of an object is replaced by its hash above this length, so that shared references cannot multiply it. */
+const TEXT_LENGTH_MAX = 256;
+
+/** The classes in which web frameworks pass input. Their content is a list of names and values. */
+const FORMS: ReadonlySet<unknown> = new Set(['URLSearchParams', 'FormData', 'Headers']);
+
+/**
+ * Returns a hash of the content of `value`. It ignores object identity, and the order of properties and form fields.
+ * Returns `null` if the value has content that cannot be read here, such as a file or the private fields of a class.
+ */
+export function fingerprintOf(value: unknown): string | null {
+  const seen = new Map<object, string>();
+  let isComplete = true;
+  const textOf = (part: unknown): string => {
+    if (typeof part !== 'object' || part === null) {
+      isComplete &&= typeof part !== 'function' && typeof part !== 'symbol';
+      return typeof part === 'string'
+        ? JSON.stringify(part)
+        : `${typeof part} ${Object.is(part, -0) ? '-0' : String(part)}`;
+    }
+    let text = seen.get(part);
+    if (text === undefined) {
+      seen.set(part, `cycle ${seen.size}`);
+      const content = contentOf(part);
+      isComplete &&= content !== null;
+      text = `(${content?.map(textOf).join()})`;
+      text = text.length > TEXT_LENGTH_MAX ? hashOf(text) : text;
+      seen.set(part, text);
+    }
+    return text;
+  };
+  const text = textOf(value);
+  return isComplete ? hashOf(text) : null;
+}
+
+/** Returns the kind of an object, followed by its parts. */
+function contentOf(object: object): unknown[] | null {
+  const type = containerTypeOf(object);
+  const tag: unknown = Reflect.get(object, Symbol.toStringTag);
+  // Safe: it is used only for the kinds that are iterable.
+  const members = object as Iterable<[string, unknown]>;
+  if (type === 'map' || type === 'set') {
+    return [type, ...members];
+  }
+  if (FORMS.has(tag)) {
+    // The sort is stable, so the values of one field keep their order.
+    return ['form', ...[...members].sort(([a], [b]) => Number(a > b) - Number(a < b))];
+  }
+  if (types.isDate(object) || tag === 'URL') {
+    return [tag ?? 'Date', types.isDate(object) ? object.getTime() : String(object)];
+  }
+  if (ArrayBuffer.isView(object) || types.isArrayBuffer(object)) {
+    return [tag, hashOf(bytesOf(object))];
+  }
+  if ((type === null && hasMethods(object)) || Object.getOwnPropertySymbols(object).length > 0) {
+    return null;
+  }
+  const names = Object.getOwnPropertyNames(object).sort();
+  return [type === 'array' ? type : 'object', ...names.flatMap((name) => [name, Reflect.get(object, name)])];
+}
+
+/** An instance of a class without methods, such as Fastify's parameters, shows all of its content as properties. */
+function hasMethods(object: object): boolean {
+  const prototype: object | null = prototypeOf(object);
+  if (prototype === null || prototype === Object.prototype) {
+    return false;
+  }
+  return Reflect.ownKeys(prototype).some((name) => name !== 'constructor') || hasMethods(prototype);
+}
+
+function hashOf(content: string | Uint8Array): string {
+  return createHash('sha256').update(content).digest().toString('base64url', 0, 18);
+}
