@@ -190,6 +190,94 @@ describe('an effect', () => {
     assert.deepEqual(await cluster.agreedState(), []);
   });
 
+  test('is retried until it is dead while the test kit advances by a day', async () => {
+    const { cluster, node, attempts, send } = await start(outbox({ timeoutMs: 1000, backoffMs: 200_000 }), 1);
+    await send('a');
+    await cluster.advance(86_400_000);
+    assert.deepEqual([attempts.length, node.metrics().app?.effects[0]?.dead], [20, 1]);
+  });
+
+  test('that ends every leader becomes a dead letter, and one that ran beside it does not', async () => {
+    const { cluster, attempts, send, attempt } = await start(outbox({ maxAttempts: 1, backoffMs: 10 }));
+    const [healthy, poison] = [await send('healthy'), await send('poison')];
+    const numbersOf = (key: string) => attempts.filter((each) => each.key === key).map(({ attempt }) => attempt);
+    const endLeader = async (): Promise<void> => {
+      const { nodeId } = await cluster.leader();
+      cluster.crash(nodeId);
+      await cluster.restart(nodeId);
+    };
+    for (const count of [2, 4, 6, 8]) {
+      await attempt(count);
+      await endLeader();
+    }
+    // Both have one attempt left, so each runs alone.
+    for (const count of [9, 10]) {
+      const { key, resolve } = await attempt(count);
+      await cluster.advance(1000);
+      assert.equal(attempts.length, count);
+      await (key === healthy ? resolve('sent') : endLeader());
+    }
+    await cluster.advance(10_000);
+    assert.deepEqual(numbersOf(poison), [1, 1, 2, 3, 4]);
+    const letters = await cluster.run(cluster.node(1).deadLetters.list());
+    assert.deepEqual(
+      letters.map(({ key, error }) => [key, error]),
+      [[poison, "the leader's process ended during 4 consecutive attempts"]],
+    );
+  });
+
+  for (const how of ['restart', 'partition'] as const) {
+    test(`that is interrupted by one ${how} after another stays pending`, async () => {
+      const config = { handoverTimeoutMs: 200 };
+      const { app, attempts } = outbox({ maxAttempts: 1, timeoutMs: 600_000 });
+      const cluster = await startTestCluster({ app, config, nodes: how === 'restart' ? 1 : 3 });
+      await cluster.run(cluster.node(1).commands.send('a'));
+      for (let count = 1; count <= 7; count += 1) {
+        await cluster.until(() => attempts.length === count);
+        const running = attempts.at(-1);
+        running?.signal.addEventListener('abort', () => running.reject(new Error('aborted')));
+        const leader = await cluster.leader();
+        if (how === 'restart') {
+          await cluster.run(leader.shutdown());
+          cluster.crash(1);
+          await cluster.restart(1);
+        } else {
+          cluster.partition([leader.nodeId]);
+          await cluster.until(() => attempts.length > count);
+          cluster.heal();
+          await cluster.advance(1000);
+        }
+      }
+      await cluster.until(() => attempts.length === 8);
+      attempts[7]?.resolve('sent');
+      await cluster.advance(1000);
+      assert.deepEqual(await cluster.agreedState(), ['a: sent']);
+    });
+  }
+
+  test('can be listed and discarded while it is pending', async () => {
+    const { cluster, node, attempts, send, attempt } = await start(outbox({ concurrency: 1, backoffMs: 60_000 }));
+    const keys = [await send('fails'), await send('runs'), await send('waits')];
+    (await attempt(1)).reject(new Error('refused'));
+    const running = await attempt(2);
+    const { effects, deadLetters } = cluster.node((node.nodeId % 3) + 1);
+    assert.deepEqual(
+      (await cluster.run(effects.list())).map(({ atMs: _, ...rest }) => rest),
+      [
+        { key: keys[0], effect: 'mail', input: 'fails', attempts: 1, error: 'refused' },
+        { key: keys[1], effect: 'mail', input: 'runs', attempts: 0, error: null },
+        { key: keys[2], effect: 'mail', input: 'waits', attempts: 0, error: null },
+      ],
+    );
+    for (const key of keys.toReversed()) {
+      const discards = [deadLetters.discard(key), effects.discard(key), effects.discard(key)];
+      assert.deepEqual(await cluster.run(Promise.all(discards)), [false, true, false]);
+    }
+    running.resolve('sent');
+    await cluster.advance(120_000);
+    assert.deepEqual([attempts.length, await cluster.agreedState()], [2, []]);
+  });
+
   test('without a handler on the leader stays pending, and is reported', async () => {
     const { app, attempts } = outbox();
     const releases = [app, define({ commands: {} }), app];

@@ -147,6 +147,24 @@ describe('a timer', () => {
     assert.equal((await cluster.run(node.timers.get('cron')))?.error, null);
   });
 
+  test('fires its last occurrence although nextTime then throws, as cron-parser does after its endDate', async () => {
+    let calls = 0;
+    const nextTime = (_key: string, afterMs: number) => (++calls <= 2 ? afterMs + 1000 : assert.fail('out of range'));
+    const { cluster, node, set } = await start(alarms(nextTime));
+    await set('cron', { recurring: true });
+    await cluster.advance(365 * 86_400_000);
+    const timer = await cluster.run(node.timers.get('cron'));
+    assert.deepEqual([cluster.state(1).length, timer?.atMs, timer?.error], [2, null, 'out of range']);
+  });
+
+  test('fires at every occurrence while the test kit advances by days', async () => {
+    const { cluster, set } = await start(alarms(), 3);
+    await set('hourly', { everyMs: 3_600_000 });
+    await cluster.advance(72.5 * 3_600_000);
+    const firings = await cluster.agreedState();
+    assert.deepEqual([firings.length, firings.filter(({ lateMs }) => lateMs > 1000)], [72, []]);
+  });
+
   test('whose command the release lacks stays pending, and fires after the upgrade', async () => {
     const app = alarms();
     const releases = [app, define({ commands: {} }), app];

@@ -4,7 +4,7 @@
  */
 
 import type { ConsensusConfig, ConsensusNode, MemoryStateOptions, NodeId } from 'zlayer-consensus';
-import type { AppOptions } from 'zlayer-consensus/app';
+import type { AppOptions, OperatorApi } from 'zlayer-consensus/app';
 import {
   BOOLEAN,
   COUNT,
@@ -18,6 +18,7 @@ import {
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
 import { VirtualNetwork } from '../simulated/network/virtual-network.ts';
+import { WALL_START_MS } from '../simulated/time/virtual-clock.ts';
 import { TestMachine } from './test-machine.ts';
 import { VirtualTime } from './virtual-time.ts';
 
@@ -48,6 +49,9 @@ const APP_OPTIONS = { app: true, ...SETTINGS } as const;
 
 /** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */
 const WAIT_TIMEOUT_MS = 60_000;
+
+/** `advance` simulates this much time between two searches for timers and effects that are due. */
+const STEP_MS = 250;
 
 const LATENCY_MAX_MS = 1;
 /** The maximum time that the network takes to report an unreachable peer. */
@@ -91,10 +95,14 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response, Api>>;
   /** The first mistake that the determinism guard found. */
   #violation: Error | null = null;
+  readonly #isApp: boolean;
+  /** The time by which `advance` has moved the wall clocks without simulating it. */
+  #skippedMs = 0;
 
   /** @internal Use `startTestCluster`. */
   constructor(options: TestClusterOptions<State, Request, Response, Api>) {
     const { nodes = 3, config = {}, seed = 1, ...state } = options;
+    this.#isApp = 'app' in state;
     const random = new SeededRandom(`test-cluster-${seed}`);
     const ignore = (): void => undefined;
     this.#network = new VirtualNetwork({
@@ -183,8 +191,8 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   }
 
   /**
-   * Advances time, including the `timeMs` that `apply` receives. Use it to test expiry. Advancing by months takes no
-   * longer than advancing by a minute.
+   * Advances time, including the `timeMs` that `apply` receives. Every timer and every retry of an effect that falls due
+   * on the way runs. The time between them is skipped, so advancing an idle cluster by months is as fast as by a minute.
    *
    * @param ms The duration in milliseconds.
    * @throws RangeError if `ms` is negative or not finite.
@@ -193,12 +201,26 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     if (!(ms >= 0 && ms < Number.POSITIVE_INFINITY)) {
       throw new RangeError(`cannot advance time by ${describeValue(ms)} ms; pass a finite number that is not negative`);
     }
-    // Idle nodes only exchange heartbeats, so simulate at most one minute and add the rest to their wall clocks.
-    const skippedMs = Math.max(0, ms - WAIT_TIMEOUT_MS);
-    for (const machine of this.#machines.values()) {
-      machine.skip(skippedMs);
+    const endMs = this.#wallMs + ms;
+    let progress = { index: -1, atMs: 0 };
+    // Idle nodes only exchange heartbeats, so the time until the next work is added to their wall clocks instead.
+    while (endMs - this.#wallMs > WAIT_TIMEOUT_MS) {
+      const index = this.#leader()?.metrics().lastApplied.index ?? 0;
+      progress = index === progress.index ? progress : { index, atMs: this.#time.timeline.nowMs };
+      // Work that is overdue after a whole wait without progress, as without a majority, must not hold up the rest.
+      const isStalled = this.#time.timeline.nowMs - progress.atMs >= WAIT_TIMEOUT_MS;
+      const times = (await this.#dueTimes()).filter((atMs) => !isStalled || atMs > this.#wallMs);
+      const skippedMs = Math.max(
+        0,
+        Math.min(...times.map((atMs) => atMs - STEP_MS), endMs - WAIT_TIMEOUT_MS) - this.#wallMs,
+      );
+      this.#skippedMs += skippedMs;
+      for (const machine of this.#machines.values()) {
+        machine.skip(skippedMs);
+      }
+      await this.#time.wait(STEP_MS, () => false);
     }
-    await this.#time.wait(ms - skippedMs, () => false);
+    await this.#time.wait(endMs - this.#wallMs, () => false);
   }
 
   /**
@@ -279,6 +301,25 @@ export class TestCluster<State, Request, Response, Api = unknown> {
       );
     }
     return state;
+  }
+
+  get #wallMs(): number {
+    return WALL_START_MS + this.#time.timeline.nowMs + this.#skippedMs;
+  }
+
+  /** Returns the times of the first timers and effects. Without a leader, an election is due now. */
+  async #dueTimes(): Promise<number[]> {
+    const leader = this.#leader();
+    if (!this.#isApp || leader === undefined) {
+      return this.#isApp ? [0] : [];
+    }
+    // Safe: the node runs an application.
+    const { timers, effects } = leader as unknown as OperatorApi;
+    const local = { consistency: 'stale', limit: 100 } as const;
+    const [pendingTimers, pendingEffects] = await this.run(Promise.all([timers.list(local), effects.list(local)]));
+    // A timer that the leader cannot fire would be due every few seconds. It counts only if it may hide later ones.
+    const firing = pendingTimers.filter(({ error }, position) => error === null || position === local.limit - 1);
+    return [...firing, ...pendingEffects].map(({ atMs }) => atMs ?? 0);
   }
 
   async #wait(isOver: () => boolean, problem: string): Promise<void> {
