@@ -5,19 +5,22 @@ import { appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
 import { z } from 'zod';
 
 // The replicated state maps each seat to its buyer. Only commands change it.
-const { command, query, define } = appBuilder(() => new Map<string, string>());
+interface State {
+  readonly seats: Map<string, string>;
+}
+const { command, query, define } = appBuilder((): State => ({ seats: new Map() }));
 const Booking = z.object({ seat: z.string().max(10), buyer: z.string().max(100) });
 
 const book = command({
   input: Booking,
-  run(seats, { seat, buyer }) {
+  run({ seats }, { seat, buyer }) {
     const owner = seats.get(seat);
     if (owner !== undefined) return reject({ code: 'TAKEN', status: 409, owner });
     seats.set(seat, buyer);
     return { sold: seats.size };
   },
 });
-const list = query({ run: (seats) => Object.fromEntries(seats) });
+const list = query({ run: ({ seats }) => Object.fromEntries(seats) });
 const app = define({ commands: { book }, queries: { list } });
 
 // Each process runs one node: 1, 2 or 3.
