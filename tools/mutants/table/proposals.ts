@@ -61,11 +61,37 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       { file: FORWARD, search: 'request.term !== group.core.term', replace: 'request.term > group.core.term' },
       {
         file: 'packages/consensus/src/engine/calls/proposals.ts',
-        search: 'batch.term !== core.term',
-        replace: 'batch.term > core.term',
+        search: 'if (batch.term !== core.term)',
+        replace: 'if (batch.term > core.term)',
       },
     ],
     pinned: [95],
+  },
+  {
+    name: 'batch-overtakes-predecessor',
+    bug: "The leader appends a follower's batch although the one before has not arrived or was returned.",
+    origin: 'formerly in this library; Kafka without an idempotent producer',
+    patches: [
+      {
+        file: FORWARD,
+        search: 'lastSequence < this.#previousSequence || lastSequence >= this.tag.sequence',
+        replace: 'false',
+      },
+    ],
+    pinned: [17],
+  },
+  {
+    name: 'batch-overtakes-earlier-term',
+    bug: 'A node sends new requests to a new leader before it knows which of its earlier ones were lost.',
+    origin: 'formerly in this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/calls/proposals.ts',
+        search: '(batch.term !== core.term || batch.firstIndex === null)',
+        replace: 'batch.term === core.term && batch.firstIndex === null',
+      },
+    ],
+    pinned: [17],
   },
   {
     name: 'apply-error-stops-cluster',

@@ -103,6 +103,7 @@ export class HostilePeer {
         term: node.core?.hardState.term ?? 1,
         batch,
         count: 1,
+        previousSequence: 0,
         oldestSequence: 1,
         wantsResults: false,
       };

@@ -47,6 +47,7 @@ export class SimCluster {
     this.board = new OracleBoard({
       nodeOf: (id) => this.#nodes.get(id),
       disksOf: (id) => this.#nodes.get(id)?.disks ?? [],
+      hasSessions: settings.sessionTtlMs !== null,
       onViolation: (violation) => {
         this.trace.line(null, `VIOLATION ${violation.message}`);
         this.timeline.halt();

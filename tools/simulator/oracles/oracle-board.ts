@@ -7,6 +7,7 @@ import { KnownEntries } from '../observation/entries.ts';
 import type { LogImage, LogWrite } from '../observation/log-image.ts';
 import type { AppliedEntry, NodeView } from '../observation/node-view.ts';
 import { ApplyOnce } from './apply-once.ts';
+import { CallOrder } from './call-order.ts';
 import { CallTruth } from './call-truth.ts';
 import { DurableLog } from './durable-log.ts';
 import { DurablePromises } from './durable-promises.ts';
@@ -29,6 +30,8 @@ export interface OracleBoardDeps {
   /** Returns all disks that a node has ever had. */
   readonly disksOf: (id: NodeId) => readonly LogImage[];
   readonly onViolation: (violation: SafetyViolation) => void;
+  /** True if the clients use sessions, which promise no order. */
+  readonly hasSessions?: boolean;
 }
 
 export class OracleBoard implements Required<Oracle> {
@@ -39,7 +42,7 @@ export class OracleBoard implements Required<Oracle> {
   readonly #listening: { readonly [Hook in keyof Oracle]-?: readonly Oracle[] };
   #violation: SafetyViolation | null = null;
 
-  constructor({ nodeOf, disksOf, onViolation }: OracleBoardDeps) {
+  constructor({ nodeOf, disksOf, onViolation, hasSessions = false }: OracleBoardDeps) {
     const { committed, known } = this;
     this.#onViolation = onViolation;
     this.#oracles = [
@@ -58,6 +61,7 @@ export class OracleBoard implements Required<Oracle> {
       new LogTime(),
       new DurableLog(committed),
       new ApplyOnce(),
+      ...(hasSessions ? [] : [new CallOrder()]),
       new ReadSafety(committed),
       new CallTruth(committed),
     ];

@@ -6,6 +6,8 @@ import type { LogIndex, NodeId } from './ids.ts';
 import type { Message, SnapshotMeta } from './message.ts';
 
 export class Outbox {
+  /** True once this step has rejected a batch of requests for its size. */
+  isLogFull = false;
   readonly #durable: DurableLog;
   #effects: Effect[] = [];
   #writes: Effect[] = [];
@@ -93,6 +95,7 @@ export class Outbox {
       this.#writes = [];
     }
     this.#effects = [];
+    this.isLogFull = false;
     return effects;
   }
 

@@ -192,6 +192,17 @@ describe('every request gets a result', () => {
     assert.equal(onlyEffect(node.propose('f'), 'proposed').rejection, null, 'capacity is available again');
   });
 
+  test('a small proposal does not overtake a large one that was rejected in the same step', () => {
+    const node = new SoloCore({ voters: VOTERS }, { maxUncommittedBytes: 200 });
+    node.becomeSettledLeader();
+    const results = effectsOf(node.propose('a', 'b'.repeat(200), 'c'), 'proposed');
+    assert.deepEqual(
+      results.map(({ rejection }) => rejection === null),
+      [true, false, false],
+    );
+    assert.equal(onlyEffect(node.propose('c'), 'proposed').rejection, null);
+  });
+
   test('one request larger than the limit is accepted when nothing else is uncommitted', () => {
     const node = new SoloCore({ voters: VOTERS }, { maxUncommittedBytes: 10 });
     node.becomeSettledLeader();

@@ -6,6 +6,7 @@ import { CommittedLog } from '../../../simulator/observation/committed-log.ts';
 import { LogImage } from '../../../simulator/observation/log-image.ts';
 import { LogJournal } from '../../../simulator/observation/log-journal.ts';
 import { ApplyOnce } from '../../../simulator/oracles/apply-once.ts';
+import { CallOrder } from '../../../simulator/oracles/call-order.ts';
 import { CallTruth } from '../../../simulator/oracles/call-truth.ts';
 import { DurableLog } from '../../../simulator/oracles/durable-log.ts';
 import { MembershipSafety } from '../../../simulator/oracles/membership-safety.ts';
@@ -127,6 +128,23 @@ describe('applied once, in order', () => {
     assertViolates('applied once, in order', () =>
       oracle.restored(viewOf(), { meta, digest: 0, stateHash: 0, isOtherState: false }),
     );
+  });
+});
+
+describe('call order', () => {
+  test('reports a write that is applied after a later one of the same process, but not of another', () => {
+    const oracle = new CallOrder();
+    const apply = (index: number, callId: number): void =>
+      oracle.applied(viewOf(), { entry: given(1, index, callId), response: null });
+    oracle.called(writeCall(1));
+    oracle.started(viewOf({ id: 1 }));
+    for (const call of [{ ...writeCall(2), node: 2 }, writeCall(3), writeCall(4)]) {
+      oracle.called(call);
+    }
+    apply(1, 4);
+    apply(2, 2);
+    apply(3, 1);
+    assertViolates('applied in call order', () => apply(4, 3));
   });
 });
 

@@ -36,6 +36,8 @@ type ForwardDecision =
       readonly results?: readonly ForwardResult[] | undefined;
     }
   | { readonly type: 'rejected'; readonly error: RemoteFailure }
+  /** The batch was not appended because its predecessor was not, or because a later batch was. */
+  | { readonly type: 'out-of-order' }
   /** The batch was not appended because of the requests at these positions. */
   | { readonly type: 'invalid'; readonly errors: readonly { position: number; error: RemoteFailure }[] };
 
@@ -45,6 +47,8 @@ interface ForwardRequest {
   /** See `codec/batch.ts`. */
   readonly batch: Uint8Array;
   readonly count: number;
+  /** The sequence number of the sender's batch that must be appended first; 0 if there is none. */
+  readonly previousSequence: number;
   /** The sender will not send a batch with a lower sequence number again. */
   readonly oldestSequence: number;
   /** If true, the leader responds once it has applied the batch, and includes the results. */
@@ -186,20 +190,24 @@ const forwardResult = is.either<{ error: RemoteFailure }, Payload>(
   is.object({ error: remoteFailure }),
   is.object({ payload }),
 );
-const forwardDecision = is.either<Decided<'appended'>, Decided<'rejected' | 'invalid'>>(
+const forwardDecision = is.either<Decided<'appended'>, Decided<'rejected' | 'invalid' | 'out-of-order'>>(
   'firstIndex',
   is.object({
     type: is.oneOf('appended'),
     firstIndex: is.counter,
     results: is.optional(is.array(forwardResult, BATCH_REQUESTS_MAX)),
   }),
-  is.either<Decided<'rejected'>, Decided<'invalid'>>(
+  is.either<Decided<'rejected'>, Decided<'invalid' | 'out-of-order'>>(
     'error',
     is.object({ type: is.oneOf('rejected'), error: remoteFailure }),
-    is.object({
-      type: is.oneOf('invalid'),
-      errors: is.array(is.object({ position: is.counter, error: remoteFailure }), BATCH_REQUESTS_MAX),
-    }),
+    is.either<Decided<'invalid'>, Decided<'out-of-order'>>(
+      'errors',
+      is.object({
+        type: is.oneOf('invalid'),
+        errors: is.array(is.object({ position: is.counter, error: remoteFailure }), BATCH_REQUESTS_MAX),
+      }),
+      is.object({ type: is.oneOf('out-of-order') }),
+    ),
   ),
 );
 const batchCount = is.matching<number>(
@@ -231,6 +239,7 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
       term: is.counter,
       batch: payload,
       count: batchCount,
+      previousSequence: is.counter,
       oldestSequence: is.counter,
       wantsResults: is.boolean,
       trace: is.optional(trace),

@@ -9,7 +9,10 @@ import { nextTimeMs } from '../role/log-time.ts';
 import { notLeader } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
-/** Appends a batch as one entry, or rejects all of it. A batch of any size is accepted if nothing is uncommitted. */
+/**
+ * Appends a batch as one entry, or rejects all of it. A batch of any size is accepted if nothing is uncommitted. After
+ * a rejection, the later batches of the step are rejected too, so that a small one cannot overtake its predecessor.
+ */
 export function handlePropose(core: Core, payload: Uint8Array, count: number): void {
   const { state, out } = core;
   if (!Number.isInteger(count) || count < 1 || count > MAX_ENTRY_COUNT) {
@@ -24,7 +27,8 @@ export function handlePropose(core: Core, payload: Uint8Array, count: number): v
   const firstLogId = logId(leader.term, state.log.lastIndex + 1);
   const entry = normalEntry(firstLogId, nextTimeMs(core, leader), payload, count);
   const uncommittedBytes = uncommitted(core, leader);
-  if (uncommittedBytes > 0 && uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes) {
+  out.isLogFull ||= uncommittedBytes > 0 && uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes;
+  if (out.isLogFull) {
     out.add({ type: 'proposed', firstLogId: NO_LOG_ID, rejection: overLimit(core, uncommittedBytes) });
     return;
   }

@@ -88,6 +88,11 @@ export class BatchTracker {
     return this.#batches.includes(batch);
   }
 
+  /** Returns the newest of the tracked batches that match. */
+  findLast(matches: (batch: Batch) => boolean): Batch | undefined {
+    return this.#batches.findLast(matches);
+  }
+
   /** Stops tracking a batch. Returns false if its outcome was already known. */
   remove(batch: Batch): boolean {
     const position = this.#batches.indexOf(batch);

@@ -244,6 +244,11 @@ export class Calls {
     }
   }
 
+  /** Ends a call whose caller has been answered in another way. It counts neither as a success nor as a failure. */
+  cancel(id: number): void {
+    this.#take(id);
+  }
+
   /** Rejects a call with `IndeterminateError`: no result will arrive, and it may or may not have taken effect. */
   abandon(id: number, reason: string, cause?: unknown): void {
     const call = this.#take(id);

@@ -5,6 +5,9 @@
  * repeats the decision if the batch arrives again. A follower can therefore resend a batch whose response was lost.
  * If the leader is gone, the follower learns the outcome from the log (`batch-tracker.ts`).
  *
+ * Many batches may be in flight. Each names its predecessor, and the leader returns it unless it has appended that one
+ * and no later one, like Kafka with the sequence numbers of an idempotent producer.
+ *
  * The follower normally obtains the results by applying the batch. The response carries them only if a caller does not
  * wait for that, if the request is traced, or if the follower lags so far that it may receive a snapshot instead of the
  * batch.
@@ -76,14 +79,22 @@ export class BatchSender {
   async #attempt(batch: LocalBatch, isFirst: boolean): Promise<boolean> {
     const { clock } = this.#env;
     const { group, forwarder } = this.#deps;
-    const { term, payload, count, proposals } = batch;
+    const { term, payload, count, previousSequence, proposals } = batch;
     const trace = proposals[0]?.route.trace;
     const wantsResults = trace !== undefined || proposals.some(({ route }) => !route.waitsForApply);
     const oldestSequence = this.#sending[0] ?? 0;
     const deadlineMs = proposals.reduce((latest, each) => Math.max(latest, each.deadlineMs), 0);
     const timeoutMs = Math.max(1, Math.ceil(deadlineMs - clock.nowMs()));
     batch.isForwarding = true;
-    const request: ForwardRequest = { term, batch: payload, count, oldestSequence, wantsResults, trace };
+    const request: ForwardRequest = {
+      term,
+      batch: payload,
+      count,
+      previousSequence,
+      oldestSequence,
+      wantsResults,
+      trace,
+    };
     const outcome = await forwarder
       .call('forward', request, { timeoutMs })
       .catch((error: unknown) => ({ thrown: error }));
@@ -111,11 +122,18 @@ export class BatchSender {
         admission.onLeaderBusy(error);
       }
       this.#onRejected(batch, error);
+    } else if (decision.type === 'out-of-order') {
+      if (batches.remove(batch)) {
+        proposals.requeue(batch.proposals, null);
+      }
     } else if (!decision.errors.some(({ position }) => position < batch.count)) {
       throw new ProtocolError('the leader rejected a batch, but none of its requests');
     } else if (batches.remove(batch)) {
       for (const { position, error } of decision.errors) {
         calls.reject(batch.proposals[position]?.id ?? 0, errorOf(error));
+      }
+      for (const proposal of batch.proposals) {
+        proposal.isKnownValid = true;
       }
       proposals.requeue(batch.proposals, null);
     }
@@ -187,6 +205,8 @@ export interface ForwardHandlerDeps {
 interface Decisions {
   /** The follower no longer sends batches with a lower sequence number, so their decisions are dropped. */
   oldestSequence: number;
+  /** The newest batch that has been appended, or that the current step is appending; 0 if there is none. */
+  lastSequence: number;
   readonly bySequence: Map<number, Promise<Decision>>;
 }
 
@@ -224,7 +244,7 @@ export class ForwardHandler {
     if (tag.sequence < decisions.oldestSequence) {
       throw invalidBatch('its sender has given it up');
     }
-    const decision = decisions.bySequence.get(tag.sequence) ?? this.#decide(tag, request, context);
+    const decision = decisions.bySequence.get(tag.sequence) ?? this.#decide(tag, request, decisions, context);
     decisions.bySequence.set(tag.sequence, decision);
     return await decision;
   }
@@ -235,7 +255,7 @@ export class ForwardHandler {
       this.#decisions.clear();
     }
     const key = `${nodeId}/${startId}`;
-    const decisions = this.#decisions.get(key) ?? { oldestSequence, bySequence: new Map() };
+    const decisions = this.#decisions.get(key) ?? { oldestSequence, lastSequence: 0, bySequence: new Map() };
     this.#decisions.set(key, decisions);
     decisions.oldestSequence = Math.max(decisions.oldestSequence, oldestSequence);
     for (const sequence of decisions.bySequence.keys()) {
@@ -247,7 +267,12 @@ export class ForwardHandler {
     return decisions;
   }
 
-  async #decide(tag: BatchTag, request: ForwardRequest, { timeoutMs }: CallContext): Promise<Decision> {
+  async #decide(
+    tag: BatchTag,
+    request: ForwardRequest,
+    decisions: Decisions,
+    { timeoutMs }: CallContext,
+  ): Promise<Decision> {
     const { clock, config } = this.#env;
     const { group, responses } = this.#deps;
     const { calls, proposals, core } = group;
@@ -259,7 +284,7 @@ export class ForwardHandler {
     const withResults = request.wantsResults || !willReceiveEntries(core, config, tag.nodeId);
     const call = new Call(REQUEST, { timeoutMs }, clock.nowMs(), request.count);
     call.byteLength = byteLength;
-    const batch = new ForwardedBatch(request, calls, call, withResults ? responses : null);
+    const batch = new ForwardedBatch(request, { calls, call, decisions, responses: withResults ? responses : null });
     if (calls.open(call, undefined, 'elsewhere') && this.#check(batch, requests)) {
       proposals.addFromPeer(batch);
     }
@@ -298,6 +323,13 @@ export class ForwardHandler {
   }
 }
 
+interface ForwardedBatchParts {
+  readonly calls: Calls;
+  readonly call: Call;
+  readonly decisions: Decisions;
+  readonly responses: ResultCodec | null;
+}
+
 /** A follower's batch on the leader. Its call counts towards the admission limits until the batch is applied. */
 class ForwardedBatch extends Batch implements QueuedBatch {
   readonly call: Call;
@@ -306,12 +338,18 @@ class ForwardedBatch extends Batch implements QueuedBatch {
   /** `null` if the follower needs no results. */
   readonly #responses: ResultCodec | null;
   readonly #results: ForwardResult[] = [];
+  readonly #decisions: Decisions;
+  readonly #previousSequence: number;
+  /** The value of `Decisions.lastSequence` that this batch has replaced. */
+  #replacedSequence = Number.POSITIVE_INFINITY;
 
-  constructor(request: ForwardRequest, calls: Calls, call: Call, responses: ResultCodec | null) {
+  constructor(request: ForwardRequest, { calls, call, decisions, responses }: ForwardedBatchParts) {
     super(tagOf(request.batch), request.term, request.batch, request.count);
     this.call = call;
     this.#calls = calls;
     this.#responses = responses;
+    this.#decisions = decisions;
+    this.#previousSequence = request.previousSequence;
     call.resolve = () => this.#reportAppended(this.#results);
     call.reject = (error) => {
       if (this.firstIndex !== null) {
@@ -333,7 +371,18 @@ class ForwardedBatch extends Batch implements QueuedBatch {
   }
 
   markSubmitted(nowMs: number): boolean {
-    return this.#calls.markSubmitted(this.call.id, nowMs);
+    const { lastSequence } = this.#decisions;
+    if (lastSequence < this.#previousSequence || lastSequence >= this.tag.sequence) {
+      this.decision.resolve({ type: 'out-of-order' });
+      this.#calls.cancel(this.call.id);
+      return false;
+    }
+    if (!this.#calls.markSubmitted(this.call.id, nowMs)) {
+      return false;
+    }
+    this.#replacedSequence = lastSequence;
+    this.#decisions.lastSequence = this.tag.sequence;
+    return true;
   }
 
   onAppended(): void {
@@ -359,6 +408,8 @@ class ForwardedBatch extends Batch implements QueuedBatch {
     if (error === null) {
       this.onUnknown('the batch was lost in a leader change');
     } else {
+      // The core also rejects all later batches of the same step.
+      this.#decisions.lastSequence = Math.min(this.#decisions.lastSequence, this.#replacedSequence);
       this.#calls.reject(this.call.id, error);
     }
   }

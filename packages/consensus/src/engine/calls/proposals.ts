@@ -9,6 +9,10 @@
  *    lost in a leader change return to the queue.
  *
  * Each proposal keeps its own promise, deadline, signal, log index and failure.
+ *
+ * Proposals are applied in the order of their calls. Within a term, the leader appends a batch only if it has appended
+ * the one before, so the batches that return to the queue are always the newest. After a batch has returned, and after a
+ * change of term, nothing is sealed while an older batch may still return.
  */
 
 import type { TimeLimit } from '../../base/deadline.ts';
@@ -82,6 +86,8 @@ export class Proposal extends Call implements RequestRange {
   /** True if this node has checked the request as leader. `decoded` is the result of that check. */
   isChecked = false;
   decoded: unknown;
+  /** True if the leader accepted the request, but returned its batch because of another one. */
+  isKnownValid = false;
 
   constructor(route: Route, toResult: PayloadResultMapper<unknown>, limit: TimeLimit, nowMs: number) {
     super(REQUEST, limit, nowMs);
@@ -100,6 +106,8 @@ export class Proposal extends Call implements RequestRange {
 /** A batch of this node's proposals. */
 export class LocalBatch extends Batch {
   readonly proposals: readonly Proposal[];
+  /** See `ForwardRequest.previousSequence`. */
+  previousSequence = 0;
   readonly #owner: Proposals;
 
   constructor(owner: Proposals, tag: BatchTag, term: Term, proposals: readonly Proposal[]) {
@@ -184,6 +192,8 @@ export class Proposals {
   #queue: Proposal[] = [];
   /** True if `#added` holds proposals that belong before others. */
   #hasRequeued = false;
+  /** The term in which new batches can follow those in flight; `null` once one has returned to the queue. */
+  #pipelineTerm: Term | null = null;
   readonly #fromPeers: QueuedBatch[] = [];
   #forwardingCount = 0;
   /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
@@ -245,10 +255,7 @@ export class Proposals {
 
   /** True if another step would append or forward something. */
   get needsStep(): boolean {
-    return (
-      this.#fromPeers.length > 0 ||
-      (this.#queue.length > 0 && this.#forwardingCount < FORWARDING_MAX && !this.#isBlocked)
-    );
+    return this.#fromPeers.length > 0 || this.#canSeal;
   }
 
   /**
@@ -259,7 +266,7 @@ export class Proposals {
     const inputs: Input[] = [];
     this.#flushFromPeers(inputs, nowMs);
     const added = this.#enqueueAdded();
-    if (this.#queue.length > 0 && !this.#isBlocked) {
+    if (this.#canSeal) {
       this.#flushQueue(inputs, nowMs, output);
     }
     this.#clearBuffer(added);
@@ -269,6 +276,7 @@ export class Proposals {
   #flushQueue(inputs: Input[], nowMs: number, output: BatchOutput): void {
     const { core, batches } = this.#deps;
     let bytes = 0;
+    this.#pipelineTerm = core.term;
     while (this.#queue.length > 0 && bytes < STEP_BYTES_MAX && this.#forwardingCount < FORWARDING_MAX) {
       const batch = this.#seal(nowMs);
       if (batch === null) {
@@ -278,6 +286,8 @@ export class Proposals {
       if (core.isLeader) {
         inputs.push(batches.propose(batch));
       } else {
+        const previous = batches.findLast(isAwaitedLocal);
+        batch.previousSequence = previous?.firstIndex === null ? previous.tag.sequence : 0;
         batches.add(batch);
         void this.#forward(batch, output);
       }
@@ -362,6 +372,7 @@ export class Proposals {
       this.#added.push(proposal);
     }
     this.#hasRequeued = true;
+    this.#pipelineTerm = null;
     onInput();
   }
 
@@ -369,6 +380,23 @@ export class Proposals {
     for (const { id } of proposals) {
       this.#deps.calls.abandon(id, reason);
     }
+  }
+
+  get #canSeal(): boolean {
+    return (
+      this.#queue.length > 0 && this.#forwardingCount < FORWARDING_MAX && !this.#isBlocked && !this.#waitsForOlderBatch
+    );
+  }
+
+  /** True if a new batch could overtake one whose proposals may still return to the queue. */
+  get #waitsForOlderBatch(): boolean {
+    const { core, batches } = this.#deps;
+    if (this.#pipelineTerm === core.term) {
+      return false;
+    }
+    const mayReturn = (batch: Batch): boolean =>
+      isAwaitedLocal(batch) && !batch.isCommitted && (batch.term !== core.term || batch.firstIndex === null);
+    return batches.findLast(mayReturn) !== undefined;
   }
 
   get #isBlocked(): boolean {
@@ -391,14 +419,18 @@ export class Proposals {
       return NO_PROPOSALS;
     }
     this.#added = [];
+    const { core, calls, notLeader } = this.#deps;
     if (this.#isBlocked) {
-      const { core, calls } = this.#deps;
       const obstacle = this.#obstacle();
       for (const proposal of added) {
         proposal.lastError = this.#pause?.term === core.term ? this.#pause.error : obstacle;
         if (!proposal.route.mayForward) {
           calls.reject(proposal.id, obstacle);
         }
+      }
+    } else if (!core.isLeader && this.#waitsForOlderBatch) {
+      for (const { id } of added.filter(({ route }) => !route.mayForward)) {
+        calls.reject(id, notLeader());
       }
     }
     if (this.#queue.length === 0) {
@@ -439,13 +471,16 @@ export class Proposals {
     let count = 0;
     let freeBytes = this.maxBatchBytes - BATCH_HEADER_BYTES;
     let taken = 0;
+    let isKnownValid = false;
     for (const proposal of this.#queue) {
       // A traced request is forwarded alone, because the call carries one trace.
       const bytes =
         proposal.route.trace !== undefined && !core.isLeader ? Infinity : proposal.byteLength + REQUEST_PREFIX_BYTES;
-      if (count === countMax || (count > 0 && bytes > freeBytes)) {
+      // If valid requests were batched with new ones again, a stream of invalid requests could return them forever.
+      if (count === countMax || (count > 0 && (bytes > freeBytes || proposal.isKnownValid !== isKnownValid))) {
         break;
       }
+      isKnownValid = proposal.isKnownValid;
       taken += 1;
       if (this.#submit(proposal, nowMs)) {
         count += 1;
@@ -497,6 +532,11 @@ export class Proposals {
       this.#deps.onInput();
     }
   }
+}
+
+/** A batch without callers never returns to the queue, so no later batch has to wait for it. */
+function isAwaitedLocal(batch: Batch): boolean {
+  return batch instanceof LocalBatch && batch.isAwaited;
 }
 
 /** Returns the results of `ProposalsDeps.check` for a batch if the applier may use all of them, and otherwise `null`. */

@@ -90,8 +90,8 @@ const CLOSE_TIMEOUT_MS = 500;
  * Proposes requests that are applied at most once and return their original response, even if leaders or connections are
  * lost (thesis §6.3). Created by `ConsensusNode.session` and `ConsensusClient.session`.
  *
- * Up to 4,096 requests may be in flight, in any order. The session registers with its first request, and again after it
- * has expired.
+ * Up to 4,096 requests may be in flight. They may be applied in any order, because a later request can overtake a retry.
+ * The session registers with its first request, and again after it has expired.
  */
 export class Session<Request, Response, Options extends SessionCallOptions = SessionCallOptions> {
   readonly #deps: SessionDeps<Options>;

@@ -31,6 +31,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
       term: 1,
       batch: encodeBatch({ nodeId: 2, startId: 3, sequence: 4 }, [payload, payload]),
       count: 2,
+      previousSequence: 3,
       oldestSequence: 4,
       wantsResults: true,
     },

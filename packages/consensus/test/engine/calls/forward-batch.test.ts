@@ -1,6 +1,6 @@
 /** Writes through a follower, under lost messages and leader changes. Node 1 leads, and node 3 proposes. */
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import type { ConsensusConfig } from '../../../src/base/config.ts';
 import type { TimeLimit } from '../../../src/base/deadline.ts';
 import { BusyError, IndeterminateError, SerializationError, UnreachableError } from '../../../src/base/errors.ts';
@@ -43,6 +43,8 @@ async function start(t: TestContext, config: Partial<ConsensusConfig> = {}) {
   };
   return Object.assign(kit, { cluster, time, runtime, propose, outcomes, batchSizes });
 }
+
+type Kit = Awaited<ReturnType<typeof start>>;
 
 const lost = (): Promise<never> => Promise.reject(new IndeterminateError('the connection was lost'));
 
@@ -311,4 +313,130 @@ test('rejects a batch with the tag of another node, or with the wrong count', as
   const miscounted = kit.runtime.forwarder.call('forward', { ...request, count: 2 }, { timeoutMs: 100 });
   await assert.rejects(drive(kit.time, miscounted), { code: 'PROTOCOL' });
   assert.deepEqual(await kit.batchSizes(), []);
+});
+
+describe('the order of calls', () => {
+  /** Makes each proposal in a step of its own, and thus in its own batch. */
+  async function proposeApart(kit: Kit, ...texts: string[]): Promise<Watched<string>[]> {
+    const calls: Watched<string>[] = [];
+    for (const text of texts) {
+      calls.push(kit.propose(text));
+      await kit.time.runTurns();
+    }
+    return calls;
+  }
+
+  function rejectBadRequests(t: TestContext, { cluster }: Kit): void {
+    const { codec } = cluster.leader.runtime;
+    const check = codec.check.bind(codec);
+    t.mock.method(codec, 'check', (payload: Uint8Array) => {
+      if (Buffer.from(payload).includes('bad')) {
+        throw new SerializationError('not this one');
+      }
+      return check(payload);
+    });
+  }
+
+  /** Holds back the calls to the leader, until the returned function delivers them all at once. */
+  function holdCalls(kit: Kit): () => void {
+    const held = Promise.withResolvers<void>();
+    kit.intercept = (send) => held.promise.then(send);
+    return held.resolve;
+  }
+
+  test('holds for batches that are in flight together, none of which is sent twice', async (t) => {
+    const kit = await start(t);
+    const deliver = holdCalls(kit);
+    const calls = await proposeApart(kit, 'a', 'b', 'c');
+    assert.equal(kit.requests.length, 3);
+    deliver();
+    assert.deepEqual(await kit.outcomes(...calls), ['3: done a', '4: done b', '5: done c']);
+    assert.equal(kit.requests.length, 3);
+  });
+
+  test('holds if the leader returns an earlier batch because of an invalid request', async (t) => {
+    const kit = await start(t);
+    rejectBadRequests(t, kit);
+    const deliver = holdCalls(kit);
+    const calls = [kit.propose('bad'), ...(await proposeApart(kit, 'a', 'b'))];
+    deliver();
+    assert.deepEqual(await kit.outcomes(...calls), ['SERIALIZATION', '3: done a', '4: done b']);
+    assert.equal(kit.cluster.leader.runtime.metrics().pendingProposals, 0);
+  });
+
+  test('does not let a stream of invalid requests starve a valid one', async (t) => {
+    const kit = await start(t);
+    rejectBadRequests(t, kit);
+    const calls = [kit.propose('a'), kit.propose('bad')];
+    kit.intercept = (send, attempt) => {
+      calls.push(...(attempt < 10 ? [kit.propose('bad')] : []));
+      return send();
+    };
+    await kit.outcomes(...calls);
+    assert.deepEqual([(await kit.outcomes(...calls))[0], kit.requests[1]?.count], ['3: done a', 1]);
+  });
+
+  for (const [what, fail] of [
+    ['is lost', lost],
+    ['is certainly not delivered', () => Promise.reject(new UnreachableError('n1:1', 'gone'))],
+  ] as const) {
+    test(`holds if an earlier batch ${what}`, async (t) => {
+      const kit = await start(t);
+      const failure = Promise.withResolvers<void>();
+      kit.intercept = (send, attempt) => (attempt === 1 ? failure.promise.then(fail) : send());
+      const calls = await proposeApart(kit, 'a', 'b', 'c');
+      await kit.time.advance(20);
+      assert.equal(kit.requests.length, 2, 'nothing is sent while the first batch is undecided');
+      failure.resolve();
+      assert.deepEqual(await kit.outcomes(...calls), ['3: done a', '4: done b', '5: done c']);
+    });
+  }
+
+  test('holds if an earlier batch is lost in a leader change', async (t) => {
+    const kit = await start(t);
+    const { cluster, time } = kit;
+    kit.intercept = (send, attempt) => (attempt === 1 ? new Promise(() => undefined) : send());
+    const earlier = await proposeApart(kit, 'a');
+    // Node 3 knows the new leader, but not yet the outcome of its batch.
+    const { gate } = cluster.node(3).stateMachine;
+    gate.hold('apply');
+    await drive(time, cluster.leader.propose('x'));
+    await drive(time, cluster.leader.runtime.group.changes.transfer(2, { timeoutMs: 1000 }));
+    await time.until(() => kit.runtime.status.leaderId === 2);
+    const later = await proposeApart(kit, 'b');
+    gate.release();
+    assert.deepEqual(await kit.outcomes(...earlier, ...later), ['5: done a', '6: done b']);
+  });
+
+  test('holds if the log has room for a later batch, but not for the earlier one', async (t) => {
+    const kit = await start(t, { maxUncommittedBytes: 2000, maxRequestBytes: 2000 });
+    const { cluster, time } = kit;
+    const gates = [2, 3].map((id) => cluster.node(id).logStore.gate);
+    for (const gate of gates) {
+      gate.hold('append');
+    }
+    kit.propose('x'.repeat(1000), {}, 1);
+    const deliver = holdCalls(kit);
+    const calls = await proposeApart(kit, 'y'.repeat(1000), 'b');
+    deliver();
+    await time.runTurns();
+    for (const gate of gates) {
+      gate.release();
+    }
+    assert.deepEqual(await kit.outcomes(...calls), ['BUSY', '4: done b']);
+    // The leader cannot know that the rejection arrives. If it were lost, the first batch might be proposed again.
+    assert.equal(kit.requests.length, 3, 'the second batch is returned, and sent again');
+  });
+
+  test('never appends a batch whose callers have given up after a later one', async (t) => {
+    const kit = await start(t);
+    const copies: (() => Promise<Decision>)[] = [];
+    kit.intercept = (send, attempt) => (copies.push(send) > 0 && attempt === 1 ? new Promise(() => undefined) : send());
+    const earlier = kit.propose('a', { timeoutMs: 100 });
+    await kit.time.runTurns();
+    assert.deepEqual(await kit.outcomes(earlier, kit.propose('b')), ['INDETERMINATE', '3: done b']);
+    const [delayed = lost] = copies;
+    assert.deepEqual(await drive(kit.time, delayed()), { type: 'out-of-order' });
+    assert.deepEqual(await kit.batchSizes(), [1]);
+  });
 });
