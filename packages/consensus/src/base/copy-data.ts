@@ -8,14 +8,47 @@ import { prototypeOf } from './realm.ts';
  * Instances of other classes are returned as they are.
  */
 export function copyOfData<T>(value: T): T {
-  if (typeof value !== 'object' || value === null) {
-    return value;
-  }
   // Safe: a copy has the shape of its original.
-  return copyOf(value, new Map()) as T;
+  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies(false)) as T);
 }
 
-function copyOf(value: unknown, copies: Map<object, object>): unknown {
+/**
+ * Like `copyOfData`, for the result of a query.
+ * @throws TypeError if it contains an iterator or a promise, which would read the state later and expose its objects
+ */
+export function copyOfResult<T>(value: T): T {
+  // Safe: as above.
+  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies(true)) as T);
+}
+
+/** The copy of each object that has been visited. */
+class Copies extends Map<object, object> {
+  readonly isResult: boolean;
+
+  constructor(isResult: boolean) {
+    super();
+    this.isResult = isResult;
+  }
+}
+
+function assertNotLazy(value: object): void {
+  if (types.isPromise(value)) {
+    // The promise is discarded, so a later rejection would end the process.
+    value.catch(() => undefined);
+    throw new TypeError('the query returned a promise; it must read the state synchronously to get a consistent view');
+  }
+  if (
+    (Symbol.iterator in value || Symbol.asyncIterator in value) &&
+    'next' in value &&
+    typeof value.next === 'function'
+  ) {
+    throw new TypeError(
+      'the query returned an iterator, which would read the state after the query; use toArray() or Array.from()',
+    );
+  }
+}
+
+function copyOf(value: unknown, copies: Copies): unknown {
   if (typeof value !== 'object' || value === null) {
     return value;
   }
@@ -24,6 +57,9 @@ function copyOf(value: unknown, copies: Map<object, object>): unknown {
     return known;
   }
   const prototype = prototypeOf(value);
+  if (copies.isResult && ('next' in value || (prototype !== Object.prototype && prototype !== Array.prototype))) {
+    assertNotLazy(value);
+  }
   if (prototype === Object.prototype || prototype === null) {
     const copy: Record<string, unknown> = prototype === null ? Object.assign(Object.create(null), value) : { ...value };
     copies.set(value, copy);
@@ -45,7 +81,7 @@ function copyOf(value: unknown, copies: Map<object, object>): unknown {
   return copyOfContainer(value, prototype, copies);
 }
 
-function copyOfContainer(value: object, prototype: unknown, copies: Map<object, object>): object {
+function copyOfContainer(value: object, prototype: unknown, copies: Copies): object {
   if (prototype === Map.prototype) {
     const copy = new Map<unknown, unknown>();
     copies.set(value, copy);

@@ -1,7 +1,6 @@
 /** Reads the state machine at the consistency level that the caller requests (thesis §6.4). */
 
-import { types } from 'node:util';
-import { copyOfData } from '../base/copy-data.ts';
+import { copyOfResult } from '../base/copy-data.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
 import { isLeaderChange } from '../base/retry.ts';
@@ -179,14 +178,7 @@ export class Reader {
     const { stateMachine } = this.#runtime;
     this.#runtime.assertRunning();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
-    if (types.isPromise(result)) {
-      // The promise is discarded, so a later rejection would end the process.
-      result.catch(() => undefined);
-      throw new TypeError(
-        'the query returned a promise; it must read the state synchronously to get a consistent view',
-      );
-    }
-    return copyOfData(result);
+    return copyOfResult(result);
   }
 }
 

@@ -34,6 +34,37 @@ async function startTwo<State, Response>(
   return [first, second];
 }
 
+test('rejects a query whose result would read the state later', async (t) => {
+  const [{ node, machine }] = await startTwo(
+    t,
+    () => new Map([['a', { cents: 1 }]]),
+    () => null,
+  );
+  const accounts = machine.state;
+  function* generate(): Generator<unknown> {
+    yield* accounts.values();
+  }
+  async function* generateLater(): AsyncGenerator<unknown> {
+    yield* accounts.values();
+  }
+  const lazyResults: readonly (() => unknown)[] = [
+    () => accounts.values(),
+    // An iterator helper, which the types of the oldest supported Node.js lack.
+    () => Object(accounts.values()).filter(() => true),
+    generate,
+    generateLater,
+    () => ({ page: [new Map([[1, accounts.entries()]])] }),
+    () => ({ next: () => ({ value: accounts.get('a') }), [Symbol.iterator]: generate }),
+  ];
+  for (const query of lazyResults) {
+    await assert.rejects(node.read(query), { name: 'TypeError', message: /an iterator.*toArray\(\)/ });
+  }
+  const later = () => ['a'].map(async (name) => accounts.get(name));
+  await assert.rejects(node.read(later), { name: 'TypeError', message: /a promise/ });
+  const page = await node.read(() => ({ items: [...accounts.values()], next: 'b' }));
+  assert.deepEqual(page, { items: [{ cents: 1 }], next: 'b' });
+});
+
 test('does not change the state when a caller modifies the result of a write or read', async (t) => {
   const nodes = await startTwo(
     t,
