@@ -29,6 +29,7 @@ import {
   newClusterId,
   recoveredEnd,
   recoveryEntries,
+  recoveryIndex,
   singleVoterMembership,
   writeRecoveryNote,
 } from './new-cluster.ts';
@@ -207,7 +208,7 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * @throws StorageError if the directory is in use, or cannot be read or written
  * @throws CorruptionError if the node could not start from the directory
  * @throws IdentityError if the directory belongs to another node
- * @throws MembershipError if the node has no cluster, or is already the only voter and its bump is pending or turned off
+ * @throws MembershipError if the node has no cluster, or is already the only voter and `bumpIndex` is 0
  * @throws RangeError if `skipEntry` is not an unapplied request, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
@@ -297,9 +298,9 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, bumpIndex }: R
     throw new MembershipError(`node ${nodeId} belongs to no cluster, so there is nothing to recover: bootstrap it`);
   }
   const canRun = hardState.term < COUNTER_MAX && hardState.lostUpTo?.isConfirmed !== true && skipEntry === undefined;
-  // The directory may be an old copy, whose counters must be bumped even if its membership needs no change.
-  const needsBump = bumpIndex !== 0 && scan.plan.bumpTo === null;
-  if (canRun && !needsBump && configs.flat().every((id) => id === nodeId)) {
+  // The directory may be an old copy, whose counters must be bumped even if its membership needs no change. A pending
+  // bump is not enough, because the original has continued from the same index.
+  if (canRun && bumpIndex === 0 && configs.flat().every((id) => id === nodeId)) {
     throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
   }
 }
@@ -315,6 +316,8 @@ function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<Reco
   }
   checkNode(nodeId, address);
   const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
+  // Throws unless the index is also above that of a pending bump.
+  recoveryIndex({ lastIndex: scan.plan.bumpTo?.index ?? 0, bumpIndex: options.bumpIndex });
   if (lastLogId.term >= COUNTER_MAX) {
     throw new CorruptionError(
       `the log has entries of term ${COUNTER_MAX}, the last possible one: recover another survivor, or restore a backup`,

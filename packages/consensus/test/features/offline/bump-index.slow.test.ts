@@ -82,6 +82,23 @@ describe('a copy of a stopped directory', () => {
       });
     }
   }
+
+  test('gets higher counters than the original if it was made between a restore and the first start', async (t) => {
+    const workspace = await prepareBackup(t);
+    const directory = workspace.at('copy');
+    const restored = await restore(workspace, 'restored', { bumpIndex: 5000 });
+    await cp(restored, directory, { recursive: true });
+    const original = await workspace.start(1, { directory: restored });
+    const lost = await writeOne(original.node);
+    await workspace.stop(original);
+
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1, bumpIndex: 5000 }), /must be above .* 5000/);
+    await recoverQuorum({ directory, nodeId: 1 });
+    const { node, state } = await workspace.start(1, { directory });
+    const next = await writeOne(node);
+    assert.equal(state().get('k'), 10);
+    assert.ok(next.index > lost.index && next.term > lost.term);
+  });
 });
 
 describe('after a recovery', () => {

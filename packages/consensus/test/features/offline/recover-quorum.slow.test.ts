@@ -149,7 +149,7 @@ describe('recoverQuorum', () => {
     }
     await assert.rejects(recoverQuorum({ directory, nodeId: 2 }), IdentityError);
     await recoverQuorum({ directory, nodeId: 1, address: 'elsewhere:1' });
-    await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), (error) => {
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1, bumpIndex: 0 }), (error) => {
       return error instanceof MembershipError && /only voter/.test(error.message);
     });
     const { membership } = await inspectStorage({ directory });
