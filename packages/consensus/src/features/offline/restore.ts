@@ -159,8 +159,9 @@ export async function fillDirectory(
         await fileSystem.syncDirectory(directory);
       }
     } catch (error) {
-      // The caller needs the first error. No node starts on the remains, and the next restore removes them or fails.
-      await clear().catch(() => undefined);
+      await clear().catch((cleanupError: unknown) => {
+        throw remainsError(directory, error, cleanupError);
+      });
       throw error;
     }
     await fileSystem.remove(staging).catch((error: unknown) => {
@@ -168,14 +169,26 @@ export async function fillDirectory(
     });
   } catch (error) {
     // Only file system errors are wrapped. An abort reason must reach the caller unchanged.
-    throw isError(error) && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
-  } finally {
-    await lock.release();
-    if (isNew) {
-      // `rmdir` succeeds only if the directory is empty, that is, if the restore failed.
-      await rmdir(directory).catch(() => undefined);
+    const failure =
+      isError(error) && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
+    try {
+      await lock.release();
+      if (isNew && (await fileSystem.list(directory)).length === 0) {
+        await rmdir(directory);
+      }
+    } catch (cleanupError) {
+      throw remainsError(directory, failure, cleanupError);
     }
+    throw failure;
   }
+  await lock.release();
+}
+
+/** No node starts on the remains of a restore, and the next restore removes them or fails. */
+function remainsError(directory: string, failure: unknown, cleanupError: unknown): StorageError {
+  const [first, second] = [failure, cleanupError].map((error) => (isError(error) ? error.message : String(error)));
+  const message = `the restore failed (${first}), and its files in ${directory} cannot be removed (${second})`;
+  return new StorageError(`${message}: check the disk`, failure);
 }
 
 /**

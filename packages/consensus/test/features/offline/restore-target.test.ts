@@ -82,6 +82,22 @@ test('reports a staging directory that cannot be removed after a complete restor
   });
 });
 
+test('reports both errors if the remains of a failed restore cannot be removed', async (t) => {
+  const directory = (await Workspace.prepare(t)).at('restored');
+  const failure = new Error('the backup is corrupt');
+  let hasFailed = false;
+  const build = (): Promise<void> => {
+    hasFailed = true;
+    return Promise.reject(failure);
+  };
+  const remove = (path: string) => (hasFailed ? Promise.reject(new Error('injected')) : systemFileSystem.remove(path));
+  await assert.rejects(fillDirectory(directory, build, { ...systemFileSystem, remove }), {
+    code: 'STORAGE',
+    message: /failed \(the backup is corrupt\), and its files in .*restored cannot be removed \(injected\)/,
+    cause: failure,
+  });
+});
+
 test('does not touch a directory that has unrelated snapshots or is in use', async (t) => {
   const { workspace, restore } = await prepare(t);
   await mkdir(workspace.at('other/snapshots'), { recursive: true });
