@@ -52,8 +52,8 @@ export type Input =
   | { readonly type: 'persisted'; readonly seq: number }
   /** The state machine has applied all entries up to `logId`. */
   | { readonly type: 'applied'; readonly logId: LogId }
-  /** A snapshot of the local state machine has been stored. */
-  | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta }
+  /** A snapshot of the local state machine has been stored. `sizeBytes` defaults to 0. */
+  | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta; readonly sizeBytes?: number }
   /** A peer offers to stream a snapshot. Produces one `snapshot-decision` in the same step. */
   | {
       readonly type: 'snapshot-offered';

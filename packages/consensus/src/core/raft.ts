@@ -313,7 +313,7 @@ export class RaftCore {
         }
         break;
       case 'snapshot-built':
-        handleSnapshotBuilt(core, input.meta);
+        handleSnapshotBuilt(core, input.meta, input.sizeBytes ?? 0);
         break;
       case 'snapshot-offered':
         if (this.#acceptsFrom(input.from, input.offer)) {

@@ -191,10 +191,10 @@ export class TestNode {
   }
 
   /** Stores a snapshot of the applied entries. */
-  buildSnapshot(): SnapshotMeta {
+  buildSnapshot(sizeBytes = 0): SnapshotMeta {
     const meta = this.#metaOfApplied();
     this.disk.snapshot = { meta, entries: [...this.applied] };
-    this.step({ type: 'snapshot-built', meta });
+    this.step({ type: 'snapshot-built', meta, sizeBytes });
     return meta;
   }
 

@@ -89,13 +89,30 @@ export function finishInstallation(core: Core): void {
 }
 
 /** Compacts the log after a local snapshot is stored, but retains a tail of entries for lagging followers. */
-export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta): void {
+export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta, sizeBytes: number): void {
   const { state } = core;
   if (meta.lastLogId.index <= state.snapshot.index || meta.lastLogId.index > state.applied.index) {
     return;
   }
   state.snapshot = meta.lastLogId;
+  releaseSlowPeers(core, sizeBytes);
   purgeWhenSent(core, firstToKeep(core) - 1);
+}
+
+/** Replaces `snapshotLogBytesSinceLast` as the limit of the log that is held for one peer, if that option is 0. */
+const HELD_BYTES_DEFAULT: number = 64 * 1024 * 1024;
+
+/**
+ * Stops holding the log for a peer once more was appended during its snapshot transfer than another snapshot would cost.
+ * A peer whose installation hangs could otherwise fill the leader's disk. It needs that other snapshot afterwards.
+ */
+function releaseSlowPeers({ state, options }: Core, snapshotBytes: number): void {
+  const limitBytes = Math.max(snapshotBytes, options.snapshotLogBytesSinceLast || HELD_BYTES_DEFAULT);
+  for (const progress of state.role.name === 'leader' ? state.role.leader.progress.values() : []) {
+    if (progress.state === 'snapshot' && state.sizes.totalBytes - progress.snapshotStartBytes > limitBytes) {
+      progress.snapshotIndex = state.snapshot.index;
+    }
+  }
 }
 
 /** Purges up to `wantedIndex`, but postpones purging deferred entries: without them the peer would need a snapshot. */

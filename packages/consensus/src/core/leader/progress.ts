@@ -58,8 +58,13 @@ export class Progress {
    * `null` in `snapshot`. No further append is sent until the end of this one is known.
    */
   unsizedFrom: LogIndex | null = null;
-  /** In `snapshot`: the leader's snapshot index when the transfer began. The log is not purged beyond it. */
+  /**
+   * In `snapshot`: the leader's snapshot index when the transfer began, or a later one if the transfer takes too long.
+   * The log is not purged beyond it.
+   */
   snapshotIndex: LogIndex = 0;
+  /** In `snapshot`: `LogSizes.totalBytes` when the transfer began. */
+  snapshotStartBytes = 0;
   /** When the peer last responded in this epoch; initially, when the epoch began. Never decreases. */
   contactMs: number;
   /** True if the peer was reported unreachable and has not responded since. */
@@ -117,9 +122,10 @@ export class Progress {
     this.inflights.clear();
   }
 
-  becomeSnapshot(snapshotIndex: LogIndex): void {
+  becomeSnapshot(snapshotIndex: LogIndex, logBytes: number): void {
     this.state = 'snapshot';
     this.snapshotIndex = snapshotIndex;
+    this.snapshotStartBytes = logBytes;
     this.isPaused = false;
     this.unsizedFrom = null;
     this.inflights.clear();

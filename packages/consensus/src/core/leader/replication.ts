@@ -105,7 +105,7 @@ function knownEnd(progress: Progress): LogIndex {
 }
 
 function startSnapshot(core: Core, leader: Leader, progress: Progress): void {
-  progress.becomeSnapshot(core.state.snapshot.index);
+  progress.becomeSnapshot(core.state.snapshot.index, core.state.sizes.totalBytes);
   core.out.add({ type: 'send-snapshot', to: progress.peer, term: leader.term, epoch: progress.epoch });
 }
 

@@ -42,6 +42,11 @@ export class LogSizes {
     return this.#lastIndexAt(this.#base) + 1;
   }
 
+  /** Grows by the size of each appended entry, however many sizes are evicted. Only a truncation or a reset lowers it. */
+  get totalBytes(): number {
+    return this.#sumAt(this.#last);
+  }
+
   /** Records the size of the next entry, which occupies `count` indexes. */
   append(bytes: number, count = 1): void {
     if (!isCounter(bytes)) {

@@ -148,7 +148,7 @@ export class Snapshots implements SnapshotBarrier {
       mayRepair: (lastLogId) => this.#mayRepair(lastLogId),
       onRepaired: (snapshot, from) => {
         // The log is unchanged, so the core treats the snapshot as one that was built locally.
-        group.post({ type: 'snapshot-built', meta: snapshot.meta });
+        group.post({ type: 'snapshot-built', meta: snapshot.meta, sizeBytes: snapshot.sizeBytes });
         this.#onReplaced(snapshot, from);
       },
     });
@@ -164,7 +164,7 @@ export class Snapshots implements SnapshotBarrier {
     const { events } = this.#env;
     const { group } = this.#deps;
     const { lastLogId } = meta;
-    group.post({ type: 'snapshot-built', meta });
+    group.post({ type: 'snapshot-built', meta, sizeBytes });
     this.#clearFailures();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     if (checksum !== null && isCommon) {

@@ -90,7 +90,7 @@ describe('Progress', () => {
   test('suspends appends during a snapshot, and records its index', () => {
     const peer = replicating(7);
     peer.inflights.add(9, 10, 1);
-    peer.becomeSnapshot(30);
+    peer.becomeSnapshot(30, 0);
     assert.deepEqual([peer.state, peer.snapshotIndex, peer.inflights.count], ['snapshot', 30, 0]);
   });
 });

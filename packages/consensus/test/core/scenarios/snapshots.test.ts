@@ -124,6 +124,38 @@ describe('compaction', () => {
     assert.deepEqual(cluster.node(2).applied, leader.applied);
   });
 
+  for (const [limit, snapshotLogBytesSinceLast, sizeBytes] of [
+    ['snapshotLogBytesSinceLast', 2500, 100],
+    ['the size of a snapshot', 100, 2500],
+  ] as const) {
+    test(`purges them once more than ${limit} was appended during the transfer`, () => {
+      const options = { snapshotLogBytesSinceLast, maxInSnapshotLogToKeep: 0 };
+      const cluster = new CoreCluster({ voters: [1], learners: [2], options });
+      const leader = cluster.elect(1);
+      cluster.isolate(2);
+      leader.propose('x'.repeat(5000));
+      write(cluster, 5);
+      const first = leader.buildSnapshot();
+      cluster.heal();
+      cluster.hold(1, 2);
+      cluster.advance(200);
+      cluster.release(1, 2);
+      cluster.deliverOnce(({ cargo }) => cargo.type === 'message');
+      cluster.deliverOnce(({ cargo }) => cargo.type === 'message');
+      const { role } = leader.core.state;
+      assert.equal(role.name === 'leader' && role.leader.progress.get(2)?.state, 'snapshot');
+      const heldCounts = [1, 2, 3, 4].map(() => {
+        leader.propose('x'.repeat(1000));
+        const { lastLogId } = leader.buildSnapshot(sizeBytes);
+        return lastLogId.index - leader.core.state.log.purged.index;
+      });
+      assert.deepEqual(heldCounts, [1, 2, 0, 0]);
+      assert.ok(leader.core.state.log.purged.index > first.lastLogId.index);
+      cluster.advance(600);
+      assert.deepEqual(cluster.node(2).applied, leader.applied);
+    });
+  }
+
   test('S-15 a learner that was down installs the latest snapshot', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2], options: { maxInSnapshotLogToKeep: 2 } });
     const leader = cluster.elect(1);
