@@ -21,4 +21,4 @@ export { diskStateMachine } from './state-machine/disk-state-machine.ts';
 export { memoryStateMachine } from './state-machine/memory-state-machine.ts';
 export type { StepwiseReader } from './state-machine/stepwise-reader.ts';
 export type { Watch, WatchOptions } from './watch/change-feed.ts';
-export type { KeyEvent, WatchedRevision, WatchRequest } from './watch/watcher.ts';
+export { eventBytes, type KeyEvent, type WatchedRevision, type WatchRequest } from './watch/watcher.ts';

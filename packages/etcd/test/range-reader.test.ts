@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RangeRequest } from 'zlayer-coordination';
+import type { KeyValue, RangeRequest } from 'zlayer-coordination';
 import { Random } from '../../../test/support/random.ts';
 import { backends, Machine } from '../../coordination/test/support/machines.ts';
 import { RangeReader } from '../src/kv/range-reader.ts';
-import { keyAfter } from '../src/kv/scan-keys.ts';
+import { rangeStream } from '../src/kv/range-stream.ts';
+import { keyAfter, PAGE_BYTES, scanKeys } from '../src/kv/scan-keys.ts';
+import type { Member } from '../src/member/member.ts';
+import type { RangeMessage } from '../src/wire/messages.ts';
 
 const KEYS = 2500;
 const keyOf = (index: number) => Buffer.from(`k${String(index).padStart(4, '0')}`);
@@ -74,4 +77,29 @@ test('reads a page again if its revision is compacted before the remaining keys 
   const page = await new RangeReader({ range }).read({ ...ALL, limit: 10 });
   assert.equal(page.count, KEYS - 1);
   assert.deepEqual(page, machine.state.range({ ...ALL, limit: 10, withCount: true }));
+});
+
+test('ends each page of a stream and of a scan at its size in bytes, also if large values follow small ones', async () => {
+  const { machine, reader } = await filled();
+  for (let index = 0; index < 6; index += 1) {
+    await machine.apply({ ...put(1500 + index), value: Buffer.alloc(PAGE_BYTES / 2) });
+  }
+  const { keyValues: all, revision } = machine.state.range(ALL);
+  // Safe: the stream uses only these two methods of the member, and these fields of the message.
+  const member = { read: async () => null, header: () => ({}) } as unknown as Member;
+  const filters = { minModRevision: 0n, maxModRevision: 0n, minCreateRevision: 0n, maxCreateRevision: 0n };
+  const message = { key: ALL.key, rangeEnd: ALL.end, limit: 0n, revision: 0n, sortOrder: 0, sortTarget: 0, ...filters };
+  const streamed: (readonly KeyValue[])[] = [];
+  for await (const part of rangeStream(member, reader, message as unknown as RangeMessage)) {
+    streamed.push((part as { rangeResponse: { kvs: KeyValue[] } }).rangeResponse.kvs);
+  }
+  const scanned: (readonly KeyValue[])[] = [];
+  for await (const page of scanKeys(machine.state, revision)) {
+    scanned.push(page);
+  }
+  for (const pages of [streamed, scanned]) {
+    assert.deepEqual(pages.flat(), all);
+    const largeCounts = pages.map((page) => page.filter(({ value }) => value.byteLength > 1).length);
+    assert.equal(Math.max(...largeCounts), 2);
+  }
 });

@@ -11,7 +11,7 @@ import { Renewals } from '../lease/renewals.ts';
 import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
 import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
-import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
+import type { KeyEvent, WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
 import { Batcher } from './batcher.ts';
 import { ChangeQueue } from './change-queue.ts';
@@ -218,12 +218,19 @@ async function* watch(
   { signal }: WatchOptions,
 ): AsyncGenerator<WatchedRevision, void, undefined> {
   try {
+    /** The events of `fromRevision` from earlier responses. A revision is delivered only when it is complete. */
+    let received: readonly KeyEvent[] = [];
     for (let fromRevision = await from; ; ) {
-      const call = { type: 'watch', request: { ...request, fromRevision } } as const;
+      const call = { type: 'watch', request: { ...request, fromRevision }, skippedEvents: received.length } as const;
       const { revisions, nextRevision } = await wait<WatchBatch>(call, signal);
       for (const revision of revisions) {
         signal?.throwIfAborted();
-        yield revision;
+        const events = received.concat(revision.events);
+        const isComplete = revision.revision < nextRevision;
+        received = isComplete ? [] : events;
+        if (isComplete) {
+          yield { ...revision, events };
+        }
       }
       fromRevision = nextRevision;
     }

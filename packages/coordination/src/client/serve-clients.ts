@@ -4,7 +4,7 @@ import type { RangeRequest, Request, Response, TransactionRequest } from '../cor
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
-import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
+import { eventBytes, type WatchedRevision, type WatchRequest } from '../watch/watcher.ts';
 import type { LockQueues } from './lock-queue.ts';
 
 /** The calls that a node handles outside the log. */
@@ -17,10 +17,18 @@ export type ClientCall =
   | { readonly type: 'lease-left'; readonly lease: bigint }
   /** Returns the fencing token once `key` is the oldest key with the prefix, or `null` if the poll times out. */
   | { readonly type: 'when-first'; readonly prefix: string; readonly key: string }
-  | { readonly type: 'watch'; readonly request: WatchRequest & { readonly fromRevision: number } };
+  | WatchPoll;
+
+interface WatchPoll {
+  readonly type: 'watch';
+  readonly request: WatchRequest & { readonly fromRevision: number };
+  /** The number of events of `fromRevision` that the client has received already. Default 0. */
+  readonly skippedEvents?: number;
+}
 
 /** The response to a `watch` poll, with the revision at which to continue. It is empty if the poll timed out. */
 export interface WatchBatch {
+  /** If the last one is `nextRevision`, it lacks the events that did not fit into this response. */
   readonly revisions: readonly WatchedRevision[];
   readonly nextRevision: number;
 }
@@ -35,7 +43,9 @@ interface ServedNode extends Pick<Ports, 'timers'> {
 /** The calls that change nothing, for which the role `read` is sufficient. */
 const READ_CALLS: ReadonlySet<ClientCall['type']> = new Set(['revision', 'lease-left', 'when-first', 'watch']);
 
+/** The limits of the response to a `watch` poll. It ends with the event that reaches the limit on bytes. */
 const REVISIONS_MAX = 100;
+const WATCH_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Returns a renewer that renews leases locally on the leader, and otherwise forwards them to the leader. */
 export function leaderRenewer({
@@ -79,7 +89,7 @@ export function serveClients(served: ServedNode): void {
     try {
       if (call.type === 'watch') {
         signal.addEventListener('abort', () => resolve(null), { signal: end.signal });
-        const batch = await pollWatch(served, call.request, timedOut);
+        const batch = await pollWatch(served, call, timedOut);
         if (batch.revisions.length === 0) {
           // An empty response from a partitioned node would keep the client from trying another one.
           signal.throwIfAborted();
@@ -110,15 +120,16 @@ function assertReady(node: ServedNode['node']): void {
 
 async function pollWatch(
   { state, timers }: ServedNode,
-  request: WatchRequest & { readonly fromRevision: number },
+  { request, skippedEvents = 0 }: WatchPoll,
   timedOut: Promise<null>,
 ): Promise<WatchBatch> {
   const watch = state.watch(request);
   const revisions: WatchedRevision[] = [];
   let nextRevision = request.fromRevision;
+  let freeBytes = WATCH_BYTES_MAX;
   try {
     // Wait for the first revision, then add only those that are available in the same tick.
-    for (let wait = timedOut; revisions.length < REVISIONS_MAX; wait = nextTurn(timers)) {
+    for (let wait = timedOut; revisions.length < REVISIONS_MAX && freeBytes > 0; wait = nextTurn(timers)) {
       const next = watch.next();
       next.catch(() => undefined);
       const result = await Promise.race([next, wait]);
@@ -126,8 +137,15 @@ async function pollWatch(
         nextRevision = Math.max(nextRevision, (watch.idleRevision ?? 0) + 1);
         break;
       }
-      revisions.push(result.value);
-      nextRevision = result.value.revision + 1;
+      const { revision, events } = result.value;
+      const start = revision === request.fromRevision ? skippedEvents : 0;
+      let end = start;
+      for (let event = events[end]; event !== undefined && freeBytes > 0; event = events[end]) {
+        freeBytes -= eventBytes(event);
+        end += 1;
+      }
+      revisions.push({ ...result.value, events: events.slice(start, end) });
+      nextRevision = end < events.length ? revision : revision + 1;
     }
   } finally {
     void watch.return?.();

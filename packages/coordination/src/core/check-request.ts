@@ -111,8 +111,16 @@ const SORT_FIELDS: readonly unknown[] = ['key', 'value', 'version', 'createRevis
 function checkRangeRequest(request: RangeRequest): void {
   checkKeyRange(request);
   check(SORT_FIELDS.includes(request.sortBy), "'sortBy' must be key, value, version, createRevision or modRevision");
-  const { revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
-  for (const each of [revision, limit, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision]) {
+  const { revision, limit, limitBytes, minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
+  for (const each of [
+    revision,
+    limit,
+    limitBytes,
+    minModRevision,
+    maxModRevision,
+    minCreateRevision,
+    maxCreateRevision,
+  ]) {
     check(each === undefined || isCount(each), 'limits and revisions must be non-negative integers');
   }
 }

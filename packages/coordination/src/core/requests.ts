@@ -46,6 +46,8 @@ export interface RangeRequest extends KeyRange {
   readonly revision?: number;
   /** The maximum number of keys to return. Default: no limit. */
   readonly limit?: number;
+  /** Ends the result with the key at which keys and values reach this many bytes, and sets `hasMore`. Default: no limit. */
+  readonly limitBytes?: number;
   /** Default `'key'`. Ties are returned in key order. */
   readonly sortBy?: SortField;
   readonly isDescending?: boolean;

@@ -61,11 +61,17 @@ export function* readRange(
   }
   const selected = isSortedLater ? (yield* sort(cursor, found.take(), order)).slice(0, limit) : found.take();
   const keyValues: KeyValue[] = [];
+  let freeBytes = request.limitBytes || Number.POSITIVE_INFINITY;
   for (const each of selected) {
     if (cursor.spend(1)) {
       yield* cursor.pause();
     }
-    keyValues.push(keyValueFor(cursor, request, each));
+    const keyValue = keyValueFor(cursor, request, each);
+    keyValues.push(keyValue);
+    freeBytes -= keyValue.key.byteLength + keyValue.value.byteLength;
+    if (freeBytes <= 0) {
+      break;
+    }
   }
   const total = request.withCount === true && !isComplete ? yield* countKeys(cursor, parts) : count;
   return {
@@ -73,7 +79,7 @@ export function* readRange(
     revision,
     keyValues,
     count: request.withCount === true ? total : null,
-    hasMore: selected.length < found.count,
+    hasMore: keyValues.length < found.count,
   };
 }
 

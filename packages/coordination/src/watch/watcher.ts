@@ -46,6 +46,15 @@ export interface WatchedRevision {
   readonly events: readonly KeyEvent[];
 }
 
+/** An upper bound for the size of an event without its keys and values. */
+const EVENT_BYTES = 100;
+
+/** Estimates the size of an event in a message, in bytes. */
+export function eventBytes(event: KeyEvent): number {
+  const sizeOf = (pair: KeyValue | null): number => (pair === null ? 0 : pair.key.byteLength + pair.value.byteLength);
+  return EVENT_BYTES + (event.type === 'put' ? sizeOf(event.keyValue) : event.key.byteLength) + sizeOf(event.previous);
+}
+
 /** The limits of a watcher's queue. An empty queue accepts one revision of any size. */
 const QUEUED_REVISIONS_MAX = 100;
 const QUEUED_BYTES_MAX = 1024 * 1024;
@@ -250,5 +259,5 @@ function scopeOf(span: Span, { withProgress }: WatchRequest): WatchScope {
 
 function sizeOf(changes: readonly KeyChange[]): number {
   const bytes = (row: Row | undefined): number => row?.[0].byteLength ?? 0;
-  return changes.reduce((sum, { before, after }) => sum + bytes(before) + bytes(after), 0);
+  return changes.reduce((sum, { key, before, after }) => sum + key.length + bytes(before) + bytes(after), 0);
 }

@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { describe, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
+import { serialize } from 'node:v8';
 import { BusyError } from 'zlayer-consensus';
 import { prefixRange } from '../../src/client/items.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
@@ -72,6 +73,30 @@ describe('KeysClient', () => {
       failure: [],
     };
     await assert.rejects(client.client.query(writing), /cannot contain a delete; propose it/);
+  });
+
+  test('delivers revisions whole, even if one of them or several together exceed the size of a response', async (t) => {
+    const client = clientOf(t, await Cluster.start(t));
+    const call = t.mock.method(client.client, 'call');
+    const keys = [...'01234567'].map((name) => `large/${name}`);
+    const fromRevision = 1 + (await client.put('other', ''));
+    for (const key of keys) {
+      await client.put(key, Buffer.alloc(5_000_000));
+    }
+    await client.client.propose({ type: 'delete', ...prefixRange('large/') });
+    await client.put('large/last', '');
+    const seen: string[][] = [];
+    for await (const { events } of client.watch('large/', { fromRevision, withPrevious: true })) {
+      const sizes = events.map(({ key, item, previous }) => `${key} ${(item ?? previous)?.value.byteLength}`);
+      if (seen.push(sizes) === 10) {
+        break;
+      }
+    }
+    const large = keys.map((key) => `${key} 5000000`);
+    assert.deepEqual(seen, [...large.map((pair) => [pair]), large, ['large/last 0']]);
+    for (const { result } of call.mock.calls) {
+      assert.ok(serialize(await result).byteLength < 6_000_000);
+    }
   });
 
   test('resumes a watch without gaps or duplicates when its node fails', async (t) => {

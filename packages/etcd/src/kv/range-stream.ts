@@ -1,15 +1,13 @@
 /** etcd 3.7's `RangeStream`, which returns a range of any size as a sequence of messages. */
-import type { KeyValue, RangeResponse } from 'zlayer-coordination';
+import type { RangeResponse } from 'zlayer-coordination';
 import type { Member } from '../member/member.ts';
 import { StatusError, status } from '../rpc/status.ts';
 import type { RangeMessage } from '../wire/messages.ts';
 import { rangeRequest } from './convert.ts';
 import type { RangeReader } from './range-reader.ts';
-import { keyAfter } from './scan-keys.ts';
+import { keyAfter, PAGE_BYTES } from './scan-keys.ts';
 
 const FIRST_KEYS = 10;
-/** The target size of one message. */
-const PART_BYTES = 1024 * 1024;
 
 /**
  * Streams the range as of one revision, regardless of concurrent writes. The last message carries the header and the
@@ -26,7 +24,7 @@ export async function* rangeStream(
   const request = rangeRequest(message);
   await member.read(message.serializable ? 'stale' : 'linearizable', () => null);
   const read = (key: Uint8Array, limit: number, atRevision: number): Promise<RangeResponse> =>
-    reader.read({ ...request, key, limit, revision: atRevision });
+    reader.read({ ...request, key, limit, limitBytes: PAGE_BYTES, revision: atRevision });
   const limit = request.limit || Number.POSITIVE_INFINITY;
   let pageKeys = Math.min(FIRST_KEYS, limit);
   let page = await read(request.key, pageKeys, request.revision ?? 0);
@@ -40,7 +38,7 @@ export async function* rangeStream(
     last = page.keyValues.at(-1)
   ) {
     yield { rangeResponse: { kvs: page.keyValues } };
-    pageKeys = Math.min(Math.ceil((pageKeys * PART_BYTES) / bytesOf(page.keyValues)), 10 * pageKeys, limit - sent);
+    pageKeys = Math.min(10 * page.keyValues.length, limit - sent);
     page = await read(keyAfter(last.key), pageKeys, atRevision);
     sent += page.keyValues.length;
   }
@@ -55,8 +53,4 @@ function checkPlain({ sortOrder, sortTarget, ...message }: RangeMessage): void {
   if ([minModRevision, maxModRevision, minCreateRevision, maxCreateRevision].some((revision) => revision !== 0n)) {
     throw new StatusError(status.UNIMPLEMENTED, 'RangeStream does not support revision filters');
   }
-}
-
-function bytesOf(keyValues: readonly KeyValue[]): number {
-  return keyValues.reduce((sum, { key, value }) => sum + key.byteLength + value.byteLength, 1);
 }

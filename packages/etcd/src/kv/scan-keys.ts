@@ -6,6 +6,9 @@ import { nextTurn } from '../system/timers.ts';
 
 const ZERO = Uint8Array.of(0);
 
+/** A page of keys and values ends with the pair that reaches this size. */
+export const PAGE_BYTES: number = 1024 * 1024;
+
 /** Returns the smallest key that is greater than `key`. */
 export function keyAfter(key: Uint8Array): Uint8Array {
   return Buffer.concat([key, ZERO]);
@@ -13,9 +16,9 @@ export function keyAfter(key: Uint8Array): Uint8Array {
 
 /** Yields the pages that `read` returns, each after the last item of the one before, until one is not full. */
 async function* pagesOf<Item>(
-  read: (last: Item | undefined) => readonly Item[] | Promise<readonly Item[]>,
+  read: (last: Item | undefined) => readonly Item[],
 ): AsyncGenerator<readonly Item[], void, undefined> {
-  for (let page = await read(undefined); ; page = await read(page.at(-1))) {
+  for (let page = read(undefined); ; page = read(page.at(-1))) {
     yield page;
     if (page.length < KEYS_PER_STEP) {
       return;
@@ -25,11 +28,17 @@ async function* pagesOf<Item>(
 }
 
 /** Yields all keys at one revision. @throws RevisionCompactedError if it is compacted during the scan */
-export function scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
-  return pagesOf(async (last: KeyValue | undefined) => {
-    const key = last === undefined ? ZERO : keyAfter(last.key);
-    return (await state.stepwise.range({ type: 'range', key, end: ZERO, revision, limit: KEYS_PER_STEP })).keyValues;
-  });
+export async function* scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
+  const request = { type: 'range', end: ZERO, revision, limit: KEYS_PER_STEP, limitBytes: PAGE_BYTES } as const;
+  for (let key: Uint8Array = ZERO; ; await nextTurn()) {
+    const { keyValues, hasMore } = await state.stepwise.range({ ...request, key });
+    yield keyValues;
+    const last = keyValues.at(-1);
+    if (!hasMore || last === undefined) {
+      return;
+    }
+    key = keyAfter(last.key);
+  }
 }
 
 /** Yields the leases. One that is granted or revoked during the scan may be missing. */

@@ -1,11 +1,5 @@
 /** `etcdserverpb.Watch`. One call multiplexes any number of watches, each identified by its watch ID. */
-import {
-  type KeyEvent,
-  type KeyValue,
-  RevisionCompactedError,
-  type Watch,
-  type WatchRequest,
-} from 'zlayer-coordination';
+import { eventBytes, type KeyEvent, RevisionCompactedError, type Watch, type WatchRequest } from 'zlayer-coordination';
 import { keyRange, revisionOf } from '../kv/convert.ts';
 import type { Member } from '../member/member.ts';
 import { every } from '../system/timers.ts';
@@ -208,15 +202,13 @@ function watchRequest(
 
 /** Well below the 4 MiB message limit of most clients. */
 const FRAGMENT_BYTES = 1024 * 1024;
-/** An upper bound for the size of an event without its keys and values. */
-const EVENT_BYTES = 100;
 
 /** Splits the events of one revision into non-empty fragments, for clients that reassemble them. */
 function fragmentsOf(events: readonly KeyEvent[]): readonly (readonly KeyEvent[])[] {
   const fragments: KeyEvent[][] = [];
   let bytesLeft = 0;
   for (const event of events) {
-    const bytes = bytesOf(event);
+    const bytes = eventBytes(event);
     if (bytes > bytesLeft) {
       fragments.push([]);
       bytesLeft = FRAGMENT_BYTES;
@@ -225,11 +217,6 @@ function fragmentsOf(events: readonly KeyEvent[]): readonly (readonly KeyEvent[]
     bytesLeft -= bytes;
   }
   return fragments;
-}
-
-function bytesOf(event: KeyEvent): number {
-  const sizeOf = (pair: KeyValue | null): number => (pair === null ? 0 : pair.key.byteLength + pair.value.byteLength);
-  return EVENT_BYTES + (event.type === 'put' ? sizeOf(event.keyValue) : event.key.byteLength) + sizeOf(event.previous);
 }
 
 /** Converts an event to etcd's form, in which a deletion carries its revision as `modRevision`. */
