@@ -9,7 +9,6 @@ const parts: ReadonlyMap<string, string> = new Map([
   ['format', 'check:format'],
   ['layers', 'check:layers'],
   ['determinism', 'check:determinism'],
-  ['scenarios', 'coverage:scenarios'],
   ['types', 'check:types'],
   ['dead', 'check:dead'],
   ['reference', 'check:reference'],
