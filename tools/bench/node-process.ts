@@ -1,7 +1,6 @@
 /** Runs one node, served over HTTP. The parent process controls it by RPC; the load is generated in this process. */
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { join } from 'node:path';
 import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
@@ -14,7 +13,6 @@ import {
   keyOf,
   kvInMemory,
   kvOfObjects,
-  kvOnDisk,
   proposeUntilDone,
   requestSource,
 } from './support/key-value.ts';
@@ -37,7 +35,7 @@ let stopCounting = (): Allocations => ({ heapBytes: 0, fullCollections: 0, cpuUs
 async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Promise<NodeMethods['start']['result']> {
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject);
-    server.listen(setup.port ?? 0, '127.0.0.1', resolve);
+    server.listen(0, '127.0.0.1', resolve);
   });
   // Safe: the server listens on a TCP port.
   const { port } = server.address() as AddressInfo;
@@ -45,9 +43,7 @@ async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Prom
   const startedMs = performance.now();
   const { directory, config = {} } = setup;
   const storage = directory === undefined ? new MemStorage() : await openDurableStorage({ directory });
-  const isOnDisk = setup.isStateOnDisk === true && directory !== undefined;
-  const inMemory = setup.objects === undefined ? kvInMemory(setup.applyMs) : kvOfObjects(setup.objects);
-  kv = isOnDisk ? kvOnDisk(join(directory, 'state')) : inMemory;
+  kv = setup.objects === undefined ? kvInMemory(setup.applyMs) : kvOfObjects(setup.objects);
   if (setup.slowDiskOf === nodeId) {
     slowDown(storage.logStore);
   }
@@ -135,14 +131,6 @@ serveRpc<NodeMethods>({
     return null;
   },
   snapshot: async () => ({ sizeBytes: (await node().raft.trigger().snapshot())?.sizeBytes ?? 0 }),
-  async purge({ index }) {
-    await node().raft.trigger().purgeLog(index);
-    return null;
-  },
-  async 'wait-applied'({ index }) {
-    await node().raft.wait(CATCH_UP_TIMEOUT_MS).appliedIndexAtLeast(index);
-    return null;
-  },
   status: async () => status(),
   async allocations() {
     const counted = stopCounting();

@@ -111,7 +111,7 @@ export function reportJson({
 }
 
 /** Returns the seeds to try, in order. */
-export function seedsFor(
+function seedsFor(
   { pinned }: Pick<Mutant, 'pinned'>,
   { isReduced, from, seeds }: Pick<RunMutantsOptions, 'isReduced' | 'from' | 'seeds'>,
 ): readonly number[] {

@@ -1,6 +1,5 @@
 /** The clients that the benchmark compares. */
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
-import { ConsensusClient } from 'zlayer-consensus/client';
 import { KeysClient } from 'zlayer-coordination';
 import { encodeMessage } from '../src/wire/schema.ts';
 
@@ -46,12 +45,6 @@ export function keysCaller(endpoints: readonly string[]): Caller {
     get: (number) => keys.get(keyOf(number)),
     close: () => keys.close(),
   };
-}
-
-/** Uses the library's client, for members without keys. Each put is one entry. */
-export function bareCaller(endpoints: readonly string[]): Caller {
-  const client = new ConsensusClient({ endpoints, clusterName: 'etcd-cluster' });
-  return { put: () => client.propose(VALUE), get: () => client.query(null), close: () => client.close() };
 }
 
 function call(session: ClientHttp2Session, path: string, message: Buffer): Promise<void> {

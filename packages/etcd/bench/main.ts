@@ -4,14 +4,12 @@
  */
 
 import { mkdirSync, mkdtempSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { Option } from 'commander';
 import { createCommand, decimal, integer, repeatable, runCommand } from '../../../tools/shared/command.ts';
 import { percentile } from '../../../tools/shared/percentile.ts';
 import { formatRow } from '../../../tools/shared/table.ts';
 import { Cluster, OWN_PROGRAM, type Program } from '../test/support/cluster.ts';
-import { bareCaller, type Caller, grpcCaller, KEYS, keysCaller } from './callers.ts';
-import { PAGED_KEYS, Pager } from './paging.ts';
+import { type Caller, grpcCaller, KEYS, keysCaller } from './callers.ts';
 
 const DESCRIPTION = 'Compares the throughput of etcd and zlayer-etcd, over gRPC and through KeysClient.';
 
@@ -20,17 +18,10 @@ const IN_FLIGHT = [1, 64, 256];
 const OPERATIONS = ['put', 'get'] as const;
 const WIDTHS = [22, 10, 7, 7, 12, 20];
 
-const EMPTY_PROGRAM: Program = [
-  process.execPath,
-  ...process.execArgv,
-  fileURLToPath(new URL('empty-member.ts', import.meta.url)),
-];
-
 interface Settings {
   readonly etcd: readonly string[];
   readonly members: number;
-  readonly only?: Load['operation'] | 'page';
-  readonly floor?: true;
+  readonly only?: Load['operation'];
   readonly warmUp: number;
   readonly rounds: number;
   readonly seconds: number;
@@ -64,17 +55,7 @@ async function run(settings: Settings): Promise<void> {
     const cluster = await start(OWN_PROGRAM);
     contenders.push({ name: 'zlayer-etcd', cluster, caller: grpcCaller(cluster.addresses) });
     contenders.push({ name: 'KeysClient', cluster, caller: keysCaller(cluster.peers) });
-    if (settings.floor) {
-      const empty = await start(EMPTY_PROGRAM);
-      contenders.push({ name: 'empty gRPC', cluster: empty, caller: grpcCaller(empty.addresses) });
-      contenders.push({ name: 'empty apply', cluster: empty, caller: bareCaller(empty.peers) });
-    }
-    if (settings.only !== 'page') {
-      await compare(contenders, settings);
-    }
-    if ((settings.only ?? 'page') === 'page') {
-      await comparePaging(contenders.slice(0, settings.etcd.length + 1), settings);
-    }
+    await compare(contenders, settings);
   } finally {
     await Promise.all(contenders.map(({ caller }) => caller.close()));
     for (const { cluster } of contenders) {
@@ -107,33 +88,6 @@ async function compare(contenders: readonly Contender[], settings: Settings): Pr
         console.log(formatRow([`${operation} ${inFlight} ${name}`, ...cellsOf(measured, index)], WIDTHS));
       }
     }
-  }
-}
-
-/** The first lists warm the members up. */
-const WARM_UP_LISTS = 3;
-
-async function comparePaging(contenders: readonly Contender[], { rounds }: Settings): Promise<void> {
-  const all = contenders.map((contender) => ({
-    ...contender,
-    pager: new Pager(contender.cluster.addresses),
-    usedMs: [0],
-  }));
-  for (const { pager } of all) {
-    await pager.fill();
-  }
-  for (let round = 0; round < WARM_UP_LISTS + rounds; round += 1) {
-    for (const { cluster, pager, usedMs } of all) {
-      const usedBefore = await processorSeconds(cluster);
-      await pager.list();
-      usedMs[round] = 1000 * ((await processorSeconds(cluster)) - usedBefore);
-    }
-  }
-  const mediansMs = all.map(({ usedMs }) => rank(usedMs.slice(WARM_UP_LISTS), 0.5));
-  for (const [index, { name, pager }] of all.entries()) {
-    const [ms = 0, firstMs = 0] = [mediansMs[index], mediansMs[0]];
-    console.log(`${PAGED_KEYS} keys in pages, ${name}: ${ms.toFixed(0)} ms of CPU, ratio ${(ms / firstMs).toFixed(2)}`);
-    pager.close();
   }
 }
 
@@ -187,8 +141,7 @@ await runCommand(async (argv) => {
   const command = createCommand('bench:etcd', DESCRIPTION)
     .addOption(repeatable('--etcd <program>', 'an etcd binary; ratios are relative to the first', String, ['etcd']))
     .option('--members <n>', 'members per cluster', integer({ min: 1 }), 3)
-    .addOption(new Option('--only <operation>', 'measure only this operation').choices([...OPERATIONS, 'page']))
-    .option('--floor', 'also measure gRPC with empty handlers, and the library with an empty apply')
+    .addOption(new Option('--only <operation>', 'measure only this operation').choices(OPERATIONS))
     .option('--warm-up <seconds>', 'warm-up of each contender, before puts and before gets', decimal({ min: 0 }), 20)
     .option('--rounds <n>', 'number of rounds; the results are medians', integer({ min: 1 }), 5)
     .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }), 2);

@@ -25,7 +25,7 @@ export interface System {
 }
 
 /** The default timeouts of etcd and hashicorp/raft. */
-export const ONE_SECOND = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000 } as const;
+const ONE_SECOND = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000 } as const;
 
 export const OURS: System = {
   name: 'ours',

@@ -26,7 +26,7 @@ export interface SelfTime {
 const IDLE = '(idle)';
 
 /** Returns the self time of each function, longest first, excluding idle time. */
-export function selfTimes({ nodes, samples, timeDeltas }: CpuProfile): readonly SelfTime[] {
+function selfTimes({ nodes, samples, timeDeltas }: CpuProfile): readonly SelfTime[] {
   const names = new Map(nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
   const byName = new Map<string, number>();
   let busyUs = 0;

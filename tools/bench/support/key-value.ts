@@ -4,7 +4,6 @@ import { setTimeout } from 'node:timers/promises';
 import { type ConsensusNode, msgpackCodec } from 'zlayer-consensus';
 import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 
 export interface KvRequest {
   readonly key: string;
@@ -33,7 +32,7 @@ export function kvStateMachine(applyMs = 0): KvStateMachine {
   });
 }
 
-/** A state machine with read access to its map, in memory or on disk. */
+/** A state machine with read access to its map. */
 export interface KvStore {
   readonly stateMachine: StateMachine<KvRequest, KvResponse>;
   get(key: string): string | undefined;
@@ -58,21 +57,6 @@ export function kvOfObjects(count: number): KvStore {
     },
   });
   return { stateMachine, get: (key) => stateMachine.state.get(key)?.value };
-}
-
-/** Stores the map in LMDB. The response is always 0, because the table has no key count. */
-export function kvOnDisk(directory: string): KvStore {
-  const stateMachine = new LmdbStateMachine<KvRequest, KvResponse>({
-    directory,
-    apply(transaction, { key, value }) {
-      transaction.table<string, string>('kv').put(key, value);
-      return 0;
-    },
-  });
-  return {
-    stateMachine,
-    get: (key) => stateMachine.read((transaction) => transaction.table<string, string>('kv').get(key)),
-  };
 }
 
 /** Returns the key for a number. All keys have the same length. */

@@ -7,7 +7,6 @@ import { type KvRequest, type KvResponse, type KvStateMachine, kvStateMachine } 
 export interface MemMember {
   readonly node: ConsensusNode<KvRequest, KvResponse>;
   readonly stateMachine: KvStateMachine;
-  readonly storage: MemStorage;
 }
 
 export interface MemClusterOptions {
@@ -36,10 +35,6 @@ export class MemCluster {
     this.#config = config;
   }
 
-  get members(): readonly MemMember[] {
-    return this.#members;
-  }
-
   /** Returns the leader with the highest term, because an isolated former leader may not have stepped down yet. */
   leader(): MemMember {
     const leaders = this.#members.filter(({ node }) => node.isLeader());
@@ -50,32 +45,15 @@ export class MemCluster {
     return leader;
   }
 
-  /** Returns any member other than the leader. */
-  follower(): MemMember {
-    const leader = this.leader();
-    const follower = this.#members.find((member) => member !== leader);
-    if (follower === undefined) {
-      throw new Error('the cluster has no follower');
-    }
-    return follower;
-  }
-
-  /** Starts a node. It is uninitialized unless `storage` already contains data. */
-  async start(nodeId: number, storage: MemStorage = new MemStorage()): Promise<MemMember> {
+  async start(nodeId: number): Promise<MemMember> {
     const stateMachine = kvStateMachine();
     const address = addressOf(nodeId);
     const node = await new ConsensusNodeBuilder<KvRequest, KvResponse>(nodeId, address)
       .withConfig(this.#config)
-      .buildWith(storage, stateMachine, this.hub.network(address));
-    const member = { node, stateMachine, storage };
+      .buildWith(new MemStorage(), stateMachine, this.hub.network(address));
+    const member = { node, stateMachine };
     this.#members.push(member);
     return member;
-  }
-
-  /** Stops a node. Its storage can be reused for a restart. */
-  async stop(member: MemMember): Promise<void> {
-    this.#members.splice(this.#members.indexOf(member), 1);
-    await member.node.shutdown();
   }
 
   async close(): Promise<void> {

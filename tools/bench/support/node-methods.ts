@@ -8,16 +8,12 @@ export interface NodeSetup {
   readonly config?: Partial<ConsensusConfig>;
   /** The data directory. Default: in-memory storage. */
   readonly directory?: string;
-  /** Whether the state is stored in LMDB, in `directory`. Default: `false`. */
-  readonly isStateOnDisk?: boolean;
   /** If set, the state starts with this many objects, which requests modify in place. Default: a map of strings. */
   readonly objects?: number;
   /** How long an in-memory state machine blocks for each request. Default: 0. */
   readonly applyMs?: number;
   /** The ID of the node that gets a simulated slow disk. Default: none. */
   readonly slowDiskOf?: number;
-  /** The port to listen on after a restart. Default: any free port. */
-  readonly port?: number;
 }
 
 export interface NodeStatus {
@@ -78,9 +74,6 @@ export type NodeMethods = {
   /** Retries one proposal until it is acknowledged. */
   readonly 'propose-until-done': VoidMethod<{ readonly bytes: number }>;
   readonly snapshot: { readonly params: null; readonly result: { readonly sizeBytes: number } };
-  /** Purges the log up to `index`, and returns when the purge is durable. */
-  readonly purge: VoidMethod<{ readonly index: number }>;
-  readonly 'wait-applied': VoidMethod<{ readonly index: number }>;
   readonly status: { readonly params: null; readonly result: NodeStatus };
   /** Runs a garbage collection, and returns the memory that is still in use. */
   readonly 'live-bytes': { readonly params: null; readonly result: number };

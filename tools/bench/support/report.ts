@@ -34,7 +34,7 @@ export function tableRow(figure: Figure): string {
   );
 }
 
-export function meetsTarget(target: Target, median: number): boolean {
+function meetsTarget(target: Target, median: number): boolean {
   return 'atLeast' in target ? median >= target.atLeast : median <= target.atMost;
 }
 

@@ -53,7 +53,7 @@ ${Object.entries(FAULTS)
 Exit codes: 0 passed, 1 usage error, 2 safety violation, 3 the healed cluster did not serve in time, 4 a node or the
 harness crashed, 5 the checker could not decide, 130 interrupted. The lowest failure code is used.`;
 
-export function chaosCommand(): Program {
+function chaosCommand(): Program {
   return createCommand(
     'chaos',
     'Injects faults into a cluster of real processes, and checks the history of its clients.',

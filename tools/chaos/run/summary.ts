@@ -88,13 +88,13 @@ export function summarise({
 }
 
 /** Returns the outcome with the lowest exit code, or 'ok' if there are no findings. */
-export function worstOf(findings: readonly Finding[]): Outcome {
+function worstOf(findings: readonly Finding[]): Outcome {
   const sorted = findings.toSorted((a, b) => EXIT_CODES[a.outcome] - EXIT_CODES[b.outcome]);
   return sorted[0]?.outcome ?? 'ok';
 }
 
 /** Returns the command that replays the same schedule. */
-export function commandOf(args: ChaosArguments): string {
+function commandOf(args: ChaosArguments): string {
   const nemesis = args.isNamed ? (args.nemeses.length === 0 ? 'none' : args.nemeses.join(',')) : 'all';
   const options = [
     `--seconds ${args.seconds}`,
