@@ -1,5 +1,5 @@
 /** Client session bugs that apply a request twice or never, or return the wrong response (thesis §6.3). */
-import type { Mutant } from '../mutant.ts';
+import type { AnyMutant } from '../mutant.ts';
 
 const STATE_MACHINE = 'packages/consensus/src/engine/apply/replicated-state.ts';
 const CURSOR = 'packages/consensus/src/engine/apply/command-cursor.ts';
@@ -8,7 +8,7 @@ const TABLE = 'packages/consensus/src/engine/apply/session-table.ts';
 /** All clients have sessions, which last for most of a run. */
 const options = { settings: { sessionTtlMs: 20_000 } } as const;
 
-export const SESSION_MUTANTS: readonly Mutant[] = [
+export const SESSION_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'sessions-not-in-snapshots',
     bug: 'A snapshot omits the client sessions, so a node that restores it applies retried requests again.',
@@ -53,8 +53,9 @@ export const SESSION_MUTANTS: readonly Mutant[] = [
         replace: 'resultOf(table.copy().find(({ responses }) => responses.has(number))?.responses.get(number));',
       },
     ],
-    options,
-    pinned: [26],
+    // A node's own session rarely retries, because `propose` learns the outcome from the log. The simulator thus hardly
+    // ever applies a retry while another session has a response with the same number.
+    test: 'packages/consensus/test/engine/apply/replicated-state.test.ts',
   },
   {
     name: 'session-gap-accepted',

@@ -127,11 +127,13 @@ describe('requests in client sessions', () => {
     assert.deepEqual(results, [undefined, { count: 1 }, { count: 2 }, { count: 3 }, { count: 1 }]);
   });
 
-  test('are numbered separately in each session', async () => {
+  test('are numbered separately in each session, and a retry gets the response of its own', async () => {
     const applied = await new Applied().open();
     await applied.apply(registration(1), registration(2));
     const results = await applied.apply(sent(3, { session: 1, number: 1 }), sent(4, { session: 2, number: 1 }));
     assert.deepEqual(results, [{ count: 1 }, { count: 2 }]);
+    const retries = await applied.apply(sent(5, { session: 2, number: 1 }), sent(6, { session: 1, number: 1 }));
+    assert.deepEqual(retries, [{ count: 2 }, { count: 1 }]);
   });
 
   test('are not applied once the client has acknowledged their number', async () => {
