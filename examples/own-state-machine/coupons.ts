@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { SnapshotError, StorageError } from 'zlayer-consensus';
-import type { Commands, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus/ports';
+import type { Commands, SizedChecksum, SnapshotMeta, StateMachine, StateSnapshot } from 'zlayer-consensus/ports';
 
 export type Redemption = 'redeemed' | 'was redeemed before' | 'no such coupon';
 
@@ -52,9 +52,14 @@ export class Coupons implements StateMachine<number, Redemption, Coupons> {
       async *chunks() {
         for (let at = 0; at < bits.length; at += CHUNK_BYTES) yield bits.subarray(at, at + CHUNK_BYTES);
       },
-      checksum: () => ({ method: `${FORMAT} sha256`, value: createHash('sha256').update(bits).digest('hex') }),
       close: async () => undefined,
     };
+  }
+
+  /** Lets the nodes compare their states, and check the replay after a crash. */
+  async checksum(): Promise<SizedChecksum> {
+    const value = createHash('sha256').update(this.#bits).digest('hex');
+    return { method: `${FORMAT} sha256`, value, sizeBytes: this.#bits.length };
   }
 
   /** Replaces the state only after the whole snapshot has arrived. */

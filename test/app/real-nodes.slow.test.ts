@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { describe, type TestContext, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { appBuilder, reject } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
@@ -13,28 +13,21 @@ import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { failureOf, sameType } from './support.ts';
 
-/** Returns the options of nodes that log their warnings and errors to `lines`. They are shut down after the test. */
+/** Returns the options of silent nodes, which are shut down after the test. */
 async function setUp(t: TestContext, count = 1) {
   const directory = await mkdtemp(join(tmpdir(), 'zlayer-app-'));
   const peers = await freeAddresses(count);
-  const lines: string[] = [];
-  let onLine = (): void => undefined;
-  const log = (_fields: object, message: string): void => {
-    lines.push(message);
-    onLine();
-  };
-  const logger = { debug: () => undefined, info: () => undefined, warn: log, error: log };
+  const ignore = (): void => undefined;
+  const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   const nodes: ConsensusNode<unknown, unknown>[] = [];
   t.after(async () => {
     await Promise.all(nodes.map((node) => node.shutdown()));
     await rm(directory, { recursive: true });
   });
   const config = { ...REAL_TIME_CONFIG, minFreeDiskBytes: 0 };
-  const linesWith = (pattern: RegExp): string[] => lines.filter((line) => pattern.test(line));
   return {
     directory,
     peers,
-    linesWith,
     options: (id = 1) => ({
       id,
       address: peers[id - 1] ?? '',
@@ -48,11 +41,6 @@ async function setUp(t: TestContext, count = 1) {
       nodes.push(node);
       return node;
     },
-    logged: (pattern: RegExp) =>
-      new Promise<void>((resolve) => {
-        onLine = () => linesWith(pattern).length > 0 && resolve();
-        onLine();
-      }),
   };
 }
 
@@ -130,7 +118,7 @@ test('in LMDB a rejection rolls back, and timers, effects and keys survive a res
     queries: { all },
     effects: { mail },
   });
-  const { options, own, directory, linesWith } = await setUp(t);
+  const { options, own, directory } = await setUp(t);
   const start = () =>
     own(startNode({ ...options(), app: lmdbApp(definition, { directory: join(directory, 'state') }) }));
   const first = await start();
@@ -152,40 +140,4 @@ test('in LMDB a rejection rolls back, and timers, effects and keys survive a res
   const [letter] = await second.deadLetters.list();
   assert.equal(await second.deadLetters.retry(letter?.key ?? ''), true);
   assert.equal(await mailed.promise, 'good');
-  assert.deepEqual(linesWith(/differs between nodes/), []);
-});
-
-describe('a real node in development', () => {
-  const counter = (step: number) => ({
-    initialState: () => ({ total: 0 }),
-    apply: (state: { total: number }) => Object.assign(state, { total: state.total + step }).total,
-  });
-
-  test('reports a mistake without changing the outcome', async (t) => {
-    const { options, own, linesWith } = await setUp(t);
-    const apply = (state: unknown[]) => state.push(new URL('http://a'), Date.now(), Date.now());
-    const node = await own(startNode({ ...options(), initialState: (): unknown[] => [], apply }));
-    assert.equal(await node.propose(null), 3);
-    assert.deepEqual([linesWith(/called Date\.now/).length, linesWith(/instance of URL .* state\.0/).length], [1, 1]);
-  });
-
-  test('reports a replay whose results differ, at every restart', async (t) => {
-    const { options, own, linesWith } = await setUp(t);
-    const reports: number[] = [];
-    for (const step of [1, 1, 100, 100]) {
-      const node = await own(startNode({ ...options(), ...counter(step) }));
-      await node.propose(null);
-      await node.read(({ total }) => total);
-      await node.shutdown();
-      reports.push(linesWith(/different result here than it had before the restart/).length);
-    }
-    assert.deepEqual(reports, [0, 0, 1, 2]);
-  });
-
-  test('reports another node whose results differ', { timeout: 60_000 }, async (t) => {
-    const { options, own, logged } = await setUp(t, 2);
-    const nodes = await Promise.all([1, 2].map((id) => own(startNode({ ...options(id), ...counter(id) }))));
-    await nodes[0]?.propose(null);
-    await logged(/different result here than it had on node/);
-  });
 });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { crc32 } from 'node:zlib';
 import { type AppLimits, appBuilder, type CommandTaking, type When } from 'zlayer-consensus/app';
 import { NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import type { StateSnapshot } from 'zlayer-consensus/ports';
@@ -231,12 +232,20 @@ test('a snapshot of many timers does not pause commands, and is not changed by t
   const apply = (input: [number, number]) => {
     const queue = [{ request: { command: 'fill', input }, context }];
     const respond = (response: unknown) => assert.equal(response, undefined);
-    return stateMachine.apply({ next: () => queue.pop() ?? null, respond, applied, changedRecords: () => [] });
+    return stateMachine.apply({
+      next: () => queue.pop() ?? null,
+      respond,
+      applied,
+      changedRecords: () => [],
+      reportDifference: assert.fail,
+    });
   };
   const checksumOf = async (snapshot: StateSnapshot) => {
-    for await (const _chunk of snapshot.chunks()) {
+    let crc = 0;
+    for await (const chunk of snapshot.chunks()) {
+      crc = crc32(chunk, crc);
     }
-    return snapshot.checksum?.();
+    return crc;
   };
   // More rows than a snapshot would copy without pausing.
   await apply([51_000, 1]);

@@ -22,6 +22,7 @@ export { ServiceCounters } from './adapters/network/http/server-stream.ts';
 export { TlsRotation } from './adapters/network/http/tls.ts';
 export type { CallPacket, MessagePacket, SendResult } from './adapters/network/memory/mem-router.ts';
 export { MemRouter } from './adapters/network/memory/mem-router.ts';
+export { hashOfValue } from './adapters/storage/memory/value-hash.ts';
 export { decodeHighWaterMark, HIGH_WATER_NAME } from './adapters/storage/wal/high-water-mark.ts';
 export {
   BATCH_HEADER_BYTES,

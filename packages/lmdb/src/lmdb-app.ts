@@ -12,7 +12,7 @@ import type { StateReadTransaction, StateTransaction } from './state-transaction
 export interface LmdbAppOptions
   extends Omit<
     LmdbStateMachineOptions<unknown, unknown>,
-    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors'
+    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors' | 'uncomparedTables'
   > {}
 
 /**
@@ -33,16 +33,18 @@ export function lmdbApp<Commands, Queries>(
     versions: _c,
     migrations: _d,
     fatalApplyErrors: _e,
+    uncomparedTables: _f,
     ...rules
   } = LMDB_STATE_MACHINE_OPTIONS;
   checkOptions('lmdbApp', options, rules);
-  return app.storedIn(({ apply, validate, versions, migrations }) => {
+  return app.storedIn(({ apply, validate, versions, migrations, uncomparedTables }) => {
     const machine = new LmdbStateMachine<unknown, unknown>({
       ...options,
       apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
       validate,
       versions,
       migrations,
+      uncomparedTables: uncomparedTables.map(byKey),
     });
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),

@@ -21,6 +21,7 @@ import type {
   Command,
   Commands,
   RequestVersions,
+  SizedChecksum,
   SnapshotFormat,
   SnapshotMeta,
   StateMachine,
@@ -34,8 +35,8 @@ import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory'
 import { ChangeLayer } from './change-layer.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
-import { RECORDS } from './state-key.ts';
-import { checksumOfRows, DISCARD_TARGET, restoreState } from './state-snapshot.ts';
+import { RECORDS, tablePrefix } from './state-key.ts';
+import { DISCARD_TARGET, restoreState } from './state-snapshot.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
 import {
   runRead,
@@ -90,7 +91,6 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       checkFormat(codecId);
       await restoreState(DISCARD_TARGET, { meta, chunks, check: () => void this.#checkOpen('verify') });
     },
-    checksumOf: (_codecId, chunks) => checksumOfRows(chunks),
   };
   readonly #options: LmdbStateMachineOptions<Request, Response>;
   /** True from the call of `open` until it fails or `close` is called. */
@@ -203,6 +203,21 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return await this.#checkUsable('snapshot').store.view();
   }
 
+  /** Computes a checksum of the keys and the decoded values of all rows, including those that are not written yet. */
+  async checksum(): Promise<SizedChecksum> {
+    const { uncomparedTables = [] } = this.#options;
+    return await this.#checkUsable('checksum').store.checksum(uncomparedTables.map(tablePrefix));
+  }
+
+  /** Keeps up to 64 MiB of changes in memory until the returned function is called. `close` drops them. */
+  holdWrites(): () => void {
+    const { store } = this.#checkOpen('holdWrites');
+    store.isHeld = true;
+    return () => {
+      store.isHeld = false;
+    };
+  }
+
   /**
    * Replaces the state with that of a snapshot, atomically and durably.
    * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
@@ -309,8 +324,8 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
   }
 
   /**
-   * Adds the changes of one command to `changes`, all or none. An error of the application becomes the result; any error
-   * thrown stops the node.
+   * Adds the changes of one command to `changes`, all or none. An error of the application becomes the result; any
+   * error thrown stops the node.
    */
   #execute(store: StateRows, changes: ChangeLayer, { request, context }: Command<Request>): Response | FailedRequest {
     const { apply, migrations, fatalApplyErrors = false } = this.#options;
@@ -391,7 +406,9 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       for (const each of [store, ...retired.keys()]) {
         each.closeViews();
       }
-      await store.flush();
+      if (!store.isHeld) {
+        await store.flush();
+      }
     } finally {
       await store.retire(new StorageError('the state machine was closed'));
       await directory.close();
@@ -462,6 +479,8 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
   readonly fatalApplyErrors?: boolean;
   /** Called after each LMDB transaction with its duration in milliseconds, for metrics. It must not throw. */
   readonly onWrite?: ((durationMs: number) => void) | undefined;
+  /** The tables that the checksum does not cover. @internal */
+  readonly uncomparedTables?: readonly string[];
 }
 
 export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
@@ -473,4 +492,5 @@ export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unk
   migrations: true,
   fatalApplyErrors: BOOLEAN,
   onWrite: SYNC_FUNCTION,
+  uncomparedTables: true,
 };

@@ -85,11 +85,6 @@ export function encodeFrame(frame: SnapshotFrame): Uint8Array {
   return bytes;
 }
 
-/** The row data of an encoded frame, without the framing, which depends on how the rows are grouped. */
-export function rowBytesOf(frame: Uint8Array): Uint8Array {
-  return frame.subarray(FRAME_HEADER_BYTES + 1);
-}
-
 /**
  * Decodes frames from chunks of any size.
  * @throws SnapshotError if the data is corrupt or truncated

@@ -2,8 +2,8 @@
 
 import type { Transaction } from 'lmdb';
 import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
-import { backgroundTimers, crcOf, hex } from 'zlayer-consensus/internal';
-import type { AppliedState, ContentChecksum, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
+import { backgroundTimers, hashOfValue, hex, ValueCodec } from 'zlayer-consensus/internal';
+import type { AppliedState, SizedChecksum, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
 import {
   corruptSnapshot,
   decodeFrames,
@@ -11,15 +11,21 @@ import {
   FRAME_BYTES,
   frameBytesOf,
   LMDB_STATE_CODEC_ID,
-  rowBytesOf,
   type SnapshotFrame,
 } from './snapshot-format.ts';
-import type { Row } from './sorted-changes.ts';
+import { mergedRows, type Row, type RowChange } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
 import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
 
 /** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;
+
+const CHECKSUM_METHOD = 'zlayer-lmdb-values/1';
+
+/** A checksum yields to the event loop after this many bytes, which take 1 to 2 ms if the rows are small. */
+const CHECKSUM_SLICE_BYTES = 16 * 1024;
+
+const values = new ValueCodec('value');
 
 /**
  * A snapshot that streams from an LMDB read transaction while writes continue. LMDB does not reuse freed pages while
@@ -32,8 +38,6 @@ export class StateView implements StateSnapshot {
   readonly #onReleased: () => void;
   #pinned: Transaction | null;
   #isStarted = false;
-  /** The CRC-32 of the rows read so far, excluding the framing. */
-  #rowsCrc = 0;
 
   constructor(environment: StateEnvironment, onReleased: () => void) {
     const pinned = environment.pin();
@@ -60,26 +64,35 @@ export class StateView implements StateSnapshot {
     this.#isStarted = true;
     yield encodeFrame({ type: 'header', index: this.applied.lastApplied.index, timeMs: this.applied.lastTimeMs });
     let rowCount = 0;
-    let range: RowRange = ALL_ROWS;
-    for (;;) {
-      const rows = this.#nextRows(range);
-      const last = rows.at(-1);
-      if (last === undefined) {
-        break;
-      }
+    for (const rows of this.#pages()) {
       rowCount += rows.length;
-      range = { ...range, from: last[0], isAfterFrom: true };
-      const frame = encodeFrame({ type: 'rows', rows });
-      this.#rowsCrc = crcOf([rowBytesOf(frame)], this.#rowsCrc);
-      yield* chunksOf(frame);
+      yield* chunksOf(encodeFrame({ type: 'rows', rows }));
       // Yield to the event loop, because the consumer may never wait for I/O itself.
       await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
     yield encodeFrame({ type: 'end', rowCount });
   }
 
-  checksum(): ContentChecksum {
-    return { method: this.codecId, value: hex(this.#rowsCrc) };
+  /**
+   * Hashes the decoded rows, so that the order of a value's properties makes no difference.
+   * @param changes The changes that override the rows of this view, as sources for `mergedRows`.
+   * @param skipped The key prefixes of the rows to leave out.
+   */
+  async hashRows(changes: readonly Iterator<RowChange, unknown>[], skipped: readonly RowKey[]): Promise<SizedChecksum> {
+    let [hash, sizeBytes, sliceBytes] = [0, 0, 0];
+    for (const row of mergedRows([...changes, this.#rows()], false)) {
+      const [key, value] = row;
+      if (!skipped.some((prefix) => key.startsWith(prefix))) {
+        hash = hashOfValue([hash, key, values.decode(value)]);
+        sizeBytes += value.byteLength;
+      }
+      sliceBytes += frameBytesOf(row);
+      if (sliceBytes >= CHECKSUM_SLICE_BYTES) {
+        sliceBytes = 0;
+        await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
+      }
+    }
+    return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes };
   }
 
   async close(): Promise<void> {
@@ -95,6 +108,26 @@ export class StateView implements StateSnapshot {
     this.#pinned = null;
     pinned.done();
     this.#onReleased();
+  }
+
+  *#rows(): Generator<Row, void> {
+    for (const rows of this.#pages()) {
+      yield* rows;
+    }
+  }
+
+  /** Yields all rows, in groups that fill one frame. */
+  *#pages(): Generator<readonly Row[], void> {
+    let range: RowRange = ALL_ROWS;
+    for (;;) {
+      const rows = this.#nextRows(range);
+      const last = rows.at(-1);
+      if (last === undefined) {
+        return;
+      }
+      range = { ...range, from: last[0], isAfterFrom: true };
+      yield rows;
+    }
   }
 
   /** Reads the rows for one frame. No cursor stays open between calls. */
@@ -117,15 +150,6 @@ export class StateView implements StateSnapshot {
     }
     return this.#pinned;
   }
-}
-
-/** Recomputes `StateView.checksum` from the chunks of a snapshot. */
-export async function checksumOfRows(chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum> {
-  let crc = 0;
-  for await (const frame of decodeFrames(chunks)) {
-    crc = frame.type === 'rows' ? crcOf([rowBytesOf(encodeFrame(frame))], crc) : crc;
-  }
-  return { method: LMDB_STATE_CODEC_ID, value: hex(crc) };
 }
 
 function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void> {

@@ -2,12 +2,12 @@
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/internal';
-import type { AppliedState, StateRecord } from 'zlayer-consensus/ports';
+import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import { RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
+import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
 import { StateView } from './state-snapshot.ts';
 import type { StateRows } from './state-transaction.ts';
 
@@ -16,6 +16,12 @@ const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 2048, bytes: 2 * 102
 
 /** While a write is in flight, applies pause when the pending changes reach either of these limits. */
 const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
+
+/**
+ * While writes are held, one still starts at this size. A crash loses far less, so a replay that reaches it is applying
+ * entries for the first time, and there may be more of them than fit in memory.
+ */
+const HELD_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
  * Buffers changes in memory and writes them in large batches. Each batch is one LMDB transaction that includes the
@@ -38,6 +44,8 @@ const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  */
 export class StateStore implements StateRows {
   readonly environment: StateEnvironment;
+  /** See `StateMachine.holdWrites`. `flush` still writes. */
+  isHeld = false;
   readonly #onWriteEnd: (durationMs: number) => void;
   readonly #views = new Set<StateView>();
   readonly #removed = new RemovedRuns();
@@ -145,6 +153,21 @@ export class StateStore implements StateRows {
   /** Flushes, then returns a view that includes at least everything applied before the call. */
   async view(): Promise<StateView> {
     await this.flush();
+    return this.#openView();
+  }
+
+  /** Computes the checksum of everything applied so far, without writing it. See `StateView.hashRows`. */
+  async checksum(skipped: readonly RowKey[]): Promise<SizedChecksum> {
+    const changes = [...this.#pending.sources(ALL_ROWS), ...(this.#writing?.sources(ALL_ROWS) ?? [])];
+    const view = this.#openView();
+    try {
+      return await view.hashRows(changes, [RECORDS, ...skipped]);
+    } finally {
+      view.invalidate();
+    }
+  }
+
+  #openView(): StateView {
     this.check();
     const view = new StateView(this.environment, () => {
       this.#views.delete(view);
@@ -187,7 +210,8 @@ export class StateStore implements StateRows {
 
   #writeIfFull(): void {
     const entries = this.#applied.lastApplied.index - this.#written.lastApplied.index;
-    if (entries >= WRITE_AFTER.entries || exceeds(this.#pending, WRITE_AFTER)) {
+    const isFull = entries >= WRITE_AFTER.entries || exceeds(this.#pending, WRITE_AFTER);
+    if (this.isHeld ? this.#pending.sizeBytes >= HELD_BYTES_MAX : isFull) {
       this.#startWrite();
     }
   }

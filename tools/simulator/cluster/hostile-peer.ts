@@ -128,6 +128,7 @@ export class HostilePeer {
       drain: 'none',
       checksums: [],
       divergedFrom: null,
+      needsRestart: false,
     };
     const request = random.pick<PeerRequest>([
       encodeRequest('propose', { payload: wrapPlain(unknownRequest(random)) }, 1000),

@@ -1,7 +1,11 @@
 /** One node of a simulated cluster: a machine with a disk and at most one running process. */
 
 import type { ConsensusConfig } from '../../../packages/consensus/src/base/config.ts';
-import { CorruptionError } from '../../../packages/consensus/src/base/errors.ts';
+import {
+  ACCEPT_REPLAY_VARIABLE,
+  CorruptionError,
+  ReplayDiffersError,
+} from '../../../packages/consensus/src/base/errors.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Leader } from '../../../packages/consensus/src/core/leader/leader.ts';
@@ -88,6 +92,10 @@ export class SimNode implements NodeView {
   #tailLosses = 0;
   #hasHadFailedWrite = false;
   #hasReplacedDisk = false;
+  /** True if the state of an earlier process had diverged, so that a replay may differ from it. */
+  #hasDiverged = false;
+  /** The value that accepts the last replay that was refused. */
+  #override = '';
   /** Acknowledged entries were lost. `hidden`: the node has not had the chance to notice yet. */
   #loss: 'none' | 'hidden' | 'revealed' = 'none';
   readonly #onEnd = new Set<() => void>();
@@ -201,6 +209,11 @@ export class SimNode implements NodeView {
   /** The instance ID that the running node reports. */
   get instanceId(): string | null {
     return this.#node?.metrics().instanceId ?? null;
+  }
+
+  /** True if the state has diverged for the second time, so that the node waits for an operator. */
+  get needsRestart(): boolean {
+    return this.#node?.raft.runtime.reporter.report().needsRestart === true;
   }
 
   /** Calls `listener` once when the process ends. Returns a function that removes the listener. */
@@ -372,6 +385,8 @@ export class SimNode implements NodeView {
     });
     this.#transport = transport;
     this.#stateMachine = stateMachine;
+    // The node reads the variable before it performs any I/O, and thus before another node can start.
+    globalThis.process.env[ACCEPT_REPLAY_VARIABLE] = this.#override;
     new ConsensusNodeBuilder<KvRequest, KvResponse>(this.id, addr)
       .withConfig(drawConfig(this.#random.fork(`config-${this.#incarnation}`)))
       .withCodec(kvCodec)
@@ -439,6 +454,13 @@ export class SimNode implements NodeView {
 
   #onStopped(error: unknown): void {
     const { trace, onFailed } = this.#deps;
+    if (error instanceof ReplayDiffersError && this.#hasDiverged) {
+      trace.line(this.id, `is refused, and starts with the override ${error.override}`);
+      this.#override = error.override;
+      this.#end('down');
+      this.start();
+      return;
+    }
     trace.note(14, this.id, this.#incarnation);
     if (trace.isOn) {
       trace.line(this.id, `stops: ${error instanceof Error ? error.message : String(error)}`);
@@ -455,6 +477,7 @@ export class SimNode implements NodeView {
 
   #end(status: 'down' | 'failed'): void {
     this.#lastMembership = this.lastMembership;
+    this.#hasDiverged ||= (this.#stateMachine?.divergence ?? null) !== null;
     this.#hasHadFailedWrite ||= this.#disk.conditions.failures > 0;
     this.#process?.kill();
     this.#transport?.crash();

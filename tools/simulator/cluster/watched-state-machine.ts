@@ -6,6 +6,7 @@ import type {
   AppliedState,
   Command,
   Commands,
+  SizedChecksum,
   SnapshotFormat,
   StateMachine,
   StateRecord,
@@ -68,6 +69,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   readonly isDurable: boolean;
   readonly records?: () => Iterable<StateRecord>;
   readonly snapshotFormat: SnapshotFormat;
+  readonly checksum?: () => Promise<SizedChecksum>;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;
@@ -80,6 +82,9 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     this.isDurable = inner.isDurable;
     if (inner.records !== undefined) {
       this.records = () => inner.records?.() ?? [];
+    }
+    if (inner.checksum !== undefined) {
+      this.checksum = inner.checksum.bind(inner);
     }
     this.snapshotFormat = inner.snapshotFormat ?? {};
     this.#inner = inner;
@@ -213,6 +218,10 @@ class CommandGroup implements KvCommands {
       const applied = { entry: this.#current, response: response instanceof FailedRequest ? THREW : response };
       this.executed.set(this.#current.logId.index, applied);
     }
+  }
+
+  reportDifference(description: string): void {
+    this.#commands.reportDifference(description);
   }
 
   changedRecords(): Iterable<StateRecord> {

@@ -5,7 +5,7 @@ import { FailedRequest } from '../../../packages/consensus/src/base/ports/apply-
 import type {
   AppliedState,
   Commands,
-  SnapshotFormat,
+  SizedChecksum,
   StateMachine,
   StateRecord,
   StateSnapshot,
@@ -40,15 +40,6 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 
 export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable = true;
-  readonly snapshotFormat: SnapshotFormat = {
-    checksumOf: async (codecId, chunks) => {
-      let crc = 0;
-      for await (const chunk of chunks) {
-        crc = crcOf([chunk], crc);
-      }
-      return { method: codecId, value: hex(crc) };
-    },
-  };
   readonly #disk: StateDisk<KvState>;
   #state: KvState = new Map();
 
@@ -95,9 +86,14 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
     return {
       codecId: CODEC_ID,
       chunks: () => inChunks(bytes),
-      checksum: () => ({ method: CODEC_ID, value: hex(crcOf([bytes])) }),
       close: async () => undefined,
     };
+  }
+
+  async checksum(): Promise<SizedChecksum> {
+    const rows = [...this.#state].filter(([key]) => !key.startsWith(RECORD_KEY)).sort(([a], [b]) => (a < b ? -1 : 1));
+    const bytes = new TextEncoder().encode(JSON.stringify(rows));
+    return { method: CODEC_ID, value: hex(crcOf([bytes])), sizeBytes: bytes.byteLength };
   }
 
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {

@@ -20,9 +20,9 @@ export const HEALED_LIMITS: Readonly<{ elect: number; repair: number; converge: 
     serve: 20,
   });
 
-/** With a longer snapshot interval, reaching a state comparison takes too many writes. */
-const COMPARED_INTERVAL_MAX = 100;
-/** Number of comparisons that may be inconclusive, for example because a node has just built its own snapshot. */
+/** An idle node computes its checksum within this time. */
+const CHECKSUM_MS = 1000;
+/** Number of comparisons that may be inconclusive, for example because a node has just received a snapshot. */
 const COMPARED_TIMES = 5;
 
 /** A liveness property did not hold in time. */
@@ -65,12 +65,12 @@ export class HealedPhase {
     await this.#until('settles all calls', callLimit, () => !operator.isBusy && calls.openCount === 0);
     await this.#until('converges', HEALED_LIMITS.converge, () => this.#hasConverged());
     this.#compareStates();
+    await this.#findWrongStates();
     for (const node of this.#members()) {
       await this.#serve(node);
     }
     await this.#until('converges again', HEALED_LIMITS.converge, () => this.#hasConverged());
     this.#compareStates();
-    await this.#findWrongStates();
     cluster.board.ended();
   }
 
@@ -137,15 +137,11 @@ export class HealedPhase {
   }
 
   /**
-   * A diverged state must be detected and replaced at the next common snapshot, if a majority agrees on one state. The
+   * A diverged state must be detected and replaced after the next write, if a majority agrees on one state. The
    * majority may be the diverged state, because a leader may have sent it out before the divergence was detected.
    */
   async #findWrongStates(): Promise<void> {
     const { cluster, calls } = this.#deps;
-    const interval = cluster.settings.config.snapshotLogsSinceLast ?? 0;
-    if (interval === 0 || interval > COMPARED_INTERVAL_MAX) {
-      return;
-    }
     const plan = { client: 0, timeoutMs: HEALED_LIMITS.serve * this.#unitMs, abortAfterMs: null };
     const request = { operation: 'set', key: 'rz', value: 0, expected: null, padding: 0 } as const;
     for (let written = 0; this.#hasMinority(); written += 1) {
@@ -157,10 +153,8 @@ export class HealedPhase {
       }
       // A lagging node may receive the leader's state in a snapshot, and then has nothing to compare.
       await this.#until('converges once more', HEALED_LIMITS.converge, () => this.#hasConverged());
-      if (written % interval === 0) {
-        await cluster.after(3 * this.#unitMs);
-      }
-      if (written > COMPARED_TIMES * interval) {
+      await cluster.after(CHECKSUM_MS + 3 * this.#unitMs);
+      if (written >= COMPARED_TIMES) {
         throw new LivenessFailure('finds wrong states', `not within ${written} entries\n${cluster.describe()}`);
       }
     }
@@ -189,12 +183,7 @@ export class HealedPhase {
     const plan = { client: 0, timeoutMs: HEALED_LIMITS.serve * this.#unitMs, abortAfterMs: null };
     const value = node.id;
     const request = { operation: 'set', key: 'rz', value, expected: null, padding: 0 } as const;
-    const mayHandOver = this.#hasMinority();
-    let written = await this.#finished(calls.write(node, request, plan), cluster);
-    if (mayHandOver && written.error === 'INDETERMINATE') {
-      // The leader found that its own state had diverged, and stepped down. This may happen once.
-      written = await this.#finished(calls.write(node, request, plan), cluster);
-    }
+    const written = await this.#finished(calls.write(node, request, plan), cluster);
     if (written.outcome !== 'ok') {
       throw new LivenessFailure('serves', `a write on node ${node.id} fails with ${written.error}`);
     }

@@ -103,11 +103,18 @@ export class Director {
     cluster.timeline.after(random.between(0, 3 * unitMs), () => node.start());
   }
 
-  /** Repairs a node that lost its data while it was being added, and has become a member since. */
+  /**
+   * Repairs a node that lost its data while it was being added, and has become a member since. Restarts one whose state
+   * has diverged twice.
+   */
   repairOverlooked(): void {
     const { cluster, operator } = this.#deps;
     const members = cluster.membership()?.nodes;
     for (const node of cluster.nodes) {
+      if (node.needsRestart) {
+        node.crash();
+        node.start();
+      }
       const known = members?.get(node.id)?.instanceId ?? null;
       const isOther = known !== null && node.instanceId !== null && node.instanceId !== known;
       if (isOther && !cluster.lost.has(node)) {

@@ -40,6 +40,7 @@ export const ERROR_CODES = {
   STORAGE: 'never',
   CORRUPTION: 'never',
   IDENTITY: 'never',
+  REPLAY_DIFFERS: 'never',
   SNAPSHOT: 'safe',
   FATAL: 'safe',
   STOPPED: 'safe',
@@ -489,6 +490,32 @@ export class IdentityError extends ConsensusError {
   constructor(message: string, reason: IdentityError['reason'] = null) {
     super('IDENTITY', message);
     this.reason = reason;
+  }
+}
+
+/** The environment variable that lists the accepted replays. See `ReplayDiffersError`. */
+export const ACCEPT_REPLAY_VARIABLE = 'ZLAYER_ACCEPT_REPLAY';
+
+/**
+ * The node does not start, because replaying its log does not reproduce what its previous process did. Either the
+ * application has changed, or `apply` is not deterministic. The node's data is unchanged. See docs/guide/deploying.md.
+ */
+export class ReplayDiffersError extends ConsensusError {
+  /** The entry at which the difference was seen. It may have arisen earlier in the replay. */
+  readonly logId: LogId;
+  /** The value of the environment variable `ZLAYER_ACCEPT_REPLAY` that accepts this replay, and no other. */
+  readonly override: string;
+
+  constructor(nodeId: NodeId, logId: LogId, details: { readonly description: string; readonly override: string }) {
+    super(
+      'REPLAY_DIFFERS',
+      `node ${nodeId} does not start, because the replay of its log differs at entry ${logId.term}:${logId.index}: ` +
+        `${details.description}. The application has changed, or apply is not deterministic. The data is unchanged. ` +
+        'Start the previous release and stop it gracefully, or replace this node, or accept the result of this replay ' +
+        `by starting with the environment variable ${ACCEPT_REPLAY_VARIABLE}=${details.override}`,
+    );
+    this.logId = logId;
+    this.override = details.override;
   }
 }
 

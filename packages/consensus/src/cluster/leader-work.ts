@@ -6,7 +6,8 @@ import type { Group } from '../engine/group.ts';
 
 /**
  * - `leading`: work may start. This leader has applied everything that earlier leaders committed.
- * - `pausing`: work may finish, but none may start. The leader is new, is handing over, or has no contact with a quorum.
+ * - `pausing`: work may finish, but none may start. The leader is new, is handing over, has diverged, or has no
+ *   contact with a quorum.
  * - `following`: this node is not the leader, or has stopped.
  */
 export type LeaderPhase = 'leading' | 'pausing' | 'following';
@@ -48,7 +49,7 @@ export class LeaderWork {
     }
     const nowMs = clock.nowMs();
     const hasContact = nowMs - (core.quorumContactMs(nowMs) ?? -Infinity) < config.electionTimeoutMinMs;
-    const isCurrent = group.applyQueue.applied.term === core.term;
+    const isCurrent = group.applyQueue.applied.term === core.term && !group.applyQueue.isStateWrong;
     return hasContact && isCurrent && this.#handovers === 0 && core.transferTarget === null ? 'leading' : 'pausing';
   }
 

@@ -2,10 +2,12 @@
  * Detects a node whose state differs from the others' although it applied the same entries. Typical causes are an
  * `apply` that depends on more than its arguments, a Node.js release that computes differently, and corrupt memory.
  *
- * All nodes build snapshots at the same indexes and include the checksum in their `NodeReport`. The leader responds with
- * the checksum on which a majority agrees. A node that disagrees with the majority is not ready, sends no snapshots,
- * gives up leadership (see `electionPriority`), and has its state replaced by the leader's. Without a majority it is
- * unknown which state is correct, so the leader only emits a `states-differ` event.
+ * All nodes compute checksums at the same positions (`checksum-scheduler.ts`) and include them in their `NodeReport`.
+ * The leader responds with the checksum on which a majority agrees. A node that disagrees with the majority answers no
+ * reads or writes, sends no snapshots, gives up leadership (see `electionPriority`), and has its state replaced by the
+ * leader's. If it diverges again, the cause is its code and another repair would not last, so it waits for a restart.
+ * It still votes and stores entries. Without a majority it is unknown which state is correct, so all nodes only report
+ * a warning.
  *
  * A leader sends its state only if that is known to match the majority's. Otherwise it transfers leadership to a voter
  * that was part of the majority (see `findRepairingVoter`).
@@ -13,28 +15,33 @@
 
 import { callAll } from '../base/call-all.ts';
 import type { Environment } from '../base/environment.ts';
-import { SnapshotError } from '../base/errors.ts';
-import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
-import { type NodeReport, RETAINED_CHECKSUMS } from '../codec/rpc/node-report.ts';
+import { type NodeReport, RETAINED_CHECKSUMS, type ReportResponse } from '../codec/rpc/node-report.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
-import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
+import type { ChecksumScheduler } from '../engine/apply/checksum-scheduler.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
 import type { SnapshotSender } from '../engine/snapshot/snapshot-sender.ts';
 import type { ClusterView } from './cluster-view.ts';
 
+const ADVICE =
+  'Check that apply depends only on its arguments, and that no release has changed it without a new version: see ' +
+  'docs/guide/deploying.md';
+
 export interface StateCheckDeps {
   readonly group: Group;
   readonly health: Health;
-  readonly snapshotStore: SnapshotStore;
-  readonly stateMachine: Pick<ReplicatedState, 'checksumOf'>;
+  readonly checksums: ChecksumScheduler;
+  /** The number of repairs after which a node that diverges again waits for a restart. */
+  readonly repairsMax: number;
 }
 
 /** Sends this leader's state to a member whose own has diverged. */
 export type StateSender = Pick<SnapshotSender, 'sendState'>;
+
+type Verdict = Pick<ReportResponse, 'majority' | 'isSplit'>;
 
 export class StateCheck {
   readonly #env: Environment;
@@ -45,16 +52,19 @@ export class StateCheck {
   /** The latest position at which this node agreed with the majority, since its state was last replaced. */
   #agreedAt: LogId = NO_LOG_ID;
   #divergedFrom: StateChecksum | null = null;
-  /** For a member that reported before a majority existed, and whose next report is about a newer snapshot. */
+  /** For a member that reported before a majority existed, and whose next report is about a later position. */
   #lastMajority: StateChecksum | null = null;
   /** The position and node count of the last `states-differ` event. */
   #lastEvent: { readonly index: LogIndex; readonly nodeCount: number } = { index: 0, nodeCount: 0 };
-  /** The last stored snapshot that was read in order to recompute its checksum. */
-  #verifiedSnapshotId: string | null = null;
+  /** On the leader: since when the states have differed without a majority; `null` if they do not. */
+  #splitSinceMs: number | null = null;
+  #repairs = 0;
+  #hasLoggedDifference = false;
 
   constructor(env: Environment, deps: StateCheckDeps) {
     this.#env = env;
     this.#deps = deps;
+    deps.checksums.onChecksum = (checksum) => this.onChecksum(checksum);
   }
 
   /** See `NodeReport.checksums`. */
@@ -65,6 +75,11 @@ export class StateCheck {
   /** See `NodeReport.divergedFrom`. */
   get divergedFrom(): StateChecksum | null {
     return this.#divergedFrom;
+  }
+
+  /** See `NodeReport.needsRestart`. */
+  get needsRestart(): boolean {
+    return this.#divergedFrom !== null && this.#repairs >= this.#deps.repairsMax;
   }
 
   /** True while this node's latest checksum has not been confirmed by a majority, or its state has diverged. */
@@ -78,83 +93,85 @@ export class StateCheck {
     this.#listeners.push(listener);
   }
 
-  /** Records the checksum of a snapshot at an index at which all nodes build one. */
-  onBuilt(checksum: StateChecksum): void {
+  onChecksum(checksum: StateChecksum): void {
     this.#checksums = [...this.#checksums, checksum].slice(-RETAINED_CHECKSUMS);
     callAll(this.#listeners);
   }
 
   /** Called after a leader's snapshot has replaced this node's state. That leader may have diverged unnoticed. */
   onReplaced(): void {
+    const { nodeId } = this.#env;
+    const { group, health, checksums } = this.#deps;
     this.#checksums = [];
     this.#agreedAt = NO_LOG_ID;
-    if (this.#divergedFrom !== null) {
+    if (this.#divergedFrom !== null && !this.needsRestart) {
+      const cause = `it differed from the majority's after entry ${format(this.#divergedFrom.at)}`;
       this.#divergedFrom = null;
-      this.#deps.group.applyQueue.isStateWrong = false;
-      this.#deps.health.withdraw('STATE_DIVERGED');
+      this.#repairs += 1;
+      group.applyQueue.isStateWrong = false;
+      health.withdraw('STATE_DIVERGED');
+      health.state('STATE_REPAIRED', `the state of node ${nodeId} was replaced, because ${cause}. ${ADVICE}`);
     }
+    checksums.discard();
     callAll(this.#listeners);
   }
 
-  /** Compares the majority's checksum with this node's at the same position, if it has one. */
-  compareWith(majority: StateChecksum | null): void {
+  /** See `Commands.reportDifference`. Whether this node is the one that is wrong is left to the comparison. */
+  onReportedDifference(at: LogId, description: string): void {
+    const { nodeId, logger } = this.#env;
+    if (!this.#hasLoggedDifference) {
+      this.#hasLoggedDifference = true;
+      logger.error(
+        { nodeId },
+        `this release differs from the one that wrote entry ${format(at)}: ${description}. ${ADVICE}`,
+      );
+    }
+  }
+
+  /** Acts on the leader's comparison. */
+  onComparison({ majority, isSplit }: Verdict): void {
+    const { nodeId } = this.#env;
+    const { health } = this.#deps;
+    if (isSplit) {
+      const problem = 'the nodes have different states and no majority agrees';
+      health.state('STATES_DIFFER', `${problem}, so node ${nodeId} keeps serving a state that may be wrong. ${ADVICE}`);
+    } else {
+      health.withdraw('STATES_DIFFER');
+    }
     const own = majority === null ? undefined : this.#comparableTo(majority);
     if (majority === null || own === undefined || this.#divergedFrom !== null) {
       return;
     }
     if (own.value === majority.value) {
       this.#noteAgreement(own.at);
-      return;
+    } else {
+      this.#onDiverged(own, majority);
     }
-    const { nodeId } = this.#env;
-    const { group, health } = this.#deps;
-    this.#divergedFrom = majority;
-    group.applyQueue.isStateWrong = true;
-    const history =
-      this.#agreedAt.index === 0 ? 'was never compared before' : `last matched after ${format(this.#agreedAt)}`;
-    health.state(
-      'STATE_DIVERGED',
-      `the state of node ${nodeId} after entry ${format(own.at)} differs from the majority's (checksum ${own.value} ` +
-        `instead of ${majority.value}); it ${history}. The leader's state will replace it. Check that apply depends only ` +
-        'on its arguments, and that all nodes run the same releases of Node.js and of your program',
-    );
-    callAll(this.#listeners);
   }
 
-  /** On the leader: compares its own latest checksum with those that the members have reported. */
+  /** On the leader: compares its own checksums with those that the members have reported. */
   compareOwn(view: ClusterView): void {
-    const checksum = this.checksums.at(-1);
-    if (checksum !== undefined) {
-      this.compareWith(this.#majorityAt(checksum.at, view));
-    }
+    this.onComparison(this.#compare(this.checksums, view));
   }
 
-  /** On the leader: repairs a diverged member, or returns the majority's checksum for the sender to compare with. */
+  /** On the leader: repairs a diverged member, and returns the majority's checksum for the sender to compare with. */
   handleReport(
     from: NodeId,
-    { checksums, divergedFrom }: NodeReport,
+    { checksums, divergedFrom, needsRestart }: NodeReport,
     view: ClusterView,
     sender: StateSender,
-  ): StateChecksum | null {
-    const checksum = checksums.at(-1);
-    if (checksum !== undefined) {
-      const majority = this.#majorityAt(checksum.at, view);
-      this.compareWith(majority);
-      return majority ?? this.#lastMajority;
+  ): Verdict {
+    const { majority, isSplit } = this.#compare(checksums, view);
+    this.onComparison({ majority, isSplit });
+    if (
+      divergedFrom !== null &&
+      !needsRestart &&
+      this.#divergedFrom === null &&
+      this.mayRepair(from, divergedFrom, view)
+    ) {
+      sender.sendState(from, this.#deps.group.status.term, divergedFrom.at.index);
     }
-    if (divergedFrom === null || this.#divergedFrom !== null) {
-      return null;
-    }
-    if (this.mayRepair(from, divergedFrom, view)) {
-      sender.sendState(from, this.#deps.group.status.term);
-    } else {
-      // The member repeats its report. If the snapshot cannot be read, the next comparison decides.
-      this.#verifyStoredSnapshot(divergedFrom).catch((cause: unknown) => {
-        const error = new SnapshotError("cannot read this node's snapshot to verify it before a repair", cause);
-        this.#env.events.emit({ type: 'snapshot-failed', peer: from, error });
-      });
-    }
-    return null;
+    return { majority: majority ?? this.#lastMajority, isSplit };
   }
 
   /** Returns true if this leader's state may replace that of a member which disagreed with `majority`. */
@@ -170,25 +187,23 @@ export class StateCheck {
     return own === undefined && mayRepairUnverified(view, diverged, majority.at);
   }
 
-  /** The stored snapshot can prove this node correct, but never incorrect, because another node may have built it. */
-  async #verifyStoredSnapshot({ at, method, value }: StateChecksum): Promise<void> {
-    const { snapshotStore, stateMachine } = this.#deps;
-    const reader = await snapshotStore.latest();
-    if (reader === null) {
-      return;
-    }
-    try {
-      const { meta, codecId } = reader.snapshot;
-      if (isSameLogId(meta.lastLogId, at) && meta.id !== this.#verifiedSnapshotId) {
-        this.#verifiedSnapshotId = meta.id;
-        const own = await stateMachine.checksumOf(codecId, reader.chunks(0));
-        if (own?.method === method && own.value === value) {
-          this.#noteAgreement(at);
-        }
-      }
-    } finally {
-      await reader.close();
-    }
+  #onDiverged(own: StateChecksum, majority: StateChecksum): void {
+    const { nodeId } = this.#env;
+    const { group, health, checksums } = this.#deps;
+    this.#divergedFrom = majority;
+    group.applyQueue.isStateWrong = true;
+    const history =
+      this.#agreedAt.index === 0 ? 'was never compared before' : `last matched after ${format(this.#agreedAt)}`;
+    const remedy = this.needsRestart
+      ? 'It has been repaired once already, so the node serves nothing until it is restarted'
+      : "The leader's state will replace it";
+    health.state(
+      'STATE_DIVERGED',
+      `the state of node ${nodeId} after entry ${format(own.at)} differs from the majority's (checksum ${own.value} ` +
+        `instead of ${majority.value}); it ${history}. ${remedy}. ${ADVICE}`,
+    );
+    checksums.discard();
+    callAll(this.#listeners);
   }
 
   #comparableTo({ at, method }: StateChecksum): StateChecksum | undefined {
@@ -201,18 +216,48 @@ export class StateCheck {
     }
   }
 
-  #majorityAt(at: LogId, { members, membership }: ClusterView): StateChecksum | null {
-    const checksums = new Map(
-      members.flatMap(({ id, report }) => (report?.checksums ?? []).slice(-1).map((latest) => [id, latest])),
-    );
-    const { majority, differing } = findMajority(checksums, at, membership.membership);
+  /**
+   * Finds the majority at the latest of the `given` positions that has one. The states are split if the latest position
+   * that shows either a majority or a difference has no majority.
+   */
+  #compare(given: readonly StateChecksum[], { members, membership }: ClusterView): Verdict {
+    const byIndex = new Map<LogIndex, Map<NodeId, StateChecksum>>();
+    for (const { id, report } of members) {
+      for (const checksum of report?.checksums ?? []) {
+        byIndex.set(checksum.at.index, (byIndex.get(checksum.at.index) ?? new Map()).set(id, checksum));
+      }
+    }
+    let isSplit: boolean | null = null;
+    for (const [index, checksums] of [...byIndex].sort(([a], [b]) => b - a)) {
+      const [{ at } = { at: NO_LOG_ID }] = checksums.values();
+      const { majority, differing } = findMajority(checksums, at, membership.membership);
+      this.#emitIfNew(at, differing);
+      if (majority !== null || differing.size > 0) {
+        isSplit ??= majority === null;
+      }
+      if (majority !== null && index > (this.#lastMajority?.at.index ?? 0)) {
+        this.#lastMajority = majority;
+      }
+      if (majority !== null && given.some((each) => each.at.index === index)) {
+        return { majority, isSplit: this.#isLasting(isSplit === true) };
+      }
+    }
+    return { majority: null, isSplit: this.#isLasting(isSplit === true) };
+  }
+
+  /** Two reports that differ have no majority until a third one arrives, which is not worth a warning. */
+  #isLasting(isSplit: boolean): boolean {
+    const { clock, config } = this.#env;
+    this.#splitSinceMs = isSplit ? (this.#splitSinceMs ?? clock.nowMs()) : null;
+    return this.#splitSinceMs !== null && clock.nowMs() - this.#splitSinceMs >= config.electionTimeoutMinMs;
+  }
+
+  #emitIfNew(at: LogId, differing: Comparison['differing']): void {
     const { index, nodeCount } = this.#lastEvent;
     if (at.index > index ? differing.size > 0 : at.index === index && differing.size > nodeCount) {
       this.#lastEvent = { index: at.index, nodeCount: differing.size };
       this.#env.events.emit({ type: 'states-differ', at, checksums: differing });
     }
-    this.#lastMajority = majority ?? this.#lastMajority;
-    return majority;
   }
 }
 

@@ -25,6 +25,7 @@ export const CHECKSUMMED_FORMATS = {
   'applied state': { number: 9, version: 1 },
   introduction: { number: 13, version: 1 },
   'client sessions': { number: 14, version: 1 },
+  'state checksum': { number: 15, version: 1 },
 } as const;
 
 export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;

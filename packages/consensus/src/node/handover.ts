@@ -4,19 +4,68 @@ import { Deadline, NO_OPTIONS } from '../base/deadline.ts';
 import { MembershipError } from '../base/errors.ts';
 import type { RaftMetrics } from '../base/telemetry/metrics.ts';
 import { voterIds } from '../core/membership/membership.ts';
+import { withStorageTimeout } from '../engine/storage-timeout.ts';
 import { isLiveLeader } from './leadership.ts';
 import type { Runtime } from './runtime/runtime.ts';
 import { Wait } from './wait.ts';
 
-/** Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, and then leaves the cluster gracefully. */
-export function prepareShutdown(runtime: Runtime): Promise<void> {
+/**
+ * Lets effects and leader tasks finish, for at most `handoverTimeoutMs`, leaves the cluster gracefully, and saves the
+ * state, so that the next release replays nothing.
+ */
+export async function prepareShutdown(runtime: Runtime): Promise<void> {
   runtime.leaderWork.close();
-  return runtime.leaderWork.handOver(() => leave(runtime));
+  await runtime.leaderWork.handOver(() => leave(runtime));
+  const { stateMachine, snapshotStore, savesStateAtShutdown } = runtime;
+  if (runtime.stopped === null && snapshotStore.isDurable && savesStateAtShutdown) {
+    await applyReceived(runtime);
+    // A durable state saves itself when it is closed.
+    if (!stateMachine.isDurable) {
+      await saveState(runtime);
+    }
+  }
 }
 
 /**
- * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election. Takes
- * at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
+ * A follower learns of a commit after the leader has acknowledged it. If all nodes stop at once, the followers would
+ * leave the last writes to the next release, and outvote the leader with its results. So a node waits briefly for its
+ * log.
+ */
+async function applyReceived(runtime: Runtime): Promise<void> {
+  const { env, waiters } = runtime;
+  const { index } = runtime.status.last;
+  const isDone = (): boolean => runtime.appliedLogId.index >= index || runtime.stopped !== null;
+  if (!isDone()) {
+    // If the wait is refused or the node stops, there is nothing more to apply.
+    await waiters.until(isDone, 2 * env.config.heartbeatIntervalMs).catch(() => false);
+  }
+}
+
+/**
+ * Builds a snapshot, for at most `storageTimeoutMs`. A failure is only logged: the next start then checks its replay.
+ */
+async function saveState(runtime: Runtime): Promise<void> {
+  const { nodeId, logger } = runtime.env;
+  const effect = 'the next start replays the log, and is refused if the result is seen to differ';
+  runtime.switches.set('elect', false);
+  try {
+    if (!(await withStorageTimeout(runtime.env, 'build a snapshot', runtime.snapshots.buildLast()))) {
+      logger.warn(
+        { nodeId },
+        `stopping without a snapshot, because the state has diverged; the next start replays the log`,
+      );
+    }
+  } catch (error) {
+    logger.warn(
+      { nodeId, error },
+      `stopping without a snapshot, which failed or did not fit into storageTimeoutMs; ${effect}`,
+    );
+  }
+}
+
+/**
+ * Transfers leadership and waits for pending proposals, so that the cluster does not have to wait for an election.
+ * Takes at most `electionTimeoutMaxMs`. A failure is only logged, because the node must shut down in any case.
  */
 async function leave(runtime: Runtime): Promise<void> {
   const { clock, config, logger, nodeId } = runtime.env;

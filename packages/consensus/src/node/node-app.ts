@@ -22,7 +22,7 @@ export interface AppHost {
   readonly clock?: Clock | undefined;
   readonly timers?: Timers | undefined;
   readonly guardsQueries?: boolean | undefined;
-  /** Set by `startNode` and the test kit. @internal */
+  /** Set by the test kit and by hosts of groups. @internal */
   readonly guard?: ApplyWrapper | undefined;
 }
 

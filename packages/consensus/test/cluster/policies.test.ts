@@ -30,6 +30,7 @@ const REPORT: NodeReport = {
   drain: 'none',
   checksums: [],
   divergedFrom: null,
+  needsRestart: false,
 };
 
 type Member = Partial<Omit<MemberView, 'report'> & NodeReport & { readonly hasReport: boolean }>;

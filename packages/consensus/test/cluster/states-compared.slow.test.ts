@@ -1,11 +1,14 @@
-/** A diverged state is detected and replaced. */
+/** A diverged state is detected and replaced. These nodes compare only snapshots, whose timing a test can control. */
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { HEALTH_WARNINGS } from '../../src/base/telemetry/health-reason.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
-const codes = ({ runtime }: FakeNode): readonly string[] => runtime.health.read().reasons.map(({ code }) => code);
+/** Omits the warnings, which deployments.test.ts covers. */
+const codes = ({ runtime }: FakeNode): readonly string[] =>
+  runtime.health.read().reasons.flatMap(({ code }) => (HEALTH_WARNINGS.has(code) ? [] : [code]));
 
 async function formed(ids: readonly NodeId[]): Promise<FakeCluster> {
   return await new FakeCluster({ ids, config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 2 } }).form();
@@ -19,12 +22,16 @@ async function writeMany(cluster: FakeCluster, text: string): Promise<void> {
   } while (leader.runtime.appliedLogId.index % 10 !== 0);
 }
 
+function divergences(node: FakeNode): readonly string[] {
+  return node
+    .eventsOf('reason-stated')
+    .flatMap(({ reason }) => (reason.code === 'STATE_DIVERGED' ? [reason.message] : []));
+}
+
 /** Returns the node's STATE_DIVERGED message, even if its state has been repaired since. */
 async function divergenceMessage({ time }: FakeCluster, node: FakeNode): Promise<string> {
-  await time.until(() => node.eventsOf('reason-stated').length > 0);
-  const [event] = node.eventsOf('reason-stated');
-  assert.equal(event?.reason.code, 'STATE_DIVERGED');
-  return event.reason.message;
+  await time.until(() => divergences(node).length > 0);
+  return divergences(node)[0] ?? '';
 }
 
 async function converged({ time, nodes, leader }: FakeCluster): Promise<void> {
@@ -52,7 +59,7 @@ test('detects a diverged follower, and replaces its state with that of the leade
   for (const node of cluster.nodes.values()) {
     assert.deepEqual(codes(node), []);
   }
-  assert.equal(wrong.eventsOf('reason-stated').length, 1);
+  assert.equal(divergences(wrong).length, 1);
   await cluster.close();
 });
 
@@ -69,7 +76,7 @@ test('detects a diverged follower that always reports before a majority exists',
     slow.snapshotStore.gate.release();
     await time.advance(10);
   }
-  assert.match(wrong.eventsOf('reason-stated')[0]?.reason.message ?? 'not found', /after entry \d+:10 /);
+  assert.match(divergences(wrong)[0] ?? 'not found', /after entry \d+:10 /);
   await converged(cluster);
   assert.equal(wrong.stateMachine.state[0], 'a');
   await cluster.close();
@@ -97,33 +104,22 @@ interface Restart {
   readonly ids: readonly NodeId[];
   /** The voters after the comparison. */
   readonly voters?: readonly NodeId[];
-  /** True if the leader's stored snapshot is still the one that was compared. */
-  readonly hasSnapshot: boolean;
-  /** True if that snapshot's checksum differs from the majority's. */
-  readonly isWrong?: boolean;
 }
 
 /** Node 2 knows that it has diverged. Node 1, the only node that may lead, has restarted and lost the result. */
-async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }: Restart): Promise<FakeCluster> {
+async function divergedWithRestartedLeader({ ids, voters }: Restart): Promise<FakeCluster> {
   const cluster = await formed(ids);
   const { time, leader } = cluster;
   for (const { runtime } of cluster.followers) {
     runtime.switches.set('elect', false);
   }
   cluster.node(2).stateMachine.state[0] = 'bit flip';
-  if (isWrong === true) {
-    leader.stateMachine.snapshotFormat.checksumOf = async (method) => ({ method, value: 'another flip' });
-  }
   leader.snapshotStore.gate.hold('latest');
   await writeMany(cluster, 'a');
   await divergenceMessage(cluster, cluster.node(2));
   if (voters !== undefined) {
     const change = { type: 'replace-all-voters', ids: voters } as const;
     await drive(time, leader.runtime.group.changes.changeMembership(change, {}, { timeoutMs: 5000 }));
-  }
-  if (!hasSnapshot) {
-    await drive(time, leader.propose('later'));
-    await drive(time, leader.runtime.snapshots.builder.build());
   }
   await leader.shutdown();
   leader.snapshotStore.gate.release();
@@ -132,28 +128,12 @@ async function divergedWithRestartedLeader({ ids, voters, hasSnapshot, isWrong }
   return cluster;
 }
 
-test('a leader reports that it cannot read the snapshot that would verify its state', async () => {
-  const cluster = await divergedWithRestartedLeader({ ids: [1, 2, 3, 4, 5], hasSnapshot: false });
-  const { leader, time } = cluster;
-  const broken = new Error('injected');
-  leader.snapshotStore.gate.failNext('latest', broken);
-  const reported = () => leader.eventsOf('snapshot-failed').find(({ error }) => error.cause === broken);
-  await time.until(() => reported() !== undefined);
-  assert.equal(reported()?.peer, 2);
-  await cluster.close();
-});
-
 const THREE = [1, 2, 3];
 const FIVE = [1, 2, 3, 4, 5];
 
 for (const [why, restart] of Object.entries({
-  'has a snapshot that matches the majority (simulator seed 262789904)': {
-    ids: FIVE,
-    voters: THREE,
-    hasSnapshot: true,
-  },
-  'must have been part of the majority': { ids: THREE, hasSnapshot: false },
-  'is one of two voters, so that no majority can form': { ids: THREE, voters: [1, 2], hasSnapshot: false },
+  'must have been part of the majority': { ids: THREE },
+  'is one of two voters, so that no majority can form': { ids: THREE, voters: [1, 2] },
 })) {
   test(`repairs a diverged state at once if the restarted leader ${why}`, async () => {
     const cluster = await divergedWithRestartedLeader(restart);
@@ -166,8 +146,8 @@ for (const [why, restart] of Object.entries({
 }
 
 for (const [why, restart] of Object.entries({
-  'has a newer snapshot, and five voters': { ids: FIVE, hasSnapshot: false },
-  'has a newer snapshot, and the voters have changed': { ids: FIVE, voters: THREE, hasSnapshot: false },
+  'has five voters': { ids: FIVE },
+  'has other voters now': { ids: FIVE, voters: THREE },
 })) {
   test(`delays the repair until the next comparison if the restarted leader ${why}`, async () => {
     const cluster = await divergedWithRestartedLeader(restart);
@@ -181,7 +161,7 @@ for (const [why, restart] of Object.entries({
 }
 
 test('repairs one diverged node after the report of another has verified the leader (simulator seed 314867)', async () => {
-  const cluster = await divergedWithRestartedLeader({ ids: FIVE, hasSnapshot: false });
+  const cluster = await divergedWithRestartedLeader({ ids: FIVE });
   const late = [4, 5].map((id) => cluster.node(id).snapshotStore.gate);
   for (const gate of late) {
     gate.hold('create');
@@ -203,14 +183,6 @@ test('repairs one diverged node after the report of another has verified the lea
     gate.release();
   }
   await converged(cluster);
-  await cluster.close();
-});
-
-test('repairs no node if the snapshot of the restarted leader differs from the majority', async () => {
-  const cluster = await divergedWithRestartedLeader({ ids: FIVE, hasSnapshot: true, isWrong: true });
-  await cluster.time.advance(10_000);
-  assert.deepEqual(codes(cluster.node(2)), ['STATE_DIVERGED']);
-  assert.equal(cluster.node(2).stateMachine.state[0], 'bit flip');
   await cluster.close();
 });
 

@@ -1,5 +1,4 @@
 /** A state machine whose state is the list of applied requests, with injectable failures and delays. */
-import { text as textOf } from 'node:stream/consumers';
 import type { ApplyContext } from '../../src/base/ports/apply-function.ts';
 import type {
   AppliedState,
@@ -38,7 +37,7 @@ export class FakeStateMachine implements StateMachine<unknown, unknown> {
   chunkBytes = 16;
   /** If true, the state survives `close`, like a state on disk. */
   isDurable = false;
-  snapshotFormat: SnapshotFormat = { checksumOf: async (method, chunks) => ({ method, value: await textOf(chunks) }) };
+  snapshotFormat: SnapshotFormat = {};
   #applied: AppliedState = INITIAL;
 
   async open(): Promise<AppliedState> {

@@ -23,8 +23,9 @@ export async function openState(machine: StateMachine<unknown, unknown>): Promis
 }
 
 /** The callbacks of an applier that nothing observes. */
-export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'onRequestFailed' | 'onApplied'> = {
+export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'endsCall' | 'onRequestFailed' | 'onApplied'> = {
   claim: () => null,
+  endsCall: () => false,
   onRequestFailed: () => undefined,
   onApplied: () => undefined,
 };

@@ -68,6 +68,8 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly isDurable: boolean;
   readonly snapshotFormat: SnapshotFormat;
   readonly records?: NonNullable<TablesMachine['records']>;
+  readonly checksum?: NonNullable<TablesMachine['checksum']>;
+  readonly holdWrites?: NonNullable<TablesMachine['holdWrites']>;
   /** Reads of any size that do not block the event loop. */
   readonly stepwise: StepwiseReader;
   readonly #machine: TablesMachine;
@@ -110,6 +112,12 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     });
     this.isDurable = this.#machine.isDurable;
     this.snapshotFormat = this.#machine.snapshotFormat;
+    if (this.#machine.checksum !== undefined) {
+      this.checksum = this.#machine.checksum.bind(this.#machine);
+    }
+    if (this.#machine.holdWrites !== undefined) {
+      this.holdWrites = this.#machine.holdWrites.bind(this.#machine);
+    }
     if (this.#machine.records !== undefined) {
       this.records = () => this.#machine.records?.() ?? [];
     }

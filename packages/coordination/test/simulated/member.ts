@@ -111,6 +111,7 @@ export class Member {
           return commands.applied;
         },
         changedRecords: () => commands.changedRecords(),
+        reportDifference: (description) => commands.reportDifference(description),
         next: () => {
           current = commands.next();
           return current;

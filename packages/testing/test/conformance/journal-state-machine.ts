@@ -82,7 +82,13 @@ export class JournalStateMachine implements StateMachine<Put, number | null> {
     respond: PutCommands['respond'],
   ): Promise<void> {
     const left = [...commands];
-    await this.machine.apply({ next: () => left.shift() ?? null, respond, applied, changedRecords: () => [] });
+    await this.machine.apply({
+      next: () => left.shift() ?? null,
+      respond,
+      applied,
+      changedRecords: () => [],
+      reportDifference: () => undefined,
+    });
     this.applied = applied;
   }
 

@@ -46,6 +46,7 @@ function withMethods(commands: PutCommands, methods: Partial<Pick<PutCommands, '
     next: () => commands.next(),
     respond: (response) => commands.respond(response),
     changedRecords: () => commands.changedRecords(),
+    reportDifference: (description) => commands.reportDifference(description),
     ...methods,
   };
 }

@@ -1,6 +1,7 @@
 /** The interface for storing snapshots. A snapshot becomes visible only when it is complete. */
 import type { SnapshotMeta, SnapshotOffer } from '../../core/message.ts';
 import type { StoreIdentity, StoreOptions } from './log-store.ts';
+import type { StateChecksum } from './state-machine.ts';
 
 /** The metadata of a complete snapshot. */
 export interface StoredSnapshot {
@@ -66,6 +67,14 @@ export interface SnapshotStore {
   latest(): Promise<SnapshotReader | null>;
   /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
+  /**
+   * Replaces the saved checksum of the state, against which the replay after a crash is checked. It is called up to a
+   * few times per second, and need not survive a power cut. `null` removes the checksum, which must be durable. Calls
+   * take effect in order. Without this method and `loadChecksum`, the replay is not compared.
+   */
+  saveChecksum?(checksum: StateChecksum | null): Promise<void>;
+  /** Returns the last checksum that was saved or an earlier one; `null` if there is none. */
+  loadChecksum?(): Promise<StateChecksum | null>;
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /** See `LogStore.freeBytes`. */

@@ -20,6 +20,12 @@ export interface ContentChecksum {
   readonly value: string;
 }
 
+/** The result of `StateMachine.checksum`. */
+export interface SizedChecksum extends ContentChecksum {
+  /** The approximate size of the state. A state of up to 1 MiB is compared within seconds, whatever that costs. */
+  readonly sizeBytes: number;
+}
+
 /** The inclusive range of request versions that a release of the application can apply. */
 export interface RequestVersions {
   readonly min: number;
@@ -41,8 +47,8 @@ export interface StateSnapshot {
   /** Returns the snapshot's bytes. May be iterated only once, and should yield to the event loop between chunks. */
   chunks(): AsyncIterable<Uint8Array>;
   /**
-   * A checksum of the state's content, available once all chunks were read. It must be equal for equal states, however
-   * entries were batched or restored, and differ otherwise. Without it, or with `null`, the state is not compared.
+   * For a state machine that cannot afford `StateMachine.checksum`: the same, available once all chunks were read. The
+   * nodes then compare their states only when they build snapshots. With `null`, the state is not compared.
    */
   checksum?(): ContentChecksum | null;
   /** Releases the view. Must always be called, even after a failure. */
@@ -94,11 +100,20 @@ export interface Commands<Request, Response> {
    * @throws TypeError if a command is unanswered, because the records include the responses
    */
   changedRecords(): Iterable<StateRecord>;
+  /**
+   * Reports that the command taken last shows this release to behave differently from the one that wrote the log.
+   * During the replay at startup, the start is then refused with a `ReplayDiffersError`, unless the operator has
+   * accepted that replay. A running node logs the first report. The command must still be answered.
+   * @param description A clause for the error message, which says what differs.
+   */
+  reportDifference(description: string): void;
 }
 
 /** Inspects snapshots without changing the state. */
 export interface SnapshotFormat {
-  /** The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred. */
+  /**
+   * The formats (`codecId`) that `restore` can read. A snapshot in another format is rejected before it is transferred.
+   */
   readonly ids?: readonly string[];
   /**
    * Reads a snapshot as `restore` does. Called before the log is purged for a local snapshot, and before a leader's
@@ -109,12 +124,6 @@ export interface SnapshotFormat {
    * @throws SnapshotError if the snapshot cannot be restored
    */
   verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
-  /**
-   * Returns the `checksum` of a stored snapshot. A restarted leader uses it to confirm that its own state is correct.
-   * @param codecId The format of the snapshot.
-   * @param chunks Its bytes, in chunks of any size.
-   */
-  checksumOf?(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null>;
 }
 
 /**
@@ -148,8 +157,9 @@ export interface StateMachine<Request, Response, View = unknown> {
    * the leader and has no access to the state. `apply` cannot rely on it, because an older release may have accepted a
    * request that this release rejects. Without this method, every request that can be decoded is appended.
    *
-   * The request is accepted only if this returns nothing or `true`. Throwing, `false` and any other result reject it, so
-   * do not return a parser's result: `(request) => { schema.parse(request); }`. `apply` always gets the original request.
+   * The request is accepted only if this returns nothing or `true`. Throwing, `false` and any other result reject it,
+   * so do not return a parser's result: `(request) => { schema.parse(request); }`. `apply` always gets the original
+   * request.
    */
   validate?(request: Request): unknown;
   /** Set this if `validate` neither modifies nor retains the request. The leader then decodes it once, not twice. */
@@ -163,14 +173,15 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   recoveryRequest?(bumpIndex: LogIndex): unknown;
   /**
-   * Implement this to migrate the state when the request version rises, possibly by several at once. The returned request
-   * is applied at the entry that activates `toVersion`, and must not fail. Return `undefined` if there is nothing to do.
+   * Implement this to migrate the state when the request version rises, possibly by several at once. The returned
+   * request is applied at the entry that activates `toVersion`, and must not fail. Return `undefined` if there is
+   * nothing to do.
    */
   activationRequest?(fromVersion: number, toVersion: number): unknown;
   /**
    * Executes commands, and answers each one that it takes. It must call `commands.next` at least once, and is called
-   * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the previous
-   * state and the commands.
+   * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the
+   * previous state and the commands.
    *
    * A durable state stores `commands.applied` in the same transaction as its changes, also if there was no command.
    *
@@ -182,8 +193,8 @@ export interface StateMachine<Request, Response, View = unknown> {
   /**
    * Returns all stored records, in any order. They hold the library's part of a durable state: client sessions, the
    * request version and a checksum of the failed requests. A state machine with this method must store
-   * `commands.changedRecords()` in the same transaction as `commands.applied`, and include the records in its snapshots.
-   * For a state that is not durable, the library stores them itself.
+   * `commands.changedRecords()` in the same transaction as `commands.applied`, and include the records in its
+   * snapshots. For a state that is not durable, the library stores them itself.
    */
   records?(): Iterable<StateRecord>;
   /**
@@ -196,6 +207,21 @@ export interface StateMachine<Request, Response, View = unknown> {
    * @param applied The position of the state. The library stores it beside the snapshot.
    */
   snapshot(applied: AppliedState): Promise<StateSnapshot>;
+  /**
+   * Computes a checksum of the state as it is when this is called, which is between two entries. `apply` may be called
+   * before it resolves, and a large state should yield to the event loop. The checksum must be equal for equal states,
+   * however entries were batched or restored, and should differ otherwise. It must not cover `records`.
+   *
+   * The nodes compare their checksums, and a replay after a crash must reproduce the last one. It is called up to a few
+   * times per second, for about 2% of the time. Without this method, a replay is not compared, and nodes compare only
+   * `StateSnapshot.checksum`.
+   */
+  checksum?(): Promise<SizedChecksum>;
+  /**
+   * For a durable state that buffers its changes: writes none of them until the returned function is called, and drops
+   * them if it is closed first. The node calls this before it replays its log, so that a refused start changes nothing.
+   */
+  holdWrites?(): () => void;
   /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /**

@@ -16,6 +16,9 @@ export const HEALTH_CODES = [
   'LOG_DIVERGED',
   'COPIED_STORE',
   'STATE_DIVERGED',
+  'STATE_REPAIRED',
+  'STATES_DIFFER',
+  'CHECKSUMS_FAIL',
   'SNAPSHOT_REFUSED',
   'SNAPSHOTS_FAIL',
   'DISK_SLOW',
@@ -35,6 +38,9 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
  * all nodes out of service would make things worse.
  */
 export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
+  'STATE_REPAIRED',
+  'STATES_DIFFER',
+  'CHECKSUMS_FAIL',
   'SNAPSHOTS_FAIL',
   'DISK_SLOW',
   'NO_SPACE',

@@ -8,7 +8,9 @@ import * as is from './schema.ts';
 /** The version of this library. A test compares it with package.json, which a bundled program does not have. */
 export const LIBRARY_VERSION = '0.1.0';
 
-/** `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes. */
+/**
+ * `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes.
+ */
 export type DrainState = 'none' | 'requested' | 'granted';
 
 /**
@@ -35,24 +37,16 @@ export interface NodeReport {
   readonly autoPromote: boolean;
   readonly drain: DrainState;
   /**
-   * The checksums of the node's latest comparable snapshots, oldest first. Empty if its state has diverged. Those from
+   * The latest checksums of the node's state, oldest first. Empty if its state has diverged. Those from
    * before the state was last replaced are omitted.
    */
   readonly checksums: readonly StateChecksum[];
-  /** The majority's checksum that showed this node's state to have diverged. If set, the node needs a snapshot. */
+  /** The majority's checksum that showed this node's state to have diverged. */
   readonly divergedFrom: StateChecksum | null;
+  /** True if the state has diverged again after a repair. Otherwise a diverged node needs a snapshot. */
+  readonly needsRestart: boolean;
   /** Added when the report is sent. Changes to these fields do not trigger a report. */
   readonly details?: NodeDetails | undefined;
-  /** Some recent results, if the node samples them (`result-samples.ts`). Also added when the report is sent. */
-  readonly results?: readonly ResultSample[] | undefined;
-}
-
-/** A checksum of the result of one request. */
-export interface ResultSample {
-  readonly index: LogIndex;
-  /** Covers the term and the time of the entry, which may differ at the same index after a restore. */
-  readonly entry: number;
-  readonly result: number;
 }
 
 /** The facts about a member that only the status and the dashboard use. No policy depends on them. */
@@ -70,12 +64,14 @@ export interface NodeDetails {
 /** The leader's decisions for the sender of a report. */
 export interface ReportResponse {
   readonly isDrainGranted: boolean;
-  /** The majority's checksum at the reported position, or else the latest one on which a majority agreed. */
+  /** The majority's checksum at the latest reported position that has one, or else the latest of any. */
   readonly majority: StateChecksum | null;
+  /** True if the members' states differ, and no majority agrees. */
+  readonly isSplit: boolean;
 }
 
-/** Under load, a node may have built further snapshots by the time it learns the majority's checksum. */
-export const RETAINED_CHECKSUMS = 8;
+/** Under load, a node may have computed further checksums by the time the slower nodes report theirs. */
+export const RETAINED_CHECKSUMS = 16;
 
 const checksum = is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string });
 
@@ -87,10 +83,6 @@ const details = is.object<NodeDetails>({
   snapshotIndex: is.counter,
   latencyCounts: is.array(is.counter, BUCKET_ENDS_MS.length + 1),
 });
-
-export const resultSamplesSchema: is.Schema<readonly ResultSample[]> = is.array(
-  is.object<ResultSample>({ index: is.counter, entry: is.number, result: is.number }),
-);
 
 export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   term: is.counter,
@@ -105,11 +97,12 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   drain: is.oneOf('none', 'requested', 'granted'),
   checksums: is.array(checksum, RETAINED_CHECKSUMS),
   divergedFrom: is.nullable(checksum),
+  needsRestart: is.boolean,
   details: is.optional(details),
-  results: is.optional(resultSamplesSchema),
 });
 
 export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
   isDrainGranted: is.boolean,
   majority: is.nullable(checksum),
+  isSplit: is.boolean,
 });

@@ -18,8 +18,8 @@ import { captureResponse } from './result-codec.ts';
 /** Receives the results of one entry's requests. */
 export interface BatchReceiver {
   /**
-   * The requests as the leader decoded them when it checked them, by position. They are applied instead of being decoded
-   * again, and `apply` may modify them. A request whose element is `undefined` is decoded.
+   * The requests as the leader decoded them when it checked them, by position. They are applied instead of being
+   * decoded again, and `apply` may modify them. A request whose element is `undefined` is decoded.
    */
   readonly decoded: unknown[] | null;
   /** False if no caller needs the responses, which then are not captured. */
@@ -41,6 +41,8 @@ export interface ApplierDeps {
   readonly cache: Pick<LogCache, 'borrow'>;
   /** Called once for each entry of any kind, in log order, before its first request is applied. */
   readonly claim: (entry: Entry) => BatchReceiver | null;
+  /** Called once for each entry, before its last request is applied. If true, no later entry joins the same call. */
+  readonly endsCall: (entry: Entry) => boolean;
   /** Called for each request for which the application threw. */
   readonly onRequestFailed: (logId: LogId, failed: FailedRequest) => void;
   /** Called after each call of `apply` with the last applied index, which may be within an entry. */
@@ -79,6 +81,7 @@ export class Applier {
   #isRunning = false;
   #isPaused = false;
   #isStopped = false;
+  #isFinishing = false;
   readonly #idleWaiters: (() => void)[] = [];
   readonly #entryEndWaiters: (() => void)[] = [];
   /** The last applied part of an entry whose remaining requests are not applied yet. */
@@ -94,9 +97,14 @@ export class Applier {
     this.#committed = new CommittedEntries(deps.cache, deps.logStore);
   }
 
-  /** Call it before anything is applied. Snapshots pause and resume the applier, so they are constructed later. */
+  /** Call it while nothing is being applied. Snapshots pause and resume the applier, so they are constructed later. */
   attach(snapshots: SnapshotBarrier): void {
     this.#snapshots = snapshots;
+  }
+
+  /** True if the state is between two entries, and is neither being changed nor replaced. */
+  get isAtRest(): boolean {
+    return !this.#isRunning && !this.#isPaused && !this.#isStopped && this.#unfinished === null;
   }
 
   /** Continues if entries were waiting for this node's log to become durable. */
@@ -123,6 +131,11 @@ export class Applier {
     this.#isPaused = true;
   }
 
+  /** Completes the entry in progress, and applies no later one. */
+  finish(): void {
+    this.#isFinishing = true;
+  }
+
   /** Resolves when the applier has stopped running, because it has caught up or is paused. */
   async whenIdle(): Promise<void> {
     if (!this.#isRunning) {
@@ -132,8 +145,8 @@ export class Applier {
   }
 
   /**
-   * Resolves when no entry is partly applied, or the applier stops. Returns `null` if none is now. Applying may continue
-   * before the caller runs, so the caller must check again.
+   * Resolves when no entry is partly applied, or the applier stops. Returns `null` if none is now. Applying may
+   * continue before the caller runs, so the caller must check again.
    */
   whenAtEntryEnd(): Promise<void> | null {
     if (this.#unfinished === null && this.queue.startedMs === null) {
@@ -191,7 +204,8 @@ export class Applier {
   }
 
   get #hasMore(): boolean {
-    return this.queue.applied.index < this.queue.endIndex && !this.#isPaused && !this.#isStopped;
+    const isHalted = this.#isPaused || this.#isStopped || (this.#isFinishing && this.#unfinished === null);
+    return this.queue.applied.index < this.queue.endIndex && !isHalted;
   }
 
   /** If this returns a promise, it must be awaited before anything else is applied. */
@@ -233,6 +247,9 @@ export class Applier {
         break;
       }
       this.#committed.shift();
+      if (this.#deps.endsCall(entry)) {
+        break;
+      }
       index += to - from;
       left -= to - from;
     }
@@ -328,7 +345,9 @@ function resolveAll(waiters: (() => void)[]): void {
   }
 }
 
-/** The maximum number of indexes requested from the cache at once, and the maximum size of a read from the log store. */
+/**
+ * The maximum number of indexes requested from the cache at once, and the maximum size of a read from the log store.
+ */
 const SLICE_INDEXES = 256;
 const READ_BYTES = 1024 * 1024;
 

@@ -47,11 +47,11 @@ export class ApplyQueue {
     return Math.min(this.applied.index, this.#deps.log.durableIndex);
   }
 
-  /** The applied index that reads may observe: 0 for a diverged state, and `null` during a call of `apply`. */
+  /** The applied index that reads may observe; `null` during a call of `apply`, and for a diverged state. */
   get readableIndex(): LogIndex | null {
     if (this.startedMs !== null) {
       return null;
     }
-    return this.isStateWrong ? 0 : this.applied.index;
+    return this.isStateWrong ? null : this.applied.index;
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Turns committed entries into the commands that a state machine executes. It decodes the requests, handles those of the
- * library itself, and applies each request of a client session at most once (thesis §6.3):
+ * Turns committed entries into the commands that a state machine executes. It decodes the requests, handles those of
+ * the library itself, and applies each request of a client session at most once (thesis §6.3):
  *
  * ```text
  *   log            17 registration   18 request 1   19 request without session   20 request 1, retried
@@ -34,7 +34,7 @@ import {
   unwrap,
 } from '../../codec/session-bytes.ts';
 import type { Entry } from '../../core/entry.ts';
-import { type LogIndex, logId, type Term } from '../../core/ids.ts';
+import { type LogId, type LogIndex, logId, type Term } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { CheckedCodec } from './checked-codec.ts';
 import { RejectedResult } from './result-codec.ts';
@@ -64,6 +64,8 @@ export interface CursorDeps {
   readonly requireVersion: () => void;
   /** Throws if this release does not know the version that has just been activated. */
   readonly onActivated: () => void;
+  /** See `Commands.reportDifference`. */
+  readonly onDifference: (at: LogId, description: string) => void;
 }
 
 export class CommandCursor implements Commands<unknown, unknown> {
@@ -157,6 +159,10 @@ export class CommandCursor implements Commands<unknown, unknown> {
       throw new TypeError('the state machine must respond to every command before it calls `changedRecords`');
     }
     return changedRecords(this.#deps.codec, this.#deps.table);
+  }
+
+  reportDifference(description: string): void {
+    this.#deps.onDifference(logId(this.#term, this.#index), description);
   }
 
   #context(): ApplyContext {

@@ -7,20 +7,21 @@ import { BusyError, StorageError } from '../../base/errors.ts';
 import type { StoreIdentity, StoreOptions } from '../../base/ports/log-store.ts';
 import {
   type AppliedState,
-  type ContentChecksum,
   FIRST_VERSION,
   type RequestVersions,
+  type StateChecksum,
   type StateMachine,
   type StateRecord,
 } from '../../base/ports/state-machine.ts';
 import { isActivation } from '../../codec/session-bytes.ts';
-import { NO_LOG_ID } from '../../core/ids.ts';
+import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { CheckedCodec } from './checked-codec.ts';
 import { type Capture, CommandCursor, type CursorDeps, type EntryPart } from './command-cursor.ts';
 import {
   AppliedSnapshot,
+  checksumOfSessions,
   checksumWithSessions,
   formatWithSessions,
   openSnapshot,
@@ -50,6 +51,10 @@ export class ReplicatedState {
   readonly verify?: (meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>) => Promise<void>;
   readonly snapshotFormats?: readonly string[];
   readonly versions: RequestVersions;
+  /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
+  readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
+  /** Receives the calls of `Commands.reportDifference`, during `apply`. It must not throw. */
+  onDifference: (at: LogId, description: string) => void = () => undefined;
   readonly #machine: AnyStateMachine;
   readonly #codec: CheckedCodec;
   readonly #table: SessionTable;
@@ -70,9 +75,22 @@ export class ReplicatedState {
       isTableStored: this.supportsSessions,
       requireVersion: () => this.#requireNotTooOld(),
       onActivated: () => this.#requireNotTooNew(),
+      onDifference: (at, description) => this.onDifference(at, description),
     };
     if (machine.read !== undefined) {
       this.read = (query) => machine.read?.(query) as ReturnType<typeof query>;
+    }
+    const checksum = machine.checksum?.bind(machine);
+    if (checksum !== undefined) {
+      this.checksum = async () => {
+        const at = this.#applied.lastApplied;
+        const sessionsCrc = checksumOfSessions({
+          sessions: this.#table.sessions(),
+          others: this.#table.otherRecords(),
+        });
+        const state = await checksum();
+        return { checksum: { at, ...checksumWithSessions(state, sessionsCrc) }, sizeBytes: state.sizeBytes };
+      };
     }
     if (machine.snapshotFormat?.verify !== undefined) {
       this.verify = (meta, codecId, chunks) => this.#verify(meta, codecId, chunks);
@@ -133,13 +151,9 @@ export class ReplicatedState {
     this.#load(records);
   }
 
-  async checksumOf(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<ContentChecksum | null> {
-    const { snapshotFormat } = this.#machine;
-    if (snapshotFormat?.checksumOf === undefined) {
-      return null;
-    }
-    const { sessionsCrc, format, rest } = await openSnapshot(codecId, chunks);
-    return checksumWithSessions(await snapshotFormat.checksumOf(format, rest), sessionsCrc);
+  /** See `StateMachine.holdWrites`. */
+  holdWrites(): (() => void) | undefined {
+    return this.#machine.holdWrites?.();
   }
 
   async close(): Promise<void> {

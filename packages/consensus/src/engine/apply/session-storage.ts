@@ -111,17 +111,24 @@ export function formatWithSessions(codecId: string): string {
 }
 
 /**
- * Combines the checksums of the state and the sessions. `sessionsCrc` is `null` for a snapshot without sessions.
- * `method` is left unchanged, so that checksums remain comparable between nodes with and without sessions.
+ * Returns a checksum of the table. It does not cover the cached responses, because a release may reword an error or
+ * extend a response without changing the state.
  */
-export function checksumWithSessions(
-  state: ContentChecksum | null,
-  sessionsCrc: number | null,
-): ContentChecksum | null {
-  if (state === null || sessionsCrc === null) {
-    return state;
+export function checksumOfSessions({ sessions, others }: CapturedSessions): number {
+  const writer = new ByteWriter();
+  for (const record of others) {
+    put(writer, record);
   }
-  return { method: state.method, value: `${state.value} ${hex(sessionsCrc)}` };
+  for (const session of sessions) {
+    writer.counter(session.id);
+    writer.bytes(encodeSession(session));
+    writer.counter(session.responses.newest);
+  }
+  return crcOf([writer.finish()]);
+}
+
+export function checksumWithSessions({ method, value }: ContentChecksum, sessionsCrc: number): ContentChecksum {
+  return { method, value: `${value} ${hex(sessionsCrc)}` };
 }
 
 /** A copy of the session table, taken at the same index as the state. */
@@ -140,8 +147,8 @@ export class AppliedSnapshot implements StateSnapshot {
   readonly #sessions: readonly SessionState[];
   readonly #others: readonly StateRecord[];
   readonly #codec: Codec<unknown, unknown>;
-  /** `null` if the table is empty, or is part of the state machine's own snapshot. */
-  #sessionsCrc: number | null;
+  /** False if the table is empty, or is part of the state machine's own snapshot. */
+  readonly #hasSessions: boolean;
 
   constructor(
     applied: AppliedState,
@@ -152,7 +159,7 @@ export class AppliedSnapshot implements StateSnapshot {
     const isEmpty = sessions.length === 0 && others.length === 0;
     this.applied = applied;
     this.codecId = isEmpty ? inner.codecId : formatWithSessions(inner.codecId);
-    this.#sessionsCrc = isEmpty ? null : 0;
+    this.#hasSessions = !isEmpty;
     this.pauseReason = inner.pauseReason;
     this.#inner = inner;
     this.#sessions = sessions;
@@ -161,7 +168,7 @@ export class AppliedSnapshot implements StateSnapshot {
   }
 
   chunks(): AsyncIterable<Uint8Array> {
-    return this.#sessionsCrc === null ? this.#inner.chunks() : this.#chunksWithSessions();
+    return this.#hasSessions ? this.#chunksWithSessions() : this.#inner.chunks();
   }
 
   async *#chunksWithSessions(): AsyncGenerator<Uint8Array, void> {
@@ -184,7 +191,8 @@ export class AppliedSnapshot implements StateSnapshot {
   }
 
   checksum(): ContentChecksum | null {
-    return checksumWithSessions(this.#inner.checksum?.() ?? null, this.#sessionsCrc);
+    const state = this.#inner.checksum?.() ?? null;
+    return state && checksumWithSessions(state, checksumOfSessions({ sessions: this.#sessions, others: this.#others }));
   }
 
   close(): Promise<void> {
@@ -193,7 +201,6 @@ export class AppliedSnapshot implements StateSnapshot {
 
   *#end(block: ByteWriter): Generator<Uint8Array, void> {
     const bytes = finishChecksummed(block);
-    this.#sessionsCrc = crcOf([bytes], this.#sessionsCrc ?? 0);
     const length = new ByteWriter(LENGTH_BYTES);
     length.u32(bytes.byteLength);
     yield length.finish();
@@ -208,8 +215,6 @@ function put(block: ByteWriter, [name, bytes]: StateRecord): void {
 
 export interface OpenedSnapshot {
   readonly records: readonly StateRecord[];
-  /** The checksum of the session blocks; `null` if the snapshot has none. */
-  readonly sessionsCrc: number | null;
   /** The format and the remaining bytes of the state machine's own snapshot. */
   readonly format: string;
   readonly rest: AsyncIterable<Uint8Array>;
@@ -221,28 +226,25 @@ export interface OpenedSnapshot {
  */
 export async function openSnapshot(codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<OpenedSnapshot> {
   if (!codecId.startsWith(FORMAT)) {
-    return { records: [], sessionsCrc: null, format: codecId, rest: chunks };
+    return { records: [], format: codecId, rest: chunks };
   }
   const bytes = new ChunkReader(chunks);
   try {
-    return { ...(await readRecords(bytes)), format: codecId.slice(FORMAT.length), rest: bytes.rest() };
+    return { records: await readRecords(bytes), format: codecId.slice(FORMAT.length), rest: bytes.rest() };
   } catch (error) {
     await bytes.close();
     throw error;
   }
 }
 
-async function readRecords(bytes: ChunkReader): Promise<Pick<OpenedSnapshot, 'records' | 'sessionsCrc'>> {
+async function readRecords(bytes: ChunkReader): Promise<readonly StateRecord[]> {
   const records: StateRecord[] = [];
-  let sessionsCrc = 0;
   for (;;) {
     const length = Buffer.from(await bytes.take(LENGTH_BYTES)).readUInt32LE();
     if (length === 0) {
-      return { records, sessionsCrc };
+      return records;
     }
-    const checksummed = await bytes.take(length);
-    sessionsCrc = crcOf([checksummed], sessionsCrc);
-    const block = openChecksummed('client sessions', checksummed, corrupt);
+    const block = openChecksummed('client sessions', await bytes.take(length), corrupt);
     while (block.remaining > 0) {
       records.push([block.string(), block.bytes()]);
     }

@@ -50,8 +50,8 @@ export type SessionChanges = Map<SessionState, Set<number>>;
 
 export class SessionTable {
   /**
-   * The active request version: that of the last activation, or 1 if there is none. It is replicated state, so all nodes
-   * switch at the same index and remember the version across restarts.
+   * The active request version: that of the last activation, or 1 if there is none. It is replicated state, so all
+   * nodes switch at the same index and remember the version across restarts.
    */
   readonly version: StoredNumber = new StoredNumber('version', 1);
   /** A running checksum of the indexes at which `apply` threw, so that state comparisons detect differing failures. */
@@ -72,6 +72,11 @@ export class SessionTable {
       this.#last = this.#sessions.get(id);
     }
     return this.#last;
+  }
+
+  /** Returns all sessions, in order of registration. */
+  sessions(): readonly SessionState[] {
+    return [...this.#sessions.values()];
   }
 
   /** Returns copies of all sessions, in order of registration. */

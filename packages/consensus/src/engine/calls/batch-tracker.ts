@@ -118,8 +118,8 @@ export class BatchTracker {
     }
   }
 
-  /** See `ApplierDeps.claim`. */
-  claim(entry: Entry): BatchReceiver | null {
+  /** See `ApplierDeps.claim`. The results of a diverged state reach no caller. */
+  claim(entry: Entry, isStateWrong: boolean = false): BatchReceiver | null {
     this.#claimedIndex = lastIndexOf(entry);
     if (entry.kind !== 'normal' || this.#batches.length === 0) {
       return null;
@@ -135,6 +135,11 @@ export class BatchTracker {
     if (batch.firstIndex === null) {
       batch.firstIndex = entry.logId.index;
       batch.onAppended(entry.logId);
+    }
+    if (isStateWrong) {
+      this.remove(batch);
+      batch.onUnknown("this node's state differs from the majority's, so it does not know the result");
+      return null;
     }
     const onResult: BatchReceiver['onResult'] = (position, logId, response, nowMs) => {
       batch.onResult(position, logId, response, nowMs);

@@ -11,13 +11,13 @@
  * Each proposal keeps its own promise, deadline, signal, log index and failure.
  *
  * Proposals are applied in the order of their calls. Within a term, the leader appends a batch only if it has appended
- * the one before, so the batches that return to the queue are always the newest. After a batch has returned, and after a
- * change of term, nothing is sealed while an older batch may still return.
+ * the one before, so the batches that return to the queue are always the newest. After a batch has returned, and after
+ * a change of term, nothing is sealed while an older batch may still return.
  */
 
 import type { TimeLimit } from '../../base/deadline.ts';
 import type { Environment } from '../../base/environment.ts';
-import type { ConsensusError, NotLeaderError } from '../../base/errors.ts';
+import { type ConsensusError, NotLeaderError } from '../../base/errors.ts';
 import type { TraceCarrier } from '../../base/ports/telemetry.ts';
 import { isLeaderChange } from '../../base/retry.ts';
 import {
@@ -174,6 +174,8 @@ export interface ProposalsDeps {
   readonly responses: Pick<ResultCodec, 'copy' | 'encode'>;
   /** Returns the error that refers a caller to the leader. */
   readonly notLeader: () => NotLeaderError;
+  /** While this is true, proposals wait as if there were no leader. See `ApplyQueue.isStateWrong`. */
+  readonly isStateWrong: () => boolean;
   /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
   readonly check: (bytes: Uint8Array, start: number, end: number) => unknown;
   /** Requests a step. */
@@ -400,14 +402,22 @@ export class Proposals {
   }
 
   get #isBlocked(): boolean {
-    const { core } = this.#deps;
+    const { core, isStateWrong } = this.#deps;
+    if (isStateWrong()) {
+      return true;
+    }
     return core.isLeader ? core.transferTarget !== null : core.leaderId === null || this.#pause?.term === core.term;
   }
 
-  /** Returns the reason why this node cannot append: it is not the leader, or is transferring leadership. */
+  /**
+   * Returns the reason why this node cannot append: it has diverged, is not the leader, or is transferring leadership.
+   */
   #obstacle(): ConsensusError {
     const { nodeId } = this.#env;
-    const { core, notLeader } = this.#deps;
+    const { core, notLeader, isStateWrong } = this.#deps;
+    if (isStateWrong()) {
+      return new NotLeaderError(nodeId, null, null, "its state differs from the majority's; use another node");
+    }
     const to = core.transferTarget;
     return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
   }
@@ -539,7 +549,9 @@ function isAwaitedLocal(batch: Batch): boolean {
   return batch instanceof LocalBatch && batch.isAwaited;
 }
 
-/** Returns the results of `ProposalsDeps.check` for a batch if the applier may use all of them, and otherwise `null`. */
+/**
+ * Returns the results of `ProposalsDeps.check` for a batch if the applier may use all of them, and otherwise `null`.
+ */
 export function reusable(decoded: unknown[]): unknown[] | null {
   return decoded.includes(undefined) ? null : decoded;
 }

@@ -16,11 +16,12 @@ import type { InitialState } from '../../core/state.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
+import { ReplayCheck, type ReplayCheckDeps } from './replay-check.ts';
 import { type StartProgress, StartProgressReporter } from './start-progress.ts';
 
 const READ_BYTES = 4 * 1024 * 1024;
 
-export interface RecoveryDeps extends ReplayDeps {
+export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'acceptedReplays'> {
   readonly onStartProgress: (progress: StartProgress) => void;
   /** The result of `logStore.open`. */
   readonly logState: LogStoreState;
@@ -39,7 +40,7 @@ export interface OpenedStores {
 
 /**
  * Opens the log, the snapshot store and the state machine, checks that they belong together, and recovers them.
- * @throws CorruptionError, IdentityError or StorageError; the caller must close the stores
+ * @throws CorruptionError, IdentityError, ReplayDiffersError or StorageError; the caller must close the stores
  */
 export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot'>): Promise<OpenedStores> {
   const lateFailure = Promise.withResolvers<unknown>();
@@ -71,7 +72,8 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
 }
 
 /**
- * Recovers the opened stores and returns the core's initial state. Every entry that is known to be committed is applied.
+ * Recovers the opened stores and returns the core's initial state. Every entry that is known to be committed is
+ * applied.
  * @throws CorruptionError if the snapshot is corrupt, or the stores contradict each other
  */
 export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> {
@@ -84,7 +86,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const plan = await createPlan(deps);
   throwIfProblem(deps, plan);
 
-  const replayed = await replay(deps, plan.committed, reporter);
+  const replayed = await replay(deps, await ReplayCheck.load(deps, plan.committed), reporter);
   let newest = replayed.snapshot ?? deps.snapshot;
   let { lastPurged: purged, lastLogId: last } = logState;
   if (plan.bumpTo !== null) {
@@ -182,8 +184,8 @@ function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }
 }
 
 /**
- * Completes `restoreBackup` or `recoverQuorum`: moves the state to the index that the recovery chose, and makes it durable
- * there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
+ * Completes `restoreBackup` or `recoverQuorum`: moves the state to the index that the recovery chose, and makes it
+ * durable there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
  *
  * ```text
  *   after the recovery   ... 41 request | 42 membership | 43 recovery { bumpIndex: N }
@@ -192,7 +194,8 @@ function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }
  * ```
  *
  * The offline tools cannot do this themselves, because it requires the application's state machine. The recovery entry
- * stays last in the log until the caller purges it, so the next start completes a bump that was interrupted at any point.
+ * stays last in the log until the caller purges it, so the next start completes a bump that was interrupted at any
+ * point.
  */
 async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot | null): Promise<StoredSnapshot | null> {
   const { logStore, logState, stateMachine } = deps;

@@ -12,22 +12,25 @@ import type { Logger } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
 import { NO_OBSERVER } from '../../base/telemetry/logging.ts';
 import { entryBytes } from '../../core/entry.ts';
-import { type LogId, NO_LOG_ID, type NodeId } from '../../core/ids.ts';
+import { NO_LOG_ID, type NodeId } from '../../core/ids.ts';
 import type { SnapshotBarrier } from '../apply/applier.ts';
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import { SnapshotBuilder } from '../snapshot/snapshot-builder.ts';
 import { failStop, StoreLock } from '../snapshot/store-access.ts';
+import type { ReplayCheck } from './replay-check.ts';
 import type { StartProgressReporter } from './start-progress.ts';
 
 /**
- * A supervisor may kill a node that takes too long to start. With an in-memory state, every attempt would then replay the
- * same entries, and none would finish. So a long replay builds a snapshot at this interval, as a checkpoint.
+ * A supervisor may kill a node that takes too long to start. With an in-memory state, every attempt would then replay
+ * the same entries, and none would finish. So a long replay builds a snapshot at this interval, as a checkpoint.
  */
 const CHECKPOINT_INTERVAL_MS = 10_000;
 
-/** The interval is at least this many times the duration of the last checkpoint, so most of the time goes to applying. */
+/**
+ * The interval is at least this many times the duration of the last checkpoint, so most of the time goes to applying.
+ */
 const CHECKPOINT_COST_FACTOR = 4;
 
 export interface ReplayDeps {
@@ -50,19 +53,48 @@ export interface ReplayResult {
   readonly logBytes: number;
 }
 
-/** Applies the entries after the last applied one, up to and including `upTo`, which must be durable in the log. */
-export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgressReporter): Promise<ReplayResult> {
-  const { logStore, stateMachine, clock, timers } = deps;
-  const first = stateMachine.applied().lastApplied;
-  if (upTo.index <= first.index) {
+/**
+ * Applies the entries after the last applied one, up to and including `check.upTo`, which must be durable in the log.
+ * @throws ReplayDiffersError
+ */
+export async function replay(
+  deps: ReplayDeps,
+  check: ReplayCheck,
+  reporter: StartProgressReporter,
+): Promise<ReplayResult> {
+  const { nodeId, logger, stateMachine, snapshotStore } = deps;
+  if (check.upTo.index <= stateMachine.applied().lastApplied.index) {
     return { snapshot: null, logBytes: 0 };
   }
+  const releaseWrites = stateMachine.holdWrites();
+  const result = await applyAll(deps, check, reporter);
+  releaseWrites?.();
+  if (!check.isOverridden) {
+    return result;
+  }
+  // The accepted result becomes the start of the next replay, so that the override is needed only once.
+  await snapshotStore.saveChecksum?.(null);
+  return await buildSnapshot(deps).then(
+    (snapshot) => ({ snapshot: snapshot ?? result.snapshot, logBytes: 0 }),
+    (error: unknown) => {
+      logger.warn({ nodeId, error }, 'cannot build a snapshot of the accepted replay, so the next start repeats it');
+      return result;
+    },
+  );
+}
+
+async function applyAll(deps: ReplayDeps, check: ReplayCheck, reporter: StartProgressReporter): Promise<ReplayResult> {
+  const { logStore, stateMachine, clock, timers } = deps;
+  const { upTo } = check;
+  const first = stateMachine.applied().lastApplied;
   let logBytes = 0;
   const failures: unknown[] = [];
-  const checkpoints = new Checkpoints(deps, (error) => {
+  const halt = (error: unknown): void => {
     failures.push(error);
     applier.hold();
-  });
+  };
+  const checkpoints = new Checkpoints(deps, halt);
+  stateMachine.onDifference = (at, description) => check.onDifference(at, description, halt);
   const read: LogStore['read'] = async (fromIndex, toIndex, maxBytes) => {
     const entries = await logStore.read(fromIndex, toIndex, maxBytes);
     logBytes += entries.reduce((sum, entry) => sum + entryBytes(entry), 0);
@@ -76,12 +108,21 @@ export async function replay(deps: ReplayDeps, upTo: LogId, reporter: StartProgr
       cache: { borrow: () => null },
       codec: deps.codec,
       claim: () => null,
+      endsCall: () => false,
       onRequestFailed: () => undefined,
       onApplied: ({ index }) =>
         reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index }),
     },
     new ApplyQueue({ stateMachine, log: { durableIndex: upTo.index } }, first),
   );
+  if (check.expected !== null) {
+    applier.commit(check.expected.at.index);
+    await applier.whenIdle();
+    if (failures.length === 0) {
+      await check.compare(halt);
+    }
+  }
+  // Not before the comparison, because a checkpoint would make a result permanent that may still be refused.
   applier.attach(checkpoints);
   applier.commit(upTo.index);
   await applier.whenIdle();

@@ -27,10 +27,11 @@ export interface SnapshotBuilderDeps {
   /** True if this node's state has diverged from the majority's. No snapshot of it is published. */
   readonly isStateWrong: () => boolean;
   /**
-   * `checksum` covers the content of the state; it is `null` if the state machine does not compute one. `isCommon` is
-   * true if the snapshot ends an interval, so that other nodes build one at the same index.
+   * Called when a build starts at the end of an interval, where other nodes build one too. Nothing is being applied.
    */
-  readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean) => void;
+  readonly onCommonIndex?: () => void;
+  /** `checksum` is that of `StateSnapshot`; `null` unless the snapshot is at the end of an interval. */
+  readonly onBuilt: (snapshot: StoredSnapshot, checksum: ContentChecksum | null) => void;
   /** Called when a build starts during which nothing can be applied. See `StateSnapshot.pauseReason`. */
   readonly onPausing?: (reason: string) => void;
   /** Called for each failed build, except for those started by `build`, whose caller gets the error. */
@@ -219,11 +220,14 @@ export class SnapshotBuilder {
     if (this.#isStopped) {
       return null;
     }
-    const commonIndex = this.#commonIndex;
+    const isCommon = this.#deps.stateMachine.applied().lastApplied.index === this.#commonIndex;
+    if (isCommon) {
+      this.#deps.onCommonIndex?.();
+    }
     const view = await this.#capture();
     try {
       const { index } = view.applied.lastApplied;
-      return this.#isStopped || index <= this.#snapshotIndex ? null : await this.#store(view, index === commonIndex);
+      return this.#isStopped || index <= this.#snapshotIndex ? null : await this.#store(view, isCommon);
     } finally {
       await view.close();
     }
@@ -288,7 +292,7 @@ export class SnapshotBuilder {
     const snapshot = await writer.publish();
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
     this.#snapshotBytes = snapshot.sizeBytes;
-    onBuilt(snapshot, view.checksum?.() ?? null, isCommon);
+    onBuilt(snapshot, isCommon ? (view.checksum?.() ?? null) : null);
     return snapshot;
   }
 

@@ -33,6 +33,8 @@ interface Transfer {
   readonly term: Term;
   readonly epoch: number;
   readonly purpose: SnapshotHeader['purpose'];
+  /** The snapshot must cover this index. */
+  readonly minIndex?: LogIndex;
   readonly controller: AbortController;
 }
 
@@ -58,10 +60,13 @@ export class SnapshotSender {
     this.#start({ to, term, epoch, purpose: 'install', controller: new AbortController() });
   }
 
-  /** Replaces the diverged state of a peer whose log is intact. The core is not involved, so the epoch is unused. */
-  sendState(to: NodeId, term: Term): void {
+  /**
+   * Replaces the diverged state of a peer whose log is intact. The core is not involved, so the epoch is unused.
+   * @param minIndex The snapshot must cover this entry, or the peer would apply the entries again that made it diverge.
+   */
+  sendState(to: NodeId, term: Term, minIndex: LogIndex): void {
     if (!this.#transfers.has(to)) {
-      this.#start({ to, term, epoch: 0, purpose: 'repair', controller: new AbortController() });
+      this.#start({ to, term, epoch: 0, purpose: 'repair', minIndex, controller: new AbortController() });
     }
   }
 
@@ -104,7 +109,7 @@ export class SnapshotSender {
     if (this.#deps.isStateWrong()) {
       throw new SnapshotError('the state of this node has diverged, so it cannot be sent to a peer');
     }
-    const reader = await this.#latest(purpose);
+    const reader = await this.#latest(transfer);
     try {
       const message = await this.#stream(transfer, reader);
       if (purpose === 'install') {
@@ -182,13 +187,13 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(purpose: Transfer['purpose']): Promise<SnapshotReader> {
-    const stored = await this.#usable(purpose);
+  async #latest(transfer: Transfer): Promise<SnapshotReader> {
+    const stored = await this.#usable(transfer);
     if (stored !== null) {
       return stored;
     }
     await this.#deps.rebuild();
-    const built = await this.#usable(purpose);
+    const built = await this.#usable(transfer);
     if (built === null) {
       throw new SnapshotError('no snapshot covers the purged entries, and none could be built');
     }
@@ -199,7 +204,7 @@ export class SnapshotSender {
    * Returns `null` if the stored snapshot is missing or corrupt, ends before the purged index, or is too old for a
    * repair.
    */
-  async #usable(purpose: Transfer['purpose']): Promise<SnapshotReader | null> {
+  async #usable({ purpose, minIndex = 0 }: Transfer): Promise<SnapshotReader | null> {
     const { snapshotStore, purgedIndex } = this.#deps;
     const reader = await snapshotStore.latest();
     if (reader === null) {
@@ -207,7 +212,7 @@ export class SnapshotSender {
     }
     const { id, lastLogId } = reader.snapshot.meta;
     const isRejected = purpose === 'repair' && id === this.#rejectedRepairId;
-    if (!isRejected && lastLogId.index >= purgedIndex()) {
+    if (!isRejected && lastLogId.index >= Math.max(purgedIndex(), minIndex)) {
       return reader;
     }
     await reader.close();

@@ -9,6 +9,7 @@ import { isError } from '../../base/realm.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { Applier, SnapshotBarrier } from '../apply/applier.ts';
+import type { ChecksumScheduler } from '../apply/checksum-scheduler.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Group } from '../group.ts';
 import type { Health } from '../health.ts';
@@ -28,9 +29,10 @@ export interface SnapshotsDeps {
   readonly cache: LogCache;
   readonly applier: Applier;
   readonly peers: Peers;
+  readonly checksums: ChecksumScheduler;
   readonly stateCheck: {
-    /** Receives the checksum of a snapshot at an index at which all nodes build one. */
-    onBuilt(checksum: StateChecksum): void;
+    /** Receives the `StateSnapshot.checksum` at an index at which all nodes build a snapshot. */
+    onChecksum(checksum: StateChecksum): void;
     /** Called after a leader's snapshot has replaced this node's state. */
     onReplaced(): void;
   };
@@ -78,8 +80,27 @@ export class Snapshots implements SnapshotBarrier {
   }
 
   onEntryEnd(index: LogIndex, firstIndex: LogIndex): void {
+    this.#deps.checksums.onEntryEnd();
     this.builder.onApplied(index, firstIndex);
     this.#clearRejection(index);
+  }
+
+  /**
+   * Stops applying entries, and builds a snapshot of all that were applied. Resolves with false if the state has
+   * diverged.
+   * @throws the errors of `SnapshotBuilder.build`
+   */
+  async buildLast(): Promise<boolean> {
+    const { applier, group } = this.#deps;
+    applier.finish();
+    // A build in progress may have captured an earlier state. Its failure is reported to whoever started it.
+    if (this.builder.isBuilding) {
+      await Promise.allSettled([this.builder.build()]);
+    }
+    if (!group.applyQueue.isStateWrong) {
+      await this.builder.build();
+    }
+    return !group.applyQueue.isStateWrong;
   }
 
   async stop(): Promise<void> {
@@ -108,7 +129,8 @@ export class Snapshots implements SnapshotBarrier {
         whenAtEntryEnd: () => this.#deps.applier.whenAtEntryEnd(),
         whenDurable: (index) => group.whenDurable(index),
         isStateWrong: () => group.applyQueue.isStateWrong,
-        onBuilt: (built, checksum, isCommon) => this.#onBuilt(built, checksum, isCommon),
+        onCommonIndex: () => this.#deps.checksums.onCommonSnapshot(),
+        onBuilt: (built, checksum) => this.#onBuilt(built, checksum),
         onPausing: (reason) => this.#env.events.emit({ type: 'snapshot-pauses-writes', reason }),
         onFailed: (error) => this.#onBuildFailed(error),
       },
@@ -160,15 +182,15 @@ export class Snapshots implements SnapshotBarrier {
     return ((await snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
   }
 
-  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null, isCommon: boolean): void {
+  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
     const { events } = this.#env;
     const { group } = this.#deps;
     const { lastLogId } = meta;
     group.post({ type: 'snapshot-built', meta, sizeBytes });
     this.#clearFailures();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
-    if (checksum !== null && isCommon) {
-      this.#deps.stateCheck.onBuilt({ at: lastLogId, ...checksum });
+    if (checksum !== null && this.#deps.stateMachine.checksum === undefined) {
+      this.#deps.stateCheck.onChecksum({ at: lastLogId, ...checksum });
     }
   }
 

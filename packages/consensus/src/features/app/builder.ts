@@ -1,4 +1,6 @@
-/** `appBuilder` and `App`: the definition of an application. It refers to no node, so it can be run any number of times. */
+/**
+ * `appBuilder` and `App`: the definition of an application. It refers to no node, so it can be run any number of times.
+ */
 
 import type { DeepReadonly, Synchronous } from '../../base/ports/apply-function.ts';
 import {
@@ -21,7 +23,7 @@ import type { OperatorApi } from './operator-api.ts';
 import { type AppDefinition, Registry } from './registry.ts';
 import { Replica } from './replica.ts';
 import { SCHEMA } from './schema.ts';
-import type { AppLogic, AppStore } from './tables.ts';
+import { type AppLogic, type AppStore, KEYS } from './tables.ts';
 
 /** The members that `startNode({ app })` adds to the node. */
 export interface AppApi<Commands, Queries> extends AppCalls<Commands, Queries>, OperatorApi {}
@@ -149,6 +151,7 @@ function instantiate(
     validate: (request) => executor.validate(request),
     versions: registry.versions,
     migrations: registry.migrations,
+    uncomparedTables: [KEYS],
   });
   return {
     stateMachine: store.stateMachine,

@@ -28,6 +28,10 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
   const machine = new MemStateMachine<Root<State>, unknown, unknown>({
     initialState: () => ({ state: initialState(), tables: new Map() }),
     apply: (_root, request, context) => logic.apply(current, request, context),
+    compared: ({ state, tables }) => [
+      state,
+      new Map([...tables].filter(([name]) => !logic.uncomparedTables.includes(name))),
+    ],
     versions: logic.versions,
     migrations: migrationsWithin(logic.migrations, ({ state }: Root<State>) => state),
     clock,
@@ -48,6 +52,7 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
     activationRequest: (fromVersion, toVersion) => machine.activationRequest(fromVersion, toVersion),
     read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
     snapshot: (applied) => machine.snapshot(applied),
+    ...(machine.checksum && { checksum: machine.checksum }),
     restore: async (meta, codecId, chunks) => {
       await machine.restore(meta, codecId, chunks);
       if (!types.isMap(Object(machine.state).tables)) {

@@ -1,7 +1,7 @@
 /**
  * The replicated state that the library keeps for an application: timers, effects and idempotency keys. All are rows in
- * tables that are ordered by time. Rows are replaced but never modified, and contain only primitive values, so a snapshot
- * does not have to copy them.
+ * tables that are ordered by time. Rows are replaced but never modified, and contain only primitive values, so a
+ * snapshot does not have to copy them.
  */
 
 import { describeValue } from '../../base/errors.ts';
@@ -55,6 +55,8 @@ export interface AppLogic {
   readonly versions: RequestVersions | undefined;
   /** They receive the same `state` as the commands. */
   readonly migrations: Migrations<unknown> | undefined;
+  /** The tables that the state's checksum must not cover, because a release may reword the errors in their rows. */
+  readonly uncomparedTables: readonly string[];
 }
 
 /** The storage of one replica of an application. */
@@ -91,7 +93,9 @@ export interface EffectRow extends Row {
   readonly id: LogIndex;
   readonly input: Packed;
   readonly failures: number;
-  /** The number of consecutive attempts that were recorded before they ran, and whose process has not reported since. */
+  /**
+   * The number of consecutive attempts that were recorded before they ran, and whose process has not reported since.
+   */
   readonly unfinished: number;
   readonly error: string | null;
 }

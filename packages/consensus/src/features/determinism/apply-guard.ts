@@ -2,8 +2,8 @@
  * Detects mistakes in an application's `apply` or commands that would make the replicas diverge: using the clock,
  * randomness or timers, putting a class instance into the state, and changing the state before a rejection.
  *
- * A strict guard, which the test kit uses, fails the request. On a real node a guard only reports, because the nodes of
- * a cluster may differ in `NODE_ENV` and must still compute the same outcomes.
+ * A strict guard, which the test kit uses, fails the request. On a host of groups a guard only reports, because
+ * the hosts may differ in `NODE_ENV` and must still compute the same outcomes.
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
@@ -13,7 +13,6 @@ import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import type { Clock } from '../../base/ports/clock.ts';
 import { prototypeOf } from '../../base/realm.ts';
 import { containerTypeOf, MEMORY_TYPES, nameOfClass } from '../../codec/value/value-format.ts';
-import type { ResultSamples } from './result-samples.ts';
 
 /** The checks of a guard. */
 export interface ApplyGuardOptions {
@@ -22,8 +21,6 @@ export interface ApplyGuardOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   /** Receives each violation; in mode `report` only the first of its kind. */
   readonly onViolation: (error: TypeError) => void;
-  /** Receives the results, in every mode. */
-  readonly samples?: ResultSamples;
 }
 
 interface Subject<Response> {
@@ -56,7 +53,7 @@ export class ApplyGuard {
     apply: (state: State, request: Request, context: Context) => Response,
     subject: Subject<Response>,
   ): (state: State, request: Request, context: Context) => Response {
-    const { mode, clock, samples } = this.#options;
+    const { mode, clock } = this.#options;
     const checked = (state: State, request: Request, context: Context): Response => {
       const startedMs = clock.nowMs();
       if (mode === 'report' && this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE) {
@@ -68,12 +65,7 @@ export class ApplyGuard {
         this.#refilledAtMs = Math.max(this.#refilledAtMs, startedMs) + (clock.nowMs() - startedMs) / TIME_SHARE;
       }
     };
-    const run = mode === 'off' ? apply : checked;
-    return (state, request, context) => {
-      const response = run(state, request, context);
-      samples?.add(context, response);
-      return response;
-    };
+    return mode === 'off' ? apply : checked;
   }
 
   #check<Response>(state: unknown, at: ApplyContext, subject: Subject<Response>, apply: () => Response): Response {

@@ -1,11 +1,12 @@
-/** The points at which `startNode`, a host and an application of `zlayer-consensus/app` extend a node. All are optional. */
+/**
+ * The points at which `startNode`, a host and an application of `zlayer-consensus/app` extend a node. All are optional.
+ */
 
 import type { CallOptions } from '../../base/deadline.ts';
 import type { Caller } from '../../base/ports/access.ts';
 import type { InboundRequestOptions, PeerRequest } from '../../base/ports/network.ts';
 import type { AppliedState, StateSnapshot } from '../../base/ports/state-machine.ts';
 import type { AppStatus, GroupMetrics } from '../../base/telemetry/metrics.ts';
-import type { SampledResults } from '../../cluster/reporter.ts';
 import type { NodeId } from '../../core/ids.ts';
 
 /** A view of the whole state, in a format that the state machine's `restore` accepts. */
@@ -27,10 +28,10 @@ export interface NodeHooks {
   /** For the backup of a group whose snapshots hold only a log position (`IN_PLACE_FORMAT`). */
   copyState?: () => Promise<StateCopy>;
   appStatus?: () => AppStatus;
-  /** Set on the node of a host. `status` resolves with what the caller may see of the groups, as plain data. @internal */
+  /**
+   * Set on the node of a host. `status` resolves with what the caller may see of the groups, as plain data. @internal
+   */
   groups?: { readonly metrics: () => GroupMetrics; readonly status: (caller: Caller) => Promise<object> };
   /** Set on the node of a host. Resolves with false if none of its replicas may have lost entries. @internal */
   acceptLossOfReplicas?: (options: CallOptions) => Promise<boolean>;
-  /** This node's sampled results, which it reports to the leader. */
-  results?: SampledResults;
 }

@@ -1,4 +1,6 @@
-/** What differs between a node that has its process to itself and a replica, which shares one with thousands of others. */
+/**
+ * What differs between a node that has its process to itself and a replica, which shares one with thousands of others.
+ */
 
 import { BackgroundTask } from '../../base/background-task.ts';
 import { callAll } from '../../base/call-all.ts';
@@ -12,6 +14,8 @@ import type { RuntimeDeps } from './runtime-deps.ts';
 import type { Components, WiringOptions } from './wiring.ts';
 
 export interface Profile extends WiringOptions {
+  /** True if a graceful shutdown saves the state, so that the next start replays nothing. */
+  readonly savesStateAtShutdown: boolean;
   /** Starts logging and counting events. Returns the checks that the watchdog runs once per heartbeat interval. */
   monitor(env: Environment, components: Components): () => void;
 }
@@ -25,6 +29,9 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     diskSpace,
     turn: deps.timers,
     routineReportIntervalMs: 0,
+    hasPeriodicChecksums: true,
+    repairsMax: 1,
+    savesStateAtShutdown: true,
     applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,
     monitor(env, components) {
       const { group, health, watchdog, healthChecks, copiedStore, logStore, snapshotStore, stateMachine } = components;
@@ -45,6 +52,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
         () => filesCheck.run(checkFiles),
         () => healthChecks.tick(),
         () => healthChecks.checkDiskLatency(),
+        () => components.checksums.tick(components.applier.isAtRest),
         ...ticked.map((component) => () => component.tick()),
         () => waiters.onChange(),
       ];

@@ -30,8 +30,8 @@ const ROUTINE_REPORT_TIMEOUTS = 10;
 const HOST_REASONS: ReadonlySet<string> = new Set<HealthCode>(['NO_SPACE', 'CLOCK_SKEW', 'LEADER_UNREACHABLE']);
 
 /**
- * One group can be the cause of these, but usually all awake replicas have them at once, because their host is overloaded
- * or has lost writes. The replicas therefore share one rate limit for each.
+ * One group can be the cause of these, but usually all awake replicas have them at once, because their host is
+ * overloaded or has lost writes. The replicas therefore share one rate limit for each.
  */
 const SHARED_SUBJECTS: ReadonlySet<string | null> = new Set<HealthCode | 'slow apply'>([
   'LOG_STALLED',
@@ -87,6 +87,10 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     proposalBudget,
     hibernation,
     routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
+    hasPeriodicChecksums: false,
+    // A replica has no process of its own that an operator could restart.
+    repairsMax: Number.POSITIVE_INFINITY,
+    savesStateAtShutdown: false,
     // The durations in the registry are those of all replicas.
     applyTimeMs: () => 0,
     monitor: (env, components) => monitor(env, components, shared),

@@ -28,6 +28,8 @@ export interface RuntimeDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly onStartProgress: (progress: StartProgress) => void;
+  /** See `ReplayCheckDeps.acceptedReplays`. */
+  readonly acceptedReplays?: readonly string[] | undefined;
 }
 
 /** The same dependencies after `Runtime.start` has wrapped the codec and the state machine. */

@@ -46,6 +46,8 @@ import { type Components, createComponents } from './wiring.ts';
 export class Runtime {
   readonly env: Environment;
   readonly registry: MetricsRegistry;
+  /** See `Profile`. */
+  readonly savesStateAtShutdown: boolean;
   readonly address: string;
   readonly network: Network;
   readonly logStore: LogStore;
@@ -105,6 +107,7 @@ export class Runtime {
   private constructor(ports: CheckedDeps, stores: OpenedStores, profile: Profile) {
     const { nodeId, config, clock, timers, random, logger } = ports;
     this.registry = profile.registry;
+    this.savesStateAtShutdown = profile.savesStateAtShutdown;
     this.env = Object.freeze({
       nodeId,
       config,

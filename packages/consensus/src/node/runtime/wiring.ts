@@ -12,7 +12,8 @@
  * ```
  *
  * Two pairs depend on each other, and are connected once both exist: the group requests steps from the scheduler, which
- * runs them (`scheduler.start`), and snapshots pause the applier, which reports its progress to them (`applier.attach`).
+ * runs them (`scheduler.start`), and snapshots pause the applier, which reports its progress to them
+ * (`applier.attach`).
  */
 
 import type { ByteBudget } from '../../base/byte-budget.ts';
@@ -27,6 +28,7 @@ import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
 import { Applier } from '../../engine/apply/applier.ts';
+import { ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
 import { ResultCodec } from '../../engine/apply/result-codec.ts';
 import { BatchSender } from '../../engine/calls/forward-batch.ts';
 import { Forwarder } from '../../engine/calls/forwarder.ts';
@@ -62,6 +64,10 @@ export interface WiringOptions {
   readonly routineReportIntervalMs: number;
   /** The total time that this node has spent applying entries. */
   readonly applyTimeMs: () => number;
+  /** See `ChecksumSchedulerDeps.isPeriodic`. */
+  readonly hasPeriodicChecksums: boolean;
+  /** See `StateCheckDeps.repairsMax`. */
+  readonly repairsMax: number;
   readonly cache?: Omit<LogCacheOptions, 'mayReuse'>;
   readonly proposalBudget?: ByteBudget;
   /** Without these, the node cannot hibernate. */
@@ -89,6 +95,7 @@ interface IoParts extends GroupParts {
   readonly peers: Peers;
   readonly forwarder: Forwarder;
   readonly applier: Applier;
+  readonly checksums: ChecksumScheduler;
   readonly stateCheck: StateCheck;
   readonly snapshots: Snapshots;
   readonly persister: Persister;
@@ -123,7 +130,7 @@ export function createComponents(
   onHibernated: () => void,
 ): Components {
   const groupParts = createGroup(env, ports, stores, options);
-  const ioParts = addIo(env, groupParts, stores);
+  const ioParts = addIo(env, groupParts, stores, options);
   const parts = addCluster(env, ioParts, options);
   const { scheduler, group, waiters, cache, peers, forwarder, applier, snapshots, persister, healthChecks } = parts;
 
@@ -177,10 +184,12 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
   return { ...given, scheduler, addresses, hooks, responses, group, identity, health, switches, waiters, cache };
 }
 
-function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores): IoParts {
+function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, options: WiringOptions): IoParts {
   const { network, logStore, snapshotStore, stateMachine, codec, addresses, group, health, waiters, cache } = parts;
   const peers = new Peers(env, { group, addresses, health, network, logStore, cache });
   const forwarder = new Forwarder(env, { group, peers });
+  const isPeriodic = options.hasPeriodicChecksums;
+  const checksums = new ChecksumScheduler(env, { group, health, stateMachine, snapshotStore, isPeriodic });
   const applier = new Applier(
     env,
     {
@@ -188,7 +197,8 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores): 
       codec,
       logStore,
       cache,
-      claim: (entry) => group.batches.claim(entry),
+      claim: (entry) => group.batches.claim(entry, group.applyQueue.isStateWrong),
+      endsCall: (entry) => checksums.isDueAfter(entry),
       onRequestFailed: (logId, { isUndone, error }) =>
         env.events.emit({ type: 'request-failed', logId, isUndone, error }),
       onApplied: () => {
@@ -198,9 +208,10 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores): 
     },
     group.applyQueue,
   );
-  const stateCheck = new StateCheck(env, { group, health, stateMachine, snapshotStore });
+  const stateCheck = new StateCheck(env, { group, health, checksums, repairsMax: options.repairsMax });
+  stateMachine.onDifference = (at, description) => stateCheck.onReportedDifference(at, description);
   const stores = { stateMachine, snapshotStore, logStore, cache };
-  const snapshots = new Snapshots(env, { ...stores, group, health, peers, applier, stateCheck }, initial);
+  const snapshots = new Snapshots(env, { ...stores, group, health, peers, applier, checksums, stateCheck }, initial);
   applier.attach(snapshots);
   const persister = new Persister(env, {
     logStore,
@@ -212,11 +223,11 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores): 
       group.onPersisted(seq);
     },
   });
-  return { ...parts, peers, forwarder, applier, stateCheck, snapshots, persister };
+  return { ...parts, peers, forwarder, applier, checksums, stateCheck, snapshots, persister };
 }
 
 function addCluster(env: Environment, parts: IoParts, options: WiringOptions): ClusterParts {
-  const { address, network, stateMachine, addresses, hooks, group, identity, health, switches, waiters } = parts;
+  const { address, network, stateMachine, addresses, group, identity, health, switches, waiters } = parts;
   const { peers, stateCheck, snapshots, persister } = parts;
   const { registry, diskSpace, applyTimeMs, routineReportIntervalMs: routineIntervalMs } = options;
   const latencyCounts = (): readonly number[] => registry.latencyCounts();
@@ -224,7 +235,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const movedMembers = new MovedMembers(env, { address, network, group, identity, health, addresses, peers });
   const copiedStore = new CopiedStore(env, { network, group, identity, health, switches });
   const leaderWork = new LeaderWork(env, { group, waiters });
-  const reported = { health, switches, diskSpace, stateCheck, stateMachine, hooks, applyTimeMs, latencyCounts };
+  const reported = { health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
   const reporter = new Reporter(env, { ...reported, group, peers, routineIntervalMs });
   const coordinator = new Coordinator(env, {
     group,
@@ -254,7 +265,6 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
       ...leaderHandlers(env, { group, responses, codec, hooks, supportsSessions, tracing: () => forwarder.tracing }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
       report: (report, { from }) => {
-        hooks.results?.compare(from, report.results ?? []);
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
         return coordinator.handleReport(from, report);
       },

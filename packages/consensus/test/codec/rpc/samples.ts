@@ -1,4 +1,7 @@
-/** A sample request and result for every remote method. The compiler rejects a method without one. Also seeds the fuzzer. */
+/**
+ * A sample request and result for every remote method. The compiler rejects a method without one. Also seeds the
+ * fuzzer.
+ */
 
 import type { PeerRequest } from '../../../src/base/ports/network.ts';
 import { encodeBatch } from '../../../src/codec/batch.ts';
@@ -56,6 +59,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
       drain: 'requested',
       checksums: [checksum],
       divergedFrom: null,
+      needsRestart: false,
       details: {
         libraryVersion: '1.2.3',
         reasons: [{ code: 'DRAINING', message: 'node 2 is draining' }],
@@ -65,7 +69,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
         latencyCounts: [0, 3],
       },
     },
-    { isDrainGranted: true, majority: checksum },
+    { isDrainGranted: true, majority: checksum, isSplit: false },
   ],
   propose: [
     { payload, trace: { traceparent: '00-1-2-01' } },

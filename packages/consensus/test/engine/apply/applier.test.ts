@@ -71,6 +71,7 @@ async function kitOf(
         needsResponses: true,
         onResult: (_position, id, response) => kit.results.push(`${id.index}=${String(response)}`),
       }),
+      endsCall: () => false,
       onRequestFailed: () => undefined,
       onApplied: (id) => kit.applied.push(id.index),
       ...overrides,

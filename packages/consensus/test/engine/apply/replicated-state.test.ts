@@ -1,7 +1,6 @@
 /** Deduplication of requests in client sessions (thesis §6.3). */
 
 import assert from 'node:assert/strict';
-import { buffer } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import { MemStateMachine } from '../../../src/adapters/storage/memory/mem-state-machine.ts';
 import { ConsensusError } from '../../../src/base/errors.ts';
@@ -302,10 +301,7 @@ describe('a snapshot', () => {
 
   test('has the same checksum on all nodes, and a different one when the sessions differ', async () => {
     const checksumOf = async ({ machine }: Applied): Promise<unknown> => {
-      const snapshot = await machine.snapshot();
-      const bytes = await buffer(snapshot.chunks());
-      assert.deepEqual(await machine.checksumOf(snapshot.codecId, inPiecesOf(bytes)), snapshot.checksum?.());
-      return snapshot.checksum?.();
+      return (await machine.checksum?.())?.checksum.value;
     };
     const entries = [registration(1), sent(2, { session: 1, number: 2 }), sent(3, { session: 1, number: 1 })];
     const [one, other] = [await new Applied().open(), await new Applied().open()];

@@ -129,13 +129,25 @@ test('builds a new snapshot for the next repair when the peer rejects the stored
     return SETTLED;
   };
   for (let i = 0; i < 2; i++) {
-    kit.sender.sendState(2, 3);
+    kit.sender.sendState(2, 3, 20);
     await kit.time.runTurns();
   }
   assert.deepEqual([sent, kit.builds], [['s20', 's30'], 1]);
   kit.sender.send(2, 3, 9);
   await kit.time.runTurns();
   assert.deepEqual([sent.length, kit.builds], [3, 1]);
+});
+
+test('builds a new snapshot for a repair if the stored one is from before the divergence', async () => {
+  const kit = await makeKit();
+  const sent: string[] = [];
+  kit.connection.onSnapshot = async ({ header }) => {
+    sent.push(header.offer.meta.id);
+    return SETTLED;
+  };
+  kit.sender.sendState(2, 3, 21);
+  await kit.time.runTurns();
+  assert.deepEqual(sent, ['s30']);
 });
 
 test('lets a transfer exceed the timeout as long as the peer responds', async () => {

@@ -273,7 +273,13 @@ export async function takeSnapshot(machine: Pick<StateDriver<never, unknown>, 's
 }
 
 /** Returns `null` if the state machine does not compute checksums. */
-export async function checksumOf(machine: Pick<StateDriver<never, unknown>, 'snapshot'>): Promise<string | null> {
+export async function checksumOf(
+  machine: Pick<StateDriver<never, unknown>, 'snapshot' | 'replicated'>,
+): Promise<string | null> {
+  if (machine.replicated.checksum !== undefined) {
+    const { checksum } = await machine.replicated.checksum();
+    return `${checksum.method} ${checksum.value}`;
+  }
   const view = await machine.snapshot();
   try {
     await collect(view.chunks());

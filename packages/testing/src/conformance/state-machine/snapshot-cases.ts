@@ -304,16 +304,15 @@ export const stateChecksumChecks: Checks<StateMachineContext<unknown, unknown>> 
     assert.equal(await checksumOf(restored.machine), later, 'the checksum diverges after a restore');
   },
 
-  'computes the same checksum from the snapshot bytes, if checksumOf is implemented': async (context) => {
+  'computes the checksum of the state at the call, although entries are applied meanwhile': async (context) => {
     const { subject } = context;
     await subject.apply(context.history());
-    const one = await checksumOf(subject.machine);
-    const { codecId, bytes } = await takeSnapshot(subject.machine);
-    await subject.apply(context.requests(3, 61, 100));
-    const again = await subject.machine.replicated.checksumOf(codecId, inOneChunk(bytes));
-    if (subject.machine.machine.snapshotFormat?.checksumOf !== undefined) {
-      assert.equal(again && `${again.method} ${again.value}`, one);
+    if (subject.machine.replicated.checksum === undefined) {
+      return;
     }
+    const before = await checksumOf(subject.machine);
+    const [during] = await Promise.all([checksumOf(subject.machine), subject.apply(context.requests(3, 61, 100))]);
+    assert.equal(during, before);
   },
 
   'computes different checksums for states that differ in one request': async (context) => {

@@ -16,6 +16,7 @@ import {
   type Commands,
   FIRST_VERSION,
   type RequestVersions,
+  type SizedChecksum,
   type SnapshotFormat,
   type StateMachine,
   type StateSnapshot,
@@ -30,12 +31,12 @@ import {
   required,
   SYNC_FUNCTION,
 } from '../../../base/validation.ts';
+import { hex } from '../../../codec/checksummed-bytes.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { CopyOnWrite } from './copy-on-write.ts';
 import { runGuarded } from './query-guard.ts';
-import { crcOfFrames, decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
+import { decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
 import {
-  contentChecksum,
   customStateViews,
   MemStateSnapshot,
   plainStateViews,
@@ -44,6 +45,15 @@ import {
   type StateViews,
   verifyState,
 } from './state-snapshot.ts';
+import { ValueHasher } from './value-hash.ts';
+
+const CHECKSUM_METHOD = 'zlayer-mem-values/1';
+
+/** A state of up to this many values is hashed at once, in a few milliseconds. Preserving it would take longer. */
+const UNSLICED_STEPS_MAX = 20_000;
+
+/** A larger state is hashed in time slices, with this many values between two readings of the clock. */
+const STEPS_PER_CHECK = 1000;
 
 /** Options for `MemStateMachine`. Only `initialState` and `apply` are required. */
 export interface MemStateMachineOptions<State, Request, Response> {
@@ -99,6 +109,8 @@ export interface MemStateMachineOptions<State, Request, Response> {
   readonly isSnapshotDetached?: boolean;
   /** Rebuilds a state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
   readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
+  /** Returns the part of the state that the checksum covers. Default: all of it. @internal */
+  readonly compared?: (state: State) => object;
   /**
    * With `timers`, used to yield to the event loop while a snapshot is built or restored. Default: the system clock.
    */
@@ -119,8 +131,8 @@ export interface MemStateMachineOptions<State, Request, Response> {
  *
  * Building or restoring a snapshot yields to the event loop every few milliseconds, whatever the size of the state.
  * Applies continue while a snapshot is built, because each object is copied before `apply` first reaches it. That
- * requires the bulk of the state to be in `Map`s. Applies are paused until the state is encoded, which takes 1 to 4 s for
- * 10^6 small objects, in these cases (see docs/operations/running.md):
+ * requires the bulk of the state to be in `Map`s. Applies are paused until the state is encoded, which takes 1 to 4 s
+ * for 10^6 small objects, in these cases (see docs/operations/running.md):
  *
  * - More than 50,000 objects can be reached without reading from a `Map` of at least 64 entries.
  * - One request has recently reached more than 50,000 objects during a snapshot.
@@ -143,11 +155,12 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       checkFormat(codecId);
       await verifyState(this.#builder.kind, meta, decodeSnapshot(chunks, this.#slices(), { discardValues: true }));
     },
-    checksumOf: async (_codecId, chunks) => {
-      const crc = await crcOfFrames(chunks);
-      return this.#builder.kind === 'custom' ? null : contentChecksum(crc);
-    },
   };
+  /**
+   * Computes a checksum from the values in the state. Shared objects, frozen objects and the order of an object's
+   * properties make no difference. Absent with the `snapshot` option, which may encode equal states differently.
+   */
+  readonly checksum?: () => Promise<SizedChecksum>;
   readonly #options: MemStateMachineOptions<State, Request, Response>;
   readonly #apply: (state: State, request: Request, context: ApplyContext) => unknown;
   readonly #guardsQueries: boolean;
@@ -155,6 +168,9 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   readonly #timers: Timers;
   readonly #views: StateViews<State>;
   readonly #builder: StateBuilder;
+  readonly #copyOnWrite = new CopyOnWrite();
+  /** True if the last checksum took more than `UNSLICED_STEPS_MAX` steps. */
+  #isLarge = false;
   #isOpen = false;
   #state: State;
   /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
@@ -167,9 +183,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     checkStateMachineOptions(options);
     const { initialState, validate, snapshot, restore, isSnapshotDetached = false } = options;
     const { clock = systemClock, timers = systemTimers } = options;
-    const copyOnWrite = new CopyOnWrite();
     this.#options = options;
-    this.#apply = copyOnWrite.guard((state, request, context) =>
+    this.#apply = this.#copyOnWrite.guard((state, request, context) =>
       request instanceof MigrationRequest
         ? request.run(options.migrations, state, context)
         : options.apply(state, request, context),
@@ -187,8 +202,9 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       this.#builder = { kind: 'custom', restore };
     } else {
       const kind = kindOfState(this.#state);
-      this.#views = plainStateViews(kind, copyOnWrite);
+      this.#views = plainStateViews(kind, this.#copyOnWrite);
       this.#builder = { kind };
+      this.checksum = () => this.#checksum();
     }
   }
 
@@ -259,6 +275,39 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     this.#applies.drop('the state machine was closed');
   }
 
+  async #checksum(): Promise<SizedChecksum> {
+    this.#checkUsable('checksum');
+    const compared = this.#options.compared?.(this.#state) ?? this.#state;
+    if (!this.#isLarge) {
+      const hasher = new ValueHasher(compared);
+      const hash = hasher.run(UNSLICED_STEPS_MAX);
+      if (hash !== null) {
+        return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
+      }
+    }
+    const view = plainStateViews('value', this.#copyOnWrite)(compared, this.#applies.hold());
+    try {
+      return await this.#hashInSlices(new ValueHasher(compared, view.copy));
+    } finally {
+      view.release();
+    }
+  }
+
+  async #hashInSlices(hasher: ValueHasher): Promise<SizedChecksum> {
+    const slices = this.#slices();
+    for (let steps = STEPS_PER_CHECK; ; steps += STEPS_PER_CHECK) {
+      const hash = hasher.run(STEPS_PER_CHECK);
+      if (hash !== null) {
+        this.#isLarge = steps > UNSLICED_STEPS_MAX;
+        return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
+      }
+      if (slices.isOver) {
+        await slices.yield();
+        this.#checkOpen('checksum');
+      }
+    }
+  }
+
   #applyAll(commands: Commands<Request, Response>): void {
     this.#checkUsable('apply');
     try {
@@ -326,6 +375,7 @@ const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown
   snapshot: FUNCTION,
   isSnapshotDetached: BOOLEAN,
   restore: FUNCTION,
+  compared: SYNC_FUNCTION,
   clock: true,
   timers: true,
 };

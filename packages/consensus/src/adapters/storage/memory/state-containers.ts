@@ -50,6 +50,11 @@ class ListedMembers {
     return this.#values.length;
   }
 
+  /** See `listMembers`. */
+  list(): readonly unknown[] {
+    return this.#keys?.concat(this.#values) ?? this.#values;
+  }
+
   *[Symbol.iterator](): Generator<unknown, void> {
     for (let at = 0; at < this.#values.length; at += 1) {
       yield this.#keys === null ? this.#values[at] : [this.#keys[at], this.#values[at]];
@@ -139,13 +144,25 @@ export function sizeOf(container: object, type: ContainerType): number {
   }
 }
 
-/** Pairs for a keyed container, otherwise the values and an array's `Holes`. The container must not change meanwhile. */
+/**
+ * Pairs for a keyed container, otherwise the values and an array's `Holes`. The container must not change meanwhile.
+ */
 export function membersOf(container: object, type: ContainerType): Iterable<unknown> {
   if (type === 'object' || type === 'dictionary') {
     return fieldsOf(container as Readonly<Record<string, unknown>>);
   }
   const isSparse = type === 'array' && hasHoles(container as readonly unknown[]);
   return isSparse ? itemsAndHoles(container as readonly unknown[]) : (container as Iterable<unknown>);
+}
+
+/** Lists the items of an array without holes, the members of a `Set`, or the keys and then the values of a `Map`. */
+export function listMembers(container: object, type: 'array' | 'map' | 'set'): readonly unknown[] {
+  if (container instanceof ListedMembers) {
+    return container.list();
+  }
+  return type === 'map'
+    ? [...Map.prototype.keys.call(container), ...Map.prototype.values.call(container)]
+    : [...(container as Iterable<unknown>)];
 }
 
 function* fieldsOf(container: Readonly<Record<string, unknown>>): Generator<readonly [string, unknown], void> {

@@ -20,7 +20,6 @@
 import { types } from 'node:util';
 import { SnapshotError } from '../../../base/errors.ts';
 import type { Slices } from '../../../base/slices.ts';
-import { crcOf } from '../../../codec/crc.ts';
 import { ByteQueue, FRAME_LENGTH_BYTES, splitFrames } from '../../../codec/peer/frame-stream.ts';
 import {
   CONTAINER_TYPES,
@@ -385,12 +384,6 @@ const FRAME_BYTES_MAX = 2 ** 32 - 1;
 /** Adds a length prefix to each frame, and splits the result into chunks regardless of frame boundaries. */
 export class FrameEncoder {
   readonly #bytes = new ByteQueue();
-  #crc = 0;
-
-  /** The CRC-32 of the concatenated frames, without their length prefixes. */
-  get crc(): number {
-    return this.#crc;
-  }
 
   get hasFullChunk(): boolean {
     return this.#bytes.lengthBytes >= CHUNK_BYTES;
@@ -403,7 +396,6 @@ export class FrameEncoder {
     }
     const length = new Uint8Array(FRAME_LENGTH_BYTES);
     new DataView(length.buffer).setUint32(0, frame.byteLength, true);
-    this.#crc = crcOf([frame], this.#crc);
     this.#bytes.push(length);
     this.#bytes.push(frame);
   }
@@ -446,15 +438,6 @@ export async function* decodeSnapshot(
   if (reader.hasOpen) {
     throw new SnapshotError('the snapshot is corrupt: a container is incomplete');
   }
-}
-
-/** Recomputes `FrameEncoder.crc` from the chunks of a snapshot. */
-export async function crcOfFrames(chunks: AsyncIterable<Uint8Array>): Promise<number> {
-  let crc = 0;
-  for await (const frame of framesOf(chunks)) {
-    crc = crcOf([frame], crc);
-  }
-  return crc;
 }
 
 function* decodeFrame(reader: StateReader, frame: Uint8Array): Generator<unknown, void> {

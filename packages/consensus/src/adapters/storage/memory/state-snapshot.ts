@@ -4,9 +4,8 @@
  */
 
 import { ConsensusError, SnapshotError } from '../../../base/errors.ts';
-import type { ContentChecksum, StateSnapshot } from '../../../base/ports/state-machine.ts';
+import type { StateSnapshot } from '../../../base/ports/state-machine.ts';
 import type { Slices } from '../../../base/slices.ts';
-import { hex } from '../../../codec/checksummed-bytes.ts';
 import { ValueFault } from '../../../codec/value/value-writer.ts';
 import { isSameLogId, type LogId, logId } from '../../../core/ids.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
@@ -34,10 +33,6 @@ interface MemStateView {
   release(): void;
 }
 
-export function contentChecksum(crc: number): ContentChecksum {
-  return { method: MEM_STATE_CODEC_ID, value: hex(crc) };
-}
-
 /** Encodes a view lazily, as its chunks are read. */
 export class MemStateSnapshot implements StateSnapshot {
   readonly codecId: string = MEM_STATE_CODEC_ID;
@@ -47,7 +42,6 @@ export class MemStateSnapshot implements StateSnapshot {
   readonly #lastApplied: LogId;
   readonly #slices: Slices;
   #isStarted = false;
-  #contentCrc: number | null = null;
   #isClosed = false;
 
   constructor(lastApplied: LogId, view: MemStateView, slices: Slices) {
@@ -81,11 +75,6 @@ export class MemStateSnapshot implements StateSnapshot {
     }
   }
 
-  /** `null` with a custom `snapshot` function, which may encode equal states differently. */
-  checksum(): ContentChecksum | null {
-    return this.#contentCrc === null ? null : contentChecksum(this.#contentCrc);
-  }
-
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#release();
@@ -112,7 +101,6 @@ export class MemStateSnapshot implements StateSnapshot {
       frames.push(last);
     }
     frames.push(new Uint8Array(0));
-    this.#contentCrc = view.kind === 'custom' ? null : frames.crc;
     // Everything is encoded, so applies may resume while the last chunks are read.
     this.#release();
     yield* frames.takeFullChunks();

@@ -11,11 +11,13 @@ import type {
   SnapshotWriter,
   StoredSnapshot,
 } from '../../../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../../../base/ports/state-machine.ts';
 import { checkStoreOwner, storeName } from '../../../base/storage/store-identity.ts';
 import { checkOptions, required, STRING } from '../../../base/validation.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { checkedFileSystem, directoryBytes, isMissing } from '../../system/file-io.ts';
 import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
+import { type ChecksumFile, readChecksum, writeChecksum } from './checksum-file.ts';
 import { FileSnapshotWriter, UnfinishedSnapshot } from './file-snapshot-writer.ts';
 import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
 import { fileName, readDirectory } from './snapshot-directory.ts';
@@ -153,6 +155,14 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
+  saveChecksum(checksum: StateChecksum | null): Promise<void> {
+    return this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
+  }
+
+  loadChecksum(): Promise<StateChecksum | null> {
+    return this.#exclusive(() => readChecksum(this.#checksumFile('loadChecksum')));
+  }
+
   listCorrupt(): readonly CorruptSnapshot[] {
     return this.#retained.corrupt;
   }
@@ -216,6 +226,11 @@ export class FileSnapshotStore implements SnapshotStore {
     this.#unfinished = null;
     await this.#retained.add(retained);
     return this.#retained.read(retained);
+  }
+
+  #checksumFile(action: string): ChecksumFile {
+    this.#checkOpen(action);
+    return { fileSystem: this.#fileSystem, directory: this.#directory, owner: this.#owner };
   }
 
   #checkOpen(action: string): void {

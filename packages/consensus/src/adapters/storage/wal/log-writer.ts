@@ -51,6 +51,8 @@ export class LogWriter {
   #piggybacked: LogChange | null = null;
   /** The number and hard state of the last durable batch, captured together so that they always match. */
   #written: HighWaterMark;
+  /** The initial value of `#written`. */
+  readonly #opened: HighWaterMark;
   #isRunning = false;
   #failure: { readonly error: unknown } | null = null;
 
@@ -60,6 +62,7 @@ export class LogWriter {
     this.#segments = segments;
     this.#highWater = highWater;
     this.#written = { batchNumber: segments.lastBatchNumber, hardState: image.hardState };
+    this.#opened = this.#written;
   }
 
   /**
@@ -95,10 +98,13 @@ export class LogWriter {
     return this.#piggybacked !== null || this.#queue.some(({ piggybacked }) => piggybacked !== null);
   }
 
-  /** Writes the `closed` record after all queued writes, which proves to recovery that they completed. */
+  /**
+   * Writes the `closed` record after all queued writes, which proves to recovery that they completed. A log that was
+   * only read, as by a start that is refused, stays as it is.
+   */
   async close(): Promise<void> {
-    const isMarked = this.#image.isClosed && !this.#isRunning && !this.hasPiggybacked;
-    await this.write(isMarked ? null : { type: 'closed' });
+    const isUnchanged = this.#image.isClosed || this.#written === this.#opened;
+    await this.write(isUnchanged && !this.#isRunning && !this.hasPiggybacked ? null : { type: 'closed' });
     await this.advanceHighWater();
   }
 

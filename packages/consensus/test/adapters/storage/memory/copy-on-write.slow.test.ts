@@ -153,7 +153,9 @@ describe('a snapshot excludes changes to the objects that apply reads from a Map
   });
 });
 
-/** A graph with shared objects, cycles, objects as keys, and containers of every type and of sizes around the limits. */
+/**
+ * A graph with shared objects, cycles, objects as keys, and containers of every type and of sizes around the limits.
+ */
 function randomState(random: SeededRandom): AnyMap {
   const objects: object[] = [];
   const member = (depth: number): unknown => {
@@ -288,7 +290,6 @@ test('a snapshot equals the state at its index byte for byte, whatever is applie
       }
       assert.ok(chunks.length > 1, `seed ${seed}: nothing was applied during the encoding`);
       assert.ok(Buffer.concat(chunks).equals(Buffer.concat(expected.chunks)), `seed ${seed}: the bytes differ`);
-      assert.deepEqual(snapshot.checksum?.(), expected.snapshot.checksum?.());
       resting.applyRandom(requestsFirst + 200 * chunks.length);
     }
   }

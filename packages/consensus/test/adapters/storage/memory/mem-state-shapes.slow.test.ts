@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../../../testing/src/seeded-random.ts';
-import { collect, type Options, open, put, restore, take } from './mem-state-support.ts';
+import { collect, type Options, open, put, restore } from './mem-state-support.ts';
 
 type Container = Map<unknown, unknown> | Set<unknown> | unknown[] | Record<string, unknown>;
 
@@ -79,15 +79,15 @@ function changeAll(state: object): null {
 async function checkSnapshot(options: Options<object>, what: string): Promise<void> {
   const [machine, copy] = [await open(options), await open(options)];
   const before = describeObjects(machine.state).lines;
+  const checksum = machine.machine.checksum?.();
   const taking = machine.snapshot();
   const applied = machine.apply([put(1, null, null)]);
   const snapshot = await taking;
   await restore(copy, snapshot, await collect(snapshot));
   assert.deepEqual(await applied, [null]);
   assert.deepEqual(describeObjects(copy.state).lines, before, what);
-  const checksum = snapshot.checksum?.();
   assert.ok(checksum);
-  assert.deepEqual((await take(copy)).snapshot.checksum?.(), checksum, what);
+  assert.deepEqual(await copy.machine.checksum?.(), await checksum, what);
 }
 
 for (const [shape, parentOf] of Object.entries(SHAPES)) {

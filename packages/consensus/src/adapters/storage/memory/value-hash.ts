@@ -1,0 +1,234 @@
+/**
+ * Hashes plain data by value, so that nodes can compare their states. The hash of a container is computed from the
+ * hashes of its members, as in a Merkle tree. It therefore does not depend on which objects are shared, which differs
+ * between a node that has restored a snapshot and one that has not: only the latter's state shares objects with the
+ * constants of the program.
+ *
+ * Also ignored are the order of an object's properties, whether an object is frozen, and the class of binary data. The
+ * order of a `Map` or `Set` counts. A reference to an enclosing container is hashed as its distance.
+ *
+ * The mixing function is that of MurmurHash3. It detects accidents, not attacks.
+ */
+
+import { types } from 'node:util';
+import { crcOf } from '../../../codec/crc.ts';
+import { bytesOf, containerTypeOf, hasHoles, nameOfClass } from '../../../codec/value/value-format.ts';
+import { ObjectMap } from '../../../codec/value/value-writer.ts';
+import type { StateCopy } from './copy-on-write.ts';
+import { listMembers } from './state-containers.ts';
+
+/** The initial hash for each kind of value. Changing this file's results requires a new `ContentChecksum.method`. */
+const SEED = {
+  integer: 1,
+  float: 2,
+  string: 3,
+  other: 4,
+  date: 5,
+  binary: 6,
+  cycle: 7,
+  object: 8,
+  array: 9,
+  map: 10,
+  set: 11,
+};
+
+/** Longer strings are hashed by native code, which is faster once the cost of the call is amortized. */
+const SHORT_STRING_LENGTH_MAX = 128;
+
+/** Hashing this many bytes of a string or of binary data counts as one step. */
+const BYTES_PER_STEP = 64;
+
+/**
+ * A container of at most this many primitives is hashed again wherever it occurs, which is cheaper than remembering it.
+ */
+const FLAT_MEMBERS_MAX = 16;
+
+const float = new DataView(new ArrayBuffer(8));
+
+/** An object that has been reached. */
+interface Visit {
+  /** Its position in the stack while its members are hashed; -1 once `hash` is final. */
+  depth: number;
+  hash: number;
+  members: readonly unknown[];
+  /** The names of the members; `null` if their order counts instead. */
+  names: readonly string[] | null;
+  /** The number of members that `hash` covers. */
+  count: number;
+}
+
+const NO_MEMBERS: readonly unknown[] = [];
+
+/** Hashes one value of any size and depth, in steps. */
+export class ValueHasher {
+  /** A lower bound for the encoded size of what has been hashed. */
+  sizeBytes = 0;
+  readonly #copy: StateCopy | null;
+  readonly #root: Visit;
+  readonly #stack: Visit[];
+  readonly #visits = new ObjectMap<Visit>();
+  #stepsLeft = 0;
+
+  /** @param copy Preserves the value while it is modified; `null` if it does not change until the hash is complete. */
+  constructor(value: unknown, copy: StateCopy | null = null) {
+    this.#copy = copy;
+    this.#root = { depth: 0, hash: 0, members: [value], names: null, count: 0 };
+    this.#stack = [this.#root];
+  }
+
+  /**
+   * Continues for about `steps` values. Returns the hash, or `null` if it is not complete yet.
+   * @throws TypeError if the value is not plain data
+   */
+  run(steps: number): number | null {
+    const stack = this.#stack;
+    this.#stepsLeft = steps;
+    for (let visit = stack.at(-1); visit !== undefined; visit = stack.at(-1)) {
+      if (this.#stepsLeft <= 0) {
+        return null;
+      }
+      this.#continue(visit);
+    }
+    return this.#root.hash >>> 0;
+  }
+
+  /** Hashes members until one of them must be visited first, or the steps are used up. */
+  #continue(visit: Visit): void {
+    while (visit.count < visit.members.length) {
+      const member = visit.members[visit.count];
+      const hash = isObject(member) ? this.#object(member) : this.#primitive(member);
+      if (hash === null) {
+        return;
+      }
+      this.#add(visit, hash);
+      if (this.#stepsLeft <= 0) {
+        return;
+      }
+    }
+    this.#stack.pop();
+    Object.assign(visit, { depth: -1, hash: mix(visit.hash, visit.count), members: NO_MEMBERS, names: null });
+    const parent = this.#stack.at(-1);
+    if (parent !== undefined) {
+      this.#add(parent, visit.hash);
+    }
+  }
+
+  /** Named members are summed, so that their order does not matter. */
+  #add(visit: Visit, hash: number): void {
+    const name = visit.names?.[visit.count];
+    visit.hash = name === undefined ? mix(visit.hash, hash) : (visit.hash + mix(this.#string(name), hash)) | 0;
+    visit.count += 1;
+    this.sizeBytes += 1;
+    this.#stepsLeft -= 1;
+  }
+
+  /** Returns `null` if the object was pushed onto the stack instead. */
+  #object(value: object): number | null {
+    const known = this.#visits.get(value);
+    if (known !== undefined) {
+      return known.depth === -1 ? known.hash : mix(SEED.cycle, this.#stack.length - known.depth);
+    }
+    const visit = this.#open(value);
+    if (visit.depth === -1 || visit.members.length > FLAT_MEMBERS_MAX || visit.members.some(isObject)) {
+      this.#visits.add(value, visit);
+    }
+    if (visit.depth === -1) {
+      return visit.hash;
+    }
+    this.#stack.push(visit);
+    return null;
+  }
+
+  /** Lists the members at once, because `apply` may modify the object before they have all been hashed. */
+  #open(value: object): Visit {
+    const copied = this.#copy?.get(value);
+    if (copied !== undefined && copied.fault !== null) {
+      throw new TypeError(`the state contains ${copied.fault}`);
+    }
+    const content = copied?.content ?? value;
+    const type = copied === undefined ? containerTypeOf(value) : copied.type;
+    if (type === null) {
+      return { depth: -1, hash: this.#leaf(content), members: NO_MEMBERS, names: null, count: 0 };
+    }
+    const depth = this.#stack.length;
+    const isSparse = Array.isArray(content) && hasHoles(content);
+    if (type === 'object' || type === 'dictionary' || isSparse) {
+      const hash = isSparse ? mix(SEED.array, content.length) : SEED.object;
+      return { depth, hash, members: Object.values(content), names: Object.keys(content), count: 0 };
+    }
+    return { depth, hash: SEED[type], members: listMembers(content, type), names: null, count: 0 };
+  }
+
+  #leaf(value: object): number {
+    if (types.isDate(value)) {
+      return mix(SEED.date, this.#primitive(value.getTime()));
+    }
+    if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
+      return mix(SEED.binary, this.#bytes(bytesOf(value)));
+    }
+    throw new TypeError(`the state contains an instance of ${nameOfClass(value)}, which is not plain data`);
+  }
+
+  #primitive(value: unknown): number {
+    if (typeof value === 'string') {
+      return this.#string(value);
+    }
+    if (typeof value === 'function' || typeof value === 'symbol') {
+      throw new TypeError(`the state contains a ${typeof value}, which is not plain data`);
+    }
+    // NaN has many bit patterns, so it is hashed by its name.
+    if (typeof value !== 'number' || Number.isNaN(value)) {
+      return mix(SEED.other, hashOfText(String(value)));
+    }
+    if ((value | 0) === value) {
+      return mix(SEED.integer, value);
+    }
+    float.setFloat64(0, value);
+    this.sizeBytes += float.byteLength;
+    return mix(mix(SEED.float, float.getInt32(0)), float.getInt32(4));
+  }
+
+  #string(text: string): number {
+    if (text.length > SHORT_STRING_LENGTH_MAX) {
+      return mix(SEED.string, this.#bytes(Buffer.from(text)));
+    }
+    this.sizeBytes += text.length;
+    return hashOfText(text);
+  }
+
+  #bytes(bytes: Uint8Array): number {
+    this.sizeBytes += bytes.byteLength;
+    this.#stepsLeft -= bytes.byteLength / BYTES_PER_STEP;
+    return crcOf([bytes]);
+  }
+}
+
+/**
+ * Hashes a value in one step.
+ * @throws TypeError if it is not plain data
+ */
+export function hashOfValue(value: unknown): number {
+  return new ValueHasher(value).run(Number.POSITIVE_INFINITY) ?? 0;
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null;
+}
+
+function hashOfText(text: string): number {
+  let hash = mix(SEED.string, text.length);
+  for (let at = 0; at < text.length; at += 2) {
+    hash = mix(hash, text.charCodeAt(at) | (at + 1 < text.length ? text.charCodeAt(at + 1) << 16 : 0));
+  }
+  return hash;
+}
+
+/**
+ * Adds a 32-bit word to a hash. The final avalanche of MurmurHash3 follows each word, because hashes are also summed.
+ */
+function mix(hash: number, word: number): number {
+  let mixed = (Math.imul(hash, 0xcc9e_2d51) + 0xe654_6b64) ^ word;
+  mixed = Math.imul(mixed ^ (mixed >>> 16), 0x85eb_ca6b);
+  mixed = Math.imul(mixed ^ (mixed >>> 13), 0xc2b2_ae35);
+  return mixed ^ (mixed >>> 16);
+}

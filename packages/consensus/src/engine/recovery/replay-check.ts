@@ -1,0 +1,105 @@
+/**
+ * Refuses a start whose replay differs from what the previous process did, as Temporal does for a workflow's history.
+ * A difference is seen if the state does not have the checksum that the previous process saved last, or if the state
+ * machine reports one (`Commands.reportDifference`).
+ */
+
+import { ReplayDiffersError } from '../../base/errors.ts';
+import type { LogStore, LogStoreState } from '../../base/ports/log-store.ts';
+import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../../base/ports/state-machine.ts';
+import type { Logger } from '../../base/ports/telemetry.ts';
+import { crcOf } from '../../codec/crc.ts';
+import { lastLogIdOf } from '../../core/entry.ts';
+import { isSameLogId, type LogId, type NodeId } from '../../core/ids.ts';
+import type { ReplicatedState } from '../apply/replicated-state.ts';
+
+export interface ReplayCheckDeps {
+  readonly nodeId: NodeId;
+  readonly logger: Logger;
+  readonly logStore: LogStore;
+  readonly logState: LogStoreState;
+  readonly snapshotStore: SnapshotStore;
+  readonly stateMachine: ReplicatedState;
+  /**
+   * The values of `ReplayDiffersError.override` that the operator has given. Without it, differences are only logged.
+   */
+  readonly acceptedReplays?: readonly string[] | undefined;
+}
+
+export class ReplayCheck {
+  /** The last entry to replay. An entry that the previous process applied is committed, even if that was not saved. */
+  readonly upTo: LogId;
+  /** The saved checksum; `null` if the replay does not pass its position. */
+  readonly expected: StateChecksum | null;
+  /** True if the replay differs, and the operator has accepted that. */
+  isOverridden = false;
+  readonly #deps: ReplayCheckDeps;
+  readonly #from: LogId;
+
+  /** Prepares the check of a replay from the state's current position. */
+  static async load(deps: ReplayCheckDeps, committed: LogId): Promise<ReplayCheck> {
+    const { logStore, snapshotStore, stateMachine } = deps;
+    const saved = (await snapshotStore.loadChecksum?.()) ?? null;
+    if (saved === null || saved.at.index <= stateMachine.applied().lastApplied.index) {
+      return new ReplayCheck(deps, committed, null);
+    }
+    const [entry] = await logStore.read(saved.at.index, saved.at.index + 1, 1);
+    return new ReplayCheck(
+      deps,
+      committed,
+      entry !== undefined && isSameLogId(lastLogIdOf(entry), saved.at) ? saved : null,
+    );
+  }
+
+  private constructor(deps: ReplayCheckDeps, committed: LogId, expected: StateChecksum | null) {
+    this.#deps = deps;
+    this.#from = deps.stateMachine.applied().lastApplied;
+    this.expected = expected;
+    this.upTo = expected !== null && expected.at.index > committed.index ? expected.at : committed;
+  }
+
+  /** Compares the state, which must be at the position of `expected`. See `onDifference`. */
+  async compare(refuse: (error: ReplayDiffersError) => void): Promise<void> {
+    const { expected } = this;
+    // The previous process could compute a checksum here, so a failure to do so is a difference too.
+    const own = await this.#deps.stateMachine.checksum?.().then(
+      ({ checksum }) => checksum,
+      (error: unknown) => ({ ...expected, value: `unavailable (${String(error)})` }),
+    );
+    if (expected !== null && own?.method === expected.method && own.value !== expected.value) {
+      const entries = `entries ${this.#from.index + 1} to ${expected.at.index}`;
+      this.onDifference(
+        expected.at,
+        `after ${entries}, the checksum of the state is ${own.value} instead of ${expected.value}`,
+        refuse,
+      );
+    }
+  }
+
+  /** Calls `refuse` unless the operator has accepted this replay. */
+  onDifference(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void): void {
+    const { nodeId, logger, acceptedReplays } = this.#deps;
+    const override = this.#override();
+    if (acceptedReplays?.includes(override) === false) {
+      refuse(new ReplayDiffersError(nodeId, at, { description, override }));
+      return;
+    }
+    if (!this.isOverridden) {
+      logger.warn({ nodeId }, `accepting a replay that differs at entry ${at.term}:${at.index}: ${description}`);
+    }
+    this.isOverridden = true;
+  }
+
+  /**
+   * Identifies this replay by the store and the range of entries. It does not depend on the result, which may be
+   * different in each attempt if `apply` is not deterministic.
+   */
+  #override(): string {
+    const { nodeId, instanceId } = this.#deps.logState.identity;
+    const replay = JSON.stringify([instanceId, this.#from.index, this.upTo.term, this.upTo.index]);
+    return `${nodeId}-${crcOf([Buffer.from(replay)])
+      .toString(16)
+      .padStart(8, '0')}`;
+  }
+}

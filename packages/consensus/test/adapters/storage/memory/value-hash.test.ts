@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { hashOfValue } from '../../../../src/adapters/storage/memory/value-hash.ts';
+import { FakeTime } from '../../../support/fake-time.ts';
+import { open, put } from './mem-state-support.ts';
+
+function ring(name: string): object {
+  const members: object[] = [];
+  const group = { name, members };
+  members.push({ group }, { group });
+  return group;
+}
+
+test('equal values have equal hashes, whatever is shared, frozen or ordered differently', () => {
+  const shared = Object.freeze([{ role: 'reader' }]);
+  const [one, bytes] = [ring('a'), new Uint8Array(4)];
+  const pairs = [
+    [
+      { a: shared, b: shared },
+      { b: [{ role: 'reader' }], a: [{ role: 'reader' }] },
+    ],
+    [
+      [one, [one]],
+      [ring('a'), [ring('a')]],
+    ],
+    [
+      [bytes, bytes],
+      [Buffer.alloc(4), new Uint8Array(4)],
+    ],
+    [Number.NaN, new Float64Array(BigUint64Array.of(0xfff8_0000_0000_0001n).buffer)[0]],
+  ];
+  for (const [at, [a, b]] of pairs.entries()) {
+    assert.equal(hashOfValue(a), hashOfValue(b), `pair ${at}`);
+  }
+});
+
+test('different values have different hashes', () => {
+  const long = 'x'.repeat(1000);
+  const values = [
+    ...[
+      null,
+      undefined,
+      false,
+      true,
+      0,
+      1,
+      1n,
+      0.5,
+      2 ** 32,
+      Number.NaN,
+      '',
+      '1',
+      'null',
+      'ab',
+      'ba',
+      long,
+      `${long}y`,
+    ],
+    ...[[], {}, new Map(), new Set(), new Date(0), new Date(1), new Uint8Array(0), new Uint8Array(1)],
+    ...[[1, 2], [2, 1], [[1], 2], [1, [2]], [undefined], new Array(1), new Array(2), new Set([1, 2]), new Set([2, 1])],
+    ...[{ a: 1, b: 2 }, { a: 2, b: 1 }, { a: 1 }, { b: 1 }, { a: undefined }, ring('a'), ring('b')],
+    ...[new Map([[1, 2]]), new Map([[2, 1]]), new Map().set(1, 0).set(2, 0), new Map().set(2, 0).set(1, 0)],
+  ];
+  assert.equal(new Set(values.map(hashOfValue)).size, values.length);
+});
+
+test('hashes deep, densely cyclic and heavily shared values in linear time', () => {
+  let [deep, shared]: unknown[] = [];
+  for (let depth = 0; depth < 20_000; depth += 1) {
+    [deep, shared] = [[deep], [shared, shared]];
+  }
+  const clique: unknown[][] = Array.from({ length: 100 }, () => []);
+  for (const member of clique) {
+    member.push(...clique);
+  }
+  assert.equal(new Set([deep, shared, clique].map(hashOfValue)).size, 3);
+});
+
+test('rejects what a snapshot cannot store', () => {
+  assert.throws(() => hashOfValue({ link: new URL('http://a') }), /instance of URL/);
+  assert.throws(() => hashOfValue([() => 1]), /function/);
+});
+
+test('the checksum of a large state is that at its start, and does not pause apply', async () => {
+  const time = new FakeTime();
+  let nowMs = 0;
+  const initialState = () => new Map(Array.from({ length: 10_000 }, (_, id) => [id, { id, tags: [id] }]));
+  const driven = await open({
+    initialState,
+    apply: (state) => {
+      state.get(9999)?.tags.push(1);
+      state.delete(9998);
+      return null;
+    },
+    // Every reading of the clock ends a time slice.
+    clock: { nowMs: () => (nowMs += 100), wallMs: () => 0 },
+    timers: time,
+  });
+  const computing = driven.replicated.checksum?.();
+  assert.deepEqual(driven.apply([put(1, null, null)]), [null]);
+  const result = await time.run(Promise.resolve(computing));
+  assert.equal(Number(result?.checksum.value.split(' ')[0]), hashOfValue(initialState()));
+});
