@@ -3,6 +3,7 @@
 import type { AnyMutant } from './mutant.ts';
 import { APPLICATION_MUTANTS } from './table/applications.ts';
 import { COORDINATION_MUTANTS } from './table/coordination.ts';
+import { DEPLOYMENT_MUTANTS } from './table/deployments.ts';
 import { ELECTION_MUTANTS } from './table/elections.ts';
 import { ETCD_MUTANTS } from './table/etcd.ts';
 import { GROUP_MUTANTS } from './table/groups.ts';
@@ -26,6 +27,7 @@ export const MUTANTS: readonly AnyMutant[] = [
   ...PROPOSAL_MUTANTS,
   ...SESSION_MUTANTS,
   ...APPLICATION_MUTANTS,
+  ...DEPLOYMENT_MUTANTS,
   ...GROUP_MUTANTS,
   ...SQLITE_MUTANTS,
   ...COORDINATION_MUTANTS,

@@ -95,7 +95,7 @@ class Session {
       print(`timeline: ${timelineFile}`);
     }
     print(`replay:   ${replayCommand(this.#args, seed)}`);
-    if (this.#args.options.workload !== 'app') {
+    if (this.#args.options.workload !== 'app' && this.#args.options.workload !== 'deploy') {
       print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
     }
   }

@@ -15,7 +15,7 @@ converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. T
 type Options = Partial<
   Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
-    Record<'app' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+    Record<'app' | 'deploy' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
 >;
 
 export interface SimArguments {
@@ -56,6 +56,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       integer({ min: 1, max: 1e9 }),
     )
     .option('--app', 'run timers and effects, under faults of their own, instead of the key-value workload')
+    .option('--deploy', 'deploy compatible and incompatible releases under load, with crashes and rollbacks')
     .option('--groups', 'run hosts with several groups that hibernate, move and are deleted')
     .option('--faults <list>', `comma-separated faults (default: drawn from the seed): ${FAULT_KINDS.join(', ')}`)
     .option('--intensity <x>', 'frequency of faults, 0 (none) to 10 (default: 1)', decimal({ min: 0, max: 10 }))
@@ -80,6 +81,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   return {
     options: {
       ...(values.app && { workload: 'app' }),
+      ...(values.deploy && { workload: 'deploy' }),
       ...(values.groups && { workload: 'groups' }),
       nodes,
       durationMs: values.durationMs ?? file?.durationMs,
@@ -100,9 +102,14 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   };
 }
 
-function checkAppOptions({ app, groups, faults, intensity, schedule, linearizability, shrink }: Options): void {
-  if (app && (groups ?? faults ?? intensity ?? schedule ?? linearizability ?? shrink) !== undefined) {
-    throw new UsageError('--app excludes --groups, --faults, --intensity, --schedule, --linearizability and --shrink');
+function checkAppOptions({ app, deploy, groups, faults, intensity, schedule, linearizability, shrink }: Options): void {
+  if (
+    (app && deploy) ||
+    ((app ?? deploy) && (groups ?? faults ?? intensity ?? schedule ?? linearizability ?? shrink) !== undefined)
+  ) {
+    throw new UsageError(
+      '--app and --deploy exclude each other, --groups, --faults, --intensity, --schedule, --linearizability and --shrink',
+    );
   }
 }
 

@@ -9,6 +9,7 @@ import { ClientCalls } from '../clients/client-calls.ts';
 import { SimClient } from '../clients/sim-client.ts';
 import { Operator } from '../cluster/operator.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
+import { runDeploySeed } from '../deploy/run-deploy-seed.ts';
 import { runGroupsSeed } from '../groups/run-groups-seed.ts';
 import { checkCalls } from '../kv/kv-model.ts';
 import { checkQuorumLeft } from '../schedule/check-schedule.ts';
@@ -48,6 +49,9 @@ export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptions('runSeed', options, SIM_OPTIONS);
   if (options.workload === 'groups') {
     return await runGroupsSeed(options);
+  }
+  if (options.workload === 'deploy') {
+    return await runDeploySeed(options);
   }
   return await (options.workload === 'app' ? runAppSeed(options) : new SeedRun(options).run());
 }

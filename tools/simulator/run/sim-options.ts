@@ -10,10 +10,10 @@ export interface SimOptions {
   /** A non-negative safe integer, which determines everything that the other options leave open. */
   readonly seed: number;
   /**
-   * `app` runs timers and effects, and takes only `seed`, `nodes`, `durationMs` and `trace`. `groups` runs hosts with
-   * several groups, and always checks linearizability. Default `kv`.
+   * `app` runs timers and effects, and `deploy` deployments; both take only `seed`, `nodes`, `durationMs` and `trace`.
+   * `groups` runs hosts with several groups, and always checks linearizability. Default `kv`.
    */
-  readonly workload?: 'kv' | 'app' | 'groups' | undefined;
+  readonly workload?: 'kv' | 'app' | 'deploy' | 'groups' | undefined;
   /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
   /** Duration of the fault phase, in virtual time. Default 20,000, or 600 to 2,000 for `groups`. */

@@ -1,0 +1,114 @@
+/** One machine of the workload `deploy`: a disk, and at most one process that runs some release. */
+
+import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
+import { ACCEPT_REPLAY_VARIABLE, ReplayDiffersError } from '../../../packages/consensus/src/base/errors.ts';
+import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/events.ts';
+import type { HealthCode } from '../../../packages/consensus/src/base/telemetry/health-reason.ts';
+import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
+import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
+import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
+import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
+import { addressOf, type VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { billing, type Ledger, type Release } from './releases.ts';
+
+export interface DeployMachineDeps {
+  readonly network: VirtualNetwork;
+  readonly random: SeededRandom;
+  readonly config: Partial<NodeConfig>;
+  readonly isApp: boolean;
+  /** Called after each callback of the process. */
+  readonly onSettled: () => void;
+  readonly onEvent: (id: NodeId, event: NodeEvent) => void;
+}
+
+/** A payment as one process has charged it. */
+export interface Charge {
+  readonly fee: number;
+  readonly index: number;
+  readonly atMs: number;
+}
+
+/** A process that has started. */
+export interface Running {
+  readonly node: ConsensusNode<unknown, unknown>;
+  readonly pay: (id: number) => Promise<number | null>;
+  readonly ledger: () => Ledger;
+  /** What this process has charged since its state was last replaced or found to be wrong, including its replay. */
+  readonly charges: ReadonlyMap<number, Charge>;
+}
+
+export class DeployMachine {
+  readonly id: NodeId;
+  release: Release;
+  running: Running | null = null;
+  readonly #deps: DeployMachineDeps;
+  readonly #disk: SimDisk;
+  #starts = 0;
+  #kill: (() => void) | null = null;
+
+  constructor(id: NodeId, release: Release, deps: DeployMachineDeps) {
+    this.id = id;
+    this.release = release;
+    this.#deps = deps;
+    this.#disk = new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 });
+  }
+
+  has(code: HealthCode): boolean {
+    return this.running?.node.health().reasons.some((reason) => reason.code === code) === true;
+  }
+
+  /** Starts `release`. Resolves with the error if the start is refused. */
+  async start(override: string = ''): Promise<ReplayDiffersError | null> {
+    const { network, random, config, isApp, onSettled, onEvent } = this.#deps;
+    const { timeline } = network;
+    const addr = addressOf(this.id);
+    const own = new SimProcess({ timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const transport = new SimTransport({ network, process: own, nodeId: this.id, addr, maxInFlight: 1000 });
+    const charges = new Map<number, Charge>();
+    const { stateMachine, attach } = billing(this.release, isApp, own, (id, fee, index) =>
+      charges.set(id, { fee, index, atMs: timeline.nowMs }),
+    );
+    this.#starts += 1;
+    this.#kill = () => {
+      own.kill();
+      transport.crash();
+    };
+    // The runs in one process do not overlap, and a value accepts only the replay that it was made for.
+    process.env[ACCEPT_REPLAY_VARIABLE] = override;
+    try {
+      const node = await new ConsensusNodeBuilder(this.id, addr)
+        .withConfig(withTuning(config))
+        .withPorts({ clock: own, timers: own, random: random.fork(`life-${this.#starts}`) })
+        .buildWith(this.#disk.openStores(own), stateMachine, transport);
+      node.raft.runtime.env.events.listen((event) => {
+        if (event.type === 'snapshot-installed' || this.has('STATE_DIVERGED')) {
+          charges.clear();
+        }
+        onEvent(this.id, event);
+      });
+      const ledger = (): Ledger => stateMachine.read?.((state) => state) ?? { payments: new Map() };
+      this.running = { node, pay: attach(node), ledger, charges };
+      return null;
+    } catch (error) {
+      this.end(false);
+      if (error instanceof ReplayDiffersError) {
+        return error;
+      }
+      throw error;
+    } finally {
+      delete process.env[ACCEPT_REPLAY_VARIABLE];
+    }
+  }
+
+  /** Ends the process. A power cut may lose writes that were not synced. */
+  end(mayCutPower: boolean): void {
+    this.#kill?.();
+    this.#kill = null;
+    this.running = null;
+    this.#disk.crash(mayCutPower);
+  }
+}

@@ -1,0 +1,375 @@
+/**
+ * Runs one seed of the workload `deploy`: releases are deployed under load, node by node or to all nodes at once, with
+ * graceful stops, kills and power cuts, and some are rolled back. All are compatible, except the last in some seeds.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/events.ts';
+import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { DEFAULT_DURATION_MS, type SimOptions, type SimResult } from '../run/sim-options.ts';
+import { drawSettings, type SimSettings } from '../settings.ts';
+import { Trace } from '../trace.ts';
+import { type Charge, DeployMachine } from './deploy-machine.ts';
+import type { Release } from './releases.ts';
+
+type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
+
+const STOPS = ['graceful', 'graceful', 'graceful', 'kill', 'kill', 'power cut'] as const;
+type Stop = (typeof STOPS)[number];
+
+/** What is known about a process that has ended. */
+interface Ended {
+  readonly stop: Stop;
+  readonly release: Release;
+  /** The charges that the next process must not change without being refused. */
+  readonly protectedCharges: ReadonlyMap<number, Charge>;
+}
+
+const ALARMS: ReadonlySet<string> = new Set(['STATE_DIVERGED', 'STATES_DIFFER', 'CHECKSUMS_FAIL']);
+
+/** The mean time between two payments. */
+const CALL_MS = 30;
+/** A charge is covered by a saved checksum after two periods of 256 ms, two heartbeats and a few disk calls. */
+const SAVED_AFTER_MS = 1000;
+/** The time within which a replica that differs from the majority must stop answering. */
+const DETECTION_MS = 15_000;
+const WAIT_MS = 60_000;
+
+class Violation extends Error {
+  readonly verdict: Verdict;
+
+  constructor(outcome: Verdict['outcome'], property: string, message: string) {
+    super(message);
+    this.verdict = { outcome, property, message };
+  }
+}
+
+export async function runDeploySeed(options: SimOptions): Promise<SimResult> {
+  return await new DeployRun(options).run();
+}
+
+class DeployRun {
+  readonly #options: SimOptions;
+  readonly #random: SeededRandom;
+  readonly #settings: SimSettings;
+  readonly #time = new VirtualTime();
+  readonly #trace: Trace;
+  readonly #machines: readonly DeployMachine[];
+  readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
+  readonly #events: Record<string, number> = {};
+  /** The fee of each acknowledged payment. */
+  readonly #acknowledged = new Map<number, number>();
+  #release: Release;
+  #lastId = 0;
+  /** False once an incompatible release has been started in a way that may change the history. */
+  #isCompatible = true;
+  #alarm: Violation | null = null;
+
+  constructor(options: SimOptions) {
+    const random = new SeededRandom(`deploy-seed-${options.seed}`);
+    const drawnNodes = random.pick([1, 2, 3, 3, 3, 3, 3, 5]);
+    const { timeline } = this.#time;
+    const ignore = (): void => undefined;
+    this.#options = options;
+    this.#random = random;
+    this.#settings = drawSettings(random.fork('settings'), options.nodes ?? drawnNodes);
+    this.#trace = new Trace(() => timeline.nowMs, options.trace ?? null);
+    this.#release = { fee: 0, maxVersion: 1, style: random.below(4) };
+    const links = { latencyMaxMs: 2, detectionMaxMs: 50, onSend: ignore, onArrive: ignore, onEvent: ignore };
+    const deps = {
+      network: new VirtualNetwork({ timeline, random: random.fork('network'), ...links }),
+      config: this.#settings.config,
+      isApp: random.chance(0.5),
+      onSettled: () => this.#time.checkWaits(),
+      onEvent: (id: number, event: NodeEvent) => this.#onEvent(id, event),
+    };
+    this.#machines = Array.from(
+      { length: this.#settings.nodes },
+      (_, at) => new DeployMachine(at + 1, this.#release, { ...deps, random: random.fork(`node-${at + 1}`) }),
+    );
+  }
+
+  async run(): Promise<SimResult> {
+    const { seed, durationMs = DEFAULT_DURATION_MS } = this.#options;
+    const failure = await this.#script(durationMs).catch((error: unknown) =>
+      error instanceof Violation ? error : new Violation('crash', 'no crash', String(Object(error).stack ?? error)),
+    );
+    const { ok, failed, unknown } = this.#counts;
+    return {
+      ...((this.#alarm ?? failure)?.verdict ?? { outcome: 'ok', property: null, message: null }),
+      seed,
+      atMs: this.#time.timeline.nowMs,
+      hash: this.#trace.hash,
+      steps: ok + failed + unknown,
+      settings: this.#settings,
+      durationMs,
+      schedule: [],
+      history: [],
+      counts: this.#counts,
+      events: this.#events,
+      linearizability: null,
+    };
+  }
+
+  async #script(durationMs: number): Promise<void> {
+    const random = this.#random;
+    await this.#wait(Promise.all(this.#machines.map((machine) => machine.start())));
+    const peers = this.#machines.map(({ id }) => addressOf(id));
+    await this.#wait(Promise.all(this.#machines.map(({ running }) => running?.node.bootstrapIfNeeded({ peers }))));
+    const endMs = this.#time.timeline.nowMs + durationMs;
+    do {
+      await this.#load(random.between(50, 600));
+      const maxVersion = this.#release.maxVersion + Number(random.chance(0.3));
+      await this.#deploy({ ...this.#release, maxVersion, style: random.below(4) });
+    } while (this.#time.timeline.nowMs < endMs && this.#alarm === null);
+    await this.#load(200);
+    await this.#checkHistory();
+    if (random.chance(0.3)) {
+      await this.#deployIncompatible({ ...this.#release, fee: 100 });
+    }
+  }
+
+  /** Deploys a release, and perhaps rolls it back. */
+  async #deploy(release: Release): Promise<void> {
+    const random = this.#random;
+    const previous = this.#release;
+    const isRolledBack = random.chance(0.3);
+    // A new version is activated once all nodes support it, and the previous release cannot run after that.
+    const spared = Number(isRolledBack && (release.maxVersion > previous.maxVersion || random.chance(0.5)));
+    const machines = random.shuffle(this.#machines).slice(spared);
+    await this.#rollOut(machines, release);
+    if (isRolledBack) {
+      this.#count('rollbacks');
+      await this.#rollOut(machines, previous);
+    }
+    this.#release = isRolledBack ? previous : release;
+  }
+
+  async #rollOut(machines: readonly DeployMachine[], release: Release): Promise<void> {
+    const random = this.#random;
+    const isRolling = random.chance(0.6);
+    this.#count(isRolling ? 'rolling deployments' : 'deployments all at once');
+    for (const group of isRolling ? machines.map((machine) => [machine]) : [machines]) {
+      await this.#replace(group, release, random.pick(STOPS));
+      await this.#load(random.between(0, 500));
+      if (random.chance(0.15)) {
+        const victim = random.pick(this.#machines);
+        await this.#replace([victim], victim.release, random.pick(['kill', 'power cut']));
+      }
+      if (!this.#isCompatible) {
+        await this.#checkDetection();
+      }
+    }
+  }
+
+  async #deployIncompatible(release: Release): Promise<void> {
+    this.#count('incompatible releases');
+    if (this.#random.chance(0.25)) {
+      // If all nodes stop gracefully and without load, even this release changes nothing that has happened.
+      await this.#replace(this.#machines, release, 'graceful', { hasLoad: false });
+      await this.#load(300);
+      await this.#checkHistory();
+      return;
+    }
+    this.#isCompatible = false;
+    await this.#deploy(release);
+  }
+
+  /** Stops the machines at the same time, and starts them with a release. */
+  async #replace(
+    group: readonly DeployMachine[],
+    release: Release,
+    stop: Stop,
+    { hasLoad } = { hasLoad: true },
+  ): Promise<void> {
+    const ended = await this.#wait(Promise.all(group.map((machine) => this.#stop(machine, stop))));
+    await this.#load(hasLoad ? this.#random.between(0, 200) : 0);
+    for (const [at, machine] of group.entries()) {
+      // Safe: there is one result for each machine.
+      await this.#start(machine, release, ended[at] as Ended);
+    }
+  }
+
+  async #stop(machine: DeployMachine, stop: Stop): Promise<Ended> {
+    const { running, release } = machine;
+    this.#note(machine, `stops: ${stop}`);
+    if (stop === 'graceful') {
+      await running?.node.shutdown();
+    }
+    const savedMs = stop === 'graceful' ? Number.POSITIVE_INFINITY : this.#time.timeline.nowMs - SAVED_AFTER_MS;
+    const isKnown = stop !== 'power cut' && !machine.has('STATE_DIVERGED');
+    const protectedCharges = new Map(
+      [...(running?.charges ?? [])].filter(([, { atMs }]) => isKnown && atMs <= savedMs),
+    );
+    machine.end(stop !== 'kill');
+    return { stop, release, protectedCharges };
+  }
+
+  async #start(machine: DeployMachine, release: Release, ended: Ended): Promise<void> {
+    const { id } = machine;
+    machine.release = release;
+    this.#counts.starts += 1;
+    this.#note(machine, `starts ${JSON.stringify(release)}`);
+    const refusal = await this.#wait(machine.start());
+    if (refusal === null) {
+      this.#checkReplay(machine, ended);
+      return;
+    }
+    this.#count('refused starts');
+    if (this.#isCompatible || (ended.stop === 'graceful' && ended.protectedCharges.size > 0)) {
+      throw new Violation(
+        'safety',
+        ended.stop === 'graceful' ? 'a graceful stop leaves no replay' : 'no false alarms',
+        refusal.message,
+      );
+    }
+    // The operator takes one of the ways out that the error names.
+    const isOverridden = this.#random.chance(0.5);
+    machine.release = isOverridden ? release : ended.release;
+    const again = await this.#wait(machine.start(isOverridden ? refusal.override : ''));
+    if (again !== null) {
+      throw new Violation('liveness', 'a refused start has a way out', `node ${id} is refused again: ${again.message}`);
+    }
+    if (!isOverridden) {
+      await this.#start(machine, release, await this.#wait(this.#stop(machine, 'graceful')));
+    }
+  }
+
+  /**
+   * A process that has started must have the charges of its predecessor, and after a graceful stop must not repeat any.
+   */
+  #checkReplay({ id, running }: DeployMachine, { stop, protectedCharges }: Ended): void {
+    for (const [payment, { fee, index }] of protectedCharges) {
+      if (stop === 'graceful' && running?.charges.has(payment) === true) {
+        throw new Violation('safety', 'a graceful stop leaves no replay', `node ${id} applies entry ${index} again`);
+      }
+      const found = running?.ledger().payments.get(payment)?.fee;
+      if (found !== fee) {
+        const message = `node ${id} charged ${fee} at entry ${index}, and has ${found} after its start`;
+        throw new Violation('safety', 'a replay that differs is refused', message);
+      }
+    }
+  }
+
+  /**
+   * Without load, no node may go on answering from a state that differs from the majority's, or silently from any
+   * other.
+   */
+  async #checkDetection(): Promise<void> {
+    const isReported = (): boolean => {
+      const serving = this.#machines.filter((machine) => !machine.has('STATE_DIVERGED'));
+      const ledgers = serving.map(({ running }) => running?.ledger());
+      const agreeing = Math.max(
+        ...ledgers.map((one) => ledgers.filter((other) => isDeepStrictEqual(one, other)).length),
+      );
+      const hasMajority = agreeing >= 2 && 2 * agreeing > this.#machines.length;
+      return agreeing === serving.length || (!hasMajority && serving.every((machine) => machine.has('STATES_DIFFER')));
+    };
+    const startedMs = this.#time.timeline.nowMs;
+    do {
+      await this.#time.wait(200, () => false);
+      if (this.#time.timeline.nowMs - startedMs > DETECTION_MS) {
+        throw new Violation('safety', 'differing states are detected', this.#describe());
+      }
+    } while (!isReported());
+  }
+
+  /** Once all nodes have caught up and compared their states, each must have every acknowledged payment. */
+  async #checkHistory(): Promise<void> {
+    const nodes = this.#machines.flatMap(({ running }) => running?.node ?? []);
+    const hasConverged = (): boolean => {
+      const indexes = nodes.flatMap((node) => [node.metrics().lastLogIndex, node.metrics().lastApplied?.index]);
+      return (
+        new Set(indexes).size === 1 &&
+        nodes.every((node) => node.health().ready && node.metrics().pendingProposals === 0)
+      );
+    };
+    for (const endMs = this.#time.timeline.nowMs + WAIT_MS; !hasConverged() && this.#alarm === null; ) {
+      if (this.#time.timeline.nowMs > endMs) {
+        throw new Violation('liveness', 'converges', this.#describe());
+      }
+      await this.#time.wait(50, () => false);
+    }
+    await this.#time.wait(SAVED_AFTER_MS, () => false);
+    for (const { id, running } of this.#machines) {
+      const payments = running?.ledger().payments;
+      const changed = [...this.#acknowledged].find(([payment, fee]) => payments?.get(payment)?.fee !== fee);
+      if (changed !== undefined) {
+        throw new Violation('safety', 'history is kept', `node ${id} has changed or lost payment ${changed[0]}`);
+      }
+    }
+    const { currentTerm = 0, lastLogIndex = 0 } = nodes[0]?.metrics() ?? {};
+    Object.assign(this.#counts, { terms: currentTerm, committed: lastLogIndex });
+  }
+
+  /** Makes payments through the running nodes. */
+  async #load(forMs: number): Promise<void> {
+    const random = this.#random;
+    for (const endMs = this.#time.timeline.nowMs + forMs; this.#time.timeline.nowMs < endMs; ) {
+      this.#lastId += 1;
+      const id = this.#lastId;
+      random
+        .pick(this.#machines)
+        .running?.pay(id)
+        .then(
+          (fee) => {
+            this.#counts.ok += 1;
+            if (fee !== null) {
+              this.#acknowledged.set(id, fee);
+            }
+          },
+          (error: unknown) => {
+            this.#counts[Object(error).retry === 'unsafe' ? 'unknown' : 'failed'] += 1;
+          },
+        );
+      await this.#time.wait(random.between(0, 2 * CALL_MS), () => false);
+    }
+  }
+
+  #onEvent(id: number, event: NodeEvent): void {
+    if (event.type === 'stopped' && event.error !== null) {
+      this.#alarm ??= new Violation('crash', 'no crash', event.error.message);
+    }
+    if (event.type !== 'reason-stated' || !ALARMS.has(event.reason.code)) {
+      return;
+    }
+    this.#count(event.reason.code);
+    this.#trace.line(id, event.reason.message);
+    if (this.#isCompatible) {
+      this.#alarm ??= new Violation('safety', 'no false alarms', event.reason.message);
+    }
+  }
+
+  async #wait<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false;
+    const onSettled = (): void => {
+      isSettled = true;
+      this.#time.checkWaits();
+    };
+    work.then(onSettled, onSettled);
+    if (!(await this.#time.wait(WAIT_MS, () => isSettled))) {
+      throw new Violation('liveness', 'starts and stops', this.#describe());
+    }
+    return await work;
+  }
+
+  #note({ id, running }: DeployMachine, text: string): void {
+    this.#trace.note(text.length, id, running?.node.metrics().lastLogIndex);
+    this.#trace.line(id, text);
+  }
+
+  #count(name: string): void {
+    this.#events[name] = (this.#events[name] ?? 0) + 1;
+  }
+
+  #describe(): string {
+    const lines = this.#machines.map(({ id, release, running }) => {
+      const { state, lastApplied } = running?.node.metrics() ?? {};
+      const codes = running?.node.health().reasons.map(({ code }) => code);
+      return `n${id} ${state} fee ${release.fee} applied ${lastApplied?.index} [${codes}]`;
+    });
+    return lines.join('\n');
+  }
+}
