@@ -9,7 +9,6 @@ import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
 import { Catalogue } from './catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse, CatalogueState } from './catalogue-state.ts';
 import { Deletion, SEAL, seal } from './deletion.ts';
-import { FileScrub } from './file-scrub.ts';
 import type { Kinds } from './kinds.ts';
 import { directoryOf, type LocalReplicaDeps, replicaContext } from './local-replica.ts';
 import { LogLoss } from './log-loss.ts';
@@ -64,7 +63,6 @@ export interface HostParts extends HostDeps {
   readonly repair: Repair;
   readonly logLoss: LogLoss;
   readonly scrub: Scrub;
-  readonly fileScrub: FileScrub;
   /** @throws TypeError for an unknown kind, and the errors of `checkKey` */
   readonly checkName: (name: GroupName) => void;
   /** Also accepts a kind that only other hosts have, and any existing group: a client may have reached any host. */
@@ -107,13 +105,12 @@ export function createHostParts(deps: HostDeps): HostParts {
   const restores = new Restores({ node: runtime, log, catalogue, replicas, router, deletion });
   const repair: Repair = new Repair({ node: runtime, log, catalogue, replicas, router });
   const logLoss = new LogLoss({ node: runtime, log, catalogue, replicas, repair });
-  const fileScrub = new FileScrub({ ...deps, catalogue, replicas, router, kinds });
-  const scrub = new Scrub({ node: runtime, log, catalogue, files: fileScrub, intervalMs: scrubIntervalMs });
+  const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
   const monitor = new Monitor({ ...deps, node: runtime, catalogue, replicas, repair });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
-  const background = { deletion, mover, repair, logLoss, scrub, fileScrub, snapshotSource, restores };
+  const background = { deletion, mover, repair, logLoss, scrub, snapshotSource, restores };
   return { ...deps, ...background, catalogue, replicas, router, monitor, checkName, checkClientName };
 }
 

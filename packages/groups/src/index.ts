@@ -13,7 +13,6 @@ export type { CallsOf, Group, GroupReader } from './group.ts';
 export type { DeleteOptions, Host, HostNode } from './host.ts';
 export type { HostSettings } from './host-parts.ts';
 export type {
-  FilesDigest,
   HandleOf,
   Kind,
   KindFiles,

@@ -27,18 +27,13 @@ export interface Kind<View = unknown, Calls = unknown> {
 /** Lets the scrub verify the files of a kind. */
 export interface KindFiles {
   /**
-   * Reads all files of a hibernating replica, which may wake meanwhile. Resolves with `null` if they cannot be compared now.
-   * @throws CorruptionError if they are missing or unreadable
+   * Checks the files of a replica against their checksums, without waking it. It may wake or hibernate meanwhile. A replica
+   * that is awake must repair its files itself.
+   * @throws CorruptionError if they are missing, unreadable or damaged
    */
-  digest(replica: ReplicaContext, signal: AbortSignal): Promise<FilesDigest | null>;
+  verify(replica: ReplicaContext, options: { readonly isAwake: boolean; readonly signal: AbortSignal }): Promise<void>;
   /** Called while the replica is stopped. It must not serve the files again, to the application or to another replica. */
   markCorrupt(replica: ReplicaContext): void;
-}
-
-/** Intact replicas with the same `version` have the same `hash`. */
-export interface FilesDigest {
-  readonly version: string;
-  readonly hash: string;
 }
 
 /** A kind with a handle of its own, which `host.open` returns. `sqliteKind` from `zlayer-sqlite/groups` is one. */

@@ -1,15 +1,14 @@
 /** Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. It wakes none. */
 
-import type { Runtime, SharedLog } from 'zlayer-consensus/internal/host';
-import type { Catalogue } from './catalogue.ts';
-import type { FileScrub } from './file-scrub.ts';
+import { ConsensusError } from 'zlayer-consensus';
+import type { ReplicaId, SharedLog } from 'zlayer-consensus/internal/host';
+import type { Kinds } from './kinds.ts';
+import { type LocalReplicaDeps, replicaContext } from './local-replica.ts';
 import { labelOf } from './names.ts';
 
-export interface ScrubDeps {
-  readonly node: Runtime;
+export interface ScrubDeps extends LocalReplicaDeps {
   readonly log: SharedLog;
-  readonly catalogue: Catalogue;
-  readonly files: FileScrub;
+  readonly kinds: Kinds;
   /** The duration of one pass over all replicas. */
   readonly intervalMs: number;
 }
@@ -24,12 +23,12 @@ export class Scrub {
   constructor(deps: ScrubDeps) {
     this.#deps = deps;
     // An alert on the increase of a counter needs a sample from before the first failure.
-    deps.node.env.observer.count('scrub.failed', 0);
+    deps.node.raft.runtime.env.observer.count('scrub.failed', 0);
   }
 
   /** Verifies the replicas that are due. One that throws is verified again in the next pass. */
   async run(): Promise<void> {
-    const { clock, observer } = this.#deps.node.env;
+    const { clock, observer } = this.#deps.node.raft.runtime.env;
     const nowMs = clock.nowMs();
     if (this.#remaining.length === 0 && this.#dueMs <= nowMs) {
       this.#beginPass(nowMs);
@@ -54,7 +53,7 @@ export class Scrub {
     const groups = [...log.groups()];
     if (groups.length > 0) {
       // A host that restarts more often than a pass takes must not verify the same groups each time.
-      const start = Math.floor(node.env.random.next() * groups.length);
+      const start = Math.floor(node.raft.runtime.env.random.next() * groups.length);
       this.#remaining = groups.slice(start).concat(groups.slice(0, start));
       this.#pauseMs = intervalMs / groups.length;
       this.#dueMs = nowMs;
@@ -63,11 +62,11 @@ export class Scrub {
 
   /** Has a corrupt replica replaced, and returns false for it. */
   async #verify(group: number): Promise<boolean> {
-    const { node, log, catalogue, files } = this.#deps;
-    const { nodeId, logger } = node.env;
+    const { node, log, catalogue } = this.#deps;
+    const { nodeId, logger } = node.raft.runtime.env;
     const generation = Number(log.summary(group)?.instanceId);
     const problem = (await log.scrub(group))
-      ? await files.check({ group, generation })
+      ? await this.#verifyFiles({ group, generation })
       : 'its log or snapshot is missing, or does not match its checksum';
     const record = catalogue.state.groups.get(group);
     // A replica that is not listed may have been erased meanwhile.
@@ -78,5 +77,30 @@ export class Scrub {
     logger.error({ nodeId, group: label }, `the replica of ${label} is corrupt, and will be replaced: ${problem}`);
     await catalogue.write({ type: 'corrupt', id: group, host: nodeId, generation });
     return false;
+  }
+
+  /**
+   * Verifies the files that a kind keeps outside the shared log, such as a SQLite database. Returns why they are corrupt,
+   * once it has made sure that they are no longer used; otherwise `null`.
+   */
+  async #verifyFiles(id: ReplicaId): Promise<string | null> {
+    const { catalogue, replicas, kinds } = this.#deps;
+    const record = catalogue.state.groups.get(id.group);
+    const files = record && Object.hasOwn(kinds, record.kind) ? kinds[record.kind]?.files : undefined;
+    if (record === undefined || files === undefined || catalogue.ownReplica(record)?.generation !== id.generation) {
+      return null;
+    }
+    const context = replicaContext(this.#deps, record, id);
+    const isAwake = replicas.isActive(id.group);
+    try {
+      await files.verify(context, { isAwake, signal: replicas.closing });
+      return null;
+    } catch (error) {
+      if (isAwake || !ConsensusError.is(error) || error.code !== 'CORRUPTION') {
+        throw error;
+      }
+      await replicas.whileStopped(id.group, () => files.markCorrupt(context));
+      return error.message;
+    }
   }
 }

@@ -23,7 +23,6 @@ import {
 import type { InboundRequestOptions, PeerRequest, Role } from 'zlayer-consensus/ports';
 import { BACKUP_OPERATIONS } from './backup/operations.ts';
 import { GROUP_REQUEST, groupRequest, type Operations } from './client-protocol.ts';
-import { REPLICA_DIGEST } from './file-scrub.ts';
 import { accessOf } from './group.ts';
 import type { HostParts } from './host-parts.ts';
 import { HOST_REPORT, hostReport } from './host-report.ts';
@@ -104,7 +103,6 @@ const PEER_METHODS: ReadonlySet<string> = new Set([
   GROUP_RELAY,
   HOST_REPORT,
   REPLICA_POSITIONS,
-  REPLICA_DIGEST,
 ]);
 
 /** They would change the catalogue, or show the keys of all groups. */
@@ -158,9 +156,6 @@ export class HostService {
     }
     if (method === HOST_REPORT) {
       return is.encodeBody(hostReport, await this.#parts.monitor.reporter.report());
-    }
-    if (method === REPLICA_DIGEST) {
-      return await this.#parts.fileScrub.handle(request.body, signal);
     }
     if (method === REPLICA_POSITIONS) {
       return this.#parts.repair.handle(request.body);

@@ -4,7 +4,7 @@
  * - `FOREIGN_WRITE`: another program wrote to the file. The node replaces it with a copy from another node.
  * - `LOCKED`: another process holds the write lock. Nothing was changed; stop that process and reopen the database.
  * - `WRITE_FAILED`: SQLite's write-ahead log (WAL) could not be written or synced. It is recovered on the next open.
- * - `DIVERGED`: the file differs from the files of the other nodes. The node replaces it with a copy.
+ * - `DIVERGED`: the file does not match its checksum. The node replaces it with a copy from another node.
  * - `MALFORMED`: a log entry does not contain a valid batch.
  * - `UNSUPPORTED`: the operating system, CPU or Node.js version is not supported.
  */

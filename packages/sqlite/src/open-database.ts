@@ -13,11 +13,13 @@ import {
   readMigrations,
   START_TIMEOUT_MS,
 } from './database/migrations.ts';
+import { scrubContinuously } from './file/scrub.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { installExtension } from './remote/extension.ts';
 import { type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
+import { checkTime } from './replica/waiting-transaction.ts';
 import { checkUserCode, type UserCode } from './sql/user-code.ts';
 import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
 import { after } from './system/pause.ts';
@@ -42,7 +44,11 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   readonly remote?: RemoteOptions | undefined;
   /** Backs up every transaction, so that `recoverDatabase` can restore any moment. Default: off. */
   readonly backup?: BackupOptions | undefined;
+  /** The time in which the node verifies its whole file once, in milliseconds. Default: 86,400,000 (one day). */
+  readonly scrubIntervalMs?: number | undefined;
 }
+
+const SCRUB_INTERVAL_MS = 24 * 3600 * 1000;
 
 /**
  * Opens a replicated database. As with `startNode` of zlayer-consensus, every node makes the same call on every start.
@@ -60,8 +66,8 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote`, `backup` and those
- * of `UserCode`
+ * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote`, `backup`,
+ * `scrubIntervalMs` and those of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
@@ -99,13 +105,21 @@ async function openLocally(
   options: Omit<DatabaseOptions, 'remote'>,
 ): Promise<{ readonly database: Database; readonly closed: AbortSignal }> {
   const { from, migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, backup, ...others } = options;
-  const { functions, aggregates, extensions, doubleQuotedStrings, ...nodeOptions } = others;
+  const {
+    functions,
+    aggregates,
+    extensions,
+    doubleQuotedStrings,
+    scrubIntervalMs = SCRUB_INTERVAL_MS,
+    ...nodeOptions
+  } = others;
   const code = { functions, aggregates, extensions, doubleQuotedStrings };
   const { directory, config, signal } = options;
   const logger = adaptLogger(options.logger ?? consoleLogger);
   if (!Number.isSafeInteger(rememberedMax) || rememberedMax < 1) {
     throw new RangeError(`rememberedMax must be a positive integer, not ${rememberedMax}`);
   }
+  checkTime('scrubIntervalMs', scrubIntervalMs);
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
   const backupConfig = backup === undefined ? null : resolveBackup(backup);
@@ -142,6 +156,7 @@ async function openLocally(
     await node.shutdown();
     throw error;
   }
+  void scrubContinuously(state, scrubIntervalMs, (error) => logger.error({ error }, `the scrub has failed: ${error}`));
   if (backupConfig !== null) {
     node.startBackup(state, backupConfig, logger, resolveConfig(config).handoverTimeoutMs);
   }

@@ -41,4 +41,82 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     ],
     test: 'packages/sqlite/test/replica/replica.test.ts',
   },
+  {
+    name: 'sqlite-writer-skips-replaced-pages',
+    bug: 'A writer proposes a batch that it has built on a damaged page.',
+    origin: 'LTX: the checksum of a database before and after each transaction',
+    patches: [
+      {
+        file: 'packages/sqlite/src/file/replica-file.ts',
+        search: 'batch.replaced.pages.find((page) => !checksums.matches(page))?.number ??',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/page-checksums.test.ts',
+  },
+  {
+    name: 'sqlite-writer-skips-freed-pages',
+    bug: 'A writer does not verify a page whose cells SQLite has moved to another one.',
+    origin: "SQLite's balancing, which frees a page without writing it",
+    patches: [
+      {
+        file: 'packages/sqlite/src/file/page-reader.ts',
+        search: 'map[at] === FREE_PAGE && before[at] !== FREE_PAGE',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/page-checksums.test.ts',
+  },
+  {
+    name: 'sqlite-follower-skips-checksum',
+    bug: 'A node applies a batch to a damaged page.',
+    origin: 'LTX: the checksum of a database before and after each transaction',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/apply-buffer.ts',
+        search: 'formatChecksum(state.sum) !== expected',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/page-checksums.test.ts',
+  },
+  {
+    name: 'sqlite-unverified-writer-accepted',
+    bug: 'A batch is accepted although its writer had another checksum.',
+    origin: 'LTX: the checksum of a database before and after each transaction',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/replica.ts',
+        search: 'before.checksum !== this.#checksum',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/page-checksums.test.ts',
+  },
+  {
+    name: 'sqlite-sender-skips-pages',
+    bug: 'A snapshot returns a damaged page.',
+    origin: 'LTX: the checksum of a database before and after each transaction',
+    patches: [
+      {
+        file: 'packages/sqlite/src/file/file-snapshot.ts',
+        search: 'pagesOf(first, bytes, pageBytes).forEach(verify);',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/page-checksums.test.ts',
+  },
+  {
+    name: 'sqlite-receiver-skips-checksum',
+    bug: 'A copy is installed although it does not match its checksum.',
+    origin: 'LTX: the checksum of a database before and after each transaction',
+    patches: [
+      {
+        file: 'packages/sqlite/src/file/copy-format.ts',
+        search: 'found !== expected',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/copy/fetcher.test.ts',
+  },
 ];

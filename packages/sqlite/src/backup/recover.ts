@@ -165,7 +165,7 @@ export async function recoverDatabase(options: RecoverOptions): Promise<Recovery
     return { ...describePoint(reached, snapshot.offset), clusterId: generation.clusterId, isLatest };
   } finally {
     ending.abort();
-    for (const end of ['', '-wal', '-shm']) {
+    for (const end of ['', '-wal', '-shm', '-checksums']) {
       rmSync(`${copy}${end}`, { force: true });
     }
   }

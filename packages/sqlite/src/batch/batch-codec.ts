@@ -1,6 +1,5 @@
 /**
- * Encodes a batch for the replicated log: the byte ranges that changed in each page, and the checksum of the resulting
- * page.
+ * Encodes a batch for the replicated log: the byte ranges that changed in each page.
  *
  * ```text
  *   0  format version: 1 : u8
@@ -10,7 +9,6 @@
  *      number of changed pages
  *   for each changed page, in ascending order:
  *      page number, as a delta from the previous page in this list
- *      CRC-32 of the resulting page : u32
  *      number of changes
  *      for each change:
  *         offset from the end of the previous change
@@ -20,11 +18,10 @@
  *
  * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
  */
-import { crc32 } from 'node:zlib';
 import { isError } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
-import { readUsedPages } from '../file/database-file.ts';
+import { readUsedPages } from '../file/page-layout.ts';
 import type { Batch } from '../file/page-reader.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
 
@@ -62,7 +59,6 @@ export function encodeBatch(
   let previous = 0;
   for (const { number, bytes } of pages) {
     writer.number(number - previous);
-    writer.u32(crc32(bytes));
     writeChanges(writer, findChanges(before.get(number) ?? nothing, bytes));
     previous = number;
   }
@@ -71,8 +67,8 @@ export function encodeBatch(
 
 /**
  * Computes the pages that result from applying an encoded batch to `database`, without changing the database.
- * @throws ReplicaFileError `MALFORMED` if the bytes are not a valid batch; `DIVERGED` if `database` differs from the
- * database on which the batch was executed
+ * @throws ReplicaFileError `MALFORMED` if the bytes are not a valid batch; `DIVERGED` if `database` has another size
+ * than the one on which the batch was executed
  */
 export function decodeBatch(
   bytes: Uint8Array,
@@ -109,7 +105,7 @@ function readBatch(reader: VarintReader, database: PageSource, arena: BufferAren
     }
     const into = arena.allocate(pageBytes);
     const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
-    pages.push(readPage(reader, number, before));
+    pages.push({ number, bytes: applyChanges(before, readChanges(reader, pageBytes)) });
     previous = number;
   }
   reader.finish();
@@ -117,19 +113,6 @@ function readBatch(reader: VarintReader, database: PageSource, arena: BufferAren
     throw new RangeError('the batch contains no pages');
   }
   return { pages, pageCount };
-}
-
-function readPage(reader: VarintReader, number: number, before: Uint8Array): Page {
-  const crc = reader.u32();
-  const changes = readChanges(reader, before.byteLength);
-  const bytes = applyChanges(before, changes);
-  if (crc32(bytes) !== crc) {
-    throw new ReplicaFileError(
-      'DIVERGED',
-      `checksum mismatch in page ${number}: this database differs from that of the node that wrote the batch`,
-    );
-  }
-  return { number, bytes };
 }
 
 function writeChanges(writer: VarintWriter, changes: readonly PageChange[]): void {
@@ -232,7 +215,7 @@ function wordsOf(bytes: Uint8Array): Int32Array {
   return new Int32Array(aligned.buffer, aligned.byteOffset, aligned.byteLength / WORD_BYTES);
 }
 
-/** Writes unsigned LEB128 varints, fixed-size integers and raw bytes to a growing buffer. */
+/** Writes unsigned LEB128 varints and raw bytes to a growing buffer. */
 class VarintWriter {
   #bytes: Uint8Array;
   #length = 0;
@@ -250,13 +233,6 @@ class VarintWriter {
       this.#put((rest % 0x80) + 0x80);
     }
     this.#put(rest);
-  }
-
-  u32(value: number): void {
-    this.#reserve(4);
-    for (let shift = 0; shift < 32; shift += 8) {
-      this.#put(value >>> shift);
-    }
   }
 
   bytes(bytes: Uint8Array): void {
@@ -306,10 +282,6 @@ class VarintReader {
       }
     }
     return value;
-  }
-
-  u32(): number {
-    return (this.#byte() | (this.#byte() << 8) | (this.#byte() << 16) | (this.#byte() << 24)) >>> 0;
   }
 
   /** Returns a view of the next `byteCount` bytes. */

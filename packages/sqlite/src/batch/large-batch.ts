@@ -11,10 +11,10 @@
  *              5  length of the batch in bytes : u32
  *              9  CRC-32 of the batch : u32
  * ```
- * ```
  */
 import { crc32 } from 'node:zlib';
 import type { BufferArena } from '../file/buffer-arena.ts';
+import { lockPageOf } from '../file/page-layout.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
 import { decodeBatch, type PageSource } from './batch-codec.ts';
 
@@ -25,8 +25,6 @@ const PART = 2;
 const REFERENCE = 3;
 const PART_HEAD_BYTES = 5;
 const REFERENCE_BYTES = 13;
-/** Offset of SQLite's lock-byte page, which never holds data. */
-const LOCK_BYTE = 0x40000000;
 
 export interface SplitBatch {
   /** Each part must be appended at least once, in any order. */
@@ -59,7 +57,7 @@ export function splitBatch(batch: Uint8Array, { pageBytes, pageCount }: PageSour
 
 /** Returns the pages that stage a part, or null if `bytes` is not a part. */
 export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageCommit | null {
-  if (bytes[0] !== PART) {
+  if (!isPart(bytes)) {
     return null;
   }
   const first = viewOf(bytes).getUint32(1);
@@ -75,6 +73,10 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
   return { pages, pageCount: Math.max(pageCount, pages.at(-1)?.number ?? 0) };
 }
 
+export function isPart(bytes: Uint8Array): boolean {
+  return bytes[0] === PART;
+}
+
 /**
  * True if the entry contains a complete batch. Only such an entry is guaranteed to be accepted when it follows the
  * latest batch.
@@ -85,23 +87,30 @@ export function isInlineBatch(bytes: Uint8Array): boolean {
 
 /**
  * Like `decodeBatch`, but also resolves a reference to staged parts. Returns null if the staged bytes are incomplete or
- * were overwritten, in which case every node returns null.
+ * were overwritten, in which case every node returns null. A damaged page must therefore throw, and not count as
+ * overwritten.
  */
-export function decodeAnyBatch(bytes: Uint8Array, database: PageSource, arena: BufferArena): PageCommit | null {
+export function decodeAnyBatch(
+  bytes: Uint8Array,
+  database: PageSource & { readonly readVerifiedPage: (pageNumber: number) => Page },
+  arena: BufferArena,
+): PageCommit | null {
   if (bytes[0] !== REFERENCE) {
     return decodeBatch(bytes, database, arena);
   }
   const view = viewOf(bytes);
   const [first, byteCount] = [view.getUint32(1), view.getUint32(5)];
-  const pages = Array.from({ length: Math.ceil(byteCount / database.pageBytes) }, (_, index) =>
-    database.readPage(first + index),
-  );
+  const length = Math.ceil(byteCount / database.pageBytes);
+  if (first + length - 1 > database.pageCount) {
+    return null;
+  }
+  const pages = Array.from({ length }, (_, index) => database.readVerifiedPage(first + index));
   const batch = Buffer.concat(pages.map((page) => page.bytes)).subarray(0, byteCount);
   return crc32(batch) === view.getUint32(9) ? decodeBatch(batch, database, arena) : null;
 }
 
 function firstFreePage(pageCount: number, count: number, pageBytes: number): number {
-  const lockPage = LOCK_BYTE / pageBytes + 1;
+  const lockPage = lockPageOf(pageBytes);
   return pageCount < lockPage && pageCount + count >= lockPage ? lockPage + 1 : pageCount + 1;
 }
 

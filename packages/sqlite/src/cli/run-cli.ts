@@ -1,7 +1,6 @@
 /** The commands of `zlayer-sqlite`. */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
-import { crc32 } from 'node:zlib';
 import { Command, CommanderError } from 'commander';
 import { isError } from 'zlayer-consensus/internal';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
@@ -114,9 +113,8 @@ function compare(inspections: readonly Inspection[], print: Print): ExitCode {
 }
 
 function describe({ path, batchId, pageCount, checksums, problems }: Inspection): string {
-  const checksum = crc32(new Uint8Array(checksums.buffer)).toString(16).padStart(8, '0');
   const status = problems.length > 0 ? 'corrupt' : 'valid';
-  return `${path}: ${status}, state ${batchId.slice(0, 8)}, ${pageCount} pages, checksum ${checksum}`;
+  return `${path}: ${status}, state ${batchId.slice(0, 8)}, ${pageCount} pages, checksum ${checksums.checksum}`;
 }
 
 function inspectDatabase(path: string): Inspection {

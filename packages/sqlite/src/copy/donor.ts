@@ -4,7 +4,7 @@
  *
  * ```text
  *   request                               response
- *   probe                                 this node's ID, if its file is valid and recent enough
+ *   probe                                 null, if its file is valid and recent enough
  *   begin                                 the ID and applied state of the copy
  *   chunk 0, 1, ... with page digests     the pages that differ; an empty list marks the end
  * ```
@@ -62,7 +62,7 @@ export class Donor {
   }
 
   /** @throws SnapshotError if this node cannot serve the request, so the requester must try another member */
-  async handle(request: CopyRequest & Requester): Promise<NodeId | CopyStart | ChangedPages> {
+  async handle(request: CopyRequest & Requester): Promise<null | CopyStart | ChangedPages> {
     const { nodeId, instanceId } = request;
     // A misconfigured address could belong to a different cluster.
     if (this.#file.applied.membership.membership.nodes.get(nodeId)?.instanceId !== instanceId) {
@@ -71,7 +71,7 @@ export class Donor {
     switch (request.type) {
       case 'probe/1':
         await this.#require(request.atLeast);
-        return this.#nodeId;
+        return null;
       case 'begin/1':
         await this.#require(request.atLeast);
         return await this.#begin(nodeId);
@@ -89,8 +89,9 @@ export class Donor {
   }
 
   async #require(index: LogIndex): Promise<void> {
-    if ((await this.#file.condition()) !== 'valid') {
-      throw this.#rejection('cannot serve a copy: its own database file is not verified');
+    const condition = await this.#file.condition();
+    if (condition !== 'valid') {
+      throw this.#rejection(`cannot serve a copy: its own database file is ${condition}`);
     }
     if (this.#file.applied.lastApplied.index < index) {
       throw this.#rejection(`has not applied entry ${index}`);
@@ -117,11 +118,18 @@ export class Donor {
     if (number > copy.lastChunk.number) {
       copy.lastChunk = { number, bytes: this.#file.readSnapshot(copy.snapshotId) };
     }
-    const bytes = await copy.lastChunk.bytes;
-    if (bytes === null && this.#copies.get(nodeId) === copy) {
-      this.#end(nodeId);
+    let bytes: Uint8Array | null = null;
+    try {
+      bytes = await copy.lastChunk.bytes;
+      return bytes ?? new Uint8Array(0);
+    } catch (error) {
+      throw this.#rejection(`cannot read its database: ${error}`);
+    } finally {
+      // Also after a failure: an open snapshot would keep this node from replacing a damaged file.
+      if (bytes === null && this.#copies.get(nodeId) === copy) {
+        this.#end(nodeId);
+      }
     }
-    return bytes ?? new Uint8Array(0);
   }
 
   #startIdleTimer(nodeId: NodeId): () => void {
@@ -167,8 +175,9 @@ function digest(page: Uint8Array): string {
   return hash('sha256', page, 'base64');
 }
 
+/** The checksum that ends a copy is sent like a short page. */
 function pagesOf(chunk: Uint8Array): readonly Uint8Array[] {
-  return Array.from({ length: chunk.byteLength / PAGE_BYTES }, (_, index) => pageOf(chunk, index));
+  return Array.from({ length: Math.ceil(chunk.byteLength / PAGE_BYTES) }, (_, index) => pageOf(chunk, index));
 }
 
 function pageOf(chunk: Uint8Array, index: number): Uint8Array {

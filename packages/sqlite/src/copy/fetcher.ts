@@ -1,15 +1,8 @@
 /** Replaces this node's database file with a copy from another member. The server side is in donor.ts. */
 
-import {
-  type ConsensusConfig,
-  type Logger,
-  type LogIndex,
-  type Membership,
-  type NodeId,
-  SnapshotError,
-} from 'zlayer-consensus';
-import { PAGE_BYTES } from '../file/database-file.ts';
-import { CHUNK_BYTES } from '../file/file-snapshot.ts';
+import { type ConsensusConfig, type Logger, type LogIndex, type Membership, SnapshotError } from 'zlayer-consensus';
+import { CHECKSUM_BYTES } from '../file/page-checksums.ts';
+import { CHUNK_PAGES } from '../file/scrub.ts';
 import { decodeAppliedState } from '../state-machine/entries.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import {
@@ -21,16 +14,9 @@ import {
   type Requester,
 } from './donor.ts';
 
-const CHUNK_PAGES = CHUNK_BYTES / PAGE_BYTES;
-
 export interface CopyTarget {
   readonly atLeast: LogIndex;
   readonly membership: Membership;
-  /**
-   * If true, a majority of the voters must have applied `atLeast`. That shows that they agree with each other, and that
-   * this node is the one that diverged.
-   */
-  readonly needsMajority: boolean;
 }
 
 /** The way to one other member. */
@@ -65,26 +51,37 @@ export class Fetcher {
     this.#deps = deps;
   }
 
-  /** @throws SnapshotError if no member can serve `target`; or the error that interrupted the transfer */
-  async fetch(target: CopyTarget): Promise<void> {
+  /**
+   * Tries the members until one has served a copy that matches its checksum.
+   * @throws SnapshotError with the reason for each member, if none has
+   */
+  async fetch({ atLeast }: CopyTarget): Promise<void> {
+    const { donors, file, logger, onBegin, signal } = this.#deps;
+    const failures = new Map<DonorConnection, unknown>();
     try {
-      const donor = await this.#findDonor(target);
-      const { copyId, applied } = await this.#request<CopyStart>(donor, { type: 'begin/1', atLeast: target.atLeast });
-      this.#deps.onBegin();
-      await this.#deps.file.restore(decodeAppliedState(applied), this.#read(donor, copyId));
+      for (;;) {
+        const donor = await this.#findDonor(atLeast, failures);
+        try {
+          const { copyId, applied } = await this.#request<CopyStart>(donor, { type: 'begin/1', atLeast });
+          onBegin();
+          return await file.restore(decodeAppliedState(applied), this.#read(donor, copyId));
+        } catch (error) {
+          signal.throwIfAborted();
+          logger.warn({}, `failed to copy the database from ${donor.name}: ${error}`);
+          failures.set(donor, error);
+        }
+      }
     } finally {
-      await Promise.all(this.#deps.donors.map((donor) => donor.close?.()));
+      await Promise.all(donors.map((donor) => donor.close?.()));
     }
   }
 
-  async #findDonor({ atLeast, membership, needsMajority }: CopyTarget): Promise<DonorConnection> {
-    const ready = new Set<NodeId>();
-    const hasMajority = (ids: readonly NodeId[]): boolean => 2 * ids.filter((id) => ready.has(id)).length > ids.length;
+  async #findDonor(atLeast: LogIndex, failures: ReadonlyMap<DonorConnection, unknown>): Promise<DonorConnection> {
     const probes = this.#deps.donors.map(async (donor) => {
-      ready.add(await this.#request<NodeId>(donor, { type: 'probe/1', atLeast }));
-      if (needsMajority && !membership.configs.every(hasMajority)) {
-        throw new SnapshotError(`no majority is known to agree with ${donor.name}`);
+      if (failures.has(donor)) {
+        throw failures.get(donor);
       }
+      await this.#request(donor, { type: 'probe/1', atLeast });
       return donor;
     });
     return await Promise.any(probes).catch(({ errors }: AggregateError) => {
@@ -106,8 +103,9 @@ export class Fetcher {
         );
         return;
       }
-      pages += changed.length;
-      sentPages += changed.filter((page) => page !== null).length;
+      // The checksum at the end of a copy is not a page.
+      pages += changed.filter((page) => page?.byteLength !== CHECKSUM_BYTES).length;
+      sentPages += changed.filter((page) => page !== null && page.byteLength !== CHECKSUM_BYTES).length;
       yield mergePages(own, changed);
     }
   }

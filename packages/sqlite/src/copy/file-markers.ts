@@ -30,7 +30,7 @@ export class FileMarkers {
    * Reads the markers and returns the status of the database file:
    * - `intact`: the file is as this node left it, or does not exist;
    * - `unverified`: another program may have written to the file while the node was down;
-   * - `corrupt`: the file is known to differ from the files of the other nodes.
+   * - `corrupt`: the file was found not to match its checksum.
    */
   load(): 'intact' | Suspicion {
     const path = this.#path;
@@ -38,13 +38,18 @@ export class FileMarkers {
     if (!existsSync(path)) {
       return 'intact';
     }
-    const status = existsSync(`${path}-status`) ? readFileSync(`${path}-status`, 'utf8') : null;
+    const status = this.#readStatus();
     if (status === 'corrupt') {
       return status;
     }
     // A killed node leaves the WAL behind. If the WAL is gone, another program has opened and closed the database.
     const isUntouched = status === null ? existsSync(`${path}-wal`) : status === this.#stamp();
     return isUntouched ? 'intact' : 'unverified';
+  }
+
+  /** True if the last close left the file in the state that `db-node` describes, whatever has happened to it since. */
+  get wasClosedCleanly(): boolean {
+    return /^\d/.test(this.#readStatus() ?? '');
   }
 
   markAhead(): void {
@@ -60,6 +65,10 @@ export class FileMarkers {
 
   /** The marker persists across restarts until `markInUse` is called. */
   markSuspect(suspicion: Suspicion): void {
+    // Writing the marker again would empty it for a moment, in which another thread could take the file as usable.
+    if (this.#readStatus() === suspicion) {
+      return;
+    }
     writeFileSync(`${this.#path}-status`, suspicion, { flush: true, mode: fileModeFor(this.#path) });
     syncDirectoryOf(this.#path);
   }
@@ -75,6 +84,10 @@ export class FileMarkers {
         mode: fileModeFor(this.#path),
       });
     }
+  }
+
+  #readStatus(): string | null {
+    return existsSync(`${this.#path}-status`) ? readFileSync(`${this.#path}-status`, 'utf8') : null;
   }
 
   #stamp(): string {

@@ -11,6 +11,7 @@
  * ```
  */
 
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   type CommonNodeOptions,
@@ -34,6 +35,7 @@ import {
   type StoreIdentity,
 } from 'zlayer-consensus/ports';
 import { isCorruption } from '../errors.ts';
+import { checksumsPathOf } from '../file/page-checksums.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import {
   checkBatch,
@@ -67,7 +69,8 @@ export interface InPlaceDeps {
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 10_000;
 
-const REBUILD_HINT = 'start a new cluster from the best file, using `zlayer-sqlite check`, `backup` and `restore`';
+const REBUILD_HINT =
+  'start a new cluster from a backup or from the best file, with `zlayer-sqlite check` and `restore`';
 
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
@@ -101,15 +104,19 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   async open(identity: StoreIdentity): Promise<AppliedState> {
     const found = this.#markers.load();
-    if (found === 'unverified') {
+    if (found !== 'intact') {
       this.#markers.markSuspect(found);
+      // Without them, the file is read whole, and so compared with the checksum of its state.
+      rmSync(checksumsPathOf(this.#path), { force: true });
     }
     await this.#file.open(identity);
     this.#instanceId = identity.instanceId;
     this.#fileIds = await this.#readFileIds();
-    if (found === 'intact' || (await this.#compare(found === 'corrupt'))) {
-      this.#markers.markInUse();
+    const condition = await this.#file.condition();
+    if (condition === 'corrupt' || (found === 'corrupt' && condition !== 'valid')) {
+      await this.#replaceAtStart();
     }
+    this.#markers.markInUse();
     // If the file may be ahead of the log, report nothing as applied. The library then resumes from its snapshot,
     // whereas it would reject a state that is ahead of its log.
     return this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
@@ -172,9 +179,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     // If the check itself fails, do not mark the file as intact.
     const hasLostFiles = await this.#hasLostFiles().catch(() => true);
     this.#fileIds = null;
-    await this.#file.close();
+    const isSaved = await this.#file.close();
     if (this.#instanceId !== null) {
-      this.#markers.markClosed({ isVerified: !hasLostFiles });
+      this.#markers.markClosed({ isVerified: isSaved && !hasLostFiles });
     }
     this.#instanceId = null;
   }
@@ -216,37 +223,33 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /**
-   * Replaces a suspect file with a copy, and resolves with true if the file is no longer suspect. It makes only one
-   * attempt: an operator may have opened the files of all nodes, which would then wait for each other forever.
-   * @throws StorageError if the file is corrupt and no copy is available
+   * Makes only one attempt: the files of all nodes may be corrupt, and they would then wait for each other forever.
+   * @throws StorageError if no copy is available
    */
-  async #compare(isCorrupt: boolean): Promise<boolean> {
-    const { membership } = this.#file.applied.membership;
+  async #replaceAtStart(): Promise<void> {
+    this.#markCorrupt('it does not match its checksum');
     try {
-      await this.#fetch({ atLeast: this.#fileIndex, membership, needsMajority: false });
-      return true;
+      await this.#fetch({ atLeast: this.#fileIndex, membership: this.#file.applied.membership.membership });
     } catch (error) {
       this.#stopping.signal.throwIfAborted();
-      if (isCorrupt) {
-        const what = `${this.#path} differs from the database of the other nodes, and no copy is available (${error})`;
-        throw new StorageError(`${what}: restart this node when another one is running, or ${REBUILD_HINT}`);
-      }
-      const what = 'another program opened the database while the node was down';
-      this.#logger.warn({}, `${what}; using it unverified, because no other node can serve a copy: ${error}`);
-      // The next start retries the comparison, unless this is the only node.
-      return membership.nodes.size <= 1;
+      const what = `${this.#path} is corrupt, and no copy is available (${error})`;
+      throw new StorageError(`${what}: restart this node when another one is running, or ${REBUILD_HINT}`);
     }
   }
 
+  #markCorrupt(reason: string): void {
+    this.#logger.error({}, `the database of node ${this.#deps.nodeId} must be replaced with a copy: ${reason}`);
+    this.#markers.markSuspect('corrupt');
+  }
+
   async #repair(corruption: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
-    this.#logger.error({}, `node ${this.#deps.nodeId} is replacing its database with a copy: ${corruption.message}`);
-    // If the node that wrote the batch is the corrupt one, all other nodes reach this point. They must not copy its
-    // file.
-    const needsMajority = (await this.#file.condition()) === 'disputed';
-    if (!needsMajority) {
-      this.#markers.markSuspect('corrupt');
+    this.#markCorrupt(corruption.message);
+    if (membership.nodes.size <= 1) {
+      throw new StorageError(
+        `${this.#path} is corrupt (${corruption.message}), and has no other copy: ${REBUILD_HINT}`,
+      );
     }
-    await this.#catchUp({ atLeast: lastApplied.index, membership, needsMajority }, this.#copyTimeoutMs);
+    await this.#catchUp({ atLeast: lastApplied.index, membership }, this.#copyTimeoutMs);
     this.#markers.markInUse();
   }
 
@@ -296,7 +299,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 }
 
 function targetFor({ lastLogId, membership: { membership } }: SnapshotMeta): CopyTarget {
-  return { atLeast: lastLogId.index, membership, needsMajority: false };
+  return { atLeast: lastLogId.index, membership };
 }
 
 function resultOfDuplicate({ batch }: Step): ApplyOutcome | undefined {

@@ -3,6 +3,8 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConsensusError } from 'zlayer-consensus';
+import { isCorruption } from '../errors.ts';
+import { scrubFile } from '../file/scrub.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
@@ -64,7 +66,17 @@ export async function migrate(
   { migrations, signal }: { readonly migrations: Migrations; readonly signal: AbortSignal | undefined },
 ): Promise<void> {
   const options = { signal, timeoutMs: START_TIMEOUT_MS };
-  for (const [name, text] of await node.read((view) => findPending(view, migrations), options)) {
+  const readPending = (): Promise<ReturnType<typeof findPending>> =>
+    node.read((view) => findPending(view, migrations), options);
+  const pending = await readPending().catch(async (error: unknown) => {
+    // A damaged page can look like a modified migration, and would then keep this node from ever starting its scrub.
+    if (ConsensusError.is(error) || signal?.aborted || !(await scrubFile(state).then(() => false, isCorruption))) {
+      throw error;
+    }
+    await confirmFile(node, state, signal);
+    return await readPending();
+  });
+  for (const [name, text] of pending) {
     const run = (transaction: Transaction): void => {
       // Another node may have applied the migration in the meantime.
       if (hasRun(transaction, name, text)) {

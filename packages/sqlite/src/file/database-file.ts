@@ -35,18 +35,18 @@ import {
   unlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { type FileHandle, open, rm } from 'node:fs/promises';
+import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { SnapshotError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/internal';
 import { ReplicaFileError } from '../errors.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { randomId } from '../system/random-id.ts';
+import { CopyVerifier } from './copy-format.ts';
+import { type Checksum, checksumsPathOf, formatChecksum, hashPage, type PageChecksums } from './page-checksums.ts';
 
 const SQLITE_VERSION = 3_022_000;
 /** Page size of the databases that nodes create. */
 export const PAGE_BYTES = 4096;
-const HEADER_BYTES = 100;
 
 export interface DatabaseFileOptions {
   /** A power of two from 512 to 65536. Default: `PAGE_BYTES`. */
@@ -68,15 +68,9 @@ export function createDatabaseFile(path: string, options: DatabaseFileOptions = 
   syncDirectoryOf(path);
 }
 
-/** Returns the database size in bytes according to its header, or 0 if the header is blank. */
-function readDatabaseBytes(header: Buffer): number {
-  const pageBytes = header.readUInt16BE(16);
-  return (pageBytes === 1 ? 65_536 : pageBytes) * readUsedPages(header);
-}
-
-/** Returns the page count in SQLite's header. The file is longer while an import or a large batch is staged. */
-export function readUsedPages(firstPage: Uint8Array): number {
-  return new DataView(firstPage.buffer, firstPage.byteOffset).getUint32(28);
+/** Returns the checksum of the database that a node creates. */
+export function emptyChecksum(): Checksum {
+  return formatChecksum(hashPage({ number: 1, bytes: emptyDatabase(PAGE_BYTES) }));
 }
 
 function emptyDatabase(pageBytes: number): Uint8Array {
@@ -99,7 +93,7 @@ function emptyDatabase(pageBytes: number): Uint8Array {
 /** A copy is synced in steps of this size. One huge sync would delay the syncs of the Raft log, and so all writes. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 /** SQLite result codes. */
-const SQLITE_CORRUPT = 11;
+export const SQLITE_CORRUPT = 11;
 const SQLITE_NOTADB = 26;
 
 /** Runs `writeCopy` and `installCopy`. Safe for concurrent backups to the same path: the last one to finish wins. */
@@ -110,30 +104,33 @@ export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array
 }
 
 /**
- * Writes a copy to a temporary file next to `path`, which may be in use. The default name is fixed, so repeated crashes
- * leave at most one such file.
- * @throws SnapshotError if the copy is truncated or is not a database
+ * Writes a copy (see copy-format.ts) to a temporary file next to `path`, which may be in use. The default name is fixed,
+ * so repeated crashes leave at most one such file.
+ * @returns the hashes of its pages
+ * @throws SnapshotError if the copy is truncated, or does not match its checksum
  */
 export async function writeCopy(
   path: string,
   chunks: AsyncIterable<Uint8Array>,
   copy: string = copyOf(path),
-): Promise<void> {
+): Promise<PageChecksums> {
+  const verifier = new CopyVerifier();
   const file = await open(copy, 'w+', fileModeFor(copy));
   try {
     let unsyncedBytes = 0;
     for await (const chunk of chunks) {
-      await file.writeFile(chunk);
+      await file.writeFile(verifier.add(chunk));
       unsyncedBytes += chunk.byteLength;
       if (unsyncedBytes >= UNSYNCED_BYTES_MAX) {
         await file.datasync();
         unsyncedBytes = 0;
       }
     }
-    await checkSize(file);
+    const checksums = verifier.finish();
     await file.sync();
     // A full disk may not be reported until close.
     await file.close();
+    return checksums;
   } catch (error) {
     await rm(copy, { force: true });
     throw error;
@@ -149,21 +146,12 @@ export async function writeCopy(
 export function installCopy(path: string, copy: string = copyOf(path)): void {
   try {
     endLog(path);
+    rmSync(checksumsPathOf(path), { force: true });
     renameSync(copy, path);
   } finally {
     rmSync(copy, { force: true });
   }
   syncDirectoryOf(path);
-}
-
-/** SQLite opens a truncated file without an error, and fails only when it reads a missing page. */
-async function checkSize(file: FileHandle): Promise<void> {
-  const { size } = await file.stat();
-  const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES), 0, HEADER_BYTES, 0);
-  const expected = readDatabaseBytes(buffer);
-  if (expected === 0 || size < expected) {
-    throw new SnapshotError(`the database copy is incomplete: it has ${size} bytes, expected at least ${expected}`);
-  }
 }
 
 function copyOf(path: string): string {

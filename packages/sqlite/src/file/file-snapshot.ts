@@ -1,13 +1,15 @@
 /**
  * A copy-on-write snapshot of the database, which is read in chunks while batches and checkpoints continue. Before an
  * unread page changes, its old contents are saved to a spill file. That file is unlinked, so it disappears when it is
- * closed.
+ * closed. Every page is verified before it is returned.
  */
 
 import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { SnapshotError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/internal';
 import { nowMs, pause } from '../system/pause.ts';
+import { encodeCopyEnd } from './copy-format.ts';
+import { type Checksum, pagesOf } from './page-checksums.ts';
 import type { Batch, PageReader } from './page-reader.ts';
 import type { Page } from './wal-format.ts';
 
@@ -21,6 +23,10 @@ export interface FileSnapshotOptions {
   readonly pageCount: number;
   /** Reads the latest version of a page. */
   readonly pages: PageReader;
+  /** The checksum of the database when the snapshot is taken. */
+  readonly checksum: Checksum;
+  /** Throws unless the page is as it was then. */
+  readonly verify: (page: Page) => void;
   readonly onClose: () => void;
 }
 
@@ -61,16 +67,20 @@ export class FileSnapshot {
     }
   }
 
-  /** Returns the next pages, or null at the end. Throws a SnapshotError if the snapshot has failed. */
+  /**
+   * Returns the next chunk of a copy (see copy-format.ts), or null at the end.
+   * @throws SnapshotError if the snapshot has failed; ReplicaFileError `DIVERGED` if a page is damaged
+   */
   readNext(pagesMax: number = CHUNK_BYTES / this.#options.pageBytes): Uint8Array | null {
     if (this.#failure !== null) {
       throw this.#failure;
     }
-    const { pageBytes, pageCount, pages } = this.#options;
+    const { pageBytes, pageCount, pages, checksum, verify } = this.#options;
     const first = this.#nextPage;
     const count = Math.min(pagesMax, pageCount - first + 1);
     if (count <= 0) {
-      return null;
+      this.#nextPage += 1;
+      return count === 0 ? encodeCopyEnd(checksum) : null;
     }
     const bytes = pages.readPages(first, count);
     for (let number = first; number < first + count; number += 1) {
@@ -80,6 +90,7 @@ export class FileSnapshot {
         this.#spillOffsets.delete(number);
       }
     }
+    pagesOf(first, bytes, pageBytes).forEach(verify);
     this.#nextPage += count;
     return bytes;
   }

@@ -1,6 +1,7 @@
 /** Reads the latest version of a page from the WAL or the database file, and extracts batches from the WAL. */
 import { BufferArena } from './buffer-arena.ts';
 import type { OpenFiles } from './open-files.ts';
+import { FREE_PAGE, mapPageOf, POINTER_BYTES } from './page-layout.ts';
 import {
   decodeFrameHead,
   FRAME_HEADER_BYTES,
@@ -61,6 +62,11 @@ export class PageReader {
     for (const [index, { number }] of pages.entries()) {
       this.#frameOfPage.set(number, firstFrame + index);
     }
+  }
+
+  /** The numbers of the pages that are in the WAL. */
+  get walPages(): readonly number[] {
+    return [...this.#frameOfPage.keys()];
   }
 
   /** Call when the WAL restarts, at which point all pages are in the database file. */
@@ -162,4 +168,25 @@ export function batchOf(
   const { pageCount } = database;
   const known = written.pages.filter(({ number }) => number <= pageCount);
   return { written, replaced: { pages: known.map(({ number }) => database.readPage(number)), pageCount } };
+}
+
+/** Returns the pages that a batch has freed or truncated without writing them. */
+export function findFreedPages({ written, replaced }: Batch): readonly number[] {
+  const length = Math.max(0, replaced.pageCount - written.pageCount);
+  const freed = Array.from({ length }, (_, index) => written.pageCount + 1 + index);
+  const after = new Map(written.pages.map(({ number, bytes }) => [number, bytes]));
+  // The header counts the free pages, so a batch that frees one writes it.
+  const firstPage = after.get(1);
+  for (const { number, bytes: before } of replaced.pages) {
+    const map = after.get(number);
+    if (map !== undefined && firstPage !== undefined && number > 1 && mapPageOf(number, firstPage) === number) {
+      for (let at = 0; at + POINTER_BYTES <= map.byteLength; at += POINTER_BYTES) {
+        if (map[at] === FREE_PAGE && before[at] !== FREE_PAGE) {
+          freed.push(number + 1 + at / POINTER_BYTES);
+        }
+      }
+    }
+  }
+  const known = new Set(replaced.pages.map(({ number }) => number));
+  return freed.filter((number) => number <= replaced.pageCount && !known.has(number));
 }

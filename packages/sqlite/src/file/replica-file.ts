@@ -13,6 +13,9 @@
  * Between batches, the writer stays in an empty write transaction, so other programs can read the file but get
  * SQLITE_BUSY if they try to write. The lock is released briefly after each commit. A foreign write in that window is
  * detected because the WAL index no longer matches.
+ *
+ * The file knows a hash of each of its pages (page-checksums.ts). It verifies the pages that a local batch replaces or
+ * frees, and those that a snapshot reads, so that no damaged page leaves this node.
  */
 import * as nodeFs from 'node:fs';
 import { endianness } from 'node:os';
@@ -23,9 +26,11 @@ import type { Connection } from '../sql/connection.ts';
 import type { UserCode } from '../sql/user-code.ts';
 import { BufferArena } from './buffer-arena.ts';
 import { isBusy, ReadTransaction, SchemaVersion, WriteLock } from './connections.ts';
-import { type FileSnapshot, FileSnapshots } from './file-snapshot.ts';
+import { CHUNK_BYTES, type FileSnapshot, FileSnapshots } from './file-snapshot.ts';
 import { type FileSystemCalls, OpenFiles } from './open-files.ts';
-import { type Batch, batchOf, PageReader, readBatch } from './page-reader.ts';
+import { type Checksum, damagedPageError, type HashedState, PageChecksums, pagesOf } from './page-checksums.ts';
+import { readUsedPages } from './page-layout.ts';
+import { type Batch, batchOf, findFreedPages, PageReader, readBatch } from './page-reader.ts';
 import {
   encodeCommit,
   encodeWalHeader,
@@ -44,6 +49,10 @@ export interface ReplicaFileOptions {
   readonly code?: UserCode;
   /** Default: `node:fs`. */
   readonly fileSystem?: FileSystemCalls;
+  /** The result of `writeCopy`, if the file is that copy. Default: the hashes that were saved with the file. */
+  readonly checksums?: PageChecksums | undefined;
+  /** Called when a page does not match its hash, before the error is thrown. */
+  readonly onDamage?: (error: ReplicaFileError) => void;
 }
 
 export interface Written<T> {
@@ -58,7 +67,7 @@ export interface Reader {
   readonly close: () => void;
 }
 
-interface Source {
+interface Source extends Pick<ReplicaFileOptions, 'checksums' | 'onDamage'> {
   readonly path: string;
   readonly newReader: () => ReadTransaction;
 }
@@ -70,6 +79,8 @@ export const BUSY_TIMEOUT_MS = 5000;
 export const READERS_MAX = 128;
 
 export class ReplicaFile {
+  readonly #path: string;
+  readonly #onDamage: ReplicaFileOptions['onDamage'];
   readonly #newReader: () => ReadTransaction;
   /** For each open `Reader`, the function that makes its owner close it. */
   readonly #readerEndings = new Set<() => void>();
@@ -81,6 +92,8 @@ export class ReplicaFile {
   readonly #pages: PageReader;
   /** The latest commit made through this object. Any other commit in the WAL index is a foreign write. */
   #end: WalEnd;
+  /** The hashes of the latest pages, including those of a pending batch. */
+  #checksums: PageChecksums;
   #pending: Batch | null = null;
   readonly #snapshots: FileSnapshots;
   readonly #frames = new BufferArena();
@@ -88,7 +101,10 @@ export class ReplicaFile {
   #schemaBefore: { readonly version: unknown } | null = null;
   #failure: ReplicaFileError | null = null;
 
-  private constructor({ path, newReader }: Source, lock: WriteLock, reader: ReadTransaction, files: OpenFiles) {
+  private constructor(source: Source, lock: WriteLock, reader: ReadTransaction, files: OpenFiles) {
+    const { path, newReader, checksums, onDamage } = source;
+    this.#path = path;
+    this.#onDamage = onDamage;
     this.#newReader = newReader;
     this.#snapshots = new FileSnapshots(path);
     this.#lock = lock;
@@ -99,6 +115,7 @@ export class ReplicaFile {
     this.#end = this.#readEnd();
     this.#pages = new PageReader(files, this.#pageBytes);
     this.#pages.indexWal(0, this.#end.frameCount);
+    this.#checksums = checksums ?? this.#loadChecksums() ?? this.#hashAllPages();
     // Another process may have committed between the reader's first read and taking the lock.
     reader.renew();
   }
@@ -126,7 +143,7 @@ export class ReplicaFile {
       reader = newReader();
       lock.take();
       files = new OpenFiles(path, fileSystem);
-      return new ReplicaFile({ path, newReader }, lock, reader, files);
+      return new ReplicaFile({ ...options, path, newReader }, lock, reader, files);
     } catch (error) {
       reader?.connection.close();
       lock.close();
@@ -178,6 +195,45 @@ export class ReplicaFile {
     return this.#pages.readPage(pageNumber, into);
   }
 
+  /** The checksum of the database, including a pending batch. */
+  get checksum(): Checksum {
+    return this.#checksums.checksum;
+  }
+
+  /** The hashes of the pages, including those of a pending batch. */
+  get hashes(): HashedState {
+    return this.#checksums;
+  }
+
+  /**
+   * Reads a page as `readPage` does.
+   * @throws ReplicaFileError `DIVERGED` if it is damaged
+   */
+  readVerifiedPage(pageNumber: number): Page {
+    return this.#verify(this.readPage(pageNumber));
+  }
+
+  /**
+   * Verifies those of `count` pages that exist, beginning at page `first`.
+   * @throws ReplicaFileError `DIVERGED` if one is damaged or unreadable
+   */
+  verifyPages(first: number, count: number): void {
+    this.assertUsable();
+    try {
+      for (const page of this.#readPages(first, count)) {
+        this.#verify(page);
+      }
+    } catch (error) {
+      throw Object(error).code === 'EIO' ? this.#reportDamage(first, error) : error;
+    }
+  }
+
+  /** Reads the whole file, and takes its pages as they are. The caller must then verify `checksum`. */
+  rehash(): void {
+    this.#assertSettled();
+    this.#checksums = this.#hashAllPages();
+  }
+
   /**
    * Runs `run` in a write transaction and commits it as a pending batch, which `reader` sees only after `confirm`.
    * Rolls back if `run` throws. `run` must not end the transaction or retain the connection.
@@ -209,6 +265,7 @@ export class ReplicaFile {
    * Commits, and returns the pending batch or null if nothing changed. If this throws, the transaction is still open
    * unless the file has become unusable. The batch's pages are allocated in `arena`, which must not be reset while it
    * is pending.
+   * @throws ReplicaFileError `DIVERGED` if the batch was built on a damaged page; it has then been undone
    */
   commit(arena?: BufferArena): Batch | null {
     this.assertUsable();
@@ -222,7 +279,7 @@ export class ReplicaFile {
     if (hasSameContent(this.#end, found)) {
       this.#acceptWalEnd(found);
     } else {
-      this.#pending = this.#takeBatch(found, arena);
+      this.#pending = this.#verifyBatch(this.#takeBatch(found, arena));
     }
     return this.#pending;
   }
@@ -309,6 +366,7 @@ export class ReplicaFile {
    */
   checkpoint(): boolean {
     this.#assertSettled();
+    this.#checksums.save(this.#path);
     this.#reader.release();
     this.#lock.commit();
     try {
@@ -327,7 +385,17 @@ export class ReplicaFile {
     this.assertUsable();
     const pending = this.#pending;
     const pageCount = pending?.replaced.pageCount ?? this.#end.pageCount;
-    const frozen = this.#snapshots.openSnapshot({ pageBytes: this.#pageBytes, pageCount, pages: this.#pages });
+    const checksums = this.#checksums.clone();
+    if (pending !== null) {
+      checksums.update(pending.replaced);
+    }
+    const frozen = this.#snapshots.openSnapshot({
+      pageBytes: this.#pageBytes,
+      pageCount,
+      pages: this.#pages,
+      checksum: checksums.checksum,
+      verify: (page) => this.#verify(page, checksums),
+    });
     if (pending !== null) {
       frozen.preserve(pending);
     }
@@ -364,14 +432,18 @@ export class ReplicaFile {
     for (const end of this.#readerEndings) {
       end();
     }
-    if (this.isUsable) {
-      this.rollBack();
-      this.undo();
+    try {
+      if (this.isUsable) {
+        this.rollBack();
+        this.undo();
+        this.#checksums.save(this.#path);
+      }
+    } finally {
+      this.#snapshots.end();
+      this.#reader.connection.close();
+      this.#lock.close();
+      this.#files.release();
     }
-    this.#snapshots.end();
-    this.#reader.connection.close();
-    this.#lock.close();
-    this.#files.release();
   }
 
   /**
@@ -390,8 +462,68 @@ export class ReplicaFile {
     return this.#pending;
   }
 
-  /** Writes a commit to the WAL in SQLite's format, then makes SQLite rebuild its index to find the commit. */
+  #loadChecksums(): PageChecksums | null {
+    const checksums = PageChecksums.load(this.#path);
+    const { pageCount } = this;
+    checksums?.setUsedPages(Math.min(readUsedPages(this.readPage(1).bytes), pageCount));
+    for (const number of this.#pages.walPages) {
+      checksums?.update({ pages: [this.readPage(number)], pageCount });
+    }
+    return checksums;
+  }
+
+  #hashAllPages(): PageChecksums {
+    const [checksums, count] = [new PageChecksums(), CHUNK_BYTES / this.#pageBytes];
+    for (let first = 1; first <= this.pageCount; first += count) {
+      checksums.update({ pages: this.#readPages(first, count), pageCount: this.pageCount });
+    }
+    return checksums;
+  }
+
+  #readPages(first: number, countMax: number): readonly Page[] {
+    const count = Math.max(0, Math.min(countMax, this.pageCount - first + 1));
+    return pagesOf(first, this.#pages.readPages(first, count), this.#pageBytes);
+  }
+
+  /**
+   * Verifies the pages from which a batch may have taken bytes, and records its hashes. SQLite moves cells and whole
+   * pages, and does not write the page that it has emptied, so that page must be verified too.
+   */
+  #verifyBatch(batch: Batch): Batch {
+    const checksums = this.#checksums;
+    const damaged =
+      batch.replaced.pages.find((page) => !checksums.matches(page))?.number ??
+      findFreedPages(batch).find((number) => !checksums.matches(this.readPage(number)));
+    if (damaged !== undefined) {
+      // The hashes must stay as they are, so that the page still counts as damaged.
+      this.#writeCommit(batch.replaced);
+      this.#reader.renew();
+      throw this.#reportDamage(damaged);
+    }
+    checksums.update(batch.written);
+    return batch;
+  }
+
+  #verify(page: Page, checksums: PageChecksums = this.#checksums): Page {
+    if (!checksums.matches(page)) {
+      throw this.#reportDamage(page.number);
+    }
+    return page;
+  }
+
+  #reportDamage(pageNumber: number, cause?: unknown): ReplicaFileError {
+    const error = damagedPageError(pageNumber, cause);
+    this.#onDamage?.(error);
+    return error;
+  }
+
   #append(commit: PageCommit): void {
+    this.#writeCommit(commit);
+    this.#checksums.update(commit);
+  }
+
+  /** Writes a commit to the WAL in SQLite's format, then makes SQLite rebuild its index to find the commit. */
+  #writeCommit(commit: PageCommit): void {
     this.#assertUntouched();
     this.#snapshots.preserve(() => batchOf(this, commit));
     const { frameCount, salt, checksum } = this.#end.frameCount === 0 ? this.#restartWal() : this.#end;

@@ -32,6 +32,8 @@ const FRAME_CHECKED_BYTES = 8;
 export interface Page {
   readonly number: number;
   readonly bytes: Uint8Array;
+  /** The result of `hashPage`, if it has been computed already. */
+  readonly hash?: bigint;
 }
 
 /** The pages that a commit writes, and the page count of the database after it. */

@@ -163,7 +163,7 @@ class ImportedFile {
     }
     file.confirm();
     // Create the position row now, so that the final update of that row changes few pages.
-    imported.finish({ previousId: NO_BATCH_ID, appliedBefore: new Uint8Array(0) });
+    imported.finish({ previousId: NO_BATCH_ID, previousChecksum: file.checksum, appliedBefore: new Uint8Array(0) });
     return imported;
   }
 
@@ -194,7 +194,7 @@ class ImportedFile {
 }
 
 function removeCopy(path: string): void {
-  for (const end of ['', '-journal', '-wal', '-shm']) {
+  for (const end of ['', '-journal', '-wal', '-shm', '-checksums']) {
     rmSync(`${path}${end}`, { force: true });
   }
 }

@@ -3,22 +3,28 @@
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { CorruptionError } from 'zlayer-consensus';
 import { fileModeFor, lockDirectory } from 'zlayer-consensus/internal';
+import { encodeCopyEnd } from '../file/copy-format.ts';
 import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
+import { PageChecksums } from '../file/page-checksums.ts';
 import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { FileView } from './inspect-file.ts';
 
 const CHUNK_PAGES = 256;
 
-/** Atomically writes a point-in-time copy of a node's file. The node keeps running, but cannot checkpoint meanwhile. */
+/**
+ * Atomically writes a point-in-time copy of a node's file. The node keeps running, but cannot checkpoint meanwhile.
+ * @throws CorruptionError if the file is damaged
+ */
 export async function backupFile(source: string, path: string): Promise<void> {
   if (existsSync(path)) {
     throw new TypeError(`${path} already exists: remove it, or choose another path`);
   }
   const file = new FileView(source);
   try {
-    await writeBackup(path, readChunks(file));
+    await writeBackup(path, readChunks(file, source));
   } finally {
     file.close();
   }
@@ -65,9 +71,17 @@ async function restoreLocked(source: string, directory: string): Promise<void> {
   syncDirectoryOf(copy);
 }
 
-async function* readChunks(file: FileView): AsyncIterable<Uint8Array> {
-  for (let first = 1; first <= file.pageCount; first += CHUNK_PAGES) {
-    const length = Math.min(CHUNK_PAGES, file.pageCount - first + 1);
-    yield Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
+async function* readChunks(file: FileView, source: string): AsyncIterable<Uint8Array> {
+  const [checksums, { pageCount }] = [new PageChecksums(), file];
+  for (let first = 1; first <= pageCount; first += CHUNK_PAGES) {
+    const length = Math.min(CHUNK_PAGES, pageCount - first + 1);
+    const pages = Array.from({ length }, (_, index) => file.readPage(first + index));
+    checksums.update({ pages, pageCount });
+    yield Buffer.concat(pages.map(({ bytes }) => bytes));
   }
+  const damage = file.findDamage(checksums);
+  if (damage !== null) {
+    throw new CorruptionError(`cannot back up ${source}: ${damage}; use the database of another node`);
+  }
+  yield encodeCopyEnd(checksums.checksum);
 }

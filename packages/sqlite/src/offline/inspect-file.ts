@@ -4,12 +4,13 @@
  */
 import * as nodeFs from 'node:fs';
 import type { SQLOutputValue } from 'node:sqlite';
-import { crc32 } from 'node:zlib';
 import { OpenFiles } from '../file/open-files.ts';
+import { type Checksum, PageChecksums } from '../file/page-checksums.ts';
 import { PageReader } from '../file/page-reader.ts';
 import type { Page } from '../file/wal-format.ts';
 import { hasSameContent, type WalEnd } from '../file/wal-format.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
+import { NodeMetadata } from '../state-machine/node-metadata.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 
 /** The integrity and identity of a database. Files with the same batch ID must have identical pages. */
@@ -18,9 +19,9 @@ export interface Inspection {
   /** ID of the latest batch; 32 zeros if the database was never replicated. */
   readonly batchId: string;
   readonly pageCount: number;
-  /** CRC-32 of each page. */
-  readonly checksums: Uint32Array;
-  /** Problems reported by SQLite's integrity and foreign key checks. */
+  /** The hashes of the pages as they are. */
+  readonly checksums: PageChecksums;
+  /** Damaged pages, and the problems reported by SQLite's integrity and foreign key checks. */
   readonly problems: readonly string[];
 }
 
@@ -28,10 +29,13 @@ export interface Inspection {
 export function inspectFile(path: string): Inspection {
   const file = new FileView(path);
   try {
-    const checksums = Uint32Array.from({ length: file.pageCount }, (_, index) => crc32(file.readPage(index + 1).bytes));
-    const hasPosition = file.get("SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'") !== undefined;
-    const batchId = hasPosition ? `${file.get('SELECT batch_id FROM zlayer_position')}` : NO_BATCH_ID;
-    return { path, batchId, pageCount: file.pageCount, checksums, problems: findProblems(file) };
+    const checksums = new PageChecksums();
+    for (let number = 1; number <= file.pageCount; number += 1) {
+      checksums.update({ pages: [file.readPage(number)], pageCount: file.pageCount });
+    }
+    const damage = file.findDamage(checksums);
+    const problems = damage === null ? findProblems(file) : [damage];
+    return { path, batchId: file.batchId, pageCount: file.pageCount, checksums, problems };
   } finally {
     file.close();
   }
@@ -47,7 +51,7 @@ function findProblems(file: FileView): readonly string[] {
 export function findDifferences(left: Inspection, right: Inspection): readonly number[] {
   const length = Math.max(left.pageCount, right.pageCount);
   const numbers = Array.from({ length }, (_, index) => index + 1);
-  return numbers.filter((number) => left.checksums[number - 1] !== right.checksums[number - 1]);
+  return numbers.filter((number) => left.checksums.hashOf(number) !== right.checksums.hashOf(number));
 }
 
 /** How long to wait for a lock. */
@@ -58,6 +62,10 @@ const READING = { ...nodeFs, openSync: (path: nodeFs.PathLike): number => nodeFs
 export class FileView {
   readonly pageBytes: number;
   readonly pageCount: number;
+  /** ID of the latest batch; 32 zeros if the database was never replicated. */
+  readonly batchId: string;
+  readonly #path: string;
+  readonly #files: OpenFiles;
   readonly #database: DatabaseSync;
   readonly #pages: PageReader;
 
@@ -75,6 +83,9 @@ export class FileView {
     this.pageCount = end.pageCount > 0 ? end.pageCount : files.databaseBytes() / this.pageBytes;
     this.#pages = new PageReader(files, this.pageBytes);
     this.#pages.indexWal(0, end.frameCount);
+    [this.#path, this.#files] = [path, files];
+    const hasPosition = this.get("SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'") !== undefined;
+    this.batchId = hasPosition ? `${this.get('SELECT batch_id FROM zlayer_position')}` : NO_BATCH_ID;
   }
 
   /** Returns the first column of the first row. */
@@ -84,6 +95,43 @@ export class FileView {
 
   readPage(pageNumber: number): Page {
     return this.#pages.readPage(pageNumber);
+  }
+
+  /**
+   * Compares the hashes of all pages of this view with what its node has recorded, and describes the difference. Returns
+   * null if there is none, or if the file is not in the directory of a node.
+   */
+  findDamage(found: PageChecksums): string | null {
+    const expected = this.#savedChecksum();
+    if (expected !== null) {
+      return found.checksum === expected
+        ? null
+        : `it is damaged: its checksum is ${found.checksum}, expected ${expected}`;
+    }
+    const saved = PageChecksums.load(this.#path);
+    // The saved hashes say nothing about the pages that have changed since the last checkpoint, even after this view.
+    const latest = new PageReader(this.#files, this.pageBytes);
+    let end = this.#files.readIndex();
+    for (; end === null; end = this.#files.readIndex()) {
+      // The node has appended a commit. A read makes SQLite rebuild the index.
+      const other = new DatabaseSync(this.#path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
+      other.exec('SELECT count(*) FROM sqlite_schema');
+      other.close();
+    }
+    latest.indexWal(0, end.frameCount);
+    const changed = new Set([...this.#pages.walPages, ...latest.walPages]);
+    for (let number = 1; saved !== null && number <= found.usedPages; number += 1) {
+      if (!changed.has(number) && saved.hashOf(number) !== found.hashOf(number)) {
+        return `page ${number} is damaged: it does not match its checksum`;
+      }
+    }
+    return null;
+  }
+
+  /** Returns null unless the node has saved the checksum of exactly this state, as it does when it stops. */
+  #savedChecksum(): Checksum | null {
+    const saved = nodeFs.existsSync(`${this.#path}-node`) ? NodeMetadata.readPosition(this.#path) : null;
+    return saved?.batchId === this.batchId ? saved.checksum : null;
   }
 
   /** Ends the read transaction, so that the node can checkpoint again. */

@@ -5,7 +5,9 @@
  */
 import type { PageSource } from '../batch/batch-codec.ts';
 import { decodeAnyBatch } from '../batch/large-batch.ts';
+import { ReplicaFileError } from '../errors.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
+import { type Checksum, formatChecksum, type HashedState, stateAfter, withHashes } from '../file/page-checksums.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
 
@@ -15,9 +17,11 @@ const PAGES_MAX = 1024;
 /** Reads see the file as it will be after the buffered batches are appended. */
 export class ApplyBuffer implements PageSource {
   readonly #file: ReplicaFile;
-  readonly #pages = new Map<number, Page>();
+  readonly #pages = new Map<number, Required<Page>>();
   readonly #arena = new BufferArena();
   #pageCount: number | null = null;
+  /** Null while the buffer is empty. */
+  #state: Omit<HashedState, 'hashOf'> | null = null;
 
   constructor(file: ReplicaFile) {
     this.#file = file;
@@ -44,8 +48,15 @@ export class ApplyBuffer implements PageSource {
     return { number: pageNumber, bytes: into };
   }
 
-  /** Atomically adds a batch. Returns the result of `decodeAnyBatch`, whose pages are valid until the next call. */
-  add(changes: Uint8Array): PageCommit | null {
+  readVerifiedPage(pageNumber: number): Page {
+    return this.#pages.has(pageNumber) ? this.readPage(pageNumber) : this.#file.readVerifiedPage(pageNumber);
+  }
+
+  /**
+   * Atomically adds a batch. Returns the result of `decodeAnyBatch`, whose pages are valid until the next call.
+   * @throws ReplicaFileError `DIVERGED` unless the database then has the checksum `expected`
+   */
+  add(changes: Uint8Array, expected: Checksum): PageCommit | null {
     if (this.#pages.size >= PAGES_MAX) {
       this.append();
     }
@@ -56,7 +67,15 @@ export class ApplyBuffer implements PageSource {
     if (commit === null) {
       return null;
     }
-    const { pages, pageCount } = commit;
+    const [pages, { pageCount }] = [withHashes(commit.pages), commit];
+    const { hashes } = this.#file;
+    const { sum, usedPages } = this.#state ?? hashes;
+    const hashOf = (number: number): bigint => this.#pages.get(number)?.hash ?? hashes.hashOf(number);
+    const state = stateAfter({ sum, usedPages, hashOf }, { pages, pageCount });
+    if (formatChecksum(state.sum) !== expected) {
+      const found = `the checksum ${formatChecksum(state.sum)} in place of ${expected}`;
+      throw new ReplicaFileError('DIVERGED', `a page of the database is damaged: applying a batch gives ${found}`);
+    }
     // The batch shrinks the database, and a commit cannot contain pages beyond its end.
     if (pageCount < this.pageCount) {
       this.append();
@@ -65,6 +84,7 @@ export class ApplyBuffer implements PageSource {
       this.#pages.set(page.number, page);
     }
     this.#pageCount = pageCount;
+    this.#state = state;
     return commit;
   }
 
@@ -74,6 +94,7 @@ export class ApplyBuffer implements PageSource {
       this.#file.append({ pages: [...this.#pages.values()], pageCount: this.#pageCount });
       this.#pages.clear();
       this.#pageCount = null;
+      this.#state = null;
     }
   }
 }

@@ -3,6 +3,7 @@
  * transaction, so it stays consistent with the data when a batch is undone or the tail of the WAL is lost.
  */
 import type { DatabaseSync } from 'node:sqlite';
+import type { Checksum } from '../file/page-checksums.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
 
@@ -11,6 +12,8 @@ export interface Position {
   readonly batchId: string;
   /** ID of the batch before it. */
   readonly previousId: string;
+  /** The checksum after that batch. The latest one cannot be stored here, because it covers this row. */
+  readonly previousChecksum: Checksum;
   /** The encoded applied state of the writing node when it executed the batch; null before the first batch. */
   readonly appliedBefore: Uint8Array | null;
 }
@@ -20,14 +23,20 @@ export type NextPosition = Omit<Position, 'batchId'>;
 
 export const NO_BATCH_ID: string = '0'.repeat(32);
 
-const NO_POSITION: Position = { batchId: NO_BATCH_ID, previousId: NO_BATCH_ID, appliedBefore: null };
+const NO_POSITION: Position = {
+  batchId: NO_BATCH_ID,
+  previousId: NO_BATCH_ID,
+  previousChecksum: '',
+  appliedBefore: null,
+};
 
 const CREATE = `CREATE TABLE IF NOT EXISTS zlayer_position
-  (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, applied_before BLOB NOT NULL)`;
-const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?) RETURNING batch_id`;
+  (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, previous_checksum TEXT NOT NULL,
+  applied_before BLOB NOT NULL)`;
+const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?, ?) RETURNING batch_id`;
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'`;
-const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, applied_before AS appliedBefore
-  FROM zlayer_position`;
+const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, previous_checksum AS previousChecksum,
+  applied_before AS appliedBefore FROM zlayer_position`;
 
 export function readPosition(connection: Connection): Position {
   const row = connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ);
@@ -36,8 +45,11 @@ export function readPosition(connection: Connection): Position {
 }
 
 /** Updates the position row for the batch being written, and returns the batch's new ID. */
-export function movePosition(writer: DatabaseSync, { previousId, appliedBefore }: NextPosition): string {
+export function movePosition(
+  writer: DatabaseSync,
+  { previousId, previousChecksum, appliedBefore }: NextPosition,
+): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();
-  return String(connection.prepareOwn(MOVE).get(previousId, appliedBefore)?.['batch_id']);
+  return String(connection.prepareOwn(MOVE).get(previousId, previousChecksum, appliedBefore)?.['batch_id']);
 }

@@ -6,26 +6,23 @@
  * another node's batch is accepted first, the writer undoes its own batch and its transactions are retried.
  * Transactions are therefore serializable, on whichever node they run.
  *
- * ```text
- *   0  ID of the previous batch : 16 bytes
- *  16  ID of this batch : 16 bytes
- *  32  page changes: see batch-codec.ts and large-batch.ts
- * ```
+ * An entry also names the checksum that the database must have afterwards (batch-entry.ts). The writer has verified its
+ * pages, so a node that arrives at another checksum is the one that is damaged.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { encodeBatch } from '../batch/batch-codec.ts';
 import { isInlineBatch, readPart, splitBatch } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
-import { readUsedPages } from '../file/database-file.ts';
+import type { Checksum } from '../file/page-checksums.ts';
+import { readUsedPages } from '../file/page-layout.ts';
 import type { Batch } from '../file/page-reader.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
 import type { PageCommit } from '../file/wal-format.ts';
 import { Connection, connectionWithin } from '../sql/connection.ts';
 import { ApplyBuffer } from './apply-buffer.ts';
+import { type BatchEntry, type DatabaseState, decodeBatchEntry, encodeBatchEntry } from './batch-entry.ts';
 import { movePosition, type NextPosition, NO_BATCH_ID, type Position, readPosition } from './position.ts';
-
-const ID_BYTES = 16;
 
 export interface Executed {
   readonly outcomes: readonly Outcome[];
@@ -73,6 +70,7 @@ export class Replica {
   /** Holds the pages of the pending batch. */
   readonly #arena = new BufferArena();
   #position: Position;
+  #checksum: Checksum;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
   #pendingId: string | null = null;
@@ -85,6 +83,7 @@ export class Replica {
     this.#file = file;
     this.#buffer = new ApplyBuffer(file);
     this.#position = position;
+    this.#checksum = file.checksum;
     this.#isVerified = isVerified;
   }
 
@@ -105,6 +104,26 @@ export class Replica {
   /** The position of the latest accepted batch. */
   get position(): Position {
     return this.#position;
+  }
+
+  /** The latest accepted batch, and the checksum of the database after it. */
+  get state(): DatabaseState {
+    return { batchId: this.#position.batchId, checksum: this.#checksum };
+  }
+
+  /**
+   * Checks the file against the checksum that the latest batch is known to result in. Reads the whole file only if the
+   * saved hashes do not add up to it, because a power failure may have left them outdated.
+   * @throws ReplicaFileError `DIVERGED` if the pages do not either
+   */
+  verifyChecksum(expected: Checksum): void {
+    if (this.#checksum !== expected) {
+      this.#rehash();
+    }
+    if (this.#checksum !== expected) {
+      const found = `its checksum is ${this.#checksum}, expected ${expected}`;
+      throw new ReplicaFileError('DIVERGED', `the database is damaged, or another program wrote to it: ${found}`);
+    }
   }
 
   /** True if the latest batch is known to be in the log. After a crash it is false until replay reaches that batch. */
@@ -139,7 +158,7 @@ export class Replica {
 
   /** Begins a batch. If another batch is applied before `commit` or `rollBack`, the open transaction is rolled back. */
   begin({ enforcesForeignKeys = true }: ExecuteOptions = {}): DatabaseSync {
-    this.flush();
+    this.#prepareWrite();
     this.#enforceForeignKeys(enforcesForeignKeys);
     return this.#file.begin();
   }
@@ -150,7 +169,7 @@ export class Replica {
   commit(writer: DatabaseSync, appliedBefore: Uint8Array): Uint8Array {
     // If SQLite has rolled back, the position update would autocommit without ever reaching the log.
     connectionWithin(Connection.of(writer));
-    const id = movePosition(writer, { previousId: this.#position.batchId, appliedBefore });
+    const id = movePosition(writer, this.#nextPosition(appliedBefore));
     this.#arena.reset();
     const entry = this.#propose(id, this.#file.commit(this.#arena));
     this.#enforceForeignKeys(true);
@@ -159,8 +178,8 @@ export class Replica {
 
   /** Like `execute`, but for a batch of raw pages instead of transactions. Imports use it. */
   executeWithPages(addPages: AddPages, appliedBefore: Uint8Array): Executed {
-    this.flush();
-    const next = { previousId: this.#position.batchId, appliedBefore };
+    this.#prepareWrite();
+    const next = this.#nextPosition(appliedBefore);
     const { result: batchId } = this.#file.write((writer) => movePosition(writer, next));
     try {
       const usedPages = readUsedPages(this.#file.readPage(1).bytes);
@@ -203,11 +222,11 @@ export class Replica {
    */
   split(entry: Uint8Array): readonly Uint8Array[] {
     this.stash();
-    const { parts, reference } = splitBatch(entry.subarray(2 * ID_BYTES), this.#file);
-    const partIds = Buffer.from(this.#position.batchId + NO_BATCH_ID, 'hex');
+    const { before, after, changes } = decodeBatchEntry(entry);
+    const { parts, reference } = splitBatch(changes, this.#file);
     return [
-      ...parts.map((part) => Buffer.concat([partIds, part])),
-      Buffer.concat([entry.subarray(0, 2 * ID_BYTES), reference]),
+      ...parts.map((part) => encodeBatchEntry({ before, after: { ...before, batchId: NO_BATCH_ID }, changes: part })),
+      encodeBatchEntry({ before, after, changes: reference }),
     ];
   }
 
@@ -219,7 +238,8 @@ export class Replica {
    */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
     try {
-      return this.#apply(entry, mayWait || (next !== null && follows(next, entry)));
+      const decoded = decodeBatchEntry(entry);
+      return this.#apply(decoded, mayWait || (next !== null && follows(decodeBatchEntry(next), decoded)));
     } catch (error) {
       this.flush();
       throw error;
@@ -231,16 +251,18 @@ export class Replica {
     this.#buffer.append();
   }
 
-  #apply(entry: Uint8Array, mayWait: boolean): ApplyOutcome {
-    const ids = Buffer.from(entry.subarray(0, 2 * ID_BYTES)).toString('hex');
-    const [before, id] = [ids.slice(0, 2 * ID_BYTES), ids.slice(2 * ID_BYTES)];
+  #apply(entry: BatchEntry, mayWait: boolean): ApplyOutcome {
+    const [before, id] = [entry.before.batchId, entry.after.batchId];
     if (id === this.#position.batchId) {
+      if (!this.#isVerified) {
+        this.verifyChecksum(entry.after.checksum);
+      }
       this.#isVerified = true;
       return 'duplicate';
     }
-    const part = readPart(entry.subarray(2 * ID_BYTES), this.#buffer);
+    const part = readPart(entry.changes, this.#buffer);
     if (before !== this.#position.batchId) {
-      if (before === this.#position.previousId && isInlineBatch(entry.subarray(2 * ID_BYTES))) {
+      if (before === this.#position.previousId && isInlineBatch(entry.changes)) {
         this.#assertVerified();
       }
       return 'rejected';
@@ -254,7 +276,7 @@ export class Replica {
       this.#file.append(part);
       return 'staged';
     }
-    const applied = this.#take(id, entry.subarray(2 * ID_BYTES));
+    const applied = this.#take(entry);
     if (applied === 'rejected') {
       if (id !== this.#pendingId) {
         return 'rejected';
@@ -264,13 +286,38 @@ export class Replica {
     }
     this.#pendingId = null;
     this.#isStashed = false;
+    this.#checksum = entry.after.checksum;
     if (applied === 'applied' && mayWait) {
-      this.#position = { batchId: id, previousId: before, appliedBefore: null };
+      this.#position = {
+        batchId: id,
+        previousId: before,
+        previousChecksum: entry.before.checksum,
+        appliedBefore: null,
+      };
     } else {
       this.flush();
       this.#position = readPosition(this.#file.connection);
     }
     return applied;
+  }
+
+  #prepareWrite(): void {
+    this.flush();
+    // Outdated hashes would make intact pages seem damaged.
+    if (!this.#isVerified) {
+      this.#rehash();
+    }
+  }
+
+  #rehash(): void {
+    this.rollBack();
+    this.stash();
+    this.#file.rehash();
+    this.#checksum = this.#file.checksum;
+  }
+
+  #nextPosition(appliedBefore: Uint8Array): NextPosition {
+    return { previousId: this.#position.batchId, previousChecksum: this.#checksum, appliedBefore };
   }
 
   #enforceForeignKeys(isEnforced: boolean): void {
@@ -291,11 +338,15 @@ export class Replica {
       batch.replaced.pages.find(({ number }) => number === 1) ??
       this.#file.readPage(1, this.#arena.allocate(this.#file.pageBytes));
     const changes = encodeBatch(batch, readUsedPages(firstBefore.bytes), this.#arena);
-    return Buffer.concat([Buffer.from(this.#position.batchId + id, 'hex'), changes]);
+    return encodeBatchEntry({ before: this.state, after: { batchId: id, checksum: this.#file.checksum }, changes });
   }
 
-  #take(id: string, changes: Uint8Array): ApplyOutcome {
-    const isOwn = id === this.#pendingId;
+  #take({ before, after, changes }: BatchEntry): ApplyOutcome {
+    // Its writer had not yet verified its file after a crash, and that file is damaged.
+    if (before.checksum !== this.#checksum) {
+      return 'rejected';
+    }
+    const isOwn = after.batchId === this.#pendingId;
     if (isOwn && !this.#isStashed) {
       this.#file.confirm();
       this.#changedPages = this.#pendingPages;
@@ -303,7 +354,7 @@ export class Replica {
     }
     this.rollBack();
     this.stash();
-    const commit = this.#buffer.add(changes);
+    const commit = this.#buffer.add(changes, after.checksum);
     if (commit === null) {
       return 'rejected';
     }
@@ -327,10 +378,9 @@ export class Replica {
 }
 
 /** True if `next` is guaranteed to be accepted once `entry` has been accepted. */
-function follows(next: Uint8Array, entry: Uint8Array): boolean {
-  const id = entry.subarray(ID_BYTES, 2 * ID_BYTES);
-  const isAt = (start: number): boolean => Buffer.compare(next.subarray(start, start + ID_BYTES), id) === 0;
-  return isAt(0) && !isAt(ID_BYTES) && isInlineBatch(next.subarray(2 * ID_BYTES));
+function follows(next: BatchEntry, { after }: BatchEntry): boolean {
+  const isOnTop = next.before.batchId === after.batchId && next.before.checksum === after.checksum;
+  return isOnTop && next.after.batchId !== after.batchId && isInlineBatch(next.changes);
 }
 
 function numbersOf({ pages }: PageCommit): readonly number[] {

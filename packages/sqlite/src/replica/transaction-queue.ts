@@ -395,8 +395,14 @@ export class TransactionQueue {
         this.#takeLease(replica, batch);
       }
     } catch (error) {
-      // The whole batch was rolled back, for example by a deferred constraint, which SQLite checks at commit.
-      this.#fail(batch, error);
+      if (error instanceof ReplicaFileError && error.code === 'DIVERGED') {
+        // The batch met a damaged page, and was never proposed. It runs again once the file has been replaced.
+        this.#waitQueue.requeue(batch.filter((waiting) => !this.#waitQueue.all.includes(waiting)));
+        this.detach();
+      } else {
+        // The whole batch was rolled back, for example by a deferred constraint, which SQLite checks at commit.
+        this.#fail(batch, error);
+      }
       if (error instanceof ReplicaFileError) {
         this.requestEntry();
       }

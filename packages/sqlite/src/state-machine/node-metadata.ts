@@ -8,16 +8,16 @@ import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { IdentityError, StorageError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/internal';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
-import { syncDirectoryOf } from '../file/database-file.ts';
+import { emptyChecksum, syncDirectoryOf } from '../file/database-file.ts';
+import type { DatabaseState } from '../replica/batch-entry.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';
 
 /** Format version of the metadata, the database file and the log entries. */
 const FORMAT = 1;
 
-/** The latest batch at the time when the log had been applied up to `applied`. */
-export interface SavedPosition {
-  readonly batchId: string;
+/** The latest batch, and the checksum of the database, at the time when the log had been applied up to `applied`. */
+export interface SavedPosition extends DatabaseState {
   readonly applied: AppliedState;
 }
 
@@ -36,6 +36,7 @@ export class NodeMetadata {
   static create(databasePath: string, identity: StoreIdentity): NodeMetadata {
     const metadata = new NodeMetadata(pathOf(databasePath), nameOf(identity), {
       batchId: NO_BATCH_ID,
+      checksum: emptyChecksum(),
       applied: NOTHING_APPLIED,
     });
     metadata.#write();
@@ -50,7 +51,7 @@ export class NodeMetadata {
     const path = pathOf(databasePath);
     const owner = nameOf(identity);
     const text = existsSync(path) ? readFileSync(path, 'utf8') : '{}';
-    const { format, owner: found = 'no node', batchId, applied } = JSON.parse(text);
+    const { format, owner: found = 'no node', batchId, checksum, applied } = JSON.parse(text);
     if (format > FORMAT) {
       throw new StorageError(
         `${databasePath} has format ${format}, but this zlayer-sqlite supports ${FORMAT}: install a newer version`,
@@ -62,13 +63,17 @@ export class NodeMetadata {
           `one, move ${databasePath} away; if the log was lost, delete this node's data and add it as a new node`,
       );
     }
-    return new NodeMetadata(path, owner, { batchId, applied: decodeAppliedState(Buffer.from(applied)) });
+    return new NodeMetadata(path, owner, {
+      batchId,
+      checksum,
+      applied: decodeAppliedState(Buffer.from(applied)),
+    });
   }
 
   /** Reads the position of a database that this process has opened before, and so has checked. */
   static readPosition(databasePath: string): SavedPosition {
-    const { batchId, applied } = JSON.parse(readFileSync(pathOf(databasePath), 'utf8'));
-    return { batchId, applied: decodeAppliedState(Buffer.from(applied)) };
+    const { batchId, checksum, applied } = JSON.parse(readFileSync(pathOf(databasePath), 'utf8'));
+    return { batchId, checksum, applied: decodeAppliedState(Buffer.from(applied)) };
   }
 
   get position(): SavedPosition {
@@ -82,11 +87,12 @@ export class NodeMetadata {
 
   /** Replaces the file atomically. */
   #write(): void {
-    const { batchId, applied } = this.#position;
+    const { batchId, checksum, applied } = this.#position;
     const metadata = {
       format: FORMAT,
       owner: this.#owner,
       batchId,
+      checksum,
       applied: Buffer.from(encodeAppliedState(applied)).toString(),
     };
     writeFileSync(`${this.#path}-new`, JSON.stringify(metadata), { flush: true, mode: fileModeFor(this.#path) });

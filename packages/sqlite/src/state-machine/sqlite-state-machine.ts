@@ -3,7 +3,7 @@
  * is a copy of the database file. It runs on the application thread; copy/in-place-state.ts adapts it for the consensus
  * thread.
  */
-import { existsSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import {
   BusyError,
@@ -26,10 +26,12 @@ import type {
 } from 'zlayer-consensus/ports';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { View } from '../database/view.ts';
-import { isCorruption, type ReplicaFileError } from '../errors.ts';
-import { createDatabaseFile, installCopy, writeCopy } from '../file/database-file.ts';
+import { isCorruption, ReplicaFileError } from '../errors.ts';
+import { createDatabaseFile, installCopy, SQLITE_CORRUPT, writeCopy } from '../file/database-file.ts';
 import { readChunks } from '../file/file-snapshot.ts';
+import { type Checksum, checksumsPathOf, type PageChecksums } from '../file/page-checksums.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
+import { CHUNK_PAGES, hashClosedFile, scrubFile } from '../file/scrub.ts';
 import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import { type OpenTransaction, openReadOnly } from '../replica/open-transaction.ts';
@@ -54,7 +56,7 @@ import {
   type Step,
   takeSteps,
 } from './entries.ts';
-import { NodeMetadata } from './node-metadata.ts';
+import { NodeMetadata, type SavedPosition } from './node-metadata.ts';
 
 /** Maximum number of parts of a large batch in flight. */
 const PARTS_MAX = 8;
@@ -78,9 +80,9 @@ export interface Proposer {
  * - `valid`: no problem with the file is known;
  * - `unverified`: its latest batch has not been seen in the log since a crash, or the file has failed, for example
  *   because another program wrote to it;
- * - `disputed`: a batch did not match the file, so either this file or that of the batch's writer is corrupt.
+ * - `corrupt`: the file does not match its checksum, and must be replaced.
  */
-export type FileCondition = 'valid' | 'unverified' | 'disputed';
+export type FileCondition = 'valid' | 'unverified' | 'corrupt';
 
 export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
   readonly isDurable = true;
@@ -98,6 +100,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #node: Proposer | null = null;
   /** The reason why the file must be replaced. Nothing is written until then. */
   #corruption: ReplicaFileError | null = null;
+  #isSaved = false;
+  #scrubbing: Promise<void> | null = null;
   readonly #checkpoints = new CheckpointPolicy();
   readonly #flush: DeferredFlush = new DeferredFlush({
     flush: () => {
@@ -148,10 +152,35 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   get condition(): FileCondition {
     this.#flush.tryNow();
-    if (!this.#openFile().isUsable || this.#replica?.isVerified !== true || this.#flush.hasFailed) {
-      return 'unverified';
+    if (this.#corruption !== null) {
+      return 'corrupt';
     }
-    return this.#corruption === null ? 'valid' : 'disputed';
+    return this.#openFile().isUsable && this.#replica?.isVerified && !this.#flush.hasFailed ? 'valid' : 'unverified';
+  }
+
+  /** The checksum of the database at the applied index. It is reliable only if `condition` is `valid`. */
+  get contentChecksum(): Checksum {
+    return this.#replica?.state.checksum ?? '';
+  }
+
+  /** True if the file has been closed in exactly the state that `db-node` describes. */
+  get isSaved(): boolean {
+    return this.#isSaved;
+  }
+
+  /** The number of chunks that `verifyChunk` takes. */
+  get chunkCount(): number {
+    return Math.ceil((this.#file?.pageCount ?? 1) / CHUNK_PAGES);
+  }
+
+  /**
+   * Verifies one chunk of the file, unless the file is closed, or is not `valid` anyway.
+   * @throws ReplicaFileError `DIVERGED` if a page is damaged; the file is then replaced
+   */
+  verifyChunk(chunk: number): void {
+    if (this.#file !== null && this.condition === 'valid') {
+      this.#file.verifyPages(1 + chunk * CHUNK_PAGES, CHUNK_PAGES);
+    }
   }
 
   /**
@@ -176,7 +205,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
    * @throws IndeterminateError: the transaction may or may not be applied
    */
   transaction<T>(run: (writer: DatabaseSync) => T, options: CallOptions & StartOptions = {}): Promise<T> {
-    return awaitWithTimeout(() => this.#queue.start(run, options), options);
+    return awaitWithTimeout(() => this.#queue.start(run, options), options).catch(this.#scrubIfMalformed);
   }
 
   /** Opens a transaction that blocks all other writes in the cluster for up to `limitMs`. */
@@ -223,9 +252,25 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#nodeId = identity.nodeId;
     this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
     const saved = this.#metadata.position;
-    this.#file = ReplicaFile.open(this.#path, { code: this.#code });
-    this.#replica = Replica.recover(this.#file, saved.batchId);
-    const { batchId, previousId, appliedBefore } = this.#replica.position;
+    const wasClosed = !existsSync(`${this.#path}-wal`);
+    try {
+      this.#recover(saved);
+    } catch (error) {
+      const isLocked = error instanceof ReplicaFileError && error.code === 'LOCKED';
+      this.#file?.close();
+      this.#file = null;
+      if (!wasClosed || isLocked || hashClosedFile(this.#path) === saved.checksum) {
+        throw error;
+      }
+      this.#setAside(saved, error);
+    }
+    return this.#applied;
+  }
+
+  #recover(saved: SavedPosition): void {
+    const replica = Replica.recover(this.#reopenFile(), saved.batchId);
+    this.#replica = replica;
+    const { batchId, previousId, appliedBefore } = replica.position;
     // Prefer the saved state: the log may be compacted up to it, and the writer of the next batch may have applied
     // less.
     if (batchId === saved.batchId || previousId === saved.batchId) {
@@ -233,8 +278,33 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     } else if (appliedBefore !== null) {
       this.#applied = decodeAppliedState(appliedBefore);
     }
-    this.#queue.attach(this.#replica);
-    return this.#applied;
+    try {
+      if (replica.isVerified) {
+        replica.verifyChecksum(saved.checksum);
+      }
+      this.#queue.attach(replica);
+    } catch (error) {
+      if (!isCorruption(error)) {
+        throw error;
+      }
+      this.#corruption = error;
+    }
+  }
+
+  /**
+   * Puts an empty database in the place of one that is too damaged to be opened, so that a copy can be fetched. The
+   * damaged file is kept until then.
+   */
+  #setAside({ applied }: SavedPosition, cause: unknown): void {
+    const error = new ReplicaFileError('DIVERGED', `${this.#path} is damaged, and cannot be opened: ${cause}`, cause);
+    if (applied.membership.membership.nodes.size <= 1) {
+      throw error;
+    }
+    renameSync(this.#path, `${this.#path}-damaged`);
+    this.#createFile();
+    this.#replica = Replica.open(this.#reopenFile(), false);
+    this.#applied = applied;
+    this.#corruption = error;
   }
 
   validate(entry: unknown): void {
@@ -255,6 +325,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     try {
       this.#flush.assertNotFailed();
       file.assertUsable();
+      if (this.#corruption !== null) {
+        throw this.#corruption;
+      }
       const responses = steps.map(({ batch, applied }, at) => {
         const next = steps[at + 1]?.batch ?? null;
         const outcome = batch === null ? undefined : this.#applyBatch(batch, applied.lastApplied.index, next);
@@ -300,8 +373,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#flush.now();
     this.#openFile().sync();
     if (this.#replica !== null) {
-      const { position, isVerified } = this.#replica;
-      this.#metadata?.save({ batchId: isVerified ? position.batchId : position.previousId, applied: this.#applied });
+      const { position, state, isVerified } = this.#replica;
+      const known = isVerified ? state : { batchId: position.previousId, checksum: position.previousChecksum };
+      this.#metadata?.save({ ...known, applied: this.#applied });
     }
   }
 
@@ -328,11 +402,12 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     if (codecId !== SNAPSHOT_CODEC_ID) {
       throw new SnapshotError(`cannot restore a snapshot in format ${codecId}: expected ${SNAPSHOT_CODEC_ID}`);
     }
-    await writeCopy(this.#path, chunks);
+    const checksums = await writeCopy(this.#path, chunks);
     // Wait for backups in progress, which would fail if the file were replaced.
     await Promise.all(this.#views);
-    this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership });
+    this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership }, checksums);
     this.persist();
+    rmSync(`${this.#path}-damaged`, { force: true });
     this.#changes?.recordAll(this.#openFile(), meta.lastLogId.index);
   }
 
@@ -347,6 +422,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     try {
       if (this.#file.isUsable && this.#corruption === null && !this.#flush.hasFailed) {
         this.persist();
+        this.#isSaved = this.condition === 'valid';
       }
     } finally {
       this.#file.close();
@@ -355,34 +431,60 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   /** Swaps in the copy synchronously, so that no read finds the database closed. */
-  #install(applied: AppliedState): void {
-    let isVerified = this.condition !== 'unverified';
+  #install(applied: AppliedState, checksums: PageChecksums): void {
+    const wasValid = this.condition === 'valid';
+    let isInstalled = false;
     this.#queue.detach();
     this.#file?.close();
     try {
       installCopy(this.#path);
+      isInstalled = true;
       this.#applied = applied;
       this.#corruption = null;
       this.#flush.clearFailure();
-      isVerified = true;
     } finally {
-      this.#file = ReplicaFile.open(this.#path, { code: this.#code });
-      this.#replica = Replica.open(this.#file, isVerified);
+      this.#replica = Replica.open(this.#reopenFile(isInstalled ? checksums : undefined), isInstalled || wasValid);
       if (this.#corruption === null) {
         this.#queue.attach(this.#replica);
       }
     }
   }
 
-  /** Creates an empty database, after removing any WAL that an older database left behind. */
   #create(identity: StoreIdentity): NodeMetadata {
-    for (const end of ['-wal', '-shm']) {
-      rmSync(`${this.#path}${end}`, { force: true });
-    }
     const metadata = NodeMetadata.create(this.#path, identity);
-    createDatabaseFile(this.#path);
+    this.#createFile();
     return metadata;
   }
+
+  /** Creates an empty database, after removing the files that an older database left behind. */
+  #createFile(): void {
+    for (const path of [`${this.#path}-wal`, `${this.#path}-shm`, checksumsPathOf(this.#path)]) {
+      rmSync(path, { force: true });
+    }
+    createDatabaseFile(this.#path);
+  }
+
+  #reopenFile(checksums?: PageChecksums): ReplicaFile {
+    const onDamage = (error: ReplicaFileError): void => {
+      this.#corruption ??= error;
+      this.#queue.requestEntry();
+    };
+    this.#file = ReplicaFile.open(this.#path, { code: this.#code, checksums, onDamage });
+    return this.#file;
+  }
+
+  /** SQLite fails before it changes a page that it cannot parse, so the check of the batch would not find that page. */
+  readonly #scrubIfMalformed = (error: unknown): never => {
+    if (Object(error).errcode === SQLITE_CORRUPT) {
+      // Damage is reported by `onDamage`, and the caller already has an error.
+      this.#scrubbing ??= scrubFile(this)
+        .catch(() => undefined)
+        .finally(() => {
+          this.#scrubbing = null;
+        });
+    }
+    throw error;
+  };
 
   #limitWal(file: ReplicaFile): void {
     if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen) {

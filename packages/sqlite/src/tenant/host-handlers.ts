@@ -1,7 +1,6 @@
 /** Runs a host on the consensus thread, and serves the calls of its proxy (host-proxy.ts). */
 import { type CallOptions, ConsensusError, StoppedError } from 'zlayer-consensus';
 import {
-  type FilesDigest,
   type GroupName,
   type Host,
   type HostOptions,
@@ -84,13 +83,12 @@ function serveReplicas(hostId: number, { call, register }: HostThreadDeps): Kind
     files: {
       markCorrupt,
       // On the other thread, which alone knows when closing a descriptor would release SQLite's locks.
-      digest: (replica, signal) =>
-        call('digest', [infoOf(replica)], { signal }).then(
-          // Safe: this is the result of `digestOf`.
-          (digest) => digest as FilesDigest | null,
+      async verify(replica, { isAwake, signal }) {
+        await call('scrub', [infoOf(replica), isAwake], { signal }).catch((error: unknown) =>
           // Files are missing, but not corrupt, if the replica was erased before the other thread looked.
-          (error: unknown) => (isPresent(replica.local) ? Promise.reject(error) : null),
-        ),
+          isPresent(replica.local) ? Promise.reject(error) : null,
+        );
+      },
     },
   };
 }

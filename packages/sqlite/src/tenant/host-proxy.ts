@@ -28,9 +28,9 @@ import {
   type SerializedError,
 } from '../thread/thread-rpc.ts';
 import type { RunRequest, ThreadHostOptions } from './host-handlers.ts';
-import { digestOf } from './tenant-digest.ts';
 import { TenantFile } from './tenant-file.ts';
 import type { TenantHost } from './tenant-handle.ts';
+import { scrubTenant } from './tenant-scrub.ts';
 import { TenantState } from './tenant-state.ts';
 
 type Limit = CallOptions & { readonly timeoutMs: number };
@@ -105,7 +105,8 @@ class HostProxy implements ApplicationSide {
       this.#states.delete(wakeId);
       return state?.handlers['close']?.(signal);
     },
-    digest: (signal, replica: ReplicaInfo) => digestOf(this.#fileOf(replica), signal ?? this.stopping.signal),
+    scrub: (signal, replica: ReplicaInfo, isAwake: boolean) =>
+      scrubTenant(this.#fileOf(replica), isAwake, signal ?? this.stopping.signal),
     attempt: (_signal, callId: number, timeoutMs: number, replica: ReplicaInfo) =>
       this.#attempts.get(callId)?.(timeoutMs, replica),
     onCatalogueChange: () => {

@@ -14,10 +14,10 @@ import { type Migrations, readMigrations } from '../database/migrations.ts';
 import { checkUserCode, type UserCode } from '../sql/user-code.ts';
 import { callHere } from '../thread/thread-rpc.ts';
 import { startHostThread, type TenantKind } from './host-proxy.ts';
-import { digestOf } from './tenant-digest.ts';
 import { TenantFile } from './tenant-file.ts';
 import { TenantHandle } from './tenant-handle.ts';
 import { markCorrupt, TenantReplica } from './tenant-replica.ts';
+import { scrubTenant } from './tenant-scrub.ts';
 import { TenantState } from './tenant-state.ts';
 
 /** The options of `sqliteKind`. They apply to the database of every tenant. */
@@ -62,7 +62,10 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
     code,
     needsDirectory: true,
     startInThread: startHostThread,
-    files: { digest: (replica, signal) => digestOf(new TenantFile(replica, code), signal), markCorrupt },
+    files: {
+      verify: (replica, { isAwake, signal }) => scrubTenant(new TenantFile(replica, code), isAwake, signal),
+      markCorrupt,
+    },
     // Called only by a host without a consensus thread.
     instantiate: (_host, replica) =>
       new TenantReplica(replica, (handlers) => {

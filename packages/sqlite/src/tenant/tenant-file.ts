@@ -88,9 +88,14 @@ export class TenantFile {
     if (this.owner !== null) {
       throw new StorageError(`${this.path} has not been closed since its replica last stopped`);
     }
-    readers.get(this.path)?.close();
+    this.closeReader();
     owners.set(this.path, owner);
     owner.state.closed.addEventListener('abort', () => this.owner === owner && owners.delete(this.path));
+  }
+
+  /** Ends `readHibernated` early. */
+  closeReader(): void {
+    readers.get(this.path)?.close();
   }
 
   /**

@@ -120,10 +120,8 @@ export class TenantReplica extends InPlaceState {
 /** The next wake replaces the pages that differ from those of another replica. Until then, nothing reads the file. */
 export function markCorrupt(replica: ReplicaInfo): void {
   const path = join(directoryOf(replica), 'db');
-  const markers = new FileMarkers(path);
-  // Writing the marker again would empty it for a moment, in which the application's thread could read the file.
-  if (existsSync(path) && markers.load() !== 'corrupt') {
-    markers.markSuspect('corrupt');
+  if (existsSync(path)) {
+    new FileMarkers(path).markSuspect('corrupt');
   }
 }
 

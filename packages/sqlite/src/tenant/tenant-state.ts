@@ -41,7 +41,10 @@ export class TenantState implements FileOwner {
         file.claim(this);
         return await state.open(identity);
       },
-      close: () => nextTurn().then(() => state.close()),
+      close: () =>
+        nextTurn()
+          .then(() => state.close())
+          .then(() => state.isSaved),
       attach: () => {
         this.isRepairing = false;
         this.#node = new DatabaseNode(call, state);

@@ -87,8 +87,9 @@ export class RemoteFile {
     return next === undefined || next.done === true ? null : next.value;
   }
 
-  async close(): Promise<void> {
-    await this.#call('close', []);
+  /** Resolves with `SqliteStateMachine.isSaved`. */
+  async close(): Promise<boolean> {
+    return (await this.#call('close', [])) === true;
   }
 }
 
@@ -150,6 +151,6 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     },
     restore: (_signal, { lastApplied, ...rest }: AppliedState, codecId: string) =>
       state.restore({ ...rest, id: '', lastLogId: lastApplied }, codecId, readRestored()),
-    close: () => state.close(),
+    close: () => state.close().then(() => state.isSaved),
   };
 }

@@ -49,7 +49,10 @@ async function newStore(t: TestContext): Promise<MemoryStore> {
     batches.push({ ...pointAt(index), batch: entry });
     if (SNAPSHOTS.includes(index)) {
       file.checkpoint();
-      const pages = Buffer.concat(upTo(file.pageCount).map((number) => file.readPage(number).bytes));
+      const pages = Buffer.concat([
+        ...upTo(file.pageCount).map((number) => file.readPage(number).bytes),
+        Buffer.from(file.checksum, 'hex'),
+      ]);
       const snapshot = {
         generation,
         point: pointAt(index),

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { copyFileSync } from 'node:fs';
 import { describe, type TestContext, test } from 'node:test';
 import { decodeBatch, encodeBatch } from '../../src/batch/batch-codec.ts';
-import { ReplicaFileError } from '../../src/errors.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { change, newPath, openReplica, readTexts } from '../support/replica.ts';
 
@@ -31,12 +30,9 @@ describe('the batch codec', () => {
     }
   });
 
-  test('throws DIVERGED if the database differs from that of the writer', (t) => {
+  test('throws DIVERGED if the database has another size than that of the writer', (t) => {
     const [origin, other] = openTwo(t);
-    change(other, "UPDATE item SET text = 'row xxx' WHERE id = 501");
-    other.confirm();
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
-    assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /checksum mismatch in page \d+/ });
     change(other, `${COUNT} INSERT INTO item (text) SELECT n FROM count`);
     other.confirm();
     assert.throws(() => decodeBatch(bytes, other), { code: 'DIVERGED', message: /the batch expects/ });
@@ -45,17 +41,13 @@ describe('the batch codec', () => {
     }
   });
 
-  test('throws a ReplicaFileError for truncation or corruption at any offset', (t) => {
+  test('throws MALFORMED for truncation at any offset, and for trailing bytes', (t) => {
     const [origin, other] = openTwo(t);
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
     for (let length = 0; length < bytes.byteLength; length += 1) {
       assert.throws(() => decodeBatch(bytes.subarray(0, length), other), { code: 'MALFORMED' });
     }
     assert.throws(() => decodeBatch(Buffer.concat([bytes, bytes]), other), { code: 'MALFORMED' });
-    for (let at = 0; at < bytes.byteLength; at += 1) {
-      const corrupt = bytes.map((byte, index) => (index === at ? byte ^ 0xff : byte));
-      assert.throws(() => decodeBatch(corrupt, other), ReplicaFileError);
-    }
     for (const file of [origin, other]) {
       file.close();
     }

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
-import { EventEmitter, once } from 'node:events';
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { backupStorage, inspectStorage } from 'zlayer-consensus/offline';
+import { backupStorage, inspectStorage, recoverQuorum } from 'zlayer-consensus/offline';
 import { FileMarkers } from '../../src/copy/file-markers.ts';
 import type { Database } from '../../src/database/database.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import type { DatabaseOptions } from '../../src/open-database.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';
+import { EVERY_KIND_OF_PAGE, flipBit, hideTraces, PAGE_KINDS } from '../support/damage.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, SILENT } from '../support/databases.ts';
 import { OtherProcess } from '../support/other-process.ts';
 
@@ -39,18 +39,14 @@ async function writeUntilCompacted(...databases: readonly Database[]): Promise<v
   }
 }
 
-/** Simulates bit rot, which does not change the file's mtime. */
 function corruptPage(path: string): void {
-  const bytes = readFileSync(path);
-  bytes.write('THE', bytes.indexOf('the counter'));
-  writeFileSync(path, bytes);
-  hideTraces(path);
+  flipBit(path, (file) => file.indexOf('the counter'));
 }
 
-function hideTraces(path: string): void {
-  const marks = new FileMarkers(path);
-  marks.markInUse();
-  marks.markClosed();
+/** A logger whose promise resolves once its node has received a copy. */
+function untilCopied(): { readonly logger: typeof SILENT; readonly isCopied: Promise<void> } {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  return { logger: { ...SILENT, info: (fields) => 'sentPages' in fields && resolve() }, isCopied: promise };
 }
 
 describe('the database file', () => {
@@ -122,28 +118,24 @@ describe('the database file', () => {
     await isNoticed;
     await Promise.all([first.close(), second.close(), back.close()]);
     await other.kill();
-    await assert.rejects(open(3), { code: 'STORAGE', message: /differs from the database of the other nodes/ });
+    await assert.rejects(open(3), { code: 'STORAGE', message: /is corrupt, and no copy/ });
     await Promise.all([open(1), open(2)]);
     assert.deepEqual(await counterOf(await open(3)), expected);
   });
 
-  test('is compared at the next start if no other node was available', async (t) => {
+  test('is rejected without another node if a program has written to it while the node was down', async (t) => {
     const { open, first, second, third, path } = await startThree(t);
     const expected = await counterOf(first);
     await Promise.all([first.close(), second.close(), third.close()]);
     const other = new OtherProcess(t, path);
     await other.run('DELETE FROM counter');
     await other.kill();
-    const controller = new AbortController();
-    // After this warning, the start only waits for a leader.
-    const warn = (_fields: object, text: string): unknown =>
-      /using it unverified/.test(text) && setImmediate(() => controller.abort());
-    await assert.rejects(open(3, { logger: { ...SILENT, warn }, signal: controller.signal }));
+    await assert.rejects(open(3), { code: 'STORAGE', message: /is corrupt, and no copy/ });
     await Promise.all([open(1), open(2)]);
     assert.deepEqual(await counterOf(await open(3)), expected);
   });
 
-  test('is replaced without stopping the node if a page differs from that of the majority', async (t) => {
+  test('is replaced without stopping the node if the write of another node meets a damaged page', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
     corruptPage(path);
@@ -154,19 +146,96 @@ describe('the database file', () => {
     await back.run(COUNT);
   });
 
-  test('is not copied from a corrupt node that has written a batch', async (t) => {
-    const events = new EventEmitter();
-    const warn = (_fields: object, message: string): unknown => /no majority/.test(message) && events.emit('rejected');
-    const { open, first, third, path } = await startThree(t, { ...IN_THIS_THREAD, logger: { ...SILENT, warn } });
+  test('is replaced before a write on a damaged page is proposed, and the write then succeeds', async (t) => {
+    const { open, first, third, path } = await startThree(t);
     await third.close();
     corruptPage(path);
-    const isRejected = once(events, 'rejected');
     const back = await open(3);
     await back.run(COUNT);
-    await isRejected;
-    assert.equal(first.get(sql`SELECT name FROM counter`)?.['name'], 'the counter');
-    // The entry must stay unapplied, or a restart would skip it.
-    assert.ok(first.position < back.position);
+    for (const database of [first, back]) {
+      assert.deepEqual({ ...Object(await counterOf(database)) }, { name: 'the counter', count: 3 });
+    }
+  });
+
+  test('is replaced when SQLite cannot parse a page that a write needs, or the node cannot start with it', async (t) => {
+    const { open, first, third, path } = await startThree(t);
+    await third.close();
+    flipBit(path, (file) => file.indexOf('the counter') - (file.indexOf('the counter') % 4096) + 3);
+    const { logger, isCopied } = untilCopied();
+    const back = await open(3, { logger });
+    await assert.rejects(back.run(COUNT), { errcode: 11 });
+    await isCopied;
+    assert.deepEqual(await counterOf(back), await counterOf(first));
+    await back.close();
+    for (const find of [
+      () => 0,
+      (file: Buffer) => file.indexOf('CREATE TABLE counter'),
+      (file: Buffer) => file.indexOf('zeroblob'),
+    ]) {
+      flipBit(path, find);
+      const repaired = await open(3);
+      assert.deepEqual(await counterOf(repaired), await counterOf(first));
+      await repaired.close();
+      assert.ok(!existsSync(`${path}-damaged`));
+    }
+  });
+
+  test('is repaired by the scrub, whichever kind of page is damaged', async (t) => {
+    const migrations = { '001': `${EVERY_KIND_OF_PAGE}; CREATE TABLE counter (count)` };
+    const { open, third, path } = await startThree(t, { ...IN_THIS_THREAD, migrations });
+    await third.close();
+    const intact = readFileSync(path);
+    for (const [name, { find }] of Object.entries(PAGE_KINDS)) {
+      flipBit(path, find);
+      const { logger, isCopied } = untilCopied();
+      const back = await open(3, { logger, scrubIntervalMs: 1 });
+      await isCopied;
+      await counterOf(back);
+      await back.close();
+      assert.ok(readFileSync(path).equals(intact), name);
+    }
+  });
+
+  test('is not copied from a damaged donor, which is repaired too', async (t) => {
+    const { open, first, second, third, path } = await startThree(t, { ...IN_THIS_THREAD, config: COMPACT_EARLY });
+    await writeUntilCompacted(first, second, third);
+    const expected = await counterOf(first);
+    await Promise.all([first.close(), second.close(), third.close()]);
+    rmSync(path);
+    corruptPage(join(open.directoryOf(1), 'db'));
+    const { logger, isCopied } = untilCopied();
+    const [donor] = await Promise.all([open(1, { logger }), open(2)]);
+    assert.deepEqual(await counterOf(await open(3)), expected);
+    // The other donor may have responded first.
+    await donor.backup(`${path}.backup`).catch((error) => assert.equal(error.code, 'DIVERGED'));
+    await isCopied;
+    assert.deepEqual(await counterOf(donor), expected);
+  });
+
+  test('is kept, and stops its node, if it is damaged and is the only copy', async (t) => {
+    const open = await newCluster(t, 1, { ...IN_THIS_THREAD, migrations: MIGRATIONS });
+    await (await open(1)).close();
+    const path = join(open.directoryOf(1), 'db');
+    corruptPage(path);
+    const damaged = readFileSync(path);
+    const database = await open(1);
+    await assert.rejects(database.run(COUNT));
+    await database.close();
+    await assert.rejects(open(1), { code: 'STORAGE', message: /is corrupt, and no copy/ });
+    assert.ok(readFileSync(path).equals(damaged));
+  });
+
+  test('is not replaced by that of the old cluster in a copied directory whose quorum was recovered', async (t) => {
+    const { open, first, third } = await startThree(t);
+    const expected = await counterOf(third);
+    await third.close();
+    const directory = open.directoryOf(4);
+    cpSync(open.directoryOf(3), directory, { recursive: true });
+    await first.run(COUNT);
+    await recoverQuorum({ directory, nodeId: 3 });
+    const recovered = await open(3, { directory });
+    assert.deepEqual(await counterOf(recovered), expected);
+    await recovered.run(COUNT);
   });
 
   test('may be ahead of the log only after a copy, including across a restart', async (t) => {

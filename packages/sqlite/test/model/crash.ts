@@ -35,6 +35,10 @@ export interface Crash {
 export function crash(random: Random, options: Crash): void {
   const { from, to, pageBytes, frameCount, copied, isPowerCut, tearsPages = true } = options;
   copyFileSync(from, to);
+  // The hashes are not synced, so a power failure may lose them.
+  if (existsSync(`${from}-checksums`) && !(isPowerCut && random.once(2))) {
+    copyFileSync(`${from}-checksums`, `${to}-checksums`);
+  }
   if (!existsSync(`${from}-wal`)) {
     return;
   }

@@ -95,7 +95,7 @@ export class ModelNode {
     const frameCount = this.#file.walFrames;
     crash(random, { from, to, pageBytes: this.#pageBytes, frameCount, copied: this.#copied, isPowerCut });
     this.#file.close();
-    for (const suffix of ['', '-wal', '-shm']) {
+    for (const suffix of ['', '-wal', '-shm', '-checksums']) {
       rmSync(`${from}${suffix}`, { force: true });
     }
     this.#path = to;

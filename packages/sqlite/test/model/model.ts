@@ -45,6 +45,7 @@ interface Snapshot {
 interface Pending {
   readonly node: ModelNode;
   readonly batch: Batch;
+  readonly checksum: string;
   readonly contents: Contents;
 }
 
@@ -63,6 +64,8 @@ export class Model {
   /** The fingerprint of every batch that was executed, by nonce. */
   readonly #fingerprints = new Map<number, string>([[0, fingerprintOf(FIRST_CONTENTS)]]);
   readonly #confirmedNonces: number[] = [0];
+  /** The checksum after each confirmed batch, as its writer computed it. */
+  readonly #checksums: string[] = [];
   #contents: Contents = FIRST_CONTENTS;
   #pending: Pending | null = null;
   #nonce = 0;
@@ -80,6 +83,7 @@ export class Model {
     const first = ReplicaFile.open(paths[0]);
     first.write((database) => database.exec(SCHEMA_SQL));
     first.confirm();
+    this.#checksums.push(first.checksum);
     first.close();
     copyFileSync(...paths);
     this.#nodes = [new ModelNode(paths[0], pageBytes), new ModelNode(paths[1], pageBytes)];
@@ -115,6 +119,7 @@ export class Model {
     }
     for (const node of this.#nodes) {
       assert.equal(node.readNonce(), this.#contents.nonce);
+      assert.equal(node.file.checksum, this.#pending?.node === node ? this.#pending.checksum : this.#checksums.at(-1));
     }
     assert.equal(this.#random.pick(this.#nodes).readState().fingerprint, fingerprintOf(this.#contents));
   }
@@ -168,7 +173,7 @@ export class Model {
       });
       assert.ok(batch !== null);
       this.#fingerprints.set(contents.nonce, fingerprintOf(contents));
-      return { node, batch, contents };
+      return { node, batch, contents, checksum: node.file.checksum };
     } catch (error) {
       if (!(error instanceof DeliberateRollback)) {
         throw error;
@@ -183,21 +188,23 @@ export class Model {
     if (this.#pending === null) {
       return;
     }
-    const { node, batch, contents } = this.#pending;
+    const pending = this.#pending;
+    const { node, batch } = pending;
     this.#pending = null;
     if (isConfirmed) {
       this.#count('replicated');
       const other = this.#other(node).file;
       other.append(decodeBatch(encodeBatch(batch), other));
       node.file.confirm();
-      this.#confirm(batch, contents);
+      this.#confirm(pending);
     } else {
       this.#count('undone');
       node.file.undo();
     }
   }
 
-  #confirm(batch: Batch, contents: Contents): void {
+  #confirm({ batch, contents, checksum }: Pending): void {
+    this.#checksums.push(checksum);
     this.#contents = contents;
     this.#log.push(batch.written);
     this.#confirmedNonces.push(contents.nonce);
@@ -278,7 +285,7 @@ export class Model {
     if (waiting !== null && this.#random.once(2)) {
       // The batch was committed, but the node crashed before it found out.
       this.#other(node).file.append(waiting.batch.written);
-      this.#confirm(waiting.batch, waiting.contents);
+      this.#confirm(waiting);
     }
     if (waiting !== null) {
       this.#pending = null;
@@ -351,6 +358,11 @@ export class Model {
     }
     const version = this.#confirmedNonces.indexOf(node.readState().nonce);
     assert.ok(version >= node.durableVersion, `version ${node.durableVersion} was durable, ${version} is left`);
+    // As `Replica.verifyChecksum` does: a checkpoint by another connection leaves the saved hashes outdated.
+    if (node.file.checksum !== this.#checksums[version]) {
+      this.#count('hashed again after a crash');
+      node.file.rehash();
+    }
     for (const commit of this.#log.slice(version)) {
       node.file.append(commit);
     }
@@ -358,6 +370,7 @@ export class Model {
 
   #verifyFile(node: ModelNode): void {
     this.#count('verified');
+    node.file.verifyPages(1, node.file.pageCount);
     verifyFile(node.file.reader, node.path, this.#newest(node));
   }
 

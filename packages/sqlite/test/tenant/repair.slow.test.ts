@@ -97,7 +97,7 @@ test('the scrub wakes no intact database, and replaces one that has a changed va
   assert.equal(countOf(shops, 3, 'replica.woken'), wokenCount);
 
   const faults = [
-    [3, (path: string) => corruptValue(path, 'the last row'), /differ from those on host \d and \d/],
+    [3, (path: string) => corruptValue(path, 'the last row'), /is damaged: its checksum/],
     [2, (path: string) => rmSync(path), /is missing/],
   ] as const;
   for (const [id, damage, message] of faults) {
@@ -121,12 +121,23 @@ test('the scrub wakes no intact database, and replaces one that has a changed va
   }
 });
 
-test('the scrub reports two databases that differ, and replaces neither without a majority', async (t) => {
-  const shops = await start(t, 2, { scrubIntervalMs: 1 });
+test('the scrub reports a damaged database that is the only copy, and keeps it', async (t) => {
+  const shops = await start(t, 1, { scrubIntervalMs: 1 });
+  await fill(shops);
+  corruptValue(pathOf(shops, 1), 'the last row');
+  const damaged = readFileSync(pathOf(shops, 1));
+  await until(() => countOf(shops, 1, 'scrub.failed') > 3, 'the scrub');
+  await assert.rejects(shops.host(1).open('shop', 'a', { timeoutMs: 500 }));
+  assert.ok(readFileSync(pathOf(shops, 1)).equals(damaged));
+});
+
+test('a write on a damaged page of a tenant repairs that replica, and the others continue', async (t) => {
+  const shops = await start(t, 3, {});
   await fill(shops);
   await untilCopied(shops, 2);
   corruptValue(pathOf(shops, 2), 'the last row');
-  await until(() => countOf(shops, 1, 'scrub.failed') > 0 && countOf(shops, 2, 'scrub.failed') > 0, 'the scrub');
-  await until(() => shops.logLines.some((line) => line.includes('no majority shows which are intact')), 'the error');
-  assert.equal(shops.host(1).parts.catalogue.state.corruptionIndex, 0);
+  await insert(await shops.open(2, 'a'), 'new');
+  for (const { id } of shops.running) {
+    assert.deepEqual(await (await shops.open(id, 'a')).read(textsOf), [...TEXTS, 'new']);
+  }
 });

@@ -62,7 +62,7 @@ test('hibernation checkpoints and closes the files, although a handle is open', 
   const directory = shops.directoryOf(1, 'closed');
   await insert(database, 'a');
   await shops.untilHibernated('closed');
-  assert.deepEqual(readdirSync(directory).sort(), ['db', 'db-node', 'db-status']);
+  assert.deepEqual(readdirSync(directory).sort(), ['db', 'db-checksums', 'db-node', 'db-status']);
   if (process.platform === 'linux') {
     assert.deepEqual(descriptorsIn(directory), []);
   }

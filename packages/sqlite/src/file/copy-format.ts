@@ -1,0 +1,53 @@
+/**
+ * A copy of a database, as it travels to a new replica, into a backup and out of it: all pages, followed by the 8 bytes
+ * of the checksum that they must have. The sender verifies each page as it reads it, and the receiver verifies the whole.
+ */
+import { SnapshotError } from 'zlayer-consensus';
+import { CHECKSUM_BYTES, type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';
+import { HEADER_BYTES, readPageBytes, readUsedPages } from './page-layout.ts';
+
+/** Returns the last chunk of a copy. */
+export function encodeCopyEnd(checksum: Checksum): Uint8Array {
+  return Uint8Array.from(Buffer.from(checksum, 'hex'));
+}
+
+/** Verifies a copy that arrives in chunks of any size. */
+export class CopyVerifier {
+  readonly #checksums = new PageChecksums();
+  #pageBytes: number | null = null;
+  #pageCount = 0;
+  /** The page count in the header. It is trusted only as far as the pages have arrived. */
+  #usedPages = 0;
+  /** The bytes after the last complete page. */
+  #rest: Uint8Array = new Uint8Array(0);
+
+  /** Returns the pages that `chunk` completes. */
+  add(chunk: Uint8Array): Uint8Array {
+    const bytes = this.#rest.byteLength === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
+    if (this.#pageBytes === null && bytes.byteLength >= HEADER_BYTES) {
+      [this.#pageBytes, this.#usedPages] = [readPageBytes(bytes), readUsedPages(bytes)];
+      if (this.#pageBytes === null) {
+        throw new SnapshotError('the database copy is damaged: its header has no valid page size');
+      }
+    }
+    const pages = this.#pageBytes === null ? [] : pagesOf(this.#pageCount + 1, bytes, this.#pageBytes);
+    this.#pageCount += pages.length;
+    this.#checksums.update({ pages, pageCount: this.#pageCount });
+    this.#checksums.setUsedPages(Math.min(this.#usedPages, this.#pageCount));
+    const end = pages.length * (this.#pageBytes ?? 0);
+    this.#rest = new Uint8Array(bytes.subarray(end));
+    return bytes.subarray(0, end);
+  }
+
+  /** @throws SnapshotError unless the copy is complete and matches its checksum */
+  finish(): PageChecksums {
+    if (this.#pageCount === 0 || this.#rest.byteLength !== CHECKSUM_BYTES) {
+      throw new SnapshotError(`the database copy is incomplete: it ends after ${this.#pageCount} pages`);
+    }
+    const [found, expected] = [this.#checksums.checksum, Buffer.from(this.#rest).toString('hex')];
+    if (found !== expected) {
+      throw new SnapshotError(`the database copy is damaged: its checksum is ${found}, expected ${expected}`);
+    }
+    return this.#checksums;
+  }
+}

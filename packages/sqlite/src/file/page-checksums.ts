@@ -1,0 +1,234 @@
+/**
+ * The checksum of a database's contents: the XOR of a 64-bit hash of the number and contents of each page that SQLite
+ * uses. A commit therefore updates it from its own pages alone, as in the LTX format of LiteFS and Litestream
+ * (https://github.com/superfly/ltx).
+ *
+ * The hashes of the pages are saved in `db-checksums`, 8 little-endian bytes each, before every checkpoint. So that file
+ * is right for all pages that are not in the WAL, and the others are hashed when the database is opened. It is only a
+ * cache: the log and `db-node` say which checksum a state must have, and hashes that do not add up to it are computed
+ * again from the pages. That is why it needs no sync.
+ */
+import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
+import { fileModeFor } from 'zlayer-consensus/internal';
+import { ReplicaFileError } from '../errors.ts';
+import { lockPageOf, readUsedPages } from './page-layout.ts';
+import type { Page, PageCommit } from './wal-format.ts';
+
+/** 16 hexadecimal digits. */
+export type Checksum = string;
+
+export const CHECKSUM_BYTES = 8;
+
+/** The hashes are saved in blocks of this many pages. */
+const BLOCK_PAGES = 512;
+
+/** The hashes of one state of a database. */
+export interface HashedState {
+  /** The XOR of the hashes of the first `usedPages` pages. */
+  readonly sum: bigint;
+  /** The page count in SQLite's header. Pages beyond it are staged: they have a hash, but are not part of the sum. */
+  readonly usedPages: number;
+  hashOf(pageNumber: number): bigint;
+}
+
+export class PageChecksums implements HashedState {
+  /** It does not shrink with the database, because undoing a batch brings back the pages that it truncated. */
+  #hashes: BigUint64Array;
+  #sum = 0n;
+  #usedPages = 0;
+  readonly #unsavedBlocks = new Set<number>();
+  #lastUnsavedPage = 0;
+
+  constructor(hashes: BigUint64Array = new BigUint64Array(0)) {
+    this.#hashes = hashes;
+  }
+
+  /** Reads the hashes that were saved for the database at `path`. Returns null if there are none. */
+  static load(path: string): PageChecksums | null {
+    try {
+      const bytes = readFileSync(checksumsPathOf(path));
+      const hashes = new BigUint64Array(Math.floor(bytes.byteLength / CHECKSUM_BYTES));
+      bytes.copy(new Uint8Array(hashes.buffer));
+      return new PageChecksums(hashes);
+    } catch (error) {
+      if (Object(error).code !== 'ENOENT') {
+        throw error;
+      }
+      return null;
+    }
+  }
+
+  get sum(): bigint {
+    return this.#sum;
+  }
+
+  get usedPages(): number {
+    return this.#usedPages;
+  }
+
+  get checksum(): Checksum {
+    return formatChecksum(this.#sum);
+  }
+
+  hashOf(pageNumber: number): bigint {
+    return this.#hashes[pageNumber - 1] ?? 0n;
+  }
+
+  matches(page: Page): boolean {
+    return hashPage(page) === this.hashOf(page.number);
+  }
+
+  /** Records new contents of pages. */
+  update(commit: PageCommit): void {
+    const pages = withHashes(commit.pages);
+    ({ sum: this.#sum, usedPages: this.#usedPages } = stateAfter(this, { pages, pageCount: commit.pageCount }));
+    for (const { number, hash } of pages) {
+      if (number > this.#hashes.length) {
+        const larger = new BigUint64Array(Math.max(number, 2 * this.#hashes.length));
+        larger.set(this.#hashes);
+        this.#hashes = larger;
+      }
+      this.#hashes[number - 1] = hash;
+      this.#unsavedBlocks.add(Math.floor((number - 1) / BLOCK_PAGES));
+      this.#lastUnsavedPage = Math.max(this.#lastUnsavedPage, number);
+    }
+  }
+
+  /** Sets how many of the hashes are part of the sum. `update` does that only if it is given the first page. */
+  setUsedPages(usedPages: number): void {
+    this.#sum = resizedSum(this, usedPages);
+    this.#usedPages = usedPages;
+  }
+
+  /** Returns a copy that later commits do not change. */
+  clone(): PageChecksums {
+    const copy = new PageChecksums(this.#hashes.slice());
+    [copy.#sum, copy.#usedPages] = [this.#sum, this.#usedPages];
+    return copy;
+  }
+
+  /** Writes the hashes that have changed to the file for the database at `path`. */
+  save(path: string): void {
+    if (this.#unsavedBlocks.size === 0) {
+      return;
+    }
+    const file = checksumsPathOf(path);
+    const descriptor = openSync(file, constants.O_WRONLY | constants.O_CREAT, fileModeFor(file));
+    try {
+      for (const block of this.#unsavedBlocks) {
+        const hashes = this.#hashes.subarray(block * BLOCK_PAGES, (block + 1) * BLOCK_PAGES);
+        for (let done = 0; done < hashes.byteLength; ) {
+          done += writeSync(descriptor, hashes, done, hashes.byteLength - done, hashes.byteOffset + done);
+        }
+      }
+      // No checksum would show that the hashes of staged pages were lost, so those pages would seem damaged.
+      if (this.#lastUnsavedPage > this.#usedPages) {
+        fdatasyncSync(descriptor);
+      }
+    } finally {
+      closeSync(descriptor);
+    }
+    this.#unsavedBlocks.clear();
+    this.#lastUnsavedPage = 0;
+  }
+}
+
+export function checksumsPathOf(databasePath: string): string {
+  return `${databasePath}-checksums`;
+}
+
+export function formatChecksum(sum: bigint): Checksum {
+  return sum.toString(16).padStart(2 * CHECKSUM_BYTES, '0');
+}
+
+export function damagedPageError(pageNumber: number, cause?: unknown): ReplicaFileError {
+  const problem = cause === undefined ? 'it does not match its checksum' : cause;
+  return new ReplicaFileError('DIVERGED', `page ${pageNumber} of the database is damaged: ${problem}`, cause);
+}
+
+/** Splits consecutive pages, which begin with page `first`. */
+export function pagesOf(first: number, chunk: Uint8Array, pageBytes: number): readonly Page[] {
+  return Array.from({ length: Math.floor(chunk.byteLength / pageBytes) }, (_, index) => ({
+    number: first + index,
+    bytes: chunk.subarray(index * pageBytes, (index + 1) * pageBytes),
+  }));
+}
+
+export function withHashes(pages: readonly Page[]): readonly Required<Page>[] {
+  return pages.map((page) => ({ number: page.number, bytes: page.bytes, hash: page.hash ?? hashPage(page) }));
+}
+
+/** Returns what a commit makes of `state`, without changing it. */
+export function stateAfter(
+  state: HashedState,
+  { pages, pageCount }: { readonly pages: readonly Required<Page>[]; readonly pageCount: number },
+): Omit<HashedState, 'hashOf'> {
+  const first = pages.find(({ number }) => number === 1);
+  // A damaged header may have any page count.
+  const usedPages = first === undefined ? state.usedPages : Math.min(readUsedPages(first.bytes), pageCount);
+  let sum = resizedSum(state, usedPages);
+  for (const { number, hash } of pages) {
+    if (number <= usedPages) {
+      sum ^= state.hashOf(number) ^ hash;
+    }
+  }
+  return { sum, usedPages };
+}
+
+function resizedSum(state: HashedState, usedPages: number): bigint {
+  let { sum } = state;
+  const last = Math.max(state.usedPages, usedPages);
+  for (let number = Math.min(state.usedPages, usedPages) + 1; number <= last; number += 1) {
+    sum ^= state.hashOf(number);
+  }
+  return sum;
+}
+
+/** SQLite never writes the lock-byte page, so its hash is that of a page that was never recorded. */
+export function hashPage({ number, bytes }: Page): bigint {
+  return number === lockPageOf(bytes.byteLength) ? 0n : murmurHash(bytes, number);
+}
+
+const C1 = 0x239b961b;
+const C2 = 0xab0e9789 | 0;
+const C3 = 0x38b34ae5;
+const C4 = 0xa1e38b93 | 0;
+
+/**
+ * The first 64 bits of MurmurHash3_x86_128 (https://github.com/aappleby/smhasher), for a multiple of 16 bytes. Node.js
+ * has no fast 64-bit hash: SHA-256 takes several times as long, and with a CRC, which is linear, the same flipped bit in
+ * two pages would cancel out.
+ */
+function murmurHash(bytes: Uint8Array, seed: number): bigint {
+  const aligned = bytes.byteOffset % 4 === 0 ? bytes : new Uint8Array(bytes);
+  const words = new Int32Array(aligned.buffer, aligned.byteOffset, aligned.byteLength / 4);
+  let h1 = seed | 0;
+  let h2 = h1;
+  let h3 = h1;
+  let h4 = h1;
+  for (let at = 0; at < words.length; at += 4) {
+    h1 ^= Math.imul(rotate(Math.imul(words[at] ?? 0, C1), 15), C2);
+    h1 = (Math.imul(rotate(h1, 19) + h2, 5) + 0x561ccd1b) | 0;
+    h2 ^= Math.imul(rotate(Math.imul(words[at + 1] ?? 0, C2), 16), C3);
+    h2 = (Math.imul(rotate(h2, 17) + h3, 5) + 0x0bcaa747) | 0;
+    h3 ^= Math.imul(rotate(Math.imul(words[at + 2] ?? 0, C3), 17), C4);
+    h3 = (Math.imul(rotate(h3, 15) + h4, 5) + (0x96cd1c35 | 0)) | 0;
+    h4 ^= Math.imul(rotate(Math.imul(words[at + 3] ?? 0, C4), 18), C1);
+    h4 = (Math.imul(rotate(h4, 13) + h1, 5) + 0x32ac3b17) | 0;
+  }
+  const length = bytes.byteLength;
+  const sum = ((h1 ^ length) + (h2 ^ length) + (h3 ^ length) + (h4 ^ length)) | 0;
+  const second = avalanche((h2 ^ length) + sum);
+  const low = avalanche(sum) + second + avalanche((h3 ^ length) + sum) + avalanche((h4 ^ length) + sum);
+  return (BigInt((low + second) >>> 0) << 32n) | BigInt(low >>> 0);
+}
+
+function rotate(word: number, bits: number): number {
+  return (word << bits) | (word >>> (32 - bits));
+}
+
+function avalanche(word: number): number {
+  const once = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
+  const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35);
+  return twice ^ (twice >>> 16);
+}

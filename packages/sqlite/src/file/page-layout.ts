@@ -1,0 +1,43 @@
+/**
+ * What this package reads from SQLite's own pages (https://sqlite.org/fileformat2.html): the database header, and the
+ * pointer map. The pointer map of an auto-vacuum database has an entry for each page:
+ *
+ * ```text
+ *   0  page type : u8    1 root, 2 free, 3 and 4 overflow, 5 non-root b-tree page
+ *   1  parent page, 0 for root and free pages : u32
+ * ```
+ */
+
+export const HEADER_BYTES = 100;
+export const POINTER_BYTES = 5;
+/** The type of a free page in the pointer map. */
+export const FREE_PAGE = 2;
+
+const LOCK_BYTE = 0x40000000;
+/** Offset in the database header of the number of reserved bytes per page. */
+const RESERVED_AT = 20;
+
+/** Returns the page count in SQLite's header. The file is longer while an import or a large batch is staged. */
+export function readUsedPages(firstPage: Uint8Array): number {
+  return new DataView(firstPage.buffer, firstPage.byteOffset).getUint32(28);
+}
+
+/** Returns the page size in SQLite's header, or null if it is invalid. */
+export function readPageBytes(header: Uint8Array): number | null {
+  const value = new DataView(header.buffer, header.byteOffset).getUint16(16);
+  const pageBytes = value === 1 ? 65_536 : value;
+  return pageBytes >= 512 && Number.isInteger(Math.log2(pageBytes)) ? pageBytes : null;
+}
+
+/** Returns the number of the lock-byte page, which never holds data. */
+export function lockPageOf(pageBytes: number): number {
+  return LOCK_BYTE / pageBytes + 1;
+}
+
+/** Returns the page of the pointer map that has the entry for a page. The page directly after it has its first entry. */
+export function mapPageOf(pageNumber: number, firstPage: Uint8Array): number {
+  const pageBytes = firstPage.byteLength;
+  const step = Math.floor((pageBytes - (firstPage[RESERVED_AT] ?? 0)) / POINTER_BYTES) + 1;
+  const map = Math.floor((pageNumber - 2) / step) * step + 2;
+  return map === lockPageOf(pageBytes) ? map + 1 : map;
+}

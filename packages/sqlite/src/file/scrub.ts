@@ -1,0 +1,85 @@
+/** Finds damage in pages that nothing writes. The check is local: it needs the checksum of the state, and no other node. */
+import { closeSync, openSync, readSync, statSync } from 'node:fs';
+import { isCorruption } from '../errors.ts';
+import { nextTurn, pause } from '../system/pause.ts';
+import { randomId } from '../system/random-id.ts';
+import { PAGE_BYTES } from './database-file.ts';
+import { CHUNK_BYTES } from './file-snapshot.ts';
+import { type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';
+
+export const CHUNK_PAGES: number = CHUNK_BYTES / PAGE_BYTES;
+
+/** An open database. See `SqliteStateMachine`. */
+export interface ScrubTarget {
+  readonly closed: AbortSignal;
+  readonly chunkCount: number;
+  verifyChunk(chunk: number): void;
+}
+
+/**
+ * Verifies a database once, one chunk per turn of the event loop. Ends early if it is closed.
+ * @throws ReplicaFileError `DIVERGED` if a page is damaged
+ */
+export async function scrubFile(target: ScrubTarget): Promise<void> {
+  await nextTurn();
+  for (let chunk = 0; !target.closed.aborted && chunk < target.chunkCount; chunk += 1) {
+    target.verifyChunk(chunk);
+    await nextTurn();
+  }
+}
+
+/** Verifies a database once per `intervalMs`, evenly spread, until it is closed. Never rejects. */
+export async function scrubContinuously(
+  target: ScrubTarget,
+  intervalMs: number,
+  onError: (error: unknown) => void,
+): Promise<void> {
+  // A node that restarts more often than a pass takes must not verify the same chunks each time.
+  let chunk = Number.parseInt(randomId(4), 16);
+  for (let count = 1; !target.closed.aborted; chunk += 1) {
+    try {
+      count = target.chunkCount;
+      chunk %= count;
+      target.verifyChunk(chunk);
+    } catch (error) {
+      // The repair reports damage.
+      if (!isCorruption(error)) {
+        onError(error);
+      }
+    }
+    // It rejects only when the database is closed.
+    await pause(intervalMs / count, target.closed).catch(() => undefined);
+  }
+}
+
+/** Returns the checksum of a database that has no WAL, and that no connection of this process has open. */
+export function hashClosedFile(path: string): Checksum {
+  const steps = hashInSteps(path);
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done === true) {
+      return value;
+    }
+  }
+}
+
+/**
+ * Like `hashClosedFile`, one chunk per step. It holds no descriptor between steps, because closing one after SQLite has
+ * opened the file would release SQLite's locks.
+ */
+export function* hashInSteps(path: string): Generator<void, Checksum> {
+  const checksums = new PageChecksums();
+  const pageCount = Math.floor(statSync(path).size / PAGE_BYTES);
+  const chunk = new Uint8Array(CHUNK_BYTES);
+  for (let first = 1; first <= pageCount; first += CHUNK_PAGES) {
+    const descriptor = openSync(path, 'r');
+    try {
+      const length = readSync(descriptor, chunk, 0, CHUNK_BYTES, (first - 1) * PAGE_BYTES);
+      checksums.update({ pages: pagesOf(first, chunk.subarray(0, length), PAGE_BYTES), pageCount });
+    } finally {
+      closeSync(descriptor);
+    }
+    yield;
+  }
+  return checksums.checksum;
+}

@@ -1,0 +1,43 @@
+/**
+ * A batch as it is in the log. It names the state on which it was executed, and the state that it results in.
+ *
+ * ```text
+ *   0  ID of the previous batch : 16 bytes
+ *  16  checksum of the database before this batch : 8 bytes
+ *  24  ID of this batch : 16 bytes
+ *  40  checksum of the database after it : 8 bytes
+ *  48  page changes: see batch-codec.ts and large-batch.ts
+ * ```
+ */
+import type { Checksum } from '../file/page-checksums.ts';
+
+/** Identifies the contents of a database. */
+export interface DatabaseState {
+  readonly batchId: string;
+  readonly checksum: Checksum;
+}
+
+export interface BatchEntry {
+  readonly before: DatabaseState;
+  readonly after: DatabaseState;
+  readonly changes: Uint8Array;
+}
+
+const ID_BYTES = 16;
+const STATE_BYTES = 24;
+
+export function encodeBatchEntry({ before, after, changes }: BatchEntry): Uint8Array {
+  return Buffer.concat([
+    Buffer.from(before.batchId + before.checksum + after.batchId + after.checksum, 'hex'),
+    changes,
+  ]);
+}
+
+export function decodeBatchEntry(entry: Uint8Array): BatchEntry {
+  const bytes = Buffer.from(entry.buffer, entry.byteOffset, entry.byteLength);
+  const stateAt = (at: number): DatabaseState => ({
+    batchId: bytes.toString('hex', at, at + ID_BYTES),
+    checksum: bytes.toString('hex', at + ID_BYTES, at + STATE_BYTES),
+  });
+  return { before: stateAt(0), after: stateAt(STATE_BYTES), changes: entry.subarray(2 * STATE_BYTES) };
+}

@@ -1,0 +1,70 @@
+/** Verifies a tenant's database for the host's scrub, without waking it. */
+import { existsSync, statSync } from 'node:fs';
+import { CorruptionError } from 'zlayer-consensus';
+import { FileMarkers } from '../copy/file-markers.ts';
+import { isCorruption } from '../errors.ts';
+import { hashInSteps, scrubFile } from '../file/scrub.ts';
+import { NodeMetadata, type SavedPosition } from '../state-machine/node-metadata.ts';
+import { nextTurn } from '../system/pause.ts';
+import type { TenantFile } from './tenant-file.ts';
+
+/**
+ * Reads one chunk per turn of the event loop. Ends early if the replica wakes or hibernates meanwhile, and skips a file
+ * that was not closed cleanly, whose last batch may not be in the log.
+ * @throws CorruptionError if the files are missing, unreadable or damaged, or were found corrupt before
+ */
+export async function scrubTenant(file: TenantFile, isAwake: boolean, signal: AbortSignal): Promise<void> {
+  const { owner, path } = file;
+  try {
+    await (isAwake ? owner && scrubFile(owner.state) : scrubHibernated(file, signal));
+  } catch (error) {
+    const isDamaged = isCorruption(error) || Object(error).code === 'EIO';
+    throw isDamaged ? new CorruptionError(`${path}: ${Object(error).message}`, error) : error;
+  }
+}
+
+async function scrubHibernated(file: TenantFile, signal: AbortSignal): Promise<void> {
+  const { path } = file;
+  const saved = file.owner === null ? closedStateOf(path) : null;
+  if (saved === null) {
+    return;
+  }
+  const [stamp, steps] = [stampOf(path), hashInSteps(path)];
+  for (;;) {
+    await nextTurn();
+    signal.throwIfAborted();
+    if (file.owner !== null || stampOf(path) !== stamp) {
+      return;
+    }
+    file.closeReader();
+    const { done, value } = steps.next();
+    if (done === true) {
+      if (value !== saved.checksum) {
+        throw new CorruptionError(`${path} is damaged: its checksum is ${value}, expected ${saved.checksum}`);
+      }
+      return;
+    }
+  }
+}
+
+/** Returns the state that the file must have, or null unless it was closed cleanly. */
+function closedStateOf(path: string): SavedPosition | null {
+  if (!existsSync(path) || !existsSync(`${path}-node`)) {
+    throw new CorruptionError(`${path} or its metadata is missing`);
+  }
+  if (new FileMarkers(path).load() === 'corrupt') {
+    throw new CorruptionError(`${path} was found corrupt, and has not been replaced`);
+  }
+  if (!new FileMarkers(path).wasClosedCleanly || (statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0) {
+    return null;
+  }
+  try {
+    return NodeMetadata.readPosition(path);
+  } catch (error) {
+    throw Object(error).syscall === undefined ? new CorruptionError(`${path}-node is corrupt`, error) : error;
+  }
+}
+
+function stampOf(path: string): bigint | undefined {
+  return statSync(path, { bigint: true, throwIfNoEntry: false })?.mtimeNs;
+}
