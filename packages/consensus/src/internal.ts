@@ -62,6 +62,7 @@ export { adaptLogger, withPlainErrors } from './base/telemetry/adapt-logger.ts';
 export { Events } from './base/telemetry/events.ts';
 export { Histogram } from './base/telemetry/histogram.ts';
 export { guardLogger, NO_OBSERVER } from './base/telemetry/logging.ts';
+export { type MetricSpec, one } from './base/telemetry/metric-spec.ts';
 export type { OptionRules } from './base/validation.ts';
 export {
   BOOLEAN,
@@ -93,7 +94,6 @@ export { ReplicatedState } from './engine/apply/replicated-state.ts';
 export type { AppliedSnapshot } from './engine/apply/session-storage.ts';
 export { ApplyGuard } from './features/determinism/apply-guard.ts';
 export { recoveryIndex } from './features/offline/new-cluster.ts';
-export { measurementsOf } from './features/operations/measured.ts';
 export { histogramLines, labelText } from './features/operations/prometheus-text.ts';
-export { logOf } from './node/log-reader.ts';
+export { handleOf, type NodeHandle } from './node/node-handle.ts';
 export { COMMON_NODE_OPTIONS } from './start-node.ts';

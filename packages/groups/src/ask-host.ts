@@ -2,12 +2,12 @@
 
 import type { NodeId } from 'zlayer-consensus';
 import { isError, withTimeout } from 'zlayer-consensus/internal';
-import { fromRemoteFailure, type Replicas, type Runtime } from 'zlayer-consensus/internal/host';
+import { fromRemoteFailure, type NodeHandle, type Replicas } from 'zlayer-consensus/internal/host';
 import type { PeerRequest } from 'zlayer-consensus/ports';
 
 /** Returns the body of the response. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost(
-  { env: { nodeId, logger } }: Runtime,
+  { env: { nodeId, logger } }: NodeHandle,
   { network, timers, shared, closing }: Replicas,
   host: NodeId,
   request: Omit<PeerRequest, 'isUrgent'>,

@@ -13,8 +13,8 @@ import {
   PeerRefusedError,
   TimeoutError,
 } from 'zlayer-consensus';
-import { Deadline, fixedPause, isTransient, retry, sleep } from 'zlayer-consensus/internal';
-import { gracePeriodMs, type Runtime, waitUntil } from 'zlayer-consensus/internal/host';
+import { Deadline, fixedPause, handleOf, isTransient, retry, sleep } from 'zlayer-consensus/internal';
+import { gracePeriodMs, type NodeHandle } from 'zlayer-consensus/internal/host';
 import {
   type CatalogueRequest,
   type CatalogueResponse,
@@ -41,14 +41,14 @@ const DEFAULT_REPLICATION_FACTOR = 3;
 
 export class Catalogue {
   readonly #deps: CatalogueDeps;
-  readonly #runtime: Runtime;
+  readonly #handle: NodeHandle;
   readonly #startedMs: number;
   #isRegistered = false;
 
   constructor(deps: CatalogueDeps) {
     this.#deps = deps;
-    this.#runtime = deps.node.raft.runtime;
-    this.#startedMs = this.#runtime.env.clock.nowMs();
+    this.#handle = handleOf(deps.node);
+    this.#startedMs = this.#handle.env.clock.nowMs();
   }
 
   /** The local copy, which may be stale. Do not keep it across an `await`. */
@@ -70,7 +70,7 @@ export class Catalogue {
 
   /** The number of replicas that a group should have. */
   get replicationFactor(): number {
-    const memberCount = this.#runtime.status.membership.membership.nodes.size;
+    const memberCount = this.#handle.status.membership.membership.nodes.size;
     return this.#deps.replicationFactor ?? Math.max(1, Math.min(DEFAULT_REPLICATION_FACTOR, memberCount));
   }
 
@@ -95,7 +95,7 @@ export class Catalogue {
 
   /** True if the host that the catalogue records under this ID is in the cluster's membership. */
   isMember(host: NodeId): boolean {
-    const member = this.#runtime.status.membership.membership.nodes.get(host);
+    const member = this.#handle.status.membership.membership.nodes.get(host);
     return member !== undefined && member.instanceId === this.state.hosts.get(host)?.instanceId;
   }
 
@@ -115,11 +115,9 @@ export class Catalogue {
 
   /** Returns the addresses of the hosts that have a replica of the group. */
   addressesOf({ replicas }: GroupRecord): string[] {
-    const { status, addresses } = this.#runtime;
-    return replicas.flatMap((replica) => {
-      const member = status.membership.membership.nodes.get(replica.host);
-      return member === undefined || isLost(this.state, replica) ? [] : addresses.locate(replica.host, member).addr;
-    });
+    return replicas.flatMap(
+      (replica) => (isLost(this.state, replica) ? null : this.#handle.addressOf(replica.host)) ?? [],
+    );
   }
 
   /**
@@ -129,7 +127,7 @@ export class Catalogue {
   hostsBlockingWrites(group: number): NodeId[] {
     const { groups, hosts } = this.state;
     const replicas = groups.get(group)?.replicas ?? [];
-    if (this.#runtime.group.core.leaderId === null || replicas.every(({ host }) => hosts.get(host)?.hasSpace)) {
+    if (this.#handle.leaderId === null || replicas.every(({ host }) => hosts.get(host)?.hasSpace)) {
       return [];
     }
     const up = replicas.filter(({ host }) => hosts.get(host)?.isDown === false);
@@ -150,24 +148,24 @@ export class Catalogue {
    * @throws NotLeaderError after an election timeout, so that the call goes to another replica
    */
   async whenKnown(generation: LogIndex, isStored: boolean): Promise<void> {
-    const timeoutMs = this.#runtime.env.config.electionTimeoutMinMs;
+    const timeoutMs = this.#handle.env.config.electionTimeoutMinMs;
     const isKnown = (): boolean =>
       this.state.index >= generation && (this.#isRegistered || (isStored && this.#isLeaderless));
-    if (!isKnown() && !(await waitUntil(this.#runtime, isKnown, { timeoutMs }))) {
+    if (!isKnown() && !(await this.#handle.waitUntil(isKnown, { timeoutMs }))) {
       throw new NotLeaderError(this.#deps.own.id, null, null, 'its copy of the catalogue is not up to date');
     }
   }
 
   /** Writes a request and applies it here. It is repeated while its outcome is unknown. */
   write(request: CatalogueRequest, deadline: Deadline = this.newDeadline()): Promise<CatalogueResponse> {
-    const { timers, config } = this.#runtime.env;
+    const { timers, config } = this.#handle.env;
     const policy = fixedPause(timers, config.heartbeatIntervalMs);
     return retry(deadline, policy, () => this.#deps.node.propose(request, deadline.rest));
   }
 
   /** Returns the time limit for one step of a background task. */
   newDeadline(): Deadline {
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     return new Deadline(clock, {}, config.proposeTimeoutMs);
   }
 
@@ -194,7 +192,7 @@ export class Catalogue {
   /** @throws TimeoutError, or MembershipError if the draining has been ended */
   async whenDrained(host: NodeId, deadline: Deadline): Promise<void> {
     const hasEnded = (): boolean => !this.state.replicaCounts.has(host) || !this.state.hosts.get(host)?.isDraining;
-    const isInTime = await waitUntil(this.#runtime, hasEnded, deadline.rest);
+    const isInTime = await this.#handle.waitUntil(hasEnded, deadline.rest);
     const count = this.state.replicaCounts.get(host);
     if (count !== undefined) {
       throw isInTime
@@ -237,7 +235,7 @@ export class Catalogue {
       } catch (error) {
         // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
         if (error instanceof PeerRefusedError && error.reason === 'node') {
-          const { nodeId, timers, config, logger, stopSignal } = this.#runtime.env;
+          const { nodeId, timers, config, logger, stopSignal } = this.#handle.env;
           logger.warn({ nodeId, error }, `host ${nodeId} cannot register until it is added to the cluster`);
           await sleep(timers, config.electionTimeoutMaxMs, stopSignal);
         } else if (!isTransient(error)) {
@@ -247,13 +245,13 @@ export class Catalogue {
     }
     await check();
     this.#isRegistered = true;
-    this.#runtime.waiters.onChange();
+    this.#handle.notifyChange();
   }
 
   /** Records this host again if it was removed from the cluster and added back while it was running. */
   async registerIfForgotten(): Promise<void> {
     const { own } = this.#deps;
-    const member = this.#runtime.status.membership.membership.nodes.get(own.id);
+    const member = this.#handle.status.membership.membership.nodes.get(own.id);
     if (this.#isRegistered && !this.state.hosts.has(own.id) && member?.instanceId === own.instanceId) {
       await this.write({ type: 'register', host: own, replaces: null, clusterId: this.#clusterId });
     }
@@ -321,14 +319,14 @@ export class Catalogue {
 
   /** True if this host has had the time to find a leader of the catalogue, and hears from none. */
   get #isLeaderless(): boolean {
-    const { clock, config } = this.#runtime.env;
-    const { role, leaderId, electionResetMs } = this.#runtime.status;
+    const { clock, config } = this.#handle.env;
+    const { role, leaderId, electionResetMs } = this.#handle.status;
     const contactMs = leaderId === null ? this.#startedMs : electionResetMs;
     return role !== 'leader' && clock.nowMs() - contactMs >= gracePeriodMs(config);
   }
 
   get #clusterId(): string | null {
-    return this.#runtime.identity.local.clusterId;
+    return this.#handle.identity.clusterId;
   }
 
   #checkDrain(host: NodeId): void {
@@ -348,14 +346,14 @@ export class Catalogue {
   }
 
   async #place(name: GroupName, deadline: Deadline): Promise<NodeId[]> {
-    const runtime = this.#runtime;
+    const handle = this.#handle;
     const hasEnough = (): boolean => this.candidates(name.kind).length >= this.replicationFactor;
     if (!hasEnough()) {
       // In a new cluster, the other hosts are about to register.
-      const { nodes } = runtime.status.membership.membership;
+      const { nodes } = handle.status.membership.membership;
       const haveAllRegistered = (): boolean => [...nodes.keys()].every((id) => this.state.hosts.has(id));
       await this.sync(deadline);
-      await waitUntil(runtime, () => hasEnough() || haveAllRegistered(), deadline.rest);
+      await handle.waitUntil(() => hasEnough() || haveAllRegistered(), deadline.rest);
     }
     const candidates = this.candidates(name.kind);
     if (!hasEnough()) {
@@ -365,10 +363,10 @@ export class Catalogue {
         `cannot create ${labelOf(name)}: ${problem}; add the kind to the others, add hosts, or end a drain`,
       );
     }
-    const chosen = place(candidates, this.replicationFactor, runtime.env.random);
+    const chosen = place(candidates, this.replicationFactor, handle.env.random);
     const full = chosen.filter((id) => this.state.hosts.get(id)?.hasSpace === false).sort((a, b) => a - b);
     if (2 * full.length >= chosen.length) {
-      throw new NoSpaceError(full, runtime.env.config.minFreeDiskBytes);
+      throw new NoSpaceError(full, handle.env.config.minFreeDiskBytes);
     }
     return chosen;
   }

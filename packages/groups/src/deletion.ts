@@ -9,14 +9,14 @@
 
 import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
 import { type Deadline, isError } from 'zlayer-consensus/internal';
-import type { Replicas, Runtime, SharedLog } from 'zlayer-consensus/internal/host';
+import type { NodeHandle, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isRemoved } from './catalogue-state.ts';
 import { labelOf } from './names.ts';
 import type { Maintenance, Router } from './router.ts';
 
 export interface DeletionDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
@@ -65,7 +65,7 @@ export class Deletion {
     const { node, catalogue } = this.#deps;
     const { deleting, groups } = catalogue.state;
     const abandoned = [...this.#seen].flatMap((id) => (deleting.has(id) ? (groups.get(id) ?? []) : []));
-    this.#seen = new Set(node.group.core.isLeader ? deleting : []);
+    this.#seen = new Set(node.isLeader ? deleting : []);
     await Promise.all(abandoned.map((record) => this.#finish(record, catalogue.newDeadline())));
   }
 

@@ -14,8 +14,8 @@ import {
   CALL_OPTIONS,
   decodeReply,
   encodeRequest,
+  type NodeHandle,
   type Replica,
-  type Runtime,
   remoteCalls,
   thrownOf,
 } from 'zlayer-consensus/internal/host';
@@ -42,7 +42,7 @@ export type CallsOf<Of extends Kind> = NonNullable<Of['calls']>;
 export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> & CallsOf<Of>;
 
 export interface GroupHandleDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly router: Router;
   readonly codec: Codec<unknown, unknown>;
 }
@@ -88,9 +88,9 @@ export class GroupHandle implements GroupReader<unknown> {
         name: this,
         access: 'write',
         local: async (replica, limit) => {
-          const { prepareRequest } = replica.runtime.hooks;
           const decoded = codec.decodeRequest(bytes);
-          return await replica.node.propose(prepareRequest ? await prepareRequest(decoded) : decoded, limit);
+          const preparing = replica.handle.prepareRequest(decoded);
+          return await replica.node.propose(preparing === null ? decoded : await preparing, limit);
         },
         remote: {
           request: () => encodeRequest('propose', { payload: wrapPlain(bytes) }, 0),

@@ -2,7 +2,7 @@
 
 import { rm } from 'node:fs/promises';
 import type { ConsensusNode } from 'zlayer-consensus';
-import { ApplyGuard, describeValue } from 'zlayer-consensus/internal';
+import { ApplyGuard, describeValue, handleOf } from 'zlayer-consensus/internal';
 import { type ReplicaDirectory, Replicas, type SharedLog } from 'zlayer-consensus/internal/host';
 import { Restores } from './backup/restores.ts';
 import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
@@ -73,8 +73,8 @@ export function createHostParts(deps: HostDeps): HostParts {
   const { node, state, log, settings } = deps;
   const { kinds, zone = null, replicationFactor, scrubIntervalMs = 86_400_000 } = settings;
   const { hibernateAfterMs = 10_000, maxGroups = 1_000_000, maxAwakeGroups = 2000 } = settings;
-  const { runtime } = node.raft;
-  const { instanceId } = runtime.identity.local;
+  const handle = handleOf(node);
+  const { instanceId } = handle.identity;
   const catalogue = new Catalogue({
     node,
     state,
@@ -86,27 +86,27 @@ export function createHostParts(deps: HostDeps): HostParts {
   const directory = createDirectory(deps, catalogue, () => ({ ...deps, catalogue, replicas, router }));
   const limits = { hibernateAfterMs, maxAwakeGroups };
   const replicas: Replicas = new Replicas({
-    node: runtime,
+    node: handle,
     log,
     directory,
     ...limits,
     onStopped: (id) => repair.add(id),
   });
-  const snapshotSource = new SnapshotSource(runtime.env.clock);
+  const snapshotSource = new SnapshotSource(handle.env.clock);
   const maintenance = new Map([
     [READ_SNAPSHOT, snapshotSource.serve],
     [SEAL, seal],
     [WAKE, wake],
     [MOVE, moveReplicas],
   ]);
-  const router: Router = new Router({ node: runtime, catalogue, replicas, maintenance });
-  const mover = new Mover({ node: runtime, catalogue, router });
-  const deletion = new Deletion({ node: runtime, log, catalogue, replicas, router });
-  const restores = new Restores({ node: runtime, log, catalogue, replicas, router, deletion });
-  const repair: Repair = new Repair({ node: runtime, log, catalogue, replicas, router });
-  const logLoss = new LogLoss({ node: runtime, log, catalogue, replicas, repair });
+  const router: Router = new Router({ node: handle, catalogue, replicas, maintenance });
+  const mover = new Mover({ node: handle, catalogue, router });
+  const deletion = new Deletion({ node: handle, log, catalogue, replicas, router });
+  const restores = new Restores({ node: handle, log, catalogue, replicas, router, deletion });
+  const repair: Repair = new Repair({ node: handle, log, catalogue, replicas, router });
+  const logLoss = new LogLoss({ node: handle, log, catalogue, replicas, repair });
   const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
-  const monitor = new Monitor({ ...deps, node: runtime, catalogue, replicas, repair });
+  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
@@ -124,7 +124,7 @@ function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: Gro
 
 function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
   const { node, log, settings } = deps;
-  const { nodeId, clock, logger } = node.raft.runtime.env;
+  const { nodeId, clock, logger } = handleOf(node).env;
   const guard = new ApplyGuard({
     mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
     clock,

@@ -4,14 +4,14 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { sleep } from 'zlayer-consensus/internal';
 import {
-  type GroupMetrics,
   schema as is,
+  type NodeHandle,
   type Replicas,
-  type Runtime,
   type Schema,
   type SharedLog,
 } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
+import type { GroupMetrics } from './metrics.ts';
 import type { Repair } from './repair.ts';
 import { CachedScan, inSteps, top } from './scan.ts';
 import type { HostLoad } from './status.ts';
@@ -21,7 +21,7 @@ import { findUnhealthyGroups } from './unhealthy-groups.ts';
 export const HOST_REPORT = 'host-report';
 
 export interface MonitorDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
@@ -136,7 +136,7 @@ export class HostReporter {
 
   #countReplicas(): Pick<HostLoad, 'awakeCount' | 'leaderCount' | 'failedCount'> {
     const { awake, failures } = this.#deps.replicas;
-    const leaderCount = [...awake.values()].filter(({ runtime }) => runtime.group.core.isLeader).length;
+    const leaderCount = [...awake.values()].filter(({ handle }) => handle.isLeader).length;
     return { awakeCount: awake.size, leaderCount, failedCount: failures.size };
   }
 

@@ -1,8 +1,8 @@
 /** A running host: its calls for the application, its background work, and its shutdown. */
 
 import type { CallOptions, ConsensusNode, NodeId } from 'zlayer-consensus';
-import { BOOLEAN, Deadline, isError, isTransient, type OptionRules } from 'zlayer-consensus/internal';
-import { BackgroundTask, CALL_OPTIONS, type Runtime } from 'zlayer-consensus/internal/host';
+import { BOOLEAN, Deadline, handleOf, isError, isTransient, type OptionRules } from 'zlayer-consensus/internal';
+import { BackgroundTask, CALL_OPTIONS, type NodeHandle } from 'zlayer-consensus/internal/host';
 import type { TimerHandle } from 'zlayer-consensus/ports';
 import { type Group, GroupHandle } from './group.ts';
 import type { HostParts } from './host-parts.ts';
@@ -58,7 +58,7 @@ interface Task {
 export class Host<Of extends Kinds = Kinds> {
   /** @internal */
   readonly parts: HostParts;
-  readonly #runtime: Runtime;
+  readonly #handle: NodeHandle;
   #timer: TimerHandle;
   #closing: Promise<void> | null = null;
 
@@ -66,8 +66,8 @@ export class Host<Of extends Kinds = Kinds> {
   constructor(parts: HostParts) {
     const { node, log, catalogue, deletion, mover, repair, logLoss, scrub, replicas, snapshotSource, restores } = parts;
     this.parts = parts;
-    this.#runtime = node.raft.runtime;
-    const { clock, timers, config, fail } = this.#runtime.env;
+    this.#handle = handleOf(node);
+    const { clock, timers, config, fail } = this.#handle.env;
     const filesCheck = new BackgroundTask(clock, fail);
     const tasks = [
       { action: 'finish the deletion of a group', run: () => deletion.finishAbandoned() },
@@ -126,7 +126,7 @@ export class Host<Of extends Kinds = Kinds> {
     const { router, replicas, checkName } = this.parts;
     checkName({ kind, key });
     // Safe: a handle has the calls of every kind, and the replicas check which of them apply.
-    return new GroupHandle({ kind, key }, { node: this.#runtime, router, codec: replicas.codec }) as never;
+    return new GroupHandle({ kind, key }, { node: this.#handle, router, codec: replicas.codec }) as never;
   }
 
   /**
@@ -176,7 +176,7 @@ export class Host<Of extends Kinds = Kinds> {
    */
   async delete(kind: keyof Of & string, key: string, options: DeleteOptions = {}): Promise<boolean> {
     const { catalogue, deletion, checkName } = this.parts;
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     checkName({ kind, key });
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs, DELETE_OPTIONS);
     await catalogue.sync(deadline);
@@ -192,7 +192,7 @@ export class Host<Of extends Kinds = Kinds> {
    * @throws TypeError or RangeError for an invalid option, and the errors of a linearizable read
    */
   async list(options: ListOptions = {}): Promise<GroupPage> {
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs, LIST_OPTIONS);
     return await listGroups(this.parts.catalogue, options, deadline);
   }
@@ -203,7 +203,7 @@ export class Host<Of extends Kinds = Kinds> {
    * @throws `STOPPED` or `FATAL` if this host has stopped
    */
   async status(options: CallOptions = {}): Promise<GroupsStatus> {
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     return await this.parts.monitor.status(new Deadline(clock, options, config.proposeTimeoutMs));
   }
 
@@ -218,7 +218,7 @@ export class Host<Of extends Kinds = Kinds> {
    */
   async drain(id: NodeId, options: CallOptions = {}): Promise<void> {
     const { catalogue } = this.parts;
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     const deadline = new Deadline(clock, options, Number.MAX_SAFE_INTEGER);
     const timeoutMs = Math.min(deadline.timeoutMs, config.proposeTimeoutMs);
     await catalogue.setDraining(id, true, new Deadline(clock, { signal: deadline.signal }, timeoutMs));
@@ -230,7 +230,7 @@ export class Host<Of extends Kinds = Kinds> {
    * @throws `MEMBERSHIP` if there is no such host, and the errors of a write
    */
   async undrain(id: NodeId, options: CallOptions = {}): Promise<void> {
-    const { clock, config } = this.#runtime.env;
+    const { clock, config } = this.#handle.env;
     await this.parts.catalogue.setDraining(id, false, new Deadline(clock, options, config.proposeTimeoutMs));
   }
 
@@ -259,13 +259,13 @@ export class Host<Of extends Kinds = Kinds> {
   }
 
   #onNodeStopped(): void {
-    const { nodeId, logger } = this.#runtime.env;
+    const { nodeId, logger } = this.#handle.env;
     this.shutdown().catch((error: unknown) => logger.error({ nodeId, error }, 'failed to close the shared log'));
   }
 
   /** Returns a function that starts the task unless it is running. A failure is logged, and the next run repeats it. */
   #starterOf({ action, run }: Task): () => void {
-    const { nodeId, clock, logger, config } = this.#runtime.env;
+    const { nodeId, clock, logger, config } = this.#handle.env;
     const task = new BackgroundTask(clock, (error) => {
       if (this.#closing === null) {
         const message = `failed to ${action}, and will retry: ${isError(error) ? error.message : String(error)}`;

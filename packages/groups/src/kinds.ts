@@ -1,15 +1,16 @@
 /** Kinds: the state machines that groups run. */
 
 import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
-import type { AppHost, AppInstance } from 'zlayer-consensus/app';
+import type { AppHost } from 'zlayer-consensus/app';
 import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import type { KindInstance } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import type { ReplicaContext } from './local-replica.ts';
 
 /** The state machine of some groups: the result of `memoryKind`, of `sqliteKind` or of an application's `define`. */
 export interface Kind<View = unknown, Calls = unknown> {
   /** Creates the state machine of one replica. The host calls it every time that the replica wakes. */
-  instantiate(host: AppHost, replica: ReplicaContext): AppInstance<View, unknown> | Promise<AppInstance<View, unknown>>;
+  instantiate(host: AppHost, replica: ReplicaContext): KindInstance<View> | Promise<KindInstance<View>>;
   /** If true, a host without a data directory does not start. */
   readonly needsDirectory?: boolean;
   /** Lets the scrub verify the files that the kind keeps in a replica's `directory`. */

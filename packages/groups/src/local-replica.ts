@@ -10,7 +10,7 @@ import {
   type NodeId,
   NoReplicaError,
 } from 'zlayer-consensus';
-import { Deadline } from 'zlayer-consensus/internal';
+import { Deadline, handleOf } from 'zlayer-consensus/internal';
 import { type ReplicaId, type Replicas, withLabel } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse } from './catalogue-state.ts';
@@ -119,7 +119,7 @@ class HostedReplica implements LocalReplica {
 
   constructor(deps: LocalReplicaDeps, { kind, key }: GroupName, { group, generation }: ReplicaId) {
     this.hostId = deps.node.nodeId;
-    this.config = deps.node.raft.runtime.env.config;
+    this.config = handleOf(deps.node).env.config;
     this.closing = deps.replicas.closing;
     this.#deps = deps;
     this.#name = { kind, key };
@@ -127,12 +127,12 @@ class HostedReplica implements LocalReplica {
   }
 
   get logger(): Logger {
-    return withLabel(this.#deps.node.raft.runtime.env.logger, labelOf(this.#name));
+    return withLabel(handleOf(this.#deps.node).env.logger, labelOf(this.#name));
   }
 
   assertPresent(): void {
     const { node, catalogue } = this.#deps;
-    node.raft.runtime.assertRunning();
+    handleOf(node).assertRunning();
     const record = catalogue.state.groups.get(this.#id.group);
     if (record === undefined) {
       throw noGroupError(this.#name);
@@ -154,7 +154,7 @@ class HostedReplica implements LocalReplica {
     call: (limit: CallOptions & { readonly timeoutMs: number }) => Promise<T>,
   ): Promise<T> {
     const { node, router } = this.#deps;
-    const deadline = new Deadline(node.raft.runtime.env.clock, { signal, timeoutMs }, this.config.proposeTimeoutMs);
+    const deadline = new Deadline(handleOf(node).env.clock, { signal, timeoutMs }, this.config.proposeTimeoutMs);
     this.assertPresent();
     const outcome = await router.route<{ readonly value: T } | { readonly error: unknown }>(
       {
@@ -167,7 +167,7 @@ class HostedReplica implements LocalReplica {
             return { value: await call(limit) };
           } catch (error) {
             // The application's function may have used something else that has stopped, which no retry would change.
-            if (ConsensusError.is(error) && error.code === 'STOPPED' && replica.runtime.stopped === null) {
+            if (ConsensusError.is(error) && error.code === 'STOPPED' && replica.handle.stopped === null) {
               return { error };
             }
             throw error;

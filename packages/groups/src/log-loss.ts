@@ -6,13 +6,13 @@
 
 import { type CallOptions, TimeoutError } from 'zlayer-consensus';
 import { Deadline } from 'zlayer-consensus/internal';
-import type { ReplicaId, Replicas, Runtime, SharedLog } from 'zlayer-consensus/internal/host';
+import type { NodeHandle, ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
 import { CONCURRENT_GROUPS } from './mover.ts';
 import type { Repair } from './repair.ts';
 
 export interface LogLossDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
@@ -28,7 +28,7 @@ export class LogLoss {
 
   constructor(deps: LogLossDeps) {
     this.#deps = deps;
-    deps.node.hooks.acceptLossOfReplicas = (options) => this.#acceptAll(options);
+    deps.node.extend({ acceptLogLoss: (options) => this.#acceptAll(options) });
   }
 
   /** Makes all replicas suspect if the local copy of the catalogue shows that the log has lost writes. */
@@ -102,8 +102,8 @@ export class LogLoss {
 
   async #accept(id: ReplicaId, deadline: Deadline): Promise<void> {
     const { replicas } = this.#deps;
-    const { node, runtime } = await replicas.wake(id);
-    if (runtime.status.lostUpTo !== null) {
+    const { node, handle } = await replicas.wake(id);
+    if (handle.status.lostUpTo !== null) {
       await node.acceptLogLoss(deadline.rest);
       // Otherwise a host with many replicas would reach `maxAwakeGroups`.
       await replicas.whileStopped(id.group);

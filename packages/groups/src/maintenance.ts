@@ -14,7 +14,6 @@ import {
   memberOf,
   type Replica,
   type Schema,
-  waitUntil,
 } from 'zlayer-consensus/internal/host';
 import { includesReplica, type ReplicaRecord } from './catalogue-state.ts';
 import type { Maintenance } from './router.ts';
@@ -60,15 +59,15 @@ export const wake: Maintenance = async (leader, body, limit) => {
 };
 
 export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutMs }) => {
-  const { runtime } = leader;
-  const { nodeId, clock } = runtime.env;
+  const { handle } = leader;
+  const { nodeId, clock } = handle.env;
   const instruction = is.decodeBody(moveInstruction, body);
   const deadline = new Deadline(clock, { signal }, timeoutMs);
   let hasCaughtUp = false;
   for (;;) {
-    await waitUntil(runtime, () => !runtime.status.isChanging, deadline.rest);
+    await handle.waitUntil(() => !handle.status.isChanging, deadline.rest);
     // Nothing is awaited from here until the change is posted. The core rejects it if another one comes first.
-    const { role, isChanging, membership: stored } = runtime.status;
+    const { role, isChanging, membership: stored } = handle.status;
     if (role !== 'leader' || isChanging || !leader.isVoter) {
       throw new NotLeaderError(nodeId, null, null, 'it cannot change the members of the group now');
     }
@@ -96,7 +95,7 @@ export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutM
       hasCaughtUp = true;
       continue;
     }
-    await runtime.group.changes.changeMembership(change, {}, deadline.rest);
+    await handle.changeMembership(change, deadline.rest);
   }
 };
 
@@ -115,15 +114,15 @@ function firstChange(membership: Membership, moveIndex: LogIndex, added: Replica
 
 /** Waits, for half of the remaining time, until a learner has the entries that the leader has now. */
 async function catchUp(
-  { runtime }: Replica,
+  { handle }: Replica,
   learner: NodeId,
   { signal, remainingMs }: Deadline,
 ): Promise<'caught-up' | 'pending' | 'stalled'> {
-  const { clock, config } = runtime.env;
-  const targetIndex = runtime.status.last.index;
+  const { clock, config } = handle.env;
+  const targetIndex = handle.status.last.index;
   const progress = (): 'caught-up' | 'pending' | 'stalled' => {
-    const peer = runtime.group.core.peers().get(learner);
-    if (peer === undefined) {
+    const peer = handle.progressOf(learner);
+    if (peer === null) {
       return 'pending';
     }
     if (peer.matchIndex >= targetIndex && !peer.isRecovering) {
@@ -131,8 +130,8 @@ async function catchUp(
     }
     return clock.nowMs() - peer.contactMs > config.electionTimeoutMaxMs ? 'stalled' : 'pending';
   };
-  const hasEnded = (): boolean => !runtime.group.core.isLeader || progress() !== 'pending';
-  await waitUntil(runtime, hasEnded, { signal, timeoutMs: Math.ceil(remainingMs / 2) });
+  const hasEnded = (): boolean => !handle.isLeader || progress() !== 'pending';
+  await handle.waitUntil(hasEnded, { signal, timeoutMs: Math.ceil(remainingMs / 2) });
   return progress();
 }
 

@@ -12,6 +12,7 @@ import {
   type MonitorDeps,
 } from './host-report.ts';
 import { mayView } from './listing.ts';
+import { hostMetrics } from './metrics.ts';
 import { NOTABLE_MAX, top } from './scan.ts';
 import type { GroupsStatus, HostStatus, NotableGroups } from './status.ts';
 import { type Findings, findUnhealthyGroups } from './unhealthy-groups.ts';
@@ -30,11 +31,10 @@ export class Monitor {
     this.reporter = new HostReporter(deps);
     this.#deps = deps;
     const { clock, config } = deps.node.env;
-    const { hooks } = deps.node;
-    hooks.groups = {
-      metrics: () => this.reporter.metrics(),
-      status: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
-    };
+    deps.node.extend({
+      metrics: hostMetrics(() => this.reporter.metrics()),
+      groupsStatus: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
+    });
   }
 
   /**
@@ -82,7 +82,6 @@ export class Monitor {
 
   /** Adds the host's report to `reports`, if it responds. */
   async #hostStatus(id: NodeId, reports: Map<NodeId, HostReport>, deadline: Deadline): Promise<HostStatus> {
-    const { status, addresses } = this.#deps.node;
     let error: string | null = null;
     try {
       reports.set(id, await this.#fetchReport(id, deadline));
@@ -90,10 +89,9 @@ export class Monitor {
       error = isError(cause) ? cause.message : String(cause);
     }
     const { hosts, replicaCounts } = this.#deps.catalogue.state;
-    const member = status.membership.membership.nodes.get(id);
     return {
       id,
-      address: member === undefined ? null : addresses.locate(id, member).addr,
+      address: this.#deps.node.addressOf(id),
       zone: hosts.get(id)?.zone ?? null,
       isReachable: error === null,
       error,

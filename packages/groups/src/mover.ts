@@ -12,7 +12,7 @@
 
 import { type LogIndex, type NodeId, TimeoutError } from 'zlayer-consensus';
 import { isError, sleep } from 'zlayer-consensus/internal';
-import { schema as is, type Runtime } from 'zlayer-consensus/internal/host';
+import { schema as is, type NodeHandle } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupRecord, MovePlan, MoveRecord } from './catalogue-state.ts';
 import { MOVE, type MoveInstruction, type MoveResult, moveInstruction, moveResult, WAKE } from './maintenance.ts';
@@ -21,7 +21,7 @@ import { type ClusterLayout, type HostView, planBalance, planRepair } from './pl
 import type { Router } from './router.ts';
 
 export interface MoverDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly catalogue: Catalogue;
   readonly router: Router;
 }
@@ -65,7 +65,7 @@ export class Mover {
     const { node, catalogue } = this.#deps;
     const { config } = node.env;
     for (const { id, isDown, hasSpace } of [...catalogue.state.hosts.values()]) {
-      const view = node.coordinator.view();
+      const view = node.view();
       if (view === null || view.isChanging) {
         return;
       }
@@ -86,7 +86,7 @@ export class Mover {
   async run(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { clock } = node.env;
-    if (!node.group.core.isLeader || !catalogue.isRegistered) {
+    if (!node.isLeader || !catalogue.isRegistered) {
       return;
     }
     this.#endPauses();
@@ -146,7 +146,7 @@ export class Mover {
         add(plan.to, 1);
       }
     }
-    const views = (node.coordinator.view()?.members ?? []).flatMap((member): HostView[] => {
+    const views = (node.view()?.members ?? []).flatMap((member): HostView[] => {
       const { id } = member;
       const record = hosts.get(id);
       if (record === undefined || !catalogue.isMember(id)) {
@@ -197,7 +197,7 @@ export class Mover {
     const { nodeId, clock, logger } = node.env;
     const ended = this.#move(record, plan)
       .catch((error: unknown) => {
-        if (node.stopped === null && node.group.core.isLeader && catalogue.state.groups.has(record.id)) {
+        if (node.stopped === null && node.isLeader && catalogue.state.groups.has(record.id)) {
           this.#pausedGroups.set(record.id, clock.nowMs() + this.#pauseMs);
           const reason = isError(error) ? error.message : String(error);
           logger.warn({ nodeId, error }, `failed to move a replica of ${labelOf(record)}, and will retry: ${reason}`);
@@ -222,7 +222,7 @@ export class Mover {
     try {
       await this.#complete(id);
     } catch (error) {
-      if (move?.isCancelled === false && this.#deps.node.group.core.isLeader) {
+      if (move?.isCancelled === false && this.#deps.node.isLeader) {
         await catalogue.write({ type: 'cancel-move', id, index: move.index });
         await this.#complete(id);
       }
@@ -235,7 +235,7 @@ export class Mover {
     const { node, catalogue } = this.#deps;
     const { clock } = node.env;
     const startedMs = clock.nowMs();
-    while (node.group.core.isLeader) {
+    while (node.isLeader) {
       const record = catalogue.state.groups.get(id);
       const move = catalogue.state.moves.get(id);
       if (record === undefined || move === undefined) {

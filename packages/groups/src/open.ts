@@ -1,7 +1,7 @@
 /** `host.open`: finds or creates a group, and lets its kind make a handle for this host's replica. */
 
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
-import { BOOLEAN, Deadline, type OptionRules } from 'zlayer-consensus/internal';
+import { BOOLEAN, Deadline, handleOf, type OptionRules } from 'zlayer-consensus/internal';
 import { CALL_OPTIONS } from 'zlayer-consensus/internal/host';
 import type { HostParts } from './host-parts.ts';
 import type { Kind, OpenableKind } from './kinds.ts';
@@ -24,7 +24,7 @@ export async function openGroup(
   given?: OpenableKind<unknown>['open'],
 ): Promise<unknown> {
   const { node, router, settings, checkName } = parts;
-  const { clock, config } = node.raft.runtime.env;
+  const { clock, config } = handleOf(node).env;
   checkName(name);
   const kind = settings.kinds[name.kind];
   const openHandle = given ?? (isOpenable(kind) ? kind.open.bind(kind) : null);

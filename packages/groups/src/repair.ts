@@ -12,9 +12,9 @@ import { compareLogIds, NO_LOG_ID } from 'zlayer-consensus/core';
 import { isError } from 'zlayer-consensus/internal';
 import {
   schema as is,
+  type NodeHandle,
   type ReplicaId,
   type Replicas,
-  type Runtime,
   type SharedLog,
 } from 'zlayer-consensus/internal/host';
 import { askHost } from './ask-host.ts';
@@ -26,7 +26,7 @@ import { labelOf } from './names.ts';
 import type { Router } from './router.ts';
 
 export interface RepairDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;

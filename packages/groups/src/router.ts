@@ -19,11 +19,11 @@ import {
   encodePeerRequest,
   fromRemoteFailure,
   schema as is,
+  type NodeHandle,
   type Replica,
   type ReplicaId,
   type Replicas,
   ROLES,
-  type Runtime,
   type Schema,
   type TimeLimit,
 } from 'zlayer-consensus/internal/host';
@@ -57,7 +57,7 @@ export interface GroupCall<T> {
 export type Maintenance = (leader: Replica, body: Uint8Array, limit: TimeLimit) => Promise<Uint8Array>;
 
 export interface RouterDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
   readonly maintenance: ReadonlyMap<string, Maintenance>;
@@ -157,7 +157,7 @@ export class Router {
     const local = (replica: Replica, limit: TimeLimit): Promise<Uint8Array> =>
       access === 'maintenance'
         ? this.#runMaintenance(replica, request, limit)
-        : replica.handle(request, identity, limit);
+        : replica.handleCall(request, identity, limit);
     try {
       return await this.#runHere({ access, local }, id, deadline);
     } catch (error) {

@@ -1,6 +1,6 @@
 /** Helpers for the scans over all groups from which a status is computed. */
 
-import type { Runtime } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/internal/host';
 import type { Timers } from 'zlayer-consensus/ports';
 
 /** The length of each list of groups in a status. */
@@ -16,13 +16,13 @@ const RESULT_MAX_AGE_MS = 10_000;
 export class CachedScan<T> {
   /** `null` before the first scan has ended, and after one has failed. */
   value: T | null = null;
-  readonly #node: Runtime;
+  readonly #node: NodeHandle;
   readonly #action: string;
   readonly #scan: () => Promise<T>;
   #running: Promise<void> | null = null;
   #endedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(node: Runtime, action: string, scan: () => Promise<T>) {
+  constructor(node: NodeHandle, action: string, scan: () => Promise<T>) {
     this.#node = node;
     this.#action = action;
     this.#scan = scan;

@@ -1,6 +1,7 @@
 /** Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. It wakes none. */
 
 import { ConsensusError } from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/internal';
 import type { ReplicaId, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Kinds } from './kinds.ts';
 import { type LocalReplicaDeps, replicaContext } from './local-replica.ts';
@@ -23,12 +24,12 @@ export class Scrub {
   constructor(deps: ScrubDeps) {
     this.#deps = deps;
     // An alert on the increase of a counter needs a sample from before the first failure.
-    deps.node.raft.runtime.env.observer.count('scrub.failed', 0);
+    handleOf(deps.node).env.observer.count('scrub.failed', 0);
   }
 
   /** Verifies the replicas that are due. One that throws is verified again in the next pass. */
   async run(): Promise<void> {
-    const { clock, observer } = this.#deps.node.raft.runtime.env;
+    const { clock, observer } = handleOf(this.#deps.node).env;
     const nowMs = clock.nowMs();
     if (this.#remaining.length === 0 && this.#dueMs <= nowMs) {
       this.#beginPass(nowMs);
@@ -53,7 +54,7 @@ export class Scrub {
     const groups = [...log.groups()];
     if (groups.length > 0) {
       // A host that restarts more often than a pass takes must not verify the same groups each time.
-      const start = Math.floor(node.raft.runtime.env.random.next() * groups.length);
+      const start = Math.floor(handleOf(node).env.random.next() * groups.length);
       this.#remaining = groups.slice(start).concat(groups.slice(0, start));
       this.#pauseMs = intervalMs / groups.length;
       this.#dueMs = nowMs;
@@ -63,7 +64,7 @@ export class Scrub {
   /** Has a corrupt replica replaced, and returns false for it. */
   async #verify(group: number): Promise<boolean> {
     const { node, log, catalogue } = this.#deps;
-    const { nodeId, logger } = node.raft.runtime.env;
+    const { nodeId, logger } = handleOf(node).env;
     const generation = Number(log.summary(group)?.instanceId);
     const problem = (await log.scrub(group))
       ? await this.#verifyFiles({ group, generation })

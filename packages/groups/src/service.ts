@@ -7,7 +7,7 @@ import {
   PayloadTooLargeError,
   ProtocolError,
 } from 'zlayer-consensus';
-import { type Caller, checkRole, Deadline, requestAccess } from 'zlayer-consensus/internal';
+import { type Caller, checkRole, Deadline, handleOf, requestAccess } from 'zlayer-consensus/internal';
 import {
   decodeReply,
   decodeRequest,
@@ -45,7 +45,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
     role: 'write',
     isForGroup: true,
     async run({ node, catalogue }, { requestBytes, ...name }, deadline) {
-      const { maxRequestBytes } = node.raft.runtime.env.config;
+      const { maxRequestBytes } = handleOf(node).env.config;
       // A client does not know the limit, and a write that exceeds it must not leave an empty group.
       if (Number.isSafeInteger(requestBytes) && requestBytes > maxRequestBytes) {
         throw new PayloadTooLargeError(requestBytes, maxRequestBytes);
@@ -121,7 +121,7 @@ export class HostService {
 
   constructor(parts: HostParts) {
     const { node } = parts;
-    const { clock } = node.raft.runtime.env;
+    const { clock } = handleOf(node).env;
     this.#parts = parts;
     node.onCall(
       async (argument, { caller, ...limit }) => {
@@ -145,7 +145,7 @@ export class HostService {
       return await this.#handleGroupRequest(request, caller, signal);
     }
     if (method === 'call') {
-      return await node.raft.runtime.server.handle(from, request, { signal, caller: withGroupInHook(caller) });
+      return await handleOf(node).handleCall(from, request, { signal, caller: withGroupInHook(caller) });
     }
     if (!PEER_METHODS.has(method)) {
       throw permissionDenied(caller.identity, method, 'this node is a host of groups; use a GroupClient');
@@ -198,10 +198,10 @@ export class HostService {
         name,
         id,
         access: method === 'propose' ? 'write' : accessOf(readOptions as object),
-        local: (replica, limit) => replica.handle(request, identity, limit),
+        local: (replica, limit) => replica.handleCall(request, identity, limit),
         remote: { identity, request: () => request, decode: (bytes) => bytes },
       },
-      new Deadline(node.raft.runtime.env.clock, { signal }, Math.max(1, timeoutMs)),
+      new Deadline(handleOf(node).env.clock, { signal }, Math.max(1, timeoutMs)),
     );
     // Each group has its own leader, so the client must not follow this one.
     return encodeReply(method, { ...decodeReply(method, response), leader: null });

@@ -7,6 +7,7 @@ import {
   abortable,
   COMMON_NODE_OPTIONS,
   checkOptions,
+  handleOf,
   type OptionRules,
   POSITIVE,
   required,
@@ -140,18 +141,19 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     return {
       stateMachine: Object.assign(stateMachine, { recoveryRequest }),
       attach: (node) => {
-        const { hooks } = node.raft.runtime;
-        // Deleting and moving groups frees up space. The placement of a new group checks the space.
-        hooks.ignoresDiskSpace = true;
-        hooks.intercept = (from, request, options) => {
-          if (!isHostMethod(request.method)) {
-            return null;
-          }
-          if (this.#service === null) {
-            throw new NotLeaderError(node.nodeId, null, null, 'it is still opening its groups');
-          }
-          return this.#service.handle(from, request, options);
-        };
+        handleOf(node).extend({
+          // Deleting and moving groups frees up space. The placement of a new group checks the space.
+          ignoresDiskSpace: true,
+          intercept: (from, request, options) => {
+            if (!isHostMethod(request.method)) {
+              return null;
+            }
+            if (this.#service === null) {
+              throw new NotLeaderError(node.nodeId, null, null, 'it is still opening its groups');
+            }
+            return this.#service.handle(from, request, options);
+          },
+        });
         return node;
       },
     };
@@ -162,7 +164,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     node: ConsensusNode<unknown, unknown>,
     openLog: (options: SharedLogOptions) => Promise<SharedLog>,
   ): Promise<Host<Of>> {
-    const { nodeId, config, clock, timers, random, logger, fail } = node.raft.runtime.env;
+    const { nodeId, config, clock, timers, random, logger, fail } = handleOf(node).env;
     let log: SharedLog | null = null;
     try {
       log = await openLog({
@@ -202,7 +204,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     const { catalogue, logLoss, node } = parts;
     const registering = catalogue.register(() => logLoss.check());
     // `STOPPED` means that the node is shutting down, which is not a failure.
-    registering.catch((error: unknown) => error instanceof StoppedError || node.raft.runtime.fail(error));
+    registering.catch((error: unknown) => error instanceof StoppedError || handleOf(node).env.fail(error));
     if (!catalogue.hasOwnRecord) {
       await registering;
     }

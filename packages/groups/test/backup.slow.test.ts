@@ -137,11 +137,11 @@ for (const event of ['builds a newer snapshot', 'crashes']) {
     const { hosts } = site;
     site.before = async (_operation, args) => {
       const leader = hosts.running.find(({ parts }) =>
-        [...parts.replicas.awake.values()].some(({ runtime }) => runtime.group.core.isLeader),
+        [...parts.replicas.awake.values()].some(({ handle }) => handle.isLeader),
       );
       if (Object(args).offset > 0 && hosts.running.length === 3 && leader !== undefined) {
         await leader.group('list', 'a').propose('later');
-        await [...leader.parts.replicas.awake.values()][0]?.runtime.snapshots.builder.build();
+        await [...leader.parts.replicas.awake.values()][0]?.node.raft.trigger().snapshot();
         if (event === 'crashes') {
           hosts.crash(leader.id);
         }
@@ -321,7 +321,7 @@ test('a timer of a restored group fires without a call, and its log continues ab
   await site.restore();
   await hosts.until(() => rung.length > 0, 'the timer');
   const [replica] = hosts.host(1).parts.replicas.awake.values();
-  assert.ok((replica?.runtime.appliedLogId.index ?? 0) > 1_000_000);
+  assert.ok((replica?.handle.appliedLogId.index ?? 0) > 1_000_000);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.deepEqual([rung, hosts.logLines], [['ring'], []]);
 });

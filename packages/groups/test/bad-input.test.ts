@@ -236,9 +236,9 @@ test('a host logs the stalled logs of many groups once, and then once in ten sec
   const hosts = await TestHosts.start({ kinds: { list }, hibernateAfterMs: 60_000 });
   const keys = Array.from({ length: 8 }, (_, key) => String(key));
   await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('list', key).propose('x'))));
-  for (const { runtime } of hosts.host(1).parts.replicas.awake.values()) {
-    runtime.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_STALLED', message: 'stalled' } });
-    runtime.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_DIVERGED', message: 'diverged' } });
+  for (const { handle } of hosts.host(1).parts.replicas.awake.values()) {
+    handle.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_STALLED', message: 'stalled' } });
+    handle.env.events.emit({ type: 'reason-stated', reason: { code: 'LOG_DIVERGED', message: 'diverged' } });
   }
   const countOf = (text: string): number => hosts.logLines.filter((line) => line.endsWith(text)).length;
   await hosts.advance(1000);

@@ -36,14 +36,14 @@ for (const delayMs of [500, 10_000]) {
     const group = hosts.host(1).group('list', 'a');
     await hosts.run(group.propose('x'));
     await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
-    const runtimes = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()].map((own) => own.runtime));
+    const handles = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()].map((own) => own.handle));
     for (const { parts } of hosts.running) {
       // A replica stores its wake time before it hibernates.
       parts.log.setWakeTime = () => sleep(parts.replicas.timers, delayMs);
     }
-    await hosts.until(() => runtimes.every(({ stopped }) => stopped !== null), 'the replicas to stop');
+    await hosts.until(() => handles.every(({ stopped }) => stopped !== null), 'the replicas to stop');
     assert.deepEqual(
-      runtimes.map(({ hasHibernated }) => hasHibernated),
+      handles.map(({ hasHibernated }) => hasHibernated),
       [true, true, true],
     );
     const startMs = hosts.nowMs;
@@ -131,7 +131,7 @@ test('a long log is compacted when its group hibernates', async () => {
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.equal(await hosts.run(group.propose('x')), 201);
   const [replica] = hosts.host(1).parts.replicas.awake.values();
-  assert.ok(replica !== undefined && replica.runtime.status.snapshot.index >= 200);
+  assert.ok(replica !== undefined && replica.handle.status.snapshot.index >= 200);
 });
 
 test('awake and hibernating groups keep their writes through the crash of one host, and then of all', async () => {
@@ -225,7 +225,7 @@ test('a snapshot that fails before hibernation is logged, and the group keeps it
   const group = hosts.host(1).group('list', 'a');
   await hosts.run(Promise.all(Array.from({ length: 100 }, () => group.propose('x'))));
   const [replica = assert.fail()] = hosts.host(1).parts.replicas.awake.values();
-  replica.runtime.stateMachine.snapshot = () => Promise.reject(new Error('a bug in snapshot'));
+  replica.node.raft.runtime.stateMachine.snapshot = () => Promise.reject(new Error('a bug in snapshot'));
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
   assert.match(hosts.logLines.join('\n'), /list\/"a": a snapshot could not be built.*a bug in snapshot/);
   assert.equal(await hosts.run(group.propose('x')), 101);

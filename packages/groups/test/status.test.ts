@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, mock, test } from 'node:test';
-import { sampleNode } from '../../consensus/src/features/operations/measured.ts';
 import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
 import type { GroupsStatus, Host } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -23,7 +22,7 @@ function sum(values: readonly (number | null | undefined)[]): number {
 }
 
 function scrape({ parts }: Host): string {
-  return prometheusText(sampleNode(parts.node.raft));
+  return prometheusText(parts.node.raft);
 }
 
 function metricOf(host: Host, name: string): number {

@@ -101,7 +101,7 @@ export class HostCluster implements Targets {
   /** Returns a host that leads a group or, if all groups hibernate, the catalogue. */
   leader(): UpHost | null {
     const leadsGroup = ({ host }: UpHost): boolean =>
-      [...host.parts.replicas.awake.values()].some(({ runtime }) => runtime.group.core.isLeader);
+      [...host.parts.replicas.awake.values()].some(({ handle }) => handle.isLeader);
     return this.#up.find(leadsGroup) ?? this.catalogueLeader();
   }
 

@@ -73,7 +73,8 @@ export class ReplicaOracles {
 
   /** Call it for every awake replica, and then call `checkLease` for each. */
   observe(host: NodeId, replica: Replica, isAlive: () => boolean): void {
-    const { group, generation, runtime } = replica;
+    const { group, generation } = replica;
+    const { runtime } = replica.node.raft;
     const ofGroup = this.#seen.get(group) ?? new Map<NodeId, Seen>();
     let seen = ofGroup.get(host);
     if (seen?.replica !== replica) {
@@ -108,7 +109,8 @@ export class ReplicaOracles {
    * While a leader has a lease, no replica may have hibernated in its term or a later one, and the replicas that could
    * vote for another leader must not be a majority.
    */
-  checkLease(host: NodeId, { group, runtime }: Replica): void {
+  checkLease(host: NodeId, { group, node }: Replica): void {
+    const { runtime } = node.raft;
     const { core } = runtime.group;
     if (!core.isLeader || core.leaseUntilMs() <= runtime.env.clock.nowMs()) {
       return;
@@ -128,8 +130,8 @@ export class ReplicaOracles {
   }
 
   #traceState(host: NodeId, seen: Seen): void {
-    const { group, generation, runtime, isSealed } = seen.replica;
-    const { role, term, last, committed, membership } = runtime.status;
+    const { group, generation, handle, isSealed } = seen.replica;
+    const { role, term, last, committed, membership } = handle.status;
     const voters = membership.membership.configs.map((config) => [...config].join(',')).join('+');
     const log = `last ${last.term}:${last.index} commit ${committed.index} voters ${voters}`;
     const text = `g${group}/${generation} ${role} term ${term} ${log}${isSealed ? ' sealed' : ''}`;
@@ -141,7 +143,8 @@ export class ReplicaOracles {
 }
 
 /** A replica that stopped without hibernating is judged after its next start, which reads its stored promise. */
-function mayVote({ replica: { runtime }, isAlive }: Seen): boolean {
+function mayVote({ replica, isAlive }: Seen): boolean {
+  const { runtime } = replica.node.raft;
   if (runtime.stopped !== null || !isAlive()) {
     return runtime.hasHibernated;
   }

@@ -15,7 +15,7 @@ export type LeaderPhase = 'leading' | 'pausing' | 'following';
 export interface LeaderJob {
   /** Called when the phase may have changed, and once per heartbeat interval. */
   update(phase: LeaderPhase): void;
-  /** A handover waits while this is true. The job must notify the node's waiters when it becomes false. */
+  /** A handover waits while this is true. The job must call `NodeHandle.notifyChange` when it becomes false. */
   readonly isBusy: boolean;
 }
 
@@ -58,9 +58,11 @@ export class LeaderWork {
     return this.#handovers > 0;
   }
 
-  add(job: LeaderJob): void {
+  /** Returns a function that removes the job. */
+  add(job: LeaderJob): () => void {
     this.#jobs.add(job);
     this.#followChange().catch(this.#env.fail);
+    return () => void this.#jobs.delete(job);
   }
 
   /** See `ConsensusNode.whileLeader`. */

@@ -2,14 +2,14 @@
 
 import type { Environment } from '../base/environment.ts';
 import type { ConsensusError } from '../base/errors.ts';
-import {
-  HEALTH_WARNINGS,
-  type HealthCode,
-  type HealthReason,
-  type NodeHealth,
-} from '../base/telemetry/health-reason.ts';
+import { HEALTH_WARNINGS, type HealthReason, type NodeHealth } from '../base/telemetry/health-reason.ts';
 import type { Group } from './group.ts';
 import { noClusterError } from './group.ts';
+
+export interface HealthDeps {
+  readonly group: Group;
+  readonly extensions: { readonly current: { readonly healthWarnings?: readonly string[] } };
+}
 
 /**
  * Components report a problem with `state` and clear it with `withdraw`; both emit an event. Reasons that follow from
@@ -17,16 +17,16 @@ import { noClusterError } from './group.ts';
  */
 export class Health {
   readonly #env: Environment;
-  readonly #group: Group;
-  readonly #stated = new Map<HealthCode, HealthReason>();
+  readonly #deps: HealthDeps;
+  readonly #stated = new Map<string, HealthReason>();
 
-  constructor(env: Environment, group: Group) {
+  constructor(env: Environment, deps: HealthDeps) {
     this.#env = env;
-    this.#group = group;
+    this.#deps = deps;
   }
 
   /** Reports a reason until `withdraw` is called. A different message replaces the previous one for the same code. */
-  state(code: HealthCode, message: string): void {
+  state(code: HealthReason['code'], message: string): void {
     if (this.#stated.get(code)?.message === message) {
       return;
     }
@@ -35,10 +35,15 @@ export class Health {
     this.#env.events.emit({ type: 'reason-stated', reason });
   }
 
-  withdraw(code: HealthCode): void {
+  withdraw(code: HealthReason['code']): void {
     if (this.#stated.delete(code)) {
       this.#env.events.emit({ type: 'reason-withdrawn', code });
     }
+  }
+
+  /** True if a reason with this code leaves the node ready. */
+  isWarning(code: string): boolean {
+    return HEALTH_WARNINGS.has(code) || this.#deps.extensions.current.healthWarnings?.includes(code) === true;
   }
 
   read(): NodeHealth {
@@ -46,13 +51,13 @@ export class Health {
     // Listed last, because a stated reason may explain why the node is behind.
     const behind = current === null && !this.#stated.has('CATCHING_UP') ? this.#notCaughtUp() : null;
     const reasons = [current, ...this.#stated.values(), behind].filter((reason) => reason !== null);
-    return { ready: reasons.every(({ code }) => HEALTH_WARNINGS.has(code)), reasons };
+    return { ready: reasons.every(({ code }) => this.isWarning(code)), reasons };
   }
 
   /** Returns the first reason that follows from the node's status. Each implies the later ones. */
   #current(): HealthReason | null {
     const { nodeId, stopSignal } = this.#env;
-    const group = this.#group;
+    const { group } = this.#deps;
     if (stopSignal.aborted) {
       const error: ConsensusError = stopSignal.reason;
       const isFatal = error.code === 'FATAL';
@@ -81,7 +86,7 @@ export class Health {
    */
   #notCaughtUp(): HealthReason | null {
     const { nodeId } = this.#env;
-    const group = this.#group;
+    const { group } = this.#deps;
     const { role, term, catchUpIndex } = group.status;
     const { applied } = group.applyQueue;
     const hasReached = role === 'leader' || (catchUpIndex !== null && applied.index >= catchUpIndex);
@@ -91,7 +96,7 @@ export class Health {
   /** A leader counts as live for `electionTimeoutMaxMs` after its last contact, which is when it would step down. */
   #leaderless(): HealthReason | null {
     const { nodeId, clock, config } = this.#env;
-    const group = this.#group;
+    const { group } = this.#deps;
     const { role, leaderId, electionResetMs } = group.status;
     const nowMs = clock.nowMs();
     const contactMs = role === 'leader' ? (group.core.quorumContactMs(nowMs) ?? nowMs) : electionResetMs;

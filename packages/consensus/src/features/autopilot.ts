@@ -4,9 +4,11 @@ import { BackgroundTask } from '../base/background-task.ts';
 import { ConfigError } from '../base/errors.ts';
 import { COUNT, checkOptions, type OptionRules } from '../base/validation.ts';
 import type { ClusterView, MemberView } from '../cluster/cluster-view.ts';
+import type { LeaderPhase } from '../cluster/leader-work.ts';
 import type { NodeId } from '../core/ids.ts';
 import { isVoter, type MembershipChange, voterIds } from '../core/membership/membership.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
+import { handleOf } from '../node/node-handle.ts';
 
 /** The options of `startAutopilot`. Use the same values on all nodes. */
 export interface AutopilotOptions {
@@ -37,8 +39,8 @@ export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: A
   if (!(voters >= 1)) {
     throw new ConfigError([{ field: 'autopilot.voters', value: voters, rule: 'must be at least 1' }]);
   }
-  const { coordinator, group, env } = node.raft.runtime;
-  const { nodeId, config, clock, logger, events, stopSignal } = env;
+  const handle = handleOf(node);
+  const { nodeId, config, clock, logger, events, stopSignal } = handle.env;
   let lastWarning: string | null = null;
   // A change usually fails because of another change or a new leader. The next attempt is planned from a new view.
   const task = new BackgroundTask(clock, (error) => {
@@ -49,18 +51,18 @@ export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: A
     lastWarning = message;
   });
   const execute = async ({ change, promoted, replaced, reason }: AutopilotPlan): Promise<void> => {
-    await group.changes.changeMembership(change, {}, { timeoutMs: config.proposeTimeoutMs });
+    await handle.changeMembership(change, { timeoutMs: config.proposeTimeoutMs });
     lastWarning = null;
     events.emit({ type: 'members-managed', promoted, replaced, reason });
   };
-  const policy = (view: ClusterView): void => {
-    const plan = planAutopilot(view, { voters, stableMs, replaceAfterMs });
+  const update = (phase: LeaderPhase): void => {
+    const view = phase === 'leading' ? handle.view() : null;
+    const plan = view && planAutopilot(view, { voters, stableMs, replaceAfterMs });
     if (plan !== null) {
       task.run(() => execute(plan), config.electionTimeoutMaxMs);
     }
   };
-  coordinator.policies.add(policy);
-  return () => void coordinator.policies.delete(policy);
+  return handle.extend({ leaderJob: { update, isBusy: false } });
 }
 
 export interface AutopilotPlan {

@@ -40,8 +40,8 @@ export class Proposer {
    * @throws SerializationError, PayloadTooLargeError or the errors of `timeLimit`
    */
   propose<T>(request: unknown, options: ProposeOptions, toResult: ResultMapper<T>): Promise<T> {
-    const { group, forwarder, codec } = this.#runtime;
-    return forwarder.tracing === null
+    const { group, extensions, codec } = this.#runtime;
+    return extensions.current.tracing === undefined
       ? group.proposals.addRequest(request, this.#limit(options), toResult, routeOf(options))
       : this.#send(codec.encodeRequest(request), options, toResult);
   }
@@ -105,11 +105,12 @@ export class Proposer {
     limit: TimeLimit,
     toResult: PayloadResultMapper<T>,
   ): Promise<T> {
-    const { group, forwarder } = this.#runtime;
+    const { group, extensions } = this.#runtime;
+    const { tracing } = extensions.current;
     const route = routeOf(options);
-    return forwarder.tracing === null
+    return tracing === undefined
       ? group.proposals.add(payload, limit, toResult, route)
-      : addTraced(forwarder.tracing, group.proposals, { payload, limit, toResult, route });
+      : addTraced(tracing, group.proposals, { payload, limit, toResult, route });
   }
 }
 

@@ -1,5 +1,5 @@
 /** Prometheus metrics under etcd's names: those of the alerts and the dashboard in etcd's `contrib/mixin`. */
-import { Histogram, histogramLines, labelText, measurementsOf } from 'zlayer-consensus/internal';
+import { Histogram, handleOf, histogramLines, labelText } from 'zlayer-consensus/internal';
 import type { Member } from '../member/member.ts';
 import type { Method } from '../rpc/grpc-server.ts';
 import { nameOfStatus } from '../rpc/status.ts';
@@ -38,7 +38,7 @@ export async function metricsText(member: Member, methods: readonly Method[]): P
 
 function serverMetrics(member: Member): readonly Metric[] {
   const { currentLeader, state, committed, lastApplied, pendingProposals } = member.metrics();
-  const leaderChanges = measurementsOf(member.node).counts.get('leader.changed') ?? 0;
+  const leaderChanges = handleOf(member.node).measurements.counts.get('leader.changed') ?? 0;
   const { newest, oldest } = member.state.revisions;
   const { user, system } = process.cpuUsage();
   return [
@@ -64,7 +64,7 @@ async function diskMetrics({ node, space }: Member): Promise<readonly Metric[]> 
   const { freeDiskBytes } = node.metrics();
   // Without a quota, the alerts for a database that runs full refer to the disk.
   const limitBytes = quotaBytes ?? (freeDiskBytes === null ? [] : fileBytes + freeDiskBytes);
-  const logDurations = measurementsOf(node).durations.get('persist.ms') ?? new Histogram();
+  const logDurations = handleOf(node).measurements.durations.get('persist.ms') ?? new Histogram();
   return [
     gauge('etcd_mvcc_db_total_size_in_bytes', fileBytes, 'The size of the database files in bytes.'),
     gauge('etcd_mvcc_db_total_size_in_use_in_bytes', space.usedBytes, 'The size of the pages in use in bytes.'),
@@ -75,7 +75,7 @@ async function diskMetrics({ node, space }: Member): Promise<readonly Metric[]> 
 }
 
 function peerMetrics(member: Member): readonly Metric[] {
-  const { counts, durations } = measurementsOf(member.node);
+  const { counts, durations } = handleOf(member.node).measurements;
   const ofPeers = (read: (nodeId: number) => Sample[1] | undefined, label = 'To'): readonly Sample[] =>
     member.members().flatMap(({ ID, node }): Sample[] => {
       const value = node === null ? undefined : read(node.id);

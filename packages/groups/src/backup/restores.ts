@@ -18,8 +18,8 @@ import {
   decodeReply,
   encodeRequest,
   fromRemoteFailure,
+  type NodeHandle,
   type Replicas,
-  type Runtime,
   type SharedLog,
 } from 'zlayer-consensus/internal/host';
 import type { Catalogue } from '../catalogue.ts';
@@ -32,7 +32,7 @@ import { type ArgumentsOf, type RestoreName, type ResultOf, TRANSFER_IDLE_MS } f
 import { Upload } from './upload.ts';
 
 export interface RestoresDeps {
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;

@@ -120,9 +120,8 @@ export class SnapshotSource {
 async function* partsOf(leader: Replica, limit: TimeLimit): Parts {
   await leader.node.ensureLinearizable(limit);
   leader.assertNotSealed();
-  const { random } = leader.runtime.env;
-  const { hooks } = leader.runtime;
-  const { applied, codecId, chunks, close } = await (hooks.copyState?.() ?? openStored(leader, limit));
+  const { random } = leader.handle.env;
+  const { applied, codecId, chunks, close } = await (leader.copyState?.() ?? openStored(leader, limit));
   const { lastApplied: lastLogId, lastTimeMs } = applied;
   let snapshot: SnapshotInfo = { id: random.uniqueId(), codecId, lastLogId, lastTimeMs, sizeBytes: 0, checksum: 0 };
   const toPart = (bytes: Uint8Array): ReadPart => {
@@ -146,11 +145,11 @@ async function* partsOf(leader: Replica, limit: TimeLimit): Parts {
 }
 
 /** Opens a stored snapshot of at least the applied state, and builds one if necessary. */
-async function openStored({ runtime }: Replica, { signal }: TimeLimit): Promise<StateCopy> {
-  const { index } = runtime.appliedLogId;
+async function openStored({ handle }: Replica, { signal }: TimeLimit): Promise<StateCopy> {
+  const { index } = handle.appliedLogId;
   for (let buildCount = 0; ; buildCount += 1) {
-    runtime.assertRunning();
-    const reader = await runtime.snapshotStore.latest();
+    handle.assertRunning();
+    const reader = await handle.openSnapshot();
     const isInPlace = reader?.snapshot.codecId.endsWith(IN_PLACE_FORMAT) === true;
     if (reader !== null && !isInPlace && reader.snapshot.meta.lastLogId.index >= index) {
       const { codecId, meta } = reader.snapshot;
@@ -162,9 +161,9 @@ async function openStored({ runtime }: Replica, { signal }: TimeLimit): Promise<
       const problem = isInPlace
         ? 'its snapshots do not contain its data'
         : "it cannot build one now; see the host's log";
-      throw new SnapshotError(`the replica on host ${runtime.env.nodeId} has no snapshot: ${problem}`);
+      throw new SnapshotError(`the replica on host ${handle.env.nodeId} has no snapshot: ${problem}`);
     }
-    await abortable(runtime.snapshots.builder.rebuild(), signal);
+    await abortable(handle.rebuildSnapshot(), signal);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Receives the snapshot from which this host creates the first replica of a restored group. */
 
 import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
-import { memberOf, type ReplicaSource, type Replicas, type Runtime } from 'zlayer-consensus/internal/host';
+import { memberOf, type NodeHandle, type ReplicaSource, type Replicas } from 'zlayer-consensus/internal/host';
 import type { GroupRecord } from '../catalogue-state.ts';
 import { PART_BYTES, type WritePart } from './protocol.ts';
 
@@ -9,7 +9,7 @@ type Writer = Parameters<ReplicaSource['fill']>[0];
 
 /** Passes parts, which arrive in separate calls, to one call of `Replicas.restore`. */
 export class Upload {
-  readonly #node: Runtime;
+  readonly #node: NodeHandle;
   readonly #replicas: Replicas;
   readonly #filled = Promise.withResolvers<void>();
   readonly #restored: Promise<void>;
@@ -18,7 +18,7 @@ export class Upload {
   #callCount = 0;
   #usedMs = 0;
 
-  constructor(node: Runtime, replicas: Replicas, { id, replicas: assigned }: GroupRecord, { snapshot }: WritePart) {
+  constructor(node: NodeHandle, replicas: Replicas, { id, replicas: assigned }: GroupRecord, { snapshot }: WritePart) {
     const opened = Promise.withResolvers<Writer>();
     const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
     const fill = (writer: Writer): Promise<void> => {

@@ -69,7 +69,7 @@ const handlers: { [Name in keyof Commands]: (command: Commands[Name][0]) => Prom
     return result;
   },
   async led() {
-    const leaders = [...replicas.awake.values()].filter(({ runtime }) => runtime.group.core.isLeader);
+    const leaders = [...replicas.awake.values()].filter(({ handle }) => handle.isLeader);
     return { led: leaders.map(({ group }) => Number(catalogue.state.groups.get(group)?.key)) };
   },
   async awake() {

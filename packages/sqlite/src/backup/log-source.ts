@@ -1,6 +1,6 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
 import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
-import { logOf } from 'zlayer-consensus/internal';
+import { handleOf, type NodeHandle } from 'zlayer-consensus/internal';
 import { decodeEnvelope } from '../replica/envelope.ts';
 import { nowMs } from '../system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';
@@ -34,13 +34,13 @@ export interface RemoteLogSource {
 }
 
 export class LogSource {
-  readonly #node: ConsensusNode<Uint8Array, unknown>;
+  readonly #node: NodeHandle;
   /** Null until the first report, and so on a node without continuous backup. */
   #completeAtMs: number | null = null;
   #isFailing = false;
 
   constructor(node: ConsensusNode<Uint8Array, unknown>) {
-    this.#node = node;
+    this.#node = handleOf(node);
   }
 
   /** Keeps growing while the application thread is blocked. 0 unless this node is the leader. */
@@ -48,12 +48,12 @@ export class LogSource {
     if (this.#completeAtMs === null) {
       return null;
     }
-    return this.#node.raft.runtime.group.core.isLeader ? Math.round(nowMs() - this.#completeAtMs) : 0;
+    return this.#node.isLeader ? Math.round(nowMs() - this.#completeAtMs) : 0;
   }
 
   /** Returns null until this node has applied everything that earlier leaders committed. */
   report({ lagMs, problem }: BackupStatus): Leadership | null {
-    const { appliedLogId, health, group, identity, stopped } = this.#node.raft.runtime;
+    const { appliedLogId, health, identity, isLeader, status, stopped } = this.#node;
     this.#completeAtMs = nowMs() - lagMs;
     if (problem === null) {
       health.withdraw('BACKUP_FAILS');
@@ -62,16 +62,16 @@ export class LogSource {
       health.state('BACKUP_FAILS', `the continuous backup fails, and is being retried: ${problem}`);
     }
     this.#isFailing = problem !== null;
-    const { isLeader, term } = group.core;
-    const { clusterId } = identity.local;
+    const { term } = status;
+    const { clusterId } = identity;
     const isCurrent = appliedLogId.term === term && stopped === null;
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
   }
 
   /** Reads the applied batches that follow a point. */
   async read(after: Point): Promise<LogRead> {
-    const { appliedLogId, group } = this.#node.raft.runtime;
-    if (!group.core.hasEntry(after)) {
+    const { appliedLogId } = this.#node;
+    if (!this.#node.hasEntry(after)) {
       return { type: 'unavailable' };
     }
     try {
@@ -85,23 +85,22 @@ export class LogSource {
   }
 
   async #readSegment(after: Point): Promise<LogRead> {
-    const { runtime } = this.#node.raft;
-    const log = logOf(runtime);
+    const node = this.#node;
     const batches: LoggedBatch[] = [];
     let [point, bytes] = [after, 0];
     for (let index = after.index + 1; bytes < SEGMENT_BYTES; ) {
-      const { requests, nextIndex } = await log.read(index, { timeoutMs: runtime.env.config.storageTimeoutMs });
-      for (const { logId, timeMs, payload } of requests) {
+      const { requests, nextIndex } = await node.readLog(index, { timeoutMs: node.env.config.storageTimeoutMs });
+      for (const { logId, timeMs, request } of requests) {
         // Safe: the state machine validates every request.
-        const { batch } = decodeEnvelope(runtime.codec.decodeRequest(payload) as Uint8Array);
+        const { batch } = decodeEnvelope(request as Uint8Array);
         if (batch.byteLength > 0) {
           batches.push({ index: logId.index, timeMs, batch });
         }
         point = { ...logId, timeMs };
-        bytes += payload.byteLength;
+        bytes += batch.byteLength;
       }
-      if (nextIndex > runtime.appliedLogId.index) {
-        point = { ...runtime.appliedLogId, timeMs: point.timeMs };
+      if (nextIndex > node.appliedLogId.index) {
+        point = { ...node.appliedLogId, timeMs: point.timeMs };
         return { type: 'segment', point, body: encodeBatches(batches), hasMore: false };
       }
       index = nextIndex;

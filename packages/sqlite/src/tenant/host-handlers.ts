@@ -1,5 +1,6 @@
 /** Runs a host on the consensus thread, and serves the calls of its proxy (host-proxy.ts). */
 import { type CallOptions, ConsensusError, StoppedError } from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/internal';
 import {
   type GroupName,
   type Host,
@@ -37,9 +38,9 @@ export interface RunRequest {
 export async function serveHost({ kindNames, ...options }: ThreadHostOptions, deps: HostThreadDeps): Promise<Host> {
   const kind = serveReplicas(options.id, deps);
   const host = await startHost({ ...options, kinds: Object.fromEntries(kindNames.map((name) => [name, kind])) });
-  const { runtime } = host.parts.node.raft;
-  runtime.assertRunning();
-  runtime.env.events.listen((event) => {
+  const handle = handleOf(host.parts.node);
+  handle.assertRunning();
+  handle.env.events.listen((event) => {
     void deps.call('emit', ['error' in event ? { ...event, error: serializeError(event.error) } : event]);
     if (event.type === 'stopped' && event.error !== null) {
       deps.onFatal();
@@ -142,15 +143,15 @@ function hostHandlers(host: Host, call: Call): Handlers {
  * before sending a result, so that a synchronous read after `await host.delete()` fails, for example.
  */
 function watchCatalogue(host: Host, onChange: () => void): () => void {
-  const { runtime } = host.parts.node.raft;
-  let reportedIndex = runtime.appliedLogId.index;
+  const handle = handleOf(host.parts.node);
+  let reportedIndex = handle.appliedLogId.index;
   const report = (): void => {
-    if (reportedIndex !== runtime.appliedLogId.index) {
-      reportedIndex = runtime.appliedLogId.index;
+    if (reportedIndex !== handle.appliedLogId.index) {
+      reportedIndex = handle.appliedLogId.index;
       onChange();
     }
   };
-  runtime.waiters.add(report);
+  handle.onChange(report);
   return report;
 }
 

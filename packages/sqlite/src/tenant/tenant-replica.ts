@@ -15,8 +15,8 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ConsensusError, type ConsensusNode, SnapshotError } from 'zlayer-consensus';
-import type { AppInstance } from 'zlayer-consensus/app';
-import { systemFileSystem, whenAborted } from 'zlayer-consensus/internal';
+import { handleOf, systemFileSystem, whenAborted } from 'zlayer-consensus/internal';
+import type { KindInstance } from 'zlayer-consensus/internal/host';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import type { LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
 import { FileMarkers } from '../copy/file-markers.ts';
@@ -59,9 +59,10 @@ export class TenantReplica extends InPlaceState {
     this.#handlers = handlers;
   }
 
-  get instance(): AppInstance<undefined, unknown> {
+  get instance(): KindInstance<undefined> {
     return {
       stateMachine: this,
+      copyState: () => this.#copy(),
       attach: (node) => {
         // Safe: the node runs this state machine.
         this.#attach(node as ConsensusNode<unknown, unknown> as ConsensusNode<Uint8Array, ApplyOutcome>);
@@ -83,20 +84,20 @@ export class TenantReplica extends InPlaceState {
   }
 
   #attach(node: ConsensusNode<Uint8Array, ApplyOutcome>): void {
-    const { fail } = node.raft.runtime.env;
-    const { hooks } = node.raft.runtime;
+    const handle = handleOf(node);
     this.#stopListening?.();
     // A request consists of raw pages, with which a caller could bypass every check of its SQL.
-    hooks.prepareRequest = () =>
-      Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`'));
-    hooks.copyState = () => this.#copy();
+    handle.extend({
+      prepareRequest: () =>
+        Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`')),
+    });
     const { handlers } = serveNode(node, { file: this.#file, stateMachine: this, retain: () => this.#local.retain() });
     const waitUntilFresh: Handlers[string] = async (...args) => {
       await handlers['waitUntilFresh']?.(...args);
       this.#local.assertNotSealed();
     };
     Object.assign(this.#handlers, handlers, { waitUntilFresh });
-    this.#call('attach', []).catch(fail);
+    this.#call('attach', []).catch(handle.env.fail);
   }
 
   /** Opens a snapshot with the pages of the file, for a backup. */

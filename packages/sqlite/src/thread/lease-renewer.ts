@@ -4,7 +4,7 @@
  * thread, see `blocksRenewals` in replica/transaction-queue.ts.
  */
 import { ConsensusError, type ConsensusNode, type Logger, type NodeId } from 'zlayer-consensus';
-import type { HealthCode } from 'zlayer-consensus/operations';
+import type { NodeHandle } from 'zlayer-consensus/internal';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import { RENEWAL_INTERVAL_MS } from '../replica/write-token.ts';
 import { after, nowMs } from '../system/pause.ts';
@@ -28,10 +28,7 @@ export interface LeaseContext {
   readonly nodeId: NodeId;
   readonly logger: Logger;
   /** The node's health, which also logs the problems that are reported to it. */
-  readonly health: {
-    state(code: HealthCode, message: string): void;
-    withdraw(code: HealthCode): void;
-  };
+  readonly health: NodeHandle['health'];
 }
 
 export class LeaseRenewer {

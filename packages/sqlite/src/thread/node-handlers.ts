@@ -14,7 +14,7 @@ import {
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { adaptLogger, releaseBuffer } from 'zlayer-consensus/internal';
+import { adaptLogger, handleOf, releaseBuffer } from 'zlayer-consensus/internal';
 import type { Point } from '../backup/format.ts';
 import { type BackupStatus, LogSource } from '../backup/log-source.ts';
 import { type CopyRequest, Donor, type DonorDeps, type Requester } from '../copy/donor.ts';
@@ -22,6 +22,7 @@ import { connectToDonors } from '../copy/donor-clients.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { LeaseRenewer } from './lease-renewer.ts';
+import { DATABASE_WARNINGS, databaseMetrics } from './monitoring.ts';
 import type { RemoteFile } from './remote-file.ts';
 import { type Handlers, serializeError } from './thread-rpc.ts';
 
@@ -42,9 +43,7 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
       stateMachine,
     });
     const { handlers, lease, backup } = serveNode(node, { file, stateMachine, onFatal });
-    const { registry } = node.raft.runtime;
-    registry.writeLeaseHeldMs = () => lease.heldMs;
-    registry.backupLagMs = () => backup.lagMs;
+    handleOf(node).extend({ metrics: databaseMetrics(lease, backup) });
     return handlers;
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
@@ -62,16 +61,17 @@ export function serveNode(
   node: ConsensusNode<Uint8Array, ApplyOutcome>,
   { file, stateMachine, retain, onFatal }: NodeParts,
 ): { readonly handlers: Handlers; readonly lease: LeaseRenewer; readonly backup: LogSource } {
-  const { runtime } = node.raft;
-  const donor = new Donor(file, { nodeId: node.nodeId, idleMs: runtime.env.config.snapshotTimeoutMs, retain });
+  const handle = handleOf(node);
+  handle.extend({ healthWarnings: DATABASE_WARNINGS });
+  const donor = new Donor(file, { nodeId: node.nodeId, idleMs: handle.env.config.snapshotTimeoutMs, retain });
   node.onCall((request: CopyRequest & Requester) => donor.handle(request), { roleOf: () => 'peer' });
-  const lease = new LeaseRenewer(node, { ...runtime.env, health: runtime.health });
+  const lease = new LeaseRenewer(node, { ...handle.env, health: handle.health });
   const backup = new LogSource(node);
   const onStop = (): void => {
     lease.stop();
     stateMachine.stop();
     donor.close();
-    if (runtime.stopped?.code === 'FATAL') {
+    if (handle.stopped?.code === 'FATAL') {
       onFatal?.();
     }
   };

@@ -103,7 +103,7 @@ test('a watch wakes its database and keeps it awake until it ends', async () => 
   await until(() => shops.isAwake(1, 'watched'), 'the watch to wake the replica');
   const replica = shops.host(1).parts.replicas.awake.get(shops.groupOf('watched'));
   await shops.outlastIdleTenant();
-  assert.equal(replica?.runtime.stopped, null);
+  assert.equal(replica?.handle.stopped, null);
   await insert(await shops.open(2, 'watched'), 'a');
   assert.deepEqual(await seen, [['item'], ['a']]);
   await changes.return();
@@ -115,7 +115,7 @@ test('a watch resumes when its replica is restarted', async () => {
   const changes = database.watch(['item']);
   await insert(database, 'a');
   await changes.next();
-  await shops.host(1).parts.replicas.awake.get(shops.groupOf('resumed'))?.runtime.shutdown();
+  await shops.host(1).parts.replicas.awake.get(shops.groupOf('resumed'))?.handle.stop();
   await insert(await shops.open(2, 'resumed'), 'b');
   while (textsOf(database).length < 2) {
     assert.equal((await changes.next()).done, false);

@@ -6,7 +6,7 @@ import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { RoleName } from '../../core/role/role.ts';
 import { callAll } from '../call-all.ts';
 import type { Identity } from '../ports/access.ts';
-import type { HealthCode, HealthReason } from './health-reason.ts';
+import type { HealthReason } from './health-reason.ts';
 
 /** An event of `events()`, discriminated by `type`. docs/operations/monitoring.md describes each. */
 export type NodeEvent =
@@ -75,7 +75,7 @@ export type NodeEvent =
     }
   /** `health()` has a new reason. Reasons implied by `role-changed`, `membership-changed` and `stopped` are omitted. */
   | { readonly type: 'reason-stated'; readonly reason: HealthReason }
-  | { readonly type: 'reason-withdrawn'; readonly code: HealthCode }
+  | { readonly type: 'reason-withdrawn'; readonly code: HealthReason['code'] }
   /** The subscriber read too slowly, and `lost` events were dropped. */
   | { readonly type: 'overflow'; readonly lost: number }
   | { readonly type: 'stopped'; readonly error: Error | null };

@@ -1,6 +1,6 @@
 /** The reasons that `health()` can report. */
 
-/** Every code, each explained in docs/operations/monitoring.md. */
+/** Every code of the library itself, each explained in docs/operations/monitoring.md. */
 export const HEALTH_CODES = [
   'STOPPED',
   'FATAL',
@@ -26,18 +26,16 @@ export const HEALTH_CODES = [
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
-  'LONG_WRITE_LEASE',
-  'BACKUP_FAILS',
 ] as const;
 
 /** Identifies a health reason. docs/operations/monitoring.md gives the remedy for each. */
 export type HealthCode = (typeof HEALTH_CODES)[number];
 
 /**
- * Reasons that need an operator's attention but leave the node ready. They tend to affect all nodes at once, and taking
- * all nodes out of service would make things worse.
+ * The codes in `HEALTH_CODES` that need an operator's attention but leave the node ready. They tend to affect all nodes
+ * at once, and taking all nodes out of service would make things worse.
  */
-export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
+export const HEALTH_WARNINGS: ReadonlySet<string> = new Set<HealthCode>([
   'STATE_REPAIRED',
   'STATES_DIFFER',
   'CHECKSUMS_FAIL',
@@ -47,14 +45,12 @@ export const HEALTH_WARNINGS: ReadonlySet<HealthCode> = new Set([
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
   'CERTIFICATE_EXPIRING',
-  'LONG_WRITE_LEASE',
-  'BACKUP_FAILS',
 ]);
 
 /** A reason why a node is not ready, or a warning. */
 export interface HealthReason {
-  /** Match on this; the message may change. */
-  readonly code: HealthCode;
+  /** Match on this; the message may change. Typed commands, SQLite and groups add codes of their own. */
+  readonly code: HealthCode | (string & {});
   /** What is wrong, with the numbers, and what to do. */
   readonly message: string;
 }

@@ -38,24 +38,6 @@ export interface EffectStatus {
   readonly dead: number;
 }
 
-/** The figures of a host of `zlayer-groups`. `metric-table.ts` describes them. */
-export interface GroupMetrics {
-  readonly groupCount: number;
-  /** `null` until they have been counted. */
-  readonly underReplicatedCount: number | null;
-  readonly moveCount: number;
-  readonly replicaCount: number;
-  readonly awakeCount: number;
-  readonly leaderCount: number;
-  readonly failedCount: number;
-  /** `null` until it has been measured. */
-  readonly bytes: number | null;
-  /** The fraction of `maxAwakeGroups` that is in use. */
-  readonly awakeShare: number;
-  /** The fraction of `maxUncommittedBytes` that the replicas use together. */
-  readonly uncommittedShare: number;
-}
-
 /** The status of a node at one moment: openraft's `RaftMetrics`, with additional fields. */
 export interface RaftMetrics {
   /** The reason why the node stopped, or `null` while it runs. */

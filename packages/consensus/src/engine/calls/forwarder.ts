@@ -9,7 +9,6 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../base/errors.ts';
-import type { Tracing } from '../../base/ports/telemetry.ts';
 import { isIdentityMismatch } from '../../base/retry.ts';
 import {
   callError,
@@ -41,8 +40,6 @@ interface LeaderCall {
 }
 
 export class Forwarder {
-  /** `null` unless `traceRequests` is active on this node. */
-  tracing: Tracing | null = null;
   readonly #env: Environment;
   readonly #deps: ForwarderDeps;
   readonly #inFlight = new Set<LeaderCall>();

@@ -12,6 +12,7 @@ import type { ReadOptions } from '../../node/reader.ts';
 import type { CommandCallOptions } from './calls.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { KeyedCall } from './idempotency.ts';
+import { appMetrics } from './metrics.ts';
 import { type OperatorApi, operatorApi } from './operator-api.ts';
 import type { Replica } from './replica.ts';
 import type { CommandRequest, SystemRequest } from './requests.ts';
@@ -33,18 +34,20 @@ const COMMAND_OPTIONS: OptionRules<CommandCallOptions> = { ...CALL_OPTIONS, idem
 const asResult: ResultMapper<unknown> = (_logId, response) => resultOf(response);
 
 export function attach(node: AnyNode, replica: Replica): OperatorApi & { commands: object; queries: object } {
-  const { runtime, registry, executor, store } = replica;
-  const { hooks } = runtime;
-  hooks.appStatus = () => replica.status();
-  hooks.prepareRequest = (request) => prepareForClient(node, replica, request);
-  hooks.query = (request, options) => {
-    const { query, input } = Object(request);
-    return runQuery(node, replica, { query, input }, options);
-  };
+  const { handle, registry, executor, store } = replica;
   const dispatcher = new Dispatcher(replica);
   executor.onChange = () => dispatcher.wake();
-  runtime.leaderWork.add(dispatcher);
-  const order = new CallOrder(runtime.env.timers);
+  handle.extend({
+    leaderJob: dispatcher,
+    appStatus: () => replica.status(),
+    metrics: appMetrics(() => replica.status()),
+    prepareRequest: (request) => prepareForClient(node, replica, request),
+    query: (request, options) => {
+      const { query, input } = Object(request);
+      return runQuery(node, replica, { query, input }, options);
+    },
+  });
+  const order = new CallOrder(handle.env.timers);
   const commands = [...registry.commands.keys()].map((name) => [name, callerOf(node, replica, order, name)]);
   const queries = [...registry.queries.keys()].map((query) => [
     query,

@@ -14,6 +14,7 @@ import {
 } from '../../base/validation.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import type { AppHost, AppInstance, NodeApp } from '../../node/node-app.ts';
+import { handleOf } from '../../node/node-handle.ts';
 import { attach } from './attach.ts';
 import type { AppCalls } from './calls.ts';
 import { Executor } from './executor.ts';
@@ -156,6 +157,6 @@ function instantiate(
   return {
     stateMachine: store.stateMachine,
     attach: (node) =>
-      Object.assign(node, attach(node, new Replica({ runtime: node.raft.runtime, registry, executor, store }))),
+      Object.assign(node, attach(node, new Replica({ handle: handleOf(node), registry, executor, store }))),
   };
 }

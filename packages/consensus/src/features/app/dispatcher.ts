@@ -33,12 +33,12 @@ export class Dispatcher implements LeaderJob {
     this.#isLeading = phase === 'leading';
     if (phase === 'following') {
       this.#effects.abort();
-    } else if (phase === 'pausing' && this.#replica.runtime.leaderWork.isHandingOver) {
+    } else if (phase === 'pausing' && this.#replica.handle.isHandingOver) {
       this.#effects.withdrawAttempts();
     }
     if (!this.#isLeading) {
       this.#sleepUntil(Number.NEGATIVE_INFINITY);
-    } else if (this.#dueMs <= this.#logTimeMs()) {
+    } else if (this.#dueMs <= this.#replica.handle.logTimeMs()) {
       // This node has begun to lead, or the log time has jumped ahead of the monotonic clock.
       this.wake();
     }
@@ -50,24 +50,24 @@ export class Dispatcher implements LeaderJob {
       return;
     }
     this.#isScheduled = true;
-    const { runtime } = this.#replica;
-    runtime.env.timers.scheduleImmediate(() => {
+    const { handle } = this.#replica;
+    handle.env.timers.scheduleImmediate(() => {
       this.#isScheduled = false;
       try {
         this.#poll();
       } catch (error) {
-        runtime.fail(error);
+        handle.env.fail(error);
       }
     });
   }
 
   #poll(): void {
     // `wake` is ignored until `update` reports the end of a pause, so that call must find a poll due.
-    if (!this.#isLeading || this.#replica.runtime.leaderWork.phase !== 'leading') {
+    if (!this.#isLeading || this.#replica.handle.leaderPhase !== 'leading') {
       this.#sleepUntil(Number.NEGATIVE_INFINITY);
       return;
     }
-    const nowMs = this.#logTimeMs();
+    const nowMs = this.#replica.handle.logTimeMs();
     this.#sleepUntil(Math.min(this.#timers.poll(nowMs), this.#effects.poll(nowMs)));
   }
 
@@ -76,15 +76,9 @@ export class Dispatcher implements LeaderJob {
     this.#timer?.cancel();
     this.#dueMs = dueMs;
     this.#timer = Number.isFinite(dueMs)
-      ? this.#replica.runtime.env.timers.setTimer(Math.max(0, dueMs - this.#logTimeMs()), () => this.wake())
+      ? this.#replica.handle.env.timers.setTimer(Math.max(0, dueMs - this.#replica.handle.logTimeMs()), () =>
+          this.wake(),
+        )
       : null;
-  }
-
-  /** Estimates the `timeMs` of an entry that is appended now. It errs on the early side, since the clocks are rounded. */
-  #logTimeMs(): number {
-    const { clock } = this.#replica.runtime.env;
-    const { group } = this.#replica.runtime;
-    const time = { nowMs: clock.nowMs(), wallMs: clock.wallMs() };
-    return Math.floor(time.wallMs + group.core.clockSkewMs(time)) - 1;
   }
 }

@@ -13,7 +13,6 @@ import { ConsensusError, PeerRefusedError, TimeoutError } from '../../base/error
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { fixedPause, isTransient, retry } from '../../base/retry.ts';
 import type { LogIndex } from '../../core/ids.ts';
-import { Proposer } from '../../node/proposer.ts';
 import type { AnyEffect } from './registry.ts';
 import type { Replica } from './replica.ts';
 import type { SystemRequest } from './requests.ts';
@@ -38,7 +37,6 @@ const UNFINISHED_MIN = 4;
 
 export class EffectRunner {
   readonly #replica: Replica;
-  readonly #proposer: Proposer;
   readonly #wake: () => void;
   /** By effect name and key. A job stays here until its outcome is applied, even if this node stops leading. */
   readonly #running: ReadonlyMap<string, Map<string, Job>>;
@@ -49,7 +47,6 @@ export class EffectRunner {
 
   constructor(replica: Replica, wake: () => void) {
     this.#replica = replica;
-    this.#proposer = new Proposer(replica.runtime);
     this.#wake = wake;
     this.#running = new Map([...replica.registry.effects.keys()].map((name) => [name, new Map()]));
   }
@@ -60,31 +57,31 @@ export class EffectRunner {
 
   /** Aborts the signals of the running effects, because this node no longer leads. */
   abort(): void {
-    const { runtime } = this.#replica;
+    const { handle } = this.#replica;
     this.#inheritedUpTo = null;
     for (const { controller } of this.#jobs()) {
-      controller.abort(runtime.stopped ?? runtime.group.notLeader());
+      controller.abort(handle.stopped ?? handle.notLeader());
     }
   }
 
   /** Call during a handover. The process may then end at any time, which says nothing about the running effects. */
   withdrawAttempts(): void {
     for (const job of this.#jobs()) {
-      this.#withdrawAttempt(job).catch((error: unknown) => this.#replica.runtime.fail(error));
+      this.#withdrawAttempt(job).catch((error: unknown) => this.#replica.handle.env.fail(error));
     }
   }
 
   /** Starts the effects that are due. Returns the time of the next retry, or `Infinity` if `wake` will be called first. */
   poll(nowMs: number): number {
-    const { runtime, store } = this.#replica;
+    const { handle, store } = this.#replica;
     const due: Job[] = [];
     const nextMs = store.readTables((tables) =>
       Math.min(...emittedEffects(tables).map((name) => this.#collect(tables, name, nowMs, due))),
     );
-    this.#inheritedUpTo ??= runtime.appliedLogId.index;
+    this.#inheritedUpTo ??= handle.appliedLogId.index;
     for (const job of this.#startable(due)) {
       this.#running.get(job.name)?.set(job.row.key, job);
-      this.#run(job).catch((error: unknown) => runtime.fail(error));
+      this.#run(job).catch((error: unknown) => handle.env.fail(error));
     }
     return nextMs;
   }
@@ -125,7 +122,7 @@ export class EffectRunner {
         }
         const row = running.has(key) ? undefined : tables.get(table, key);
         if (row !== undefined) {
-          const seenAt = this.#replica.runtime.appliedLogId.index;
+          const seenAt = this.#replica.handle.appliedLogId.index;
           due.push({ name, effect, row, controller: new AbortController(), seenAt, isRecorded: false });
           free -= 1;
         }
@@ -137,7 +134,7 @@ export class EffectRunner {
   #reportMissing(effect: string, count: number): void {
     if (count > 0 && !this.#missing.has(effect)) {
       this.#missing.add(effect);
-      this.#replica.runtime.env.events.emit({ type: 'effect-unhandled', effect });
+      this.#replica.handle.env.events.emit({ type: 'effect-unhandled', effect });
     }
   }
 
@@ -158,7 +155,7 @@ export class EffectRunner {
       }
     }
     this.#running.get(job.name)?.delete(row.key);
-    this.#replica.runtime.waiters.onChange();
+    this.#replica.handle.notifyChange();
     this.#wake();
   }
 
@@ -169,7 +166,7 @@ export class EffectRunner {
     const retryAfterMs = unfinished === 0 ? null : this.#backoffMs(job.effect, failures + unfinished - 1);
     const request = { system: 'attempt', effect: job.name, key, id, unfinished: unfinished + 1, retryAfterMs } as const;
     job.isRecorded = (await this.#record(request)) === true;
-    return job.isRecorded && !job.controller.signal.aborted && this.#replica.runtime.leaderWork.phase === 'leading';
+    return job.isRecorded && !job.controller.signal.aborted && this.#replica.handle.leaderPhase === 'leading';
   }
 
   async #withdrawAttempt(job: Job): Promise<void> {
@@ -182,7 +179,7 @@ export class EffectRunner {
 
   /** Resolves with `null` if the attempt failed after a leader change aborted it. That does not count as a failure. */
   async #attempt({ name, effect, row, controller }: Job): Promise<{ result: unknown } | { error: unknown } | null> {
-    const { timers, stopSignal } = this.#replica.runtime.env;
+    const { timers, stopSignal } = this.#replica.handle.env;
     const { timeoutMs = 30_000 } = effect;
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     let isTimedOut = false;
@@ -218,7 +215,7 @@ export class EffectRunner {
   }
 
   async #fail({ name, effect, row, seenAt }: Job, error: unknown, isDead: boolean): Promise<void> {
-    const { events, stopSignal } = this.#replica.runtime.env;
+    const { events, stopSignal } = this.#replica.handle.env;
     const { key, id, failures, unfinished } = row;
     stopSignal.throwIfAborted();
     events.emit({ type: 'effect-failed', effect: name, key, attempt: failures + unfinished + 1, isDead, error });
@@ -236,23 +233,23 @@ export class EffectRunner {
 
   #backoffMs({ backoffMs = 1000, maxBackoffMs = 300_000 }: AnyEffect, failures: number): number {
     const pauseMs = Math.min(maxBackoffMs, backoffMs * 2 ** failures);
-    return Math.ceil(pauseMs * (1 - this.#replica.runtime.env.random.next() / 2));
+    return Math.ceil(pauseMs * (1 - this.#replica.handle.env.random.next() / 2));
   }
 
   #activeNameOf(command: unknown): string | null {
-    const { registry, runtime } = this.#replica;
-    return registry.activeNameOf(command, runtime.stateMachine.version);
+    const { registry, handle } = this.#replica;
+    return registry.activeNameOf(command, handle.requestVersion);
   }
 
   /** Proposes a request until it is applied, through the next leader if necessary. Resolves with its response. */
   async #record(request: SystemRequest): Promise<unknown> {
-    const { clock, timers, config, stopSignal } = this.#replica.runtime.env;
+    const { clock, timers, config, stopSignal } = this.#replica.handle.env;
     const untilStopped = new Deadline(clock, { signal: stopSignal }, Number.POSITIVE_INFINITY);
     // The leader refuses a node that has been removed, which says nothing about the effect or its result.
     const shouldRetry = (error: unknown): boolean => isTransient(error) || error instanceof PeerRefusedError;
     try {
       return await retry(untilStopped, fixedPause(timers, config.heartbeatIntervalMs, shouldRetry), () =>
-        this.#proposer.propose(request, NO_OPTIONS, (_at, response) => response),
+        this.#replica.handle.propose(request, NO_OPTIONS, (_at, response) => response),
       );
     } catch (error) {
       // If `onResult` or `onDead` threw, the outcome is recorded, and every node has emitted `request-failed`.

@@ -3,28 +3,28 @@
 import { BusyError } from '../../base/errors.ts';
 import type { AppStatus } from '../../base/telemetry/metrics.ts';
 import type { LogIndex } from '../../core/ids.ts';
-import type { Runtime } from '../../node/runtime/runtime.ts';
+import type { NodeHandle } from '../../node/node-handle.ts';
 import type { Executor } from './executor.ts';
 import type { AnyCommand, Registry } from './registry.ts';
 import { type AppStore, effectTable, emittedEffects, firstRow, type ReadTables, TIMERS } from './tables.ts';
 
 export interface ReplicaDeps {
-  readonly runtime: Runtime;
+  readonly handle: NodeHandle;
   readonly registry: Registry;
   readonly executor: Executor;
   readonly store: AppStore<unknown>;
 }
 
 export class Replica {
-  readonly runtime: Runtime;
+  readonly handle: NodeHandle;
   readonly registry: Registry;
   readonly executor: Executor;
   readonly store: AppStore<unknown>;
   #status: AppStatus = { pendingTimers: 0, nextTimerMs: null, effects: [] };
   #statusIndex: LogIndex | null = null;
 
-  constructor({ runtime, registry, executor, store }: ReplicaDeps) {
-    this.runtime = runtime;
+  constructor({ handle, registry, executor, store }: ReplicaDeps) {
+    this.handle = handle;
     this.registry = registry;
     this.executor = executor;
     this.store = store;
@@ -32,13 +32,13 @@ export class Replica {
 
   /** Never throws. Once the node has stopped, returns the last status that was read. */
   status(): AppStatus {
-    const { runtime } = this;
-    if (runtime.stopped === null && runtime.appliedLogId.index !== this.#statusIndex) {
+    const { handle } = this;
+    if (handle.stopped === null && handle.appliedLogId.index !== this.#statusIndex) {
       try {
         this.#status = this.store.readTables((tables) => statusOf(tables, this.registry));
-        this.#statusIndex = runtime.appliedLogId.index;
+        this.#statusIndex = handle.appliedLogId.index;
       } catch (error) {
-        runtime.fail(error);
+        handle.env.fail(error);
       }
     }
     return this.#status;
@@ -51,10 +51,10 @@ export class Replica {
    * @throws BusyError
    */
   admit(name: string, { sinceVersion = 1 }: AnyCommand, isTimer = false): void {
-    this.runtime.assertRunning();
+    this.handle.assertRunning();
     const { maxEffects } = this.registry.limits;
     const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
-    if (sinceVersion > 1 && this.runtime.stateMachine.version < sinceVersion) {
+    if (sinceVersion > 1 && this.handle.requestVersion < sinceVersion) {
       throw new BusyError(
         'version',
         `the command '${name}' needs request version ${sinceVersion}; upgrade all members`,

@@ -7,7 +7,6 @@ import { types } from 'node:util';
 import { ConsensusError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import { isLeaderChange, sleep } from '../../base/retry.ts';
-import { Proposer } from '../../node/proposer.ts';
 import type { AnyCommand } from './registry.ts';
 import type { Replica } from './replica.ts';
 import type { NextTime, System } from './requests.ts';
@@ -20,14 +19,12 @@ const ON_LEADER = Object.freeze({ forward: false });
 
 export class TimerRunner {
   readonly #replica: Replica;
-  readonly #proposer: Proposer;
   readonly #wake: () => void;
   /** The keys of the timers with a request in flight. */
   readonly #firing = new Set<string>();
 
   constructor(replica: Replica, wake: () => void) {
     this.#replica = replica;
-    this.#proposer = new Proposer(replica.runtime);
     this.#wake = wake;
   }
 
@@ -36,7 +33,7 @@ export class TimerRunner {
     const due: TimerRow[] = [];
     const nextMs = this.#replica.store.readTables((tables) => this.#collect(tables, nowMs, due));
     for (const timer of due) {
-      this.#fire(timer, nowMs).catch((error: unknown) => this.#replica.runtime.fail(error));
+      this.#fire(timer, nowMs).catch((error: unknown) => this.#replica.handle.env.fail(error));
     }
     return nextMs;
   }
@@ -58,7 +55,7 @@ export class TimerRunner {
   }
 
   async #fire(timer: TimerRow, nowMs: number): Promise<void> {
-    const { timers, config, stopSignal } = this.#replica.runtime.env;
+    const { timers, config, stopSignal } = this.#replica.handle.env;
     this.#firing.add(timer.key);
     const pauseMs = await this.#propose(this.#requestFor(timer, nowMs));
     if (pauseMs > 0) {
@@ -70,10 +67,10 @@ export class TimerRunner {
 
   /** Resolves with the time to wait before the timer is tried again, if it is still due. */
   async #propose(request: System<'fire' | 'postpone'>): Promise<number> {
-    const { events, stopSignal } = this.#replica.runtime.env;
+    const { events, stopSignal } = this.#replica.handle.env;
     try {
       stopSignal.throwIfAborted();
-      return await this.#proposer.propose(request, ON_LEADER, (_at, early) => Number(early ?? 0));
+      return await this.#replica.handle.propose(request, ON_LEADER, (_at, early) => Number(early ?? 0));
     } catch (error) {
       stopSignal.throwIfAborted();
       // If the command threw, the timer has fired, and every node has emitted `request-failed`.
@@ -93,7 +90,7 @@ export class TimerRunner {
     try {
       return { system: 'fire', key, id, nextMs: this.#nextTime(timer, nowMs) };
     } catch (error) {
-      this.#replica.runtime.env.events.emit({ type: 'timer-delayed', key, error });
+      this.#replica.handle.env.events.emit({ type: 'timer-delayed', key, error });
       return { system: 'postpone', key, id, error: thrownOf(error).message };
     }
   }

@@ -4,12 +4,12 @@ import { Deadline, type TimeLimit } from '../../base/deadline.ts';
 import { BusyError, NotLeaderError } from '../../base/errors.ts';
 import type { Identity } from '../../base/ports/access.ts';
 import { clientId, type PeerRequest } from '../../base/ports/network.ts';
+import type { AppliedState, StateSnapshot } from '../../base/ports/state-machine.ts';
 import type { LogIndex, NodeId } from '../../core/ids.ts';
 import { type BasicNode, isVotingStore } from '../../core/membership/membership.ts';
-import { notLeaderError } from '../../engine/calls/rejection-error.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
-import { retryOnLeader, waitUntil } from '../../node/leadership.ts';
-import type { Runtime } from '../../node/runtime/runtime.ts';
+import type { AppInstance } from '../../node/node-app.ts';
+import type { ReplicaHandle } from '../../node/replica-handle.ts';
 import type { GroupId } from './shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 
@@ -24,12 +24,26 @@ export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
   return { addr: `host-${host}`, instanceId: String(generation), metadata: null };
 }
 
+/** A view of the whole state, in a format that the state machine's `restore` accepts. */
+export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
+  readonly applied: AppliedState;
+}
+
+/** The state machine of one replica. */
+export interface KindInstance<View = unknown> extends AppInstance<View, unknown> {
+  /** Opens the state for a backup. It is required if the snapshots hold only a log position (`IN_PLACE_FORMAT`). */
+  readonly copyState?: () => Promise<StateCopy>;
+}
+
 export class Replica implements ReplicaId {
   readonly group: GroupId;
   readonly generation: LogIndex;
   /** With the members that the kind of the group has added. */
   readonly node: ConsensusNode<unknown, unknown>;
-  readonly runtime: Runtime;
+  readonly handle: ReplicaHandle;
+  readonly copyState: KindInstance['copyState'];
+  /** The wake time that was last written to the shared log. */
+  wakeAtMs: number | null = null;
   /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
   lastUsedMs: number;
   /** When a leader last sent a message; `null` while the replica has neither received a message nor campaigned. */
@@ -41,13 +55,14 @@ export class Replica implements ReplicaId {
   #recentCalls = 0;
   #countedMs = 0;
 
-  constructor({ group, generation }: ReplicaId, node: ConsensusNode<unknown, unknown>) {
+  constructor({ group, generation }: ReplicaId, handle: ReplicaHandle, instance: KindInstance) {
     this.group = group;
     this.generation = generation;
-    this.node = node;
-    this.runtime = node.raft.runtime;
-    this.lastUsedMs = this.runtime.env.clock.nowMs();
-    this.runtime.hooks.checkProposal = () => this.assertNotSealed();
+    this.node = instance.attach(handle.node);
+    this.handle = handle;
+    this.copyState = instance.copyState;
+    this.lastUsedMs = this.handle.env.clock.nowMs();
+    handle.extend({ checkProposal: () => this.assertNotSealed() });
   }
 
   get isInUse(): boolean {
@@ -55,7 +70,7 @@ export class Replica implements ReplicaId {
   }
 
   get hasLeader(): boolean {
-    return this.runtime.group.core.leaderId !== null;
+    return this.handle.leaderId !== null;
   }
 
   /** True if only maintenance has used the replica since it woke, so that no further call is to be expected. */
@@ -65,18 +80,18 @@ export class Replica implements ReplicaId {
 
   /** The rate of the calls that have ended here, as an exponential moving average. */
   get callsPerSecond(): number {
-    return (1000 * this.#recentCallsAt(this.runtime.env.clock.nowMs())) / RATE_WINDOW_MS;
+    return (1000 * this.#recentCallsAt(this.handle.env.clock.nowMs())) / RATE_WINDOW_MS;
   }
 
   /** False while the replica is being added to its group, and once it knows that it was removed. */
   get isVoter(): boolean {
-    const { membership, nodeId } = this.runtime.status;
+    const { membership, nodeId } = this.handle.status;
     return isVotingStore(membership.membership, nodeId, String(this.generation));
   }
 
   /** True if the log contains the group's seal, which may not be committed yet. */
   get isSealed(): boolean {
-    for (const { metadata } of this.runtime.status.membership.membership.nodes.values()) {
+    for (const { metadata } of this.handle.status.membership.membership.nodes.values()) {
       if (metadata !== null && Object(metadata).isSealed === true) {
         return true;
       }
@@ -97,7 +112,7 @@ export class Replica implements ReplicaId {
   /** Delays the hibernation of the group. */
   onCall(isMaintenance = false): void {
     this.#use = isMaintenance && this.#use !== 'calls' ? 'maintenance' : 'calls';
-    this.lastUsedMs = this.runtime.env.clock.nowMs();
+    this.lastUsedMs = this.handle.env.clock.nowMs();
     this.#recentCalls = this.#recentCallsAt(this.lastUsedMs) + (isMaintenance ? 0 : 1);
     this.#countedMs = this.lastUsedMs;
   }
@@ -105,7 +120,7 @@ export class Replica implements ReplicaId {
   /** Starts an election at once if the group has just woken. Call it for every call that needs a leader. */
   campaign(): void {
     this.lastContactMs ??= this.lastUsedMs;
-    this.runtime.campaign();
+    this.handle.campaign();
   }
 
   /**
@@ -124,10 +139,10 @@ export class Replica implements ReplicaId {
    * @throws NotLeaderError
    */
   async waitForLeader({ signal, timeoutMs }: TimeLimit): Promise<void> {
-    const { runtime } = this;
-    const limit = { signal, timeoutMs: Math.min(timeoutMs, runtime.env.config.electionTimeoutMaxMs) };
-    if (!(await waitUntil(runtime, () => this.hasLeader, limit))) {
-      throw notLeaderError(runtime);
+    const { handle } = this;
+    const limit = { signal, timeoutMs: Math.min(timeoutMs, handle.env.config.electionTimeoutMaxMs) };
+    if (!(await handle.waitUntil(() => this.hasLeader, limit))) {
+      throw handle.notLeader();
     }
   }
 
@@ -137,8 +152,8 @@ export class Replica implements ReplicaId {
    */
   async requireLeader(limit: TimeLimit): Promise<void> {
     await this.waitForLeader(limit);
-    if (!this.runtime.group.core.isLeader) {
-      throw notLeaderError(this.runtime);
+    if (!this.handle.isLeader) {
+      throw this.handle.notLeader();
     }
   }
 
@@ -148,33 +163,28 @@ export class Replica implements ReplicaId {
    * @throws NotLeaderError, and the errors of a membership change
    */
   async seal(limit: TimeLimit): Promise<void> {
-    const { runtime } = this;
+    const { handle } = this;
     const deadline = this.#deadline(limit);
     await this.requireLeader(limit);
     // A new leader can change the membership only after it has committed an entry.
     await this.node.ensureLinearizable(deadline.rest);
-    const { nodes } = runtime.status.membership.membership;
+    const { nodes } = handle.status.membership.membership;
     const sealed = [...nodes].map(([id, node]): [NodeId, BasicNode] => [
       id,
       { ...node, metadata: { ...Object(node.metadata), isSealed: true } },
     ]);
-    await runtime.group.changes.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, {}, deadline.rest);
+    await handle.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, deadline.rest);
   }
 
   /** Handles the `propose` or `query` call of a client that the host has authorized, and returns the response. */
-  async handle(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
-    const { runtime } = this;
+  async handleCall(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
+    const { handle } = this;
     const deadline = this.#deadline(limit);
-    const options = { signal: limit.signal ?? runtime.env.stopSignal, caller: { identity, isAnonymous: false } };
+    const options = { signal: limit.signal ?? handle.env.stopSignal, caller: { identity, isAnonymous: false } };
     const attempt = (): Promise<Uint8Array> =>
-      runtime.server.handle(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
+      handle.handleCall(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
     if (request.method === 'propose') {
-      return await retryOnLeader(
-        runtime,
-        deadline,
-        attempt,
-        (error) => error instanceof NotLeaderError && this.isVoter,
-      );
+      return await handle.retryOnLeader(deadline, attempt, (error) => error instanceof NotLeaderError && this.isVoter);
     }
     const response = await attempt();
     this.assertNotSealed();
@@ -186,6 +196,6 @@ export class Replica implements ReplicaId {
   }
 
   #deadline({ signal, timeoutMs }: TimeLimit): Deadline {
-    return new Deadline(this.runtime.env.clock, { signal }, timeoutMs);
+    return new Deadline(this.handle.env.clock, { signal }, timeoutMs);
   }
 }

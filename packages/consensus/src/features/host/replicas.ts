@@ -13,18 +13,15 @@ import type { PeerRequest } from '../../base/ports/network.ts';
 import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import type { Logger, Observer } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
-import type { GroupMetrics } from '../../base/telemetry/metrics.ts';
 import { callPeer } from '../../codec/rpc/methods.ts';
 import { msgpackCodec } from '../../codec/value/msgpack-codec.ts';
 import { firstEntry } from '../../core/handler/change-membership.ts';
 import type { LogIndex, NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
-import type { HibernationHooks } from '../../engine/hibernation.ts';
-import { ConsensusNode } from '../../node/consensus-node.ts';
-import type { AppInstance } from '../../node/node-app.ts';
-import { Raft } from '../../node/raft.ts';
-import { replicaProfile, SharedResources } from '../../node/runtime/replica-profile.ts';
-import { Runtime } from '../../node/runtime/runtime.ts';
+import type { NodeHandle } from '../../node/node-handle.ts';
+import { startReplica } from '../../node/replica-handle.ts';
+import { SharedResources } from '../../node/runtime/replica-profile.ts';
+import type { KindInstance } from './replica.ts';
 import { memberOf, Replica } from './replica.ts';
 import { type ReplicaSource, writeRestoredReplica } from './restored-replica.ts';
 import type { GroupId, SharedLog } from './shared-log.ts';
@@ -42,7 +39,7 @@ export interface ReplicaSpec {
   /** The position of this host among the `replicaCount` hosts of the group, from 0. */
   readonly rank: number;
   readonly replicaCount: number;
-  instantiate(): AppInstance<unknown, unknown> | Promise<AppInstance<unknown, unknown>>;
+  instantiate(): KindInstance | Promise<KindInstance>;
 }
 
 /** Knows which replicas belong on this host. */
@@ -57,7 +54,7 @@ export interface ReplicaDirectory {
 
 export interface ReplicasDeps {
   /** The host's own node, whose identity, configuration, ports and connections the replicas share. */
-  readonly node: Runtime;
+  readonly node: NodeHandle;
   readonly log: SharedLog;
   readonly directory: ReplicaDirectory;
   readonly hibernateAfterMs: number;
@@ -129,7 +126,7 @@ export class Replicas {
       config,
       observer: forwardingTo(node.env.observer),
       turn: new SharedTurn(clock, timers),
-      hasDiskSpace: () => node.diskSpace.hasSpace,
+      hasDiskSpace: () => node.hasDiskSpace,
     });
     this.network = new SharedNetwork({
       clock,
@@ -158,7 +155,7 @@ export class Replicas {
   }
 
   /** How much of the limits that all replicas share is in use. */
-  get utilization(): Pick<GroupMetrics, 'awakeShare' | 'uncommittedShare'> {
+  get utilization(): { readonly awakeShare: number; readonly uncommittedShare: number } {
     return {
       awakeShare: (this.#awake.size + this.#starting.size) / this.#deps.maxAwakeGroups,
       uncommittedShare: this.shared.proposalBudget.usedBytes / this.#config.maxUncommittedBytes,
@@ -256,7 +253,7 @@ export class Replicas {
         throw this.#absentError();
       }
       await writeRestoredReplica(this.#storageOf(id, spec), node.env, source);
-      await (await this.#start(id, spec)).runtime.shutdown();
+      await (await this.#start(id, spec)).handle.stop();
       await log.setWakeTime(id.group, WAKE_AT_ONCE);
       this.#wakeTimes.set(id.group, WAKE_AT_ONCE);
     });
@@ -265,7 +262,7 @@ export class Replicas {
   /** Stops the group's replica, and calls `run` before it can start again. */
   whileStopped(group: GroupId, run?: () => void): Promise<void> {
     return this.#exclusive(group, async () => {
-      await this.#awake.get(group)?.runtime.shutdown();
+      await this.#awake.get(group)?.handle.stop();
       run?.();
     });
   }
@@ -301,7 +298,9 @@ export class Replicas {
     const isGraceful = this.#deps.node.stopped === null;
     this.#idleTimer?.cancel();
     this.#stopping.abort(new StoppedError(this.#deps.node.env.nodeId));
-    await Promise.all([...this.#awake.values()].map(({ node, runtime }) => (isGraceful ? node : runtime).shutdown()));
+    await Promise.all(
+      [...this.#awake.values()].map(({ node, handle }) => (isGraceful ? node.shutdown() : handle.stop())),
+    );
     while (this.#busy.size > 0) {
       await Promise.all(this.#busy.values());
     }
@@ -313,7 +312,7 @@ export class Replicas {
       if (isFromLeader || replica.lastContactMs === null) {
         replica.lastContactMs = this.#deps.node.env.clock.nowMs();
       }
-      replica.runtime.inbound.receive(from, message, reply);
+      replica.handle.inbound.receive(from, message, reply);
     };
     const awake = this.get(to);
     if (awake !== null) {
@@ -336,7 +335,7 @@ export class Replicas {
     if (request.method !== 'report') {
       replica.onCall();
     }
-    return await replica.runtime.inbound.request(from, request, { signal });
+    return await replica.handle.inbound.request(from, request, { signal });
   }
 
   #begin(id: ReplicaId, isForPeer: boolean): Promise<Replica> {
@@ -378,9 +377,9 @@ export class Replicas {
       throw this.#onFailure(id.group, spec, error);
     }
     if (this.#closing !== null) {
-      await replica.runtime.shutdown();
+      await replica.handle.stop();
     }
-    replica.runtime.assertRunning();
+    replica.handle.assertRunning();
     this.#watch(replica, spec);
     return replica;
   }
@@ -398,68 +397,67 @@ export class Replicas {
     const { node } = this.#deps;
     const { nodeId, clock, random, logger } = node.env;
     const { group, generation } = id;
-    const { stateMachine, attach } = await spec.instantiate();
+    const instance = await spec.instantiate();
     const { logStore, snapshotStore } = this.#storageOf(id, spec);
-    const hibernation: HibernationHooks = {};
-    const runtime = await Runtime.start(
-      {
-        nodeId,
-        address: memberOf(nodeId, generation).addr,
-        config: this.#config,
-        logStore,
-        snapshotStore,
-        stateMachine,
-        codec: this.codec,
-        network: this.network.view(group),
-        clock,
-        timers: this.timers,
-        random: rankedRandom(random, spec),
-        logger: withLabel(logger, spec.label),
-        onStartProgress: () => undefined,
-      },
-      replicaProfile(this.shared, this.#config, hibernation),
-    );
+    const handle = await startReplica(this.shared, {
+      nodeId,
+      address: memberOf(nodeId, generation).addr,
+      config: this.#config,
+      logStore,
+      snapshotStore,
+      stateMachine: instance.stateMachine,
+      codec: this.codec,
+      network: this.network.view(group),
+      clock,
+      timers: this.timers,
+      random: rankedRandom(random, spec),
+      logger: withLabel(logger, spec.label),
+      canHibernate: () => this.get(id)?.isInUse === false,
+      beforeHibernate: () => this.#beforeHibernate(id),
+    });
     try {
-      const replica = new Replica(id, attach(new ConsensusNode(new Raft(runtime))));
-      this.#addHibernationHooks(replica, logStore, hibernation);
+      const replica = new Replica(id, handle, instance);
+      if (handle.appStatus() !== null) {
+        this.#resetWakeTimeOnAppend(replica, logStore);
+      }
       return replica;
     } catch (error) {
-      await runtime.shutdown();
+      await handle.stop();
       throw error;
     }
   }
 
-  #addHibernationHooks(replica: Replica, logStore: LogStore, hibernation: HibernationHooks): void {
+  /** The journal keeps the order of writes, so no entry is durable without the new wake time, even if all hosts crash. */
+  #resetWakeTimeOnAppend(replica: Replica, logStore: LogStore): void {
     const { log } = this.#deps;
-    const { runtime, group } = replica;
-    const { fail } = runtime.env;
-    const { hooks } = runtime;
-    let wakeAtMs = log.summary(group)?.wakeAtMs ?? null;
-    if (hooks.appStatus !== undefined) {
-      // The journal keeps the order of writes, so no entry is durable without this record, even if all hosts crash.
-      const append = logStore.append.bind(logStore);
-      logStore.append = (entries) => {
-        if (wakeAtMs !== WAKE_AT_ONCE) {
-          wakeAtMs = WAKE_AT_ONCE;
-          log.setWakeTime(group, wakeAtMs).catch(fail);
-        }
-        return append(entries);
-      };
-    }
-    hibernation.canHibernate = () => !replica.isInUse;
-    hibernation.beforeHibernate = async () => {
-      const { last, snapshot } = runtime.status;
-      wakeAtMs = wakeTimeOf(runtime);
-      const storing = log.setWakeTime(group, wakeAtMs);
-      const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
-      // The builder reports a failure through `onFailed`. Without a snapshot, the next wake only takes longer.
-      await Promise.all([storing, isLong && runtime.snapshots.builder.buildWithBackoff().catch(() => undefined)]);
+    const append = logStore.append.bind(logStore);
+    replica.wakeAtMs = log.summary(replica.group)?.wakeAtMs ?? null;
+    logStore.append = (entries) => {
+      if (replica.wakeAtMs !== WAKE_AT_ONCE) {
+        replica.wakeAtMs = WAKE_AT_ONCE;
+        log.setWakeTime(replica.group, WAKE_AT_ONCE).catch(replica.handle.env.fail);
+      }
+      return append(entries);
     };
   }
 
+  async #beforeHibernate(id: ReplicaId): Promise<void> {
+    const replica = this.get(id);
+    if (replica === null) {
+      throw this.#absentError();
+    }
+    const { handle } = replica;
+    const { last, snapshot } = handle.status;
+    replica.wakeAtMs = wakeTimeOf(handle);
+    const storing = this.#deps.log.setWakeTime(id.group, replica.wakeAtMs);
+    const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
+    // A failure is reported as an event. Without a snapshot, the next wake only takes longer.
+    await Promise.all([storing, isLong && handle.buildSnapshot().catch(() => undefined)]);
+  }
+
   #watch(replica: Replica, spec: ReplicaSpec): void {
-    const { group, runtime } = replica;
-    const { clock, config, events } = runtime.env;
+    const { group, handle } = replica;
+    const { clock, config, events } = handle.env;
     this.#awake.set(group, replica);
     this.#deps.node.env.observer.count('replica.woken', 1);
     this.#failures.delete(group);
@@ -470,13 +468,13 @@ export class Replicas {
         return;
       }
       this.#awake.delete(group);
-      void this.#exclusive(group, () => runtime.shutdown());
+      void this.#exclusive(group, () => handle.stop());
       this.#deps.onStopped(group);
       if (event.error !== null) {
         this.#onFailure(group, spec, event.error);
       }
       // A replica that did not hibernate has no leader or has failed, so starting it again at once would not help.
-      const earliestMs = runtime.hasHibernated ? 0 : clock.wallMs() + gracePeriodMs(config);
+      const earliestMs = handle.hasHibernated ? 0 : clock.wallMs() + gracePeriodMs(config);
       const wakeAtMs = this.#deps.log.summary(group)?.wakeAtMs ?? null;
       this.#wakeTimes.set(group, wakeAtMs === null ? null : Math.max(wakeAtMs, earliestMs));
     });
@@ -495,7 +493,7 @@ export class Replicas {
 
   async #erase(group: GroupId): Promise<void> {
     const { log, directory } = this.#deps;
-    await this.#awake.get(group)?.runtime.shutdown();
+    await this.#awake.get(group)?.handle.stop();
     // The record goes last, so that an interrupted erasure is repeated.
     await directory.eraseState(group);
     await log.erase(group);
@@ -521,15 +519,15 @@ export class Replicas {
     const nowMs = clock.nowMs();
     const idleMs = this.#awake.size >= CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
     const quietMs = Math.min(idleMs, config.electionTimeoutMinMs / 2);
-    for (const { runtime, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } of this.#awake.values()) {
+    for (const { handle, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } of this.#awake.values()) {
       // A replica that is stopped before its hibernation ends keeps its promise not to vote, which delays the next wake.
-      if (isInUse || runtime.group.core.isHibernating) {
+      if (isInUse || handle.isHibernating) {
         continue;
       }
-      if (runtime.group.core.isLeader) {
+      if (handle.isLeader) {
         const isIdle = nowMs - lastUsedMs >= (isOnlyMaintained ? quietMs : idleMs);
-        if (isIdle && (wakeTimeOf(runtime) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs) {
-          runtime.hibernate();
+        if (isIdle && (wakeTimeOf(handle) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs) {
+          handle.hibernate();
         }
         continue;
       }
@@ -538,8 +536,8 @@ export class Replicas {
         lastContactMs === null
           ? nowMs - lastUsedMs >= quietMs
           : nowMs - Math.max(lastUsedMs, lastContactMs) >= gracePeriodMs(config);
-      if (isAbandoned && runtime.isIdle) {
-        void runtime.shutdown();
+      if (isAbandoned && handle.isIdle) {
+        void handle.stop();
       }
     }
   }
@@ -567,8 +565,8 @@ export class Replicas {
 }
 
 /** Returns the time of the group's next timer, or `WAKE_AT_ONCE` while it has effects to run. */
-function wakeTimeOf({ hooks }: Runtime): number | null {
-  const status = hooks.appStatus?.();
+function wakeTimeOf(handle: NodeHandle): number | null {
+  const status = handle.appStatus();
   const hasEffects = status?.effects.some(({ pending, failing }) => pending + failing > 0) === true;
   return hasEffects ? WAKE_AT_ONCE : (status?.nextTimerMs ?? null);
 }

@@ -1,7 +1,8 @@
 /** Reports when a node's certificate expires, as a metric and as a health warning. */
 
 import type { Validity } from '../../adapters/network/http/tls.ts';
-import type { Runtime } from '../../node/runtime/runtime.ts';
+import { type MetricSpec, one } from '../../base/telemetry/metric-spec.ts';
+import type { NodeHandle } from '../../node/node-handle.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -10,15 +11,33 @@ const WARNING_MS = 14 * DAY_MS;
 /** Tools renew a certificate when a third of its lifetime is left, so a short-lived one must be well past that. */
 const WARNING_SHARE = 0.1;
 
-export function reportExpiry({ env, health, registry }: Runtime, validity: Validity | null): void {
-  const leftMs = validity === null ? null : validity.toMs - env.clock.wallMs();
-  registry.certificateDays = leftMs === null ? null : leftMs / DAY_MS;
-  if (validity === null || leftMs === null) {
-    health.withdraw('CERTIFICATE_EXPIRING');
-  } else if (leftMs < Math.min(WARNING_MS, WARNING_SHARE * (validity.toMs - validity.fromMs))) {
+/** @param daysLeft - Returns `null` if the node has no certificate. */
+export function certificateMetric(daysLeft: () => number | null): MetricSpec {
+  return {
+    name: 'certificate.remaining_days',
+    type: 'gauge',
+    unit: '{day}',
+    description: "The days until the node's TLS certificate or its authority expires.",
+    read: () => one(daysLeft()),
+  };
+}
+
+/** Adds the metric to the node. Returns a function that updates the health warning; call it periodically. */
+export function watchExpiry(node: NodeHandle, tls: { readonly validity: Validity | null }): () => void {
+  const { env, health } = node;
+  const daysLeft = (): number | null => tls.validity && (tls.validity.toMs - env.clock.wallMs()) / DAY_MS;
+  node.extend({ metrics: [certificateMetric(daysLeft)] });
+  return () => {
+    const { validity } = tls;
+    if (validity === null || validity.toMs - env.clock.wallMs() >= warningMsOf(validity)) {
+      health.withdraw('CERTIFICATE_EXPIRING');
+      return;
+    }
     const time = new Date(validity.toMs).toISOString();
     health.state('CERTIFICATE_EXPIRING', `the TLS certificate or its authority is valid only until ${time}: renew it`);
-  } else {
-    health.withdraw('CERTIFICATE_EXPIRING');
-  }
+  };
+}
+
+function warningMsOf({ fromMs, toMs }: Validity): number {
+  return Math.min(WARNING_MS, WARNING_SHARE * (toMs - fromMs));
 }

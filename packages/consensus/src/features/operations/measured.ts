@@ -1,9 +1,26 @@
 /** Reads the current values of a node's metrics. */
+
+import { HEALTH_CODES } from '../../base/telemetry/health-reason.ts';
 import type { Histogram } from '../../base/telemetry/histogram.ts';
+import type { MeasuredSpec, Reading } from '../../base/telemetry/metric-spec.ts';
 import type { Raft } from '../../node/raft.ts';
-import type { MeasuredSpec, MetricSpec, NodeSample, Reading } from './metric-table.ts';
+import { METRICS, type NodeMetric, type NodeSample } from './metric-table.ts';
 
 export type Attributes = Readonly<Record<string, string>>;
+
+/** Returns the library's metrics, and those of the node's extensions. */
+export function metricsOf<Request, Response>(raft: Raft<Request, Response>): readonly NodeMetric[] {
+  const metrics = new Map<string, NodeMetric>();
+  for (const metric of [...METRICS, ...(raft.runtime.extensions.current.metrics ?? [])]) {
+    const earlier = metrics.get(metric.name);
+    if (earlier?.type === 'gauge' && metric.type === 'gauge') {
+      metrics.set(metric.name, { ...earlier, read: (sample) => [...earlier.read(sample), ...metric.read(sample)] });
+    } else {
+      metrics.set(metric.name, metric);
+    }
+  }
+  return [...metrics.values()];
+}
 
 /** Samples the node without I/O. Also works on a stopped node. */
 export function sampleNode<Request, Response>(raft: Raft<Request, Response>): NodeSample {
@@ -13,14 +30,14 @@ export function sampleNode<Request, Response>(raft: Raft<Request, Response>): No
     config: raft.config(),
     registry: raft.runtime.registry,
     view: raft.runtime.coordinator.view(),
-    groups: raft.runtime.hooks.groups?.metrics() ?? null,
+    healthCodes: [...HEALTH_CODES, ...(raft.runtime.extensions.current.healthWarnings ?? [])],
   };
 }
 
 /** Returns the labels of one value. Cluster and node distinguish several nodes in one process. */
 export function attributesOf(
   { metrics, config }: NodeSample,
-  { attribute }: MetricSpec,
+  { attribute }: NodeMetric,
   of: string | null,
 ): Attributes {
   const common = { cluster: config.clusterName, node: String(metrics.id) };
@@ -28,7 +45,7 @@ export function attributesOf(
 }
 
 /** Returns the values of a gauge or counter. */
-export function readingsOf(spec: MetricSpec, sample: NodeSample): readonly Reading[] {
+export function readingsOf(spec: NodeMetric, sample: NodeSample): readonly Reading[] {
   return spec.type === 'gauge' ? spec.read(sample) : measuredOf(spec, sample.registry.counts);
 }
 
@@ -57,11 +74,4 @@ function measuredOf<T>(spec: MeasuredSpec, values: ReadonlyMap<string, T>): read
     const of = attributeIn(spec, name);
     return of === undefined ? [] : [[of, value] as const];
   });
-}
-
-/** Returns the counters and histograms that a node has accumulated, by the names that its observer receives. */
-export function measurementsOf(node: {
-  readonly raft: Raft<unknown, unknown>;
-}): Pick<NodeSample['registry'], 'counts' | 'durations'> {
-  return node.raft.runtime.registry;
 }

@@ -1,11 +1,15 @@
-/**
- * The definition of every metric: its OpenTelemetry name and the source of its value. The Prometheus names are derived
- * from these. docs/reference/metrics.md lists the same metrics, with their alerts.
- */
+/** The metrics of every node. Extensions add their own. docs/reference/metrics.md lists all of them, with their alerts. */
 
 import type { ConsensusConfig } from '../../base/config.ts';
-import { HEALTH_CODES, type NodeHealth } from '../../base/telemetry/health-reason.ts';
-import type { GroupMetrics, RaftMetrics } from '../../base/telemetry/metrics.ts';
+import type { NodeHealth } from '../../base/telemetry/health-reason.ts';
+import {
+  type GaugeSpec,
+  type MeasuredSpec,
+  type MetricSpec,
+  one,
+  type Reading,
+} from '../../base/telemetry/metric-spec.ts';
+import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import type { ClusterView } from '../../cluster/cluster-view.ts';
 import { faultTolerance } from '../../cluster/policies.ts';
 import type { MetricsRegistry } from '../../node/telemetry/metrics-registry.ts';
@@ -18,40 +22,13 @@ export interface NodeSample {
   readonly registry: MetricsRegistry;
   /** `null` on a node that is not the leader. */
   readonly view: ClusterView | null;
-  /** `null` unless the node belongs to a host of `zlayer-groups`. @internal */
-  readonly groups: GroupMetrics | null;
+  /** The library's codes, and those of the node's extensions. */
+  readonly healthCodes: readonly string[];
 }
 
-/** A label value, such as a peer id, and the metric's value for it. The label is `null` if the metric has none. */
-export type Reading = readonly [of: string | null, value: number];
-
-interface CommonSpec {
-  /** The name without the prefix `zlayer.consensus.`. */
-  readonly name: string;
-  /** The unit in OpenTelemetry's notation. A word in braces only names what is counted. */
-  readonly unit: 's' | 'By' | '1' | '' | `{${string}}`;
-  readonly description: string;
-  /** The name of the metric's own label, if it has one. */
-  readonly attribute?: string;
-}
-
-/** A metric that is read at each scrape. */
-export interface GaugeSpec extends CommonSpec {
-  readonly type: 'gauge';
-  readonly read: (sample: NodeSample) => readonly Reading[];
-}
-
-/** A metric that the node accumulates. `measured` is the name that the observer receives; `*` is the label value. */
-export interface MeasuredSpec extends CommonSpec {
-  readonly type: 'counter' | 'histogram';
-  readonly measured: string;
-}
-
-export type MetricSpec = GaugeSpec | MeasuredSpec;
+export type NodeMetric = MetricSpec<NodeSample>;
 
 const ROLES = ['leader', 'follower', 'candidate', 'pre-candidate', 'learner', 'shutdown'] as const;
-
-const one = (value: number | null): readonly Reading[] => (value === null ? [] : [[null, value]]);
 
 function ofPeers({ metrics }: NodeSample, read: (peer: PeerReplication) => number): readonly Reading[] {
   return [...(metrics.replication ?? [])].map(([peer, replication]) => [String(peer), read(replication)]);
@@ -59,7 +36,7 @@ function ofPeers({ metrics }: NodeSample, read: (peer: PeerReplication) => numbe
 
 type PeerReplication = NonNullable<RaftMetrics['replication']> extends ReadonlyMap<number, infer Peer> ? Peer : never;
 
-const GAUGES: readonly GaugeSpec[] = [
+const GAUGES: readonly GaugeSpec<NodeSample>[] = [
   {
     name: 'role',
     type: 'gauge',
@@ -88,32 +65,8 @@ const GAUGES: readonly GaugeSpec[] = [
     unit: '',
     description: '1 if health() reports this reason, otherwise 0.',
     attribute: 'code',
-    read: ({ health }) => HEALTH_CODES.map((code) => [code, Number(health.reasons.some((each) => each.code === code))]),
-  },
-  {
-    name: 'certificate.remaining_days',
-    type: 'gauge',
-    unit: '{day}',
-    description: "The days until the node's TLS certificate or its authority expires.",
-    read: ({ registry }) => one(registry.certificateDays),
-  },
-  {
-    name: 'write_lease.held',
-    type: 'gauge',
-    unit: 's',
-    description: 'How long a transaction of this node has held the write lease. Replicated SQLite only.',
-    read: ({ registry: { writeLeaseHeldMs } }) => one(writeLeaseHeldMs && writeLeaseHeldMs() / 1000),
-  },
-  {
-    name: 'backup.lag',
-    type: 'gauge',
-    unit: 's',
-    description:
-      'On the leader, how long ago the continuous backup last had every transaction. Replicated SQLite only.',
-    read: ({ registry }) => {
-      const lagMs = registry.backupLagMs?.() ?? null;
-      return one(lagMs && lagMs / 1000);
-    },
+    read: ({ health, healthCodes }) =>
+      healthCodes.map((code) => [code, Number(health.reasons.some((each) => each.code === code))]),
   },
   {
     name: 'log.index',
@@ -174,15 +127,9 @@ const GAUGES: readonly GaugeSpec[] = [
     unit: '1',
     description: 'The size of a queue as a fraction of its limit; at 1, calls fail with BUSY.',
     attribute: 'queue',
-    read: ({ metrics, config, groups }) => [
+    read: ({ metrics, config }) => [
       ['requests', metrics.uncommittedBytes / config.maxUncommittedBytes],
       ['reads', metrics.pendingReads / config.maxPendingReads],
-      ...(groups === null
-        ? []
-        : ([
-            ['group-requests', groups.uncommittedShare],
-            ['awake-groups', groups.awakeShare],
-          ] as const)),
     ],
   },
   {
@@ -199,68 +146,6 @@ const GAUGES: readonly GaugeSpec[] = [
     description: 'The size of the log and the snapshots on disk.',
     read: ({ metrics }) => one(metrics.usedDiskBytes),
   },
-  {
-    name: 'timers.pending',
-    type: 'gauge',
-    unit: '{timer}',
-    description: 'The pending timers of the application.',
-    read: ({ metrics }) => one(metrics.app?.pendingTimers ?? null),
-  },
-  {
-    name: 'effects.pending',
-    type: 'gauge',
-    unit: '{effect}',
-    description: 'The effects that are waiting or running, and have not failed.',
-    attribute: 'effect',
-    read: ({ metrics }) => metrics.app?.effects.map(({ name, pending }) => [name, pending]) ?? [],
-  },
-  {
-    name: 'effects.failing',
-    type: 'gauge',
-    unit: '{effect}',
-    description: 'The effects that have failed and will be retried.',
-    attribute: 'effect',
-    read: ({ metrics }) => metrics.app?.effects.map(({ name, failing }) => [name, failing]) ?? [],
-  },
-  {
-    name: 'effects.dead',
-    type: 'gauge',
-    unit: '{effect}',
-    description: 'The effects that have used up their attempts.',
-    attribute: 'effect',
-    read: ({ metrics }) => metrics.app?.effects.map(({ name, dead }) => [name, dead]) ?? [],
-  },
-];
-
-function hostGauge(name: string, unit: GaugeSpec['unit'], field: keyof GroupMetrics, description: string): GaugeSpec {
-  const read: GaugeSpec['read'] = ({ groups }) => one(groups?.[field] ?? null);
-  return { name, type: 'gauge', unit, description: `${description} Hosts only.`, read };
-}
-
-const HOST_GAUGES: readonly GaugeSpec[] = [
-  hostGauge('groups', '{group}', 'groupCount', 'The number of groups in the cluster.'),
-  hostGauge(
-    'groups.under_replicated',
-    '{group}',
-    'underReplicatedCount',
-    'The groups in the cluster that lack a working, up-to-date replica, counted after the previous scrape.',
-  ),
-  hostGauge('groups.moving', '{group}', 'moveCount', 'The groups in the cluster of which a replica is being moved.'),
-  hostGauge('replicas', '{replica}', 'replicaCount', 'The replicas that are assigned to this host.'),
-  hostGauge('replicas.awake', '{replica}', 'awakeCount', 'The replicas on this host that are awake.'),
-  hostGauge('replicas.leading', '{replica}', 'leaderCount', 'The replicas on this host that lead their group.'),
-  hostGauge(
-    'replicas.failed',
-    '{replica}',
-    'failedCount',
-    'The replicas on this host that have stopped with an error, or could not start.',
-  ),
-  hostGauge(
-    'replicas.size',
-    'By',
-    'bytes',
-    'The size of the replicas on this host, measured after the previous scrape.',
-  ),
 ];
 
 const COUNTERS: readonly MeasuredSpec[] = [
@@ -341,27 +226,6 @@ const COUNTERS: readonly MeasuredSpec[] = [
     attribute: 'change',
     measured: 'http.stream.*',
   },
-  {
-    name: 'replica.wakes',
-    type: 'counter',
-    unit: '{wake}',
-    description: 'How often a replica on this host was started. Hosts only.',
-    measured: 'replica.woken',
-  },
-  {
-    name: 'scrub.successes',
-    type: 'counter',
-    unit: '{replica}',
-    description: 'The replicas on this host in which the scrub found no problem. Hosts only.',
-    measured: 'scrub.passed',
-  },
-  {
-    name: 'scrub.failures',
-    type: 'counter',
-    unit: '{replica}',
-    description: 'The replicas on this host that the scrub found corrupt, or failed to read. Hosts only.',
-    measured: 'scrub.failed',
-  },
 ];
 
 const HISTOGRAMS: readonly MeasuredSpec[] = [
@@ -403,6 +267,6 @@ const HISTOGRAMS: readonly MeasuredSpec[] = [
   },
 ];
 
-export const METRICS: readonly MetricSpec[] = Object.freeze([...GAUGES, ...HOST_GAUGES, ...COUNTERS, ...HISTOGRAMS]);
+export const METRICS: readonly NodeMetric[] = Object.freeze([...GAUGES, ...COUNTERS, ...HISTOGRAMS]);
 
 export const METRIC_PREFIX = 'zlayer.consensus.';

@@ -2,8 +2,8 @@
 
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
-import { type Attributes, attributeIn, attributesOf, readingsOf, sampleNode } from './measured.ts';
-import { METRIC_PREFIX, METRICS, type MetricSpec, type NodeSample } from './metric-table.ts';
+import { type Attributes, attributeIn, attributesOf, metricsOf, readingsOf, sampleNode } from './measured.ts';
+import { METRIC_PREFIX, type NodeMetric, type NodeSample } from './metric-table.ts';
 
 interface InstrumentOptions {
   readonly description: string;
@@ -41,8 +41,9 @@ export function reportMetrics<Instrument>(
   { raft }: ConsensusNode<unknown, unknown>,
   meter: OpenTelemetryMeter<Instrument>,
 ): () => void {
-  const instruments = new Map<MetricSpec, Instrument>();
-  for (const spec of METRICS) {
+  const metrics = metricsOf(raft);
+  const instruments = new Map<NodeMetric, Instrument>();
+  for (const spec of metrics) {
     if (spec.type !== 'histogram') {
       const make = spec.type === 'gauge' ? 'createObservableGauge' : 'createObservableCounter';
       instruments.set(spec, meter[make](METRIC_PREFIX + spec.name, { description: spec.description, unit: spec.unit }));
@@ -58,7 +59,7 @@ export function reportMetrics<Instrument>(
   };
   const observed = [...instruments.values()];
   meter.addBatchObservableCallback(onCollect, observed);
-  const stopRecording = recordDurations(sampleNode(raft), meter);
+  const stopRecording = recordDurations(metrics, sampleNode(raft), meter);
   return () => {
     stopRecording();
     meter.removeBatchObservableCallback(onCollect, observed);
@@ -66,8 +67,12 @@ export function reportMetrics<Instrument>(
 }
 
 /** OpenTelemetry has no observable histograms, so each value is recorded when it is measured. */
-function recordDurations<Instrument>(sample: NodeSample, meter: OpenTelemetryMeter<Instrument>): () => void {
-  const histograms = METRICS.flatMap((spec) => {
+function recordDurations<Instrument>(
+  metrics: readonly NodeMetric[],
+  sample: NodeSample,
+  meter: OpenTelemetryMeter<Instrument>,
+): () => void {
+  const histograms = metrics.flatMap((spec) => {
     if (spec.type !== 'histogram') {
       return [];
     }

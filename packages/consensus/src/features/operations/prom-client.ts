@@ -1,8 +1,8 @@
 /** Adds metrics to a registry of prom-client. The application passes it in, so the library does not depend on it. */
 
 import type { ConsensusNode } from '../../node/consensus-node.ts';
-import { sampleNode } from './measured.ts';
-import { METRICS, type MetricSpec } from './metric-table.ts';
+import { metricsOf, sampleNode } from './measured.ts';
+import type { NodeMetric } from './metric-table.ts';
 import { prometheusName, seriesOf } from './prometheus-text.ts';
 
 /** The methods of prom-client's `Registry` that `registerMetrics` uses. */
@@ -30,23 +30,23 @@ export interface PromClientRegistry {
  */
 export function registerMetrics(node: ConsensusNode<unknown, unknown>, registry: PromClientRegistry): () => void {
   const key = `${node.raft.config().clusterName}/${node.nodeId}`;
-  const metrics = METRICS.map((spec) => {
+  const metrics = metricsOf(node.raft).map((spec) => {
     const name = prometheusName(spec);
     const metric = registry.getSingleMetric(name) ?? new RegisteredMetric(spec);
     if (!(metric instanceof RegisteredMetric)) {
       throw new TypeError(`the registry already has a different metric named ${name}`);
     }
-    return { name, metric };
+    return { name, metric, spec };
   });
-  for (const { name, metric } of metrics) {
-    metric.nodes.set(key, node);
+  for (const { name, metric, spec } of metrics) {
+    metric.nodes.set(key, { node, spec });
     if (registry.getSingleMetric(name) !== metric) {
       registry.registerMetric(metric);
     }
   }
   return () => {
     for (const { name, metric } of metrics) {
-      if (metric.nodes.get(key) === node) {
+      if (metric.nodes.get(key)?.node === node) {
         metric.nodes.delete(key);
       }
       if (metric.nodes.size === 0 && registry.getSingleMetric(name) === metric) {
@@ -61,23 +61,21 @@ class RegisteredMetric {
   /** Not readonly: a registry in the OpenMetrics format removes the suffix `_total`. */
   name: string;
   readonly help: string;
-  readonly type: MetricSpec['type'];
+  readonly type: NodeMetric['type'];
   /** Tells an `AggregatorRegistry` not to add up values. Their labels already distinguish the nodes. */
   readonly aggregator = 'first';
-  readonly nodes = new Map<string, ConsensusNode<unknown, unknown>>();
-  readonly #spec: MetricSpec;
+  readonly nodes = new Map<string, { readonly node: ConsensusNode<unknown, unknown>; readonly spec: NodeMetric }>();
 
-  constructor(spec: MetricSpec) {
+  constructor(spec: NodeMetric) {
     this.name = prometheusName(spec);
     this.help = spec.description;
     this.type = spec.type;
-    this.#spec = spec;
   }
 
   async get(): Promise<object> {
     const { name, help, type, aggregator } = this;
     const values = [...this.nodes.values()]
-      .flatMap(({ raft }) => seriesOf(this.#spec, sampleNode(raft)))
+      .flatMap(({ node, spec }) => seriesOf(spec, sampleNode(node.raft)))
       .map(({ suffix, labels, value }) => ({ labels, value, ...(suffix !== '' && { metricName: name + suffix }) }));
     return { name, help, type, aggregator, values };
   }

@@ -1,7 +1,8 @@
 /** The metrics of a node in the text format of Prometheus, version 0.0.4. */
 import { BUCKET_ENDS_MS, type Histogram } from '../../base/telemetry/histogram.ts';
-import { type Attributes, attributesOf, histogramsOf, readingsOf } from './measured.ts';
-import { METRIC_PREFIX, METRICS, type MetricSpec, type NodeSample } from './metric-table.ts';
+import type { Raft } from '../../node/raft.ts';
+import { type Attributes, attributesOf, histogramsOf, metricsOf, readingsOf, sampleNode } from './measured.ts';
+import { METRIC_PREFIX, type NodeMetric, type NodeSample } from './metric-table.ts';
 
 export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
@@ -9,7 +10,7 @@ export const PROMETHEUS_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 const UNIT_SUFFIXES: Readonly<Record<string, string>> = { s: '_seconds', By: '_bytes' };
 
 /** The name that an OpenTelemetry collector gives the metric for Prometheus. */
-export function prometheusName({ name, type, unit }: MetricSpec): string {
+export function prometheusName({ name, type, unit }: NodeMetric): string {
   const ratio = unit === '1' && type === 'gauge' ? '_ratio' : '';
   const total = type === 'counter' ? '_total' : '';
   return `${(METRIC_PREFIX + name).replaceAll('.', '_')}${UNIT_SUFFIXES[unit] ?? ratio}${total}`;
@@ -22,8 +23,9 @@ interface Series {
   readonly value: number;
 }
 
-export function prometheusText(sample: NodeSample): string {
-  const lines = METRICS.flatMap((spec) => {
+export function prometheusText(raft: Raft<unknown, unknown>): string {
+  const sample = sampleNode(raft);
+  const lines = metricsOf(raft).flatMap((spec) => {
     const name = prometheusName(spec);
     const description = [`# HELP ${name} ${spec.description}`, `# TYPE ${name} ${spec.type}`];
     return [...description, ...seriesOf(spec, sample).map((series) => seriesLine(name, series))];
@@ -31,7 +33,7 @@ export function prometheusText(sample: NodeSample): string {
   return `${lines.join('\n')}\n`;
 }
 
-export function seriesOf(spec: MetricSpec, sample: NodeSample): Series[] {
+export function seriesOf(spec: NodeMetric, sample: NodeSample): Series[] {
   return spec.type === 'histogram'
     ? histogramsOf(spec, sample).flatMap(([of, histogram]) =>
         histogramSeries(attributesOf(sample, spec, of), histogram),

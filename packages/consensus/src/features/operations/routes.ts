@@ -10,7 +10,6 @@ import { toRemoteFailure } from '../../codec/rpc/remote-error.ts';
 import * as is from '../../codec/rpc/schema.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import { clusterStatus } from '../../node/telemetry/cluster-status.ts';
-import { sampleNode } from './measured.ts';
 import { PROMETHEUS_TYPE, prometheusText } from './prometheus-text.ts';
 import { streamStatus } from './status-stream.ts';
 
@@ -39,10 +38,7 @@ const ACTION_BYTES_MAX = 4096;
 const JSON_TYPE = 'application/json';
 
 export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
-  [
-    '/metrics',
-    readRoute(({ node, response }) => respond(response, 200, PROMETHEUS_TYPE, prometheusText(sampleNode(node.raft)))),
-  ],
+  ['/metrics', readRoute(({ node, response }) => respond(response, 200, PROMETHEUS_TYPE, prometheusText(node.raft)))],
   [
     '/status',
     readRoute(({ node, response }) => respond(response, 200, JSON_TYPE, JSON.stringify(clusterStatus(node.raft)))),
@@ -71,11 +67,11 @@ function readRoute(run: Route['run']): Route {
 }
 
 async function serveGroups({ node, caller, response }: OperationsCall): Promise<void> {
-  const { groups } = node.raft.runtime.hooks;
-  if (groups === undefined) {
+  const { groupsStatus } = node.raft.runtime.extensions.current;
+  if (groupsStatus === undefined) {
     throw new HttpRejection('no-such-endpoint', new ProtocolError('this node is not a host of groups'));
   }
-  respond(response, 200, JSON_TYPE, JSON.stringify(await groups.status(caller)));
+  respond(response, 200, JSON_TYPE, JSON.stringify(await groupsStatus(caller)));
 }
 
 /** The response includes the error's details, such as the leader's address, because the caller is an administrator. */

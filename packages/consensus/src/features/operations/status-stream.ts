@@ -44,13 +44,17 @@ export async function streamStatus(
   response: ServerResponse,
 ): Promise<void> {
   const { timers } = raft.runtime.env;
-  const { hooks } = raft.runtime;
+  const { extensions } = raft.runtime;
   const { promise: isClosed, resolve: onClosed } = Promise.withResolvers<void>();
   response.once('close', onClosed);
   response.writeHead(200, { 'content-type': 'application/x-ndjson', 'cache-control': 'no-store' });
   const reader = new StatusReader(raft);
   while (!response.destroyed) {
-    const update: StatusUpdate = { ...(await reader.next()), mayAct, hasGroups: hooks.groups !== undefined };
+    const update: StatusUpdate = {
+      ...(await reader.next()),
+      mayAct,
+      hasGroups: extensions.current.groupsStatus !== undefined,
+    };
     const isFlowing = response.write(`${JSON.stringify(update)}\n`);
     if (update.status.state === 'shutdown') {
       response.end();

@@ -3,6 +3,7 @@
 import type { TraceCarrier, Tracing } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
+import { handleOf } from '../../node/node-handle.ts';
 
 interface SpanOptions {
   readonly kind: number;
@@ -55,11 +56,13 @@ export function traceRequests<Context>(
   target: ConsensusNode<unknown, unknown> | TracedClient,
   api: OpenTelemetryApi<Context>,
 ): () => void {
-  const traced = 'raft' in target ? target.raft.runtime.forwarder : target;
   const tracing = tracingOf(api, attributesOf(target));
-  traced.tracing = tracing;
+  if ('raft' in target) {
+    return handleOf(target).extend({ tracing });
+  }
+  target.tracing = tracing;
   return () => {
-    traced.tracing = traced.tracing === tracing ? null : traced.tracing;
+    target.tracing = target.tracing === tracing ? null : target.tracing;
   };
 }
 
@@ -67,7 +70,7 @@ function attributesOf(target: ConsensusNode<unknown, unknown> | TracedClient): S
   if (!('raft' in target)) {
     return { 'zlayer.consensus.cluster': target.clusterName };
   }
-  const { config, nodeId } = target.raft.runtime.env;
+  const { config, nodeId } = handleOf(target).env;
   return { 'zlayer.consensus.cluster': config.clusterName, 'zlayer.consensus.node': nodeId };
 }
 

@@ -11,9 +11,8 @@ export async function acceptLogLoss(runtime: Runtime, options: CallOptions): Pro
   runtime.assertRunning();
   const { nodeId, lostUpTo, leaderId, electionResetMs } = runtime.status;
   const { clock, config } = runtime.env;
-  const { hooks } = runtime;
   if (lostUpTo === null) {
-    if (await hooks.acceptLossOfReplicas?.(options)) {
+    if (await runtime.extensions.current.acceptLogLoss?.(options)) {
       return;
     }
     throw new ProtocolError(`node ${nodeId} has lost no entries: use a node that reports LOG_INCOMPLETE`);

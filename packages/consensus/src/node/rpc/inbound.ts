@@ -25,7 +25,7 @@ import type { Group } from '../../engine/group.ts';
 import type { Identity } from '../../engine/identity.ts';
 import { checkEnvelope, isForEarlierStore } from '../../engine/identity.ts';
 import type { MemberAddresses } from '../../engine/member-addresses.ts';
-import type { NodeHooks } from '../runtime/node-hooks.ts';
+import type { Extensions } from '../extension.ts';
 import { type RpcServer, undeliverableError } from './server.ts';
 
 /** Bounds the set of reported nodes, since a caller can claim any ID. */
@@ -36,7 +36,7 @@ export interface InboundDeps {
   readonly identity: Identity;
   readonly network: Network;
   readonly stateMachine: ReplicatedState;
-  readonly hooks: NodeHooks;
+  readonly extensions: Extensions;
   readonly addresses: MemberAddresses;
   readonly movedMembers: MovedMembers;
   readonly copiedStore: CopiedStore;
@@ -120,8 +120,8 @@ export class Inbound implements InboundHandler {
 
   async request(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
     this.#env.stopSignal.throwIfAborted();
-    const { hooks, server } = this.#deps;
-    return await (hooks.intercept?.(from, request, options) ?? server.handle(from, request, options));
+    const { extensions, server } = this.#deps;
+    return await (extensions.current.intercept?.(from, request, options) ?? server.handle(from, request, options));
   }
 
   undeliverable({ method }: PeerRequest, response: PeerResponse, cause: ConsensusError): ConsensusError {

@@ -2,7 +2,7 @@
 
 import type { Environment } from '../../base/environment.ts';
 import { PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
-import type { TraceCarrier, Tracing } from '../../base/ports/telemetry.ts';
+import type { TraceCarrier } from '../../base/ports/telemetry.ts';
 import type { ResponseOf } from '../../codec/rpc/methods.ts';
 import { isActivation, needsSessions, requestHeaderOf } from '../../codec/session-bytes.ts';
 import type { LogId } from '../../core/ids.ts';
@@ -11,16 +11,15 @@ import type { ResultCodec } from '../../engine/apply/result-codec.ts';
 import { ForwardHandler } from '../../engine/calls/forward-batch.ts';
 import { LEADER_ONLY, type Route } from '../../engine/calls/proposals.ts';
 import type { Group } from '../../engine/group.ts';
-import type { NodeHooks } from '../runtime/node-hooks.ts';
+import type { Extensions } from '../extension.ts';
 import type { Handlers } from './server.ts';
 
 export interface LeaderHandlersDeps {
   readonly group: Group;
   readonly responses: ResultCodec;
   readonly codec: CheckedCodec;
-  readonly hooks: Pick<NodeHooks, 'prepareRequest'>;
+  readonly extensions: Extensions;
   readonly supportsSessions: boolean;
-  readonly tracing: () => Tracing | null;
 }
 
 const FOR_CLIENT: Route = Object.freeze({ ...LEADER_ONLY, isRemote: true });
@@ -37,8 +36,8 @@ export function leaderHandlers(
   };
   const forwarded = new ForwardHandler(env, { group, responses, check });
   const traced = <T>(trace: TraceCarrier | undefined, run: () => Promise<T>): Promise<T> => {
-    const tracing = deps.tracing();
-    return trace === undefined || tracing === null ? run() : tracing.trace('append', trace, run);
+    const { tracing } = deps.extensions.current;
+    return trace === undefined || tracing === undefined ? run() : tracing.trace('append', trace, run);
   };
   return {
     propose: ({ payload, trace }, context) =>
@@ -47,7 +46,7 @@ export function leaderHandlers(
           checkPayload(env, deps, ready);
           return group.proposals.add(ready, context, toResponse, FOR_CLIENT);
         };
-        const { prepareRequest } = deps.hooks;
+        const { prepareRequest } = deps.extensions.current;
         return prepareRequest === undefined ? add(payload) : prepared(env, deps, prepareRequest, payload).then(add);
       }),
     forward: (request, context) => traced(request.trace, () => forwarded.handle(request, context)),

@@ -3,7 +3,7 @@
 import { whenAborted } from '../../base/abort.ts';
 import { NotLeaderError } from '../../base/errors.ts';
 import type { TimerHandle } from '../../base/ports/clock.ts';
-import { HEALTH_WARNINGS, type HealthReason } from '../../base/telemetry/health-reason.ts';
+import type { HealthReason } from '../../base/telemetry/health-reason.ts';
 import { isCoreLeader } from '../leadership.ts';
 import type { Raft } from '../raft.ts';
 
@@ -57,7 +57,7 @@ export class ReadinessGuard {
     return this.#raft.health().reasons.find(({ code }) => {
       // No other node is ahead of the leader.
       const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
-      return !HEALTH_WARNINGS.has(code) && !isStillBest;
+      return !runtime.health.isWarning(code) && !isStillBest;
     });
   }
 

@@ -47,11 +47,11 @@ import { Snapshots } from '../../engine/snapshot/snapshots.ts';
 import { StepScheduler, Ticker, type Turn } from '../../engine/step-scheduler.ts';
 import { Switches } from '../../engine/switches.ts';
 import { Watchdog } from '../../engine/watchdog.ts';
+import { Extensions } from '../extension.ts';
 import { Inbound } from '../rpc/inbound.ts';
 import { leaderHandlers } from '../rpc/leader-handlers.ts';
 import { RpcServer } from '../rpc/server.ts';
 import type { MetricsRegistry } from '../telemetry/metrics-registry.ts';
-import type { NodeHooks } from './node-hooks.ts';
 import type { CheckedDeps } from './runtime-deps.ts';
 
 /** The resources that a node may share with others in its process. See `Profile`. */
@@ -80,7 +80,7 @@ type Ports = Pick<CheckedDeps, 'address' | 'network' | 'logStore' | 'snapshotSto
 interface GroupParts extends Ports {
   readonly scheduler: StepScheduler;
   readonly addresses: MemberAddresses;
-  readonly hooks: NodeHooks;
+  readonly extensions: Extensions;
   readonly responses: ResultCodec;
   readonly group: Group;
   readonly identity: Identity;
@@ -157,7 +157,7 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
   const { address, network, logStore, snapshotStore, stateMachine, codec } = ports;
   const scheduler = new StepScheduler(env, options.turn);
   const addresses = new MemberAddresses();
-  const hooks: NodeHooks = {};
+  const extensions = new Extensions();
   const responses = new ResultCodec(codec);
   const group = new Group(
     env,
@@ -167,7 +167,7 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
       codec,
       responses,
       addresses,
-      extensions: { current: hooks },
+      extensions,
       scheduler,
       canHibernate: options.hibernation !== undefined,
       proposalBudget: options.proposalBudget,
@@ -175,13 +175,13 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
     stores.initial,
   );
   const identity = new Identity(env, logStore, stores.identity);
-  const health = new Health(env, group);
+  const health = new Health(env, { group, extensions });
   const switches = new Switches((input) => group.post(input), env.config);
   const waiters = new ConditionWaiters(env);
   const cacheOptions = { ...options.cache, mayReuse: logStore.copiesEntries };
   const cache = new LogCache(stores.initial.last.index, env.config.logCacheBytes, cacheOptions);
   const given = { address, network, logStore, snapshotStore, stateMachine, codec };
-  return { ...given, scheduler, addresses, hooks, responses, group, identity, health, switches, waiters, cache };
+  return { ...given, scheduler, addresses, extensions, responses, group, identity, health, switches, waiters, cache };
 }
 
 function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, options: WiringOptions): IoParts {
@@ -254,7 +254,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
 }
 
 function createServer(env: Environment, parts: ClusterParts): Pick<Components, 'server' | 'inbound'> {
-  const { network, stateMachine, codec, addresses, hooks, responses, group, identity } = parts;
+  const { network, stateMachine, codec, addresses, extensions, responses, group, identity } = parts;
   const { forwarder, snapshots, movedMembers, copiedStore, coordinator, activity } = parts;
   const { supportsSessions } = stateMachine;
   const server = new RpcServer(env, {
@@ -262,7 +262,7 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
     codec,
     forwarder,
     handlers: {
-      ...leaderHandlers(env, { group, responses, codec, hooks, supportsSessions, tracing: () => forwarder.tracing }),
+      ...leaderHandlers(env, { group, responses, codec, extensions, supportsSessions }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
       report: (report, { from }) => {
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
@@ -271,6 +271,6 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
     },
   });
   const receivers = { server, movedMembers, copiedStore };
-  const inbound = new Inbound(env, { ...receivers, group, identity, network, stateMachine, hooks, addresses });
+  const inbound = new Inbound(env, { ...receivers, group, identity, network, stateMachine, extensions, addresses });
   return { server, inbound };
 }

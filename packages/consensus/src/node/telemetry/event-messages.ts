@@ -3,6 +3,7 @@
 import type { Logger } from '../../base/ports/telemetry.ts';
 import type { NodeEvent } from '../../base/telemetry/events.ts';
 import type { HealthCode } from '../../base/telemetry/health-reason.ts';
+import { HEALTH_CODES } from '../../base/telemetry/health-reason.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { isVoter } from '../../core/membership/membership.ts';
 import type { Status } from '../../core/status.ts';
@@ -41,16 +42,16 @@ export function lineOf(event: NodeEvent, source: EventSource): EventLine | null 
   return describe(event, source);
 }
 
-/** All other reasons are errors. */
-const REASON_LEVELS: Partial<Record<HealthCode, keyof Logger>> = {
-  // These occur at every restart or upgrade.
-  DRAINING: 'info',
-  CATCHING_UP: 'info',
-  VERSION_BLOCKED: 'info',
-  // This is expected during a long migration.
-  LONG_WRITE_LEASE: 'warn',
-  BACKUP_FAILS: 'warn',
-};
+/** These occur at every restart or upgrade. */
+const ROUTINE_CODES: readonly string[] = ['DRAINING', 'CATCHING_UP', 'VERSION_BLOCKED'] satisfies HealthCode[];
+
+/** The library's other reasons are errors, and those of extensions are warnings. */
+function levelOf(code: string): keyof Logger {
+  if (ROUTINE_CODES.includes(code)) {
+    return 'info';
+  }
+  return HEALTH_CODES.some((own) => own === code) ? 'error' : 'warn';
+}
 
 const SLOW = {
   disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
@@ -174,7 +175,7 @@ const LINES: {
   }),
   slow: ({ what, ms }) => ({ level: 'warn', subject: `slow ${what}`, message: SLOW[what], fields: { ms } }),
   'reason-stated': ({ reason: { code, message } }) => ({
-    level: REASON_LEVELS[code] ?? 'error',
+    level: levelOf(code),
     subject: code,
     message,
     fields: { code },

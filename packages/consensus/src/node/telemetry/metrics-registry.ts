@@ -36,12 +36,6 @@ const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
 const RECURRING_MS = 60_000;
 
 export class MetricsRegistry implements Observer {
-  /** The days until the node's certificate expires; `null` if it has none. */
-  certificateDays: number | null = null;
-  /** Returns how long a transaction has held the write lease; `null` unless the node belongs to zlayer-sqlite. */
-  writeLeaseHeldMs: (() => number) | null = null;
-  /** Returns the lag of the continuous backup, if there is one; `null` unless the node belongs to zlayer-sqlite. */
-  backupLagMs: (() => number | null) | null = null;
   readonly #observer: Observer;
   readonly #counts = new Map<string, number>();
   readonly #durations = new Map<string, Histogram>();

@@ -14,7 +14,7 @@ export function readMetrics(
   components: Components,
   stopped: ConsensusError | null,
 ): RaftMetrics {
-  const { group, cache, peers, coordinator, diskSpace, hooks } = components;
+  const { group, cache, peers, coordinator, diskSpace, extensions } = components;
   const [nowMs, identity] = [clock.nowMs(), components.identity.local];
   const { core, status, calls, admission } = group;
   const contactMs = stopped === null ? core.quorumContactMs(nowMs) : null;
@@ -46,7 +46,7 @@ export function readMetrics(
     logCacheBytes: cache.bytes,
     freeDiskBytes: diskSpace.freeBytes,
     usedDiskBytes: diskSpace.usedBytes,
-    app: hooks.appStatus?.() ?? null,
+    app: extensions.current.appStatus?.() ?? null,
   };
 }
 

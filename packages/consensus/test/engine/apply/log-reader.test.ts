@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logOf } from '../../../src/node/log-reader.ts';
+import { handleOf } from '../../../src/node/node-handle.ts';
 import { startCluster } from '../../support/cluster.ts';
 
 test('rejects a node that accepts sessions', async (t) => {
   const node = (await startCluster(t, { ids: [1] })).node(1);
-  assert.throws(() => logOf(node.raft.runtime), /accepts sessions/);
+  await assert.rejects(handleOf(node).readLog(1, { timeoutMs: 10_000 }), /accepts sessions/);
 });
 
 test('starts within a batch, gives each request its own log ID, and fails once it is purged', async (t) => {
@@ -13,12 +13,12 @@ test('starts within a batch, gives each request its own log ID, and fails once i
   const { runtime } = node.raft;
   Object.assign(runtime.stateMachine, { supportsSessions: false });
   const before = node.metrics().lastApplied.index;
-  const read = () => logOf(runtime).read(before + 2, { timeoutMs: 10_000 });
+  const read = () => handleOf(node).readLog(before + 2, { timeoutMs: 10_000 });
   // Requests that are proposed in one iteration of the event loop share an entry.
   await Promise.all(['a', 'b', 'c'].map((key) => node.propose({ key, value: 1 })));
   const { requests } = await read();
   assert.deepEqual(
-    requests.map(({ logId, payload }) => [logId.index - before, runtime.codec.decodeRequest(payload)]),
+    requests.map(({ logId, request }) => [logId.index - before, request]),
     [
       [2, { key: 'b', value: 1 }],
       [3, { key: 'c', value: 1 }],

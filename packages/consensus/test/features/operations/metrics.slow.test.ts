@@ -11,17 +11,33 @@ import {
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
+import { hostMetrics } from '../../../../groups/src/metrics.ts';
+import { databaseMetrics } from '../../../../sqlite/src/thread/monitoring.ts';
+import { appMetrics } from '../../../src/features/app/metrics.ts';
+import { certificateMetric } from '../../../src/features/operations/certificate-expiry.ts';
 import { reportMetrics } from '../../../src/features/operations/index.ts';
-import { sampleNode } from '../../../src/features/operations/measured.ts';
 import { METRICS } from '../../../src/features/operations/metric-table.ts';
 import { prometheusName, prometheusText } from '../../../src/features/operations/prometheus-text.ts';
 import { type KvNode, startCluster, writeMany } from '../../support/cluster.ts';
+
+const unread = (): never => assert.fail('only the definitions are used');
+
+/** The metrics of the library and of all extensions. */
+const ALL_METRICS = [
+  ...METRICS,
+  ...[
+    certificateMetric(unread),
+    ...appMetrics(unread),
+    ...databaseMetrics({ heldMs: 0 }, { lagMs: 0 }),
+    ...hostMetrics(unread),
+  ].filter(({ name }) => !METRICS.some((own) => own.name === name)),
+];
 
 const ROOT = new URL('../../../../../', import.meta.url);
 
 /** Returns the value of the line with this name and these labels. */
 function readValue(node: KvNode, name: string, ...labels: string[]): number | undefined {
-  const lines = prometheusText(sampleNode(node.raft)).split('\n');
+  const lines = prometheusText(node.raft).split('\n');
   const line = lines.find((each) => each.startsWith(`${name}{`) && labels.every((label) => each.includes(label)));
   return line === undefined ? undefined : Number(line.split(' ').at(-1));
 }
@@ -74,7 +90,7 @@ describe('metrics', () => {
     const node = cluster.node(1);
     const stop = reportMetrics(node, provider.getMeter('test'));
     await writeMany(node, 3);
-    const told = prometheusText(sampleNode(node.raft));
+    const told = prometheusText(node.raft);
     await provider.forceFlush();
     const exported = exporter.getMetrics()[0]?.scopeMetrics[0]?.metrics ?? [];
     const found = new Map(exported.map((metric) => [metric.descriptor.name, metric]));
@@ -101,7 +117,7 @@ describe('metrics', () => {
     const text = await readFile(new URL('docs/reference/metrics.md', ROOT), 'utf8');
     const documented = text.split('\n').filter((line) => /^\| `zlayer_\w+` \| \w+ \|/.test(line));
     const units: Readonly<Record<string, string>> = { s: 'seconds', By: 'bytes', '1': 'ratio', '': '0 or 1' };
-    const expected = METRICS.map(({ unit, attribute = '', description, ...spec }) =>
+    const expected = ALL_METRICS.map(({ unit, attribute = '', description, ...spec }) =>
       [
         '',
         `\`${prometheusName({ unit, description, ...spec })}\``,
@@ -113,14 +129,11 @@ describe('metrics', () => {
         .join(' | ')
         .trim(),
     );
-    assert.deepEqual(
-      documented.map((line) => line.split(' | ').slice(0, 5).join(' | ')),
-      expected,
-    );
+    assert.deepEqual(documented.map((line) => line.split(' | ').slice(0, 5).join(' | ')).sort(), expected.sort());
   });
 
   test('alerts and dashboard use only existing metrics', async () => {
-    const names = METRICS.map(prometheusName);
+    const names = ALL_METRICS.map(prometheusName);
     for (const file of ['alerts.yml', 'alerts.test.yml', 'dashboard.json']) {
       const text = await readFile(new URL(`examples/monitoring/${file}`, ROOT), 'utf8');
       const asked = new Set(text.match(/zlayer_\w+/g));
@@ -152,7 +165,7 @@ describe('metrics', () => {
   test('promtool accepts the exposition format', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 3);
-    const input = prometheusText(sampleNode(cluster.node(1).raft));
+    const input = prometheusText(cluster.node(1).raft);
     const { error, status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
     if (error !== undefined) {
       t.skip('LEFT OUT: promtool is not installed (Debian: apt-get install prometheus)');

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { AggregatorRegistry, Gauge, type OpenMetricsContentType, Registry } from 'prom-client';
 import { registerMetrics } from '../../../src/features/operations/index.ts';
-import { sampleNode } from '../../../src/features/operations/measured.ts';
 import { prometheusText } from '../../../src/features/operations/prometheus-text.ts';
 import { startCluster, writeMany } from '../../support/cluster.ts';
 
@@ -21,7 +20,7 @@ describe('registerMetrics', () => {
     await writeMany(node, 5);
     // The values of a stopped node do not change between scrapes.
     await node.raft.shutdown();
-    const expected = linesOf(prometheusText(sampleNode(node.raft)));
+    const expected = linesOf(prometheusText(node.raft));
     assert.ok(expected.includes('zlayer_consensus_request_duration_seconds_count{cluster="test",node="1"} 5'));
     registry.resetMetrics();
     assert.deepEqual(linesOf(await registry.metrics()), expected);

@@ -6,8 +6,11 @@ import { connect, createServer, type SecureContextOptions, type TLSSocket } from
 import { heartbeat, neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
+import type { Validity } from '../../../../src/adapters/network/http/tls.ts';
 import { TlsRotation } from '../../../../src/adapters/network/http/tls.ts';
-import { reportExpiry } from '../../../../src/features/operations/certificate-expiry.ts';
+import { watchExpiry } from '../../../../src/features/operations/certificate-expiry.ts';
+import { prometheusText } from '../../../../src/features/operations/prometheus-text.ts';
+import { handleOf } from '../../../../src/node/node-handle.ts';
 import { SILENT, startCluster } from '../../../support/cluster.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
 import { serve } from './http-fixture.ts';
@@ -103,7 +106,9 @@ test('a connection moves to a new stream when its token changes, so the old toke
 
 test('a node warns 14 days before its certificate expires, or in the last tenth of a shorter lifetime', async (t) => {
   const node = (await startCluster(t, { ids: [1] })).node(1);
-  const { runtime } = node.raft;
+  const handle = handleOf(node);
+  const tls = { validity: null as Validity | null };
+  const check = watchExpiry(handle, tls);
   const dayMs = 86_400_000;
   for (const [lifetime, left, warns] of [
     [365, 15, false],
@@ -111,9 +116,10 @@ test('a node warns 14 days before its certificate expires, or in the last tenth 
     [10, 2, false],
     [10, 0.5, true],
   ] as const) {
-    const nowMs = runtime.env.clock.wallMs();
-    reportExpiry(runtime, { fromMs: nowMs + (left - lifetime) * dayMs, toMs: nowMs + left * dayMs });
-    assert.equal(runtime.registry.certificateDays, left);
+    const nowMs = handle.env.clock.wallMs();
+    tls.validity = { fromMs: nowMs + (left - lifetime) * dayMs, toMs: nowMs + left * dayMs };
+    check();
+    assert.match(prometheusText(node.raft), new RegExp(`certificate_remaining_days\\{.*\\} ${left}\n`));
     assert.equal(
       node.health().reasons.some(({ code }) => code === 'CERTIFICATE_EXPIRING'),
       warns,

@@ -1,0 +1,79 @@
+/** The one way to add behaviour to a running node. See `NodeHandle.extend`. */
+
+import type { CallOptions } from '../base/deadline.ts';
+import type { Caller } from '../base/ports/access.ts';
+import type { InboundRequestOptions, PeerRequest } from '../base/ports/network.ts';
+import type { Tracing } from '../base/ports/telemetry.ts';
+import type { MetricSpec } from '../base/telemetry/metric-spec.ts';
+import type { AppStatus } from '../base/telemetry/metrics.ts';
+import type { LeaderJob } from '../cluster/leader-work.ts';
+import type { NodeId } from '../core/ids.ts';
+
+/**
+ * What a feature adds to a node. Every member is optional. A node may have several extensions: their `checkProposal`,
+ * `leaderJob`, `metrics` and `healthWarnings` all apply, and for any other member, the extension added last wins.
+ */
+export interface Extension {
+  /** Sees every remote call first. Returns `null` to leave the call to the node. */
+  readonly intercept?: (
+    from: NodeId,
+    request: PeerRequest,
+    options: InboundRequestOptions,
+  ) => Promise<Uint8Array> | null;
+  /** Converts the decoded request of a client into the one that is appended, or rejects with a `ConsensusError`. */
+  readonly prepareRequest?: (request: unknown) => Promise<unknown>;
+  /** Answers queries, unless the node has an `onQuery` handler. It validates `options`, which are `ReadOptions`. */
+  readonly query?: (query: unknown, options: object) => Promise<unknown>;
+  /** Handles `acceptLogLoss` if the node itself has lost nothing. Resolves with false if there was nothing to accept. */
+  readonly acceptLogLoss?: (options: CallOptions) => Promise<boolean>;
+
+  /** Called on the leader before it appends a request. Throws a `ConsensusError` to reject it. */
+  readonly checkProposal?: () => void;
+  /** Accepts requests below `minFreeDiskBytes`, for a node whose requests are needed to free up space. */
+  readonly ignoresDiskSpace?: boolean;
+  /** Work that runs while the node leads, such as timers, effects and the autopilot. */
+  readonly leaderJob?: LeaderJob;
+
+  /** Exported with the node's own metrics. A gauge with the name of an earlier one adds its readings to that one. */
+  readonly metrics?: readonly MetricSpec[];
+  /** The codes that it reports through `NodeHandle.health` and that leave the node ready. Any other code does not. */
+  readonly healthWarnings?: readonly string[];
+  readonly tracing?: Tracing;
+  /** Supplies `RaftMetrics.app`. */
+  readonly appStatus?: () => AppStatus;
+  /** Answers `/raft/groups` with what the caller may see, as plain data. */
+  readonly groupsStatus?: (caller: Caller) => Promise<object>;
+}
+
+/** The extensions of one node. */
+export class Extensions {
+  #added: readonly Extension[] = [];
+  #current: Omit<Extension, 'leaderJob'> = {};
+
+  /** All extensions combined into one. It is computed in advance, because every proposal reads it. */
+  get current(): Omit<Extension, 'leaderJob'> {
+    return this.#current;
+  }
+
+  /** Returns a function that removes the extension. */
+  add(extension: Extension): () => void {
+    this.#set([...this.#added, extension]);
+    return () => this.#set(this.#added.filter((other) => other !== extension));
+  }
+
+  #set(added: readonly Extension[]): void {
+    const checks = added.flatMap(({ checkProposal }) => checkProposal ?? []);
+    const checkProposal = (): void => {
+      for (const check of checks) {
+        check();
+      }
+    };
+    this.#added = added;
+    this.#current = {
+      ...Object.assign({}, ...added),
+      ...(checks.length > 1 && { checkProposal }),
+      metrics: added.flatMap(({ metrics = [] }) => metrics),
+      healthWarnings: added.flatMap(({ healthWarnings = [] }) => healthWarnings),
+    };
+  }
+}

@@ -1,0 +1,207 @@
+/** What features and other packages may do with a running node, beyond its public API. They never see its components. */
+
+import type { Deadline, TimeLimit } from '../base/deadline.ts';
+import type { Environment } from '../base/environment.ts';
+import type { ConsensusError, NotLeaderError } from '../base/errors.ts';
+import type { InboundRequestOptions, LocalIdentity, PeerConnection, PeerRequest } from '../base/ports/network.ts';
+import type { RetryPolicy } from '../base/retry.ts';
+import type { AppStatus } from '../base/telemetry/metrics.ts';
+import type { ClusterView } from '../cluster/cluster-view.ts';
+import type { LeaderPhase } from '../cluster/leader-work.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { MembershipChange } from '../core/membership/membership.ts';
+import type { PeerStatus, Status } from '../core/status.ts';
+import type { ResultMapper } from '../engine/calls/proposals.ts';
+import type { Health } from '../engine/health.ts';
+import type { Extension } from './extension.ts';
+import { retryOnLeader, waitUntil } from './leadership.ts';
+import { type AppliedBatch, readLog } from './log-reader.ts';
+import { type ProposeOptions, Proposer } from './proposer.ts';
+import type { Raft } from './raft.ts';
+import type { Runtime } from './runtime/runtime.ts';
+import type { MetricsRegistry } from './telemetry/metrics-registry.ts';
+
+/** Returns a handle for a node, which stays usable after the node has stopped. */
+export function handleOf(node: { readonly raft: Raft<unknown, unknown> }): NodeHandle {
+  return new NodeHandle(node.raft.runtime);
+}
+
+/** The result of `handleOf`. */
+export class NodeHandle {
+  readonly env: Environment;
+  /** Reports and clears the reasons of `health()`. See `Extension.healthWarnings`. */
+  readonly health: Pick<Health, 'state' | 'withdraw'>;
+  /** The counters and histograms that the node has accumulated, by the names that its observer receives. */
+  readonly measurements: Pick<MetricsRegistry, 'counts' | 'durations'>;
+  readonly #runtime: Runtime;
+  #proposer: Proposer | null = null;
+
+  /** @internal */
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+    this.env = runtime.env;
+    this.health = runtime.health;
+    this.measurements = runtime.registry;
+  }
+
+  /** Adds behaviour to the node. Returns a function that removes it. */
+  extend(extension: Extension): () => void {
+    const { extensions, leaderWork } = this.#runtime;
+    const remove = extensions.add(extension);
+    const removeJob = extension.leaderJob && leaderWork.add(extension.leaderJob);
+    return () => {
+      remove();
+      removeJob?.();
+    };
+  }
+
+  /** The error that stopped the node, or `null` while it is running. */
+  get stopped(): ConsensusError | null {
+    return this.#runtime.stopped;
+  }
+
+  /** @throws FatalError or StoppedError if the node has stopped */
+  assertRunning(): void {
+    this.#runtime.assertRunning();
+  }
+
+  get identity(): LocalIdentity {
+    return this.#runtime.identity.local;
+  }
+
+  /** The status of the algorithm. `isLeader` and `leaderId` are cheaper to read. */
+  get status(): Status {
+    return this.#runtime.status;
+  }
+
+  /** True in the leader role, even without contact with a quorum. */
+  get isLeader(): boolean {
+    return this.#runtime.group.core.isLeader;
+  }
+
+  get leaderId(): NodeId | null {
+    return this.#runtime.group.core.leaderId;
+  }
+
+  get leaderPhase(): LeaderPhase {
+    return this.#runtime.leaderWork.phase;
+  }
+
+  /** True during a handover of the leadership, and once the node is shutting down. */
+  get isHandingOver(): boolean {
+    return this.#runtime.leaderWork.isHandingOver;
+  }
+
+  get appliedLogId(): LogId {
+    return this.#runtime.appliedLogId;
+  }
+
+  /** See `ConsensusNode.requestVersion`. */
+  get requestVersion(): number {
+    return this.#runtime.stateMachine.version;
+  }
+
+  /** False if the last measurement found less than `minFreeDiskBytes` free. */
+  get hasDiskSpace(): boolean {
+    return this.#runtime.diskSpace.hasSpace;
+  }
+
+  /** Estimates the `timeMs` of an entry that is appended now. It errs on the early side, since the clocks are rounded. */
+  logTimeMs(): number {
+    const { clock } = this.env;
+    const time = { nowMs: clock.nowMs(), wallMs: clock.wallMs() };
+    return Math.floor(time.wallMs + this.#runtime.group.core.clockSkewMs(time)) - 1;
+  }
+
+  /** Returns `null` unless the node runs an application of `zlayer-consensus/app`. */
+  appStatus(): AppStatus | null {
+    return this.#runtime.extensions.current.appStatus?.() ?? null;
+  }
+
+  /** Returns the leader's assessment of all members; `null` on any other node. */
+  view(): ClusterView | null {
+    return this.#runtime.coordinator.view();
+  }
+
+  /** Returns the leader's replication progress for a peer; `null` on any other node. */
+  progressOf(peer: NodeId): PeerStatus | null {
+    return this.#runtime.group.core.peers().get(peer) ?? null;
+  }
+
+  /** Returns the current address of a member, which may have moved; `null` if it is not a member. */
+  addressOf(member: NodeId): string | null {
+    const node = this.status.membership.membership.nodes.get(member);
+    return node === undefined ? null : this.#runtime.addresses.locate(member, node).addr;
+  }
+
+  /** Returns the error that refers a caller to the leader. */
+  notLeader(): NotLeaderError {
+    return this.#runtime.group.notLeader();
+  }
+
+  /**
+   * Waits until `condition` holds, checking it whenever the node changes. Resolves with `false` on timeout.
+   * @throws the signal's reason; FatalError or StoppedError if the node stops
+   */
+  waitUntil(condition: () => boolean, limit: TimeLimit): Promise<boolean> {
+    return waitUntil(this.#runtime, condition, limit);
+  }
+
+  /** Calls `listener` after changes of the node, which may be coalesced. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    return this.#runtime.waiters.add(listener);
+  }
+
+  /** Checks the conditions of `waitUntil` again. Call it when one of them depends on something that has changed. */
+  notifyChange(): void {
+    this.#runtime.waiters.onChange();
+  }
+
+  /** Repeats `attempt` until the deadline, each time that a leader is known, while `shouldRetry` accepts its error. */
+  retryOnLeader<T>(deadline: Deadline, attempt: () => Promise<T>, shouldRetry: RetryPolicy['shouldRetry']): Promise<T> {
+    return retryOnLeader(this.#runtime, deadline, attempt, shouldRetry);
+  }
+
+  /** Like `ConsensusNode.propose`, but also during a graceful shutdown, in which leader jobs record their outcomes. */
+  propose<T>(request: unknown, options: ProposeOptions, toResult: ResultMapper<T>): Promise<T> {
+    this.#proposer ??= new Proposer(this.#runtime);
+    return this.#proposer.propose(request, options, toResult);
+  }
+
+  /** Calls `Extension.prepareRequest`. Returns `null` if no extension has it. */
+  prepareRequest(request: unknown): Promise<unknown> | null {
+    return this.#runtime.extensions.current.prepareRequest?.(request) ?? null;
+  }
+
+  /**
+   * Changes the membership on the leader. Unlike the methods of `ConsensusNode`, it contacts no new member first.
+   * @throws the errors of `ConsensusNode.changeMembership`
+   */
+  async changeMembership(change: MembershipChange, limit: TimeLimit): Promise<void> {
+    await this.#runtime.group.changes.changeMembership(change, {}, limit);
+  }
+
+  /** Returns the connection to a peer; `null` unless it is a member. */
+  connection(peer: NodeId): PeerConnection | null {
+    return this.#runtime.connection(peer);
+  }
+
+  /** Handles a remote call as the node does if no extension intercepts it. */
+  handleCall(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
+    return this.#runtime.server.handle(from, request, options);
+  }
+
+  /** True if the log has an entry at this position, or its snapshot ends there. */
+  hasEntry(logId: LogId): boolean {
+    return this.#runtime.group.core.hasEntry(logId);
+  }
+
+  /**
+   * Waits until the node has applied the entry at `fromIndex`, and resolves with the requests that start there.
+   * @throws CompactedError if that entry is no longer available
+   * @throws TypeError if the node accepts sessions: its log may contain duplicates that were not applied
+   */
+  readLog(fromIndex: LogIndex, limit: TimeLimit): Promise<AppliedBatch> {
+    return readLog(this.#runtime, fromIndex, limit);
+  }
+}

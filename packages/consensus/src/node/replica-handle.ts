@@ -1,0 +1,84 @@
+/** Starts a replica: a node that shares its process with many others, and can hibernate. `zlayer-groups` hosts them. */
+
+import type { InboundHandler } from '../base/ports/network.ts';
+import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
+import type { HibernationHooks } from '../engine/hibernation.ts';
+import { ConsensusNode } from './consensus-node.ts';
+import { NodeHandle } from './node-handle.ts';
+import { Raft } from './raft.ts';
+import { replicaProfile, type SharedResources } from './runtime/replica-profile.ts';
+import { Runtime } from './runtime/runtime.ts';
+import type { RuntimeDeps } from './runtime/runtime-deps.ts';
+
+/** The identity and ports of a replica, which are not validated, and its part in hibernation. */
+export interface ReplicaOptions extends Omit<RuntimeDeps, 'onStartProgress'>, HibernationHooks {}
+
+/**
+ * Opens the stores, and resolves once the replica has applied the entries that are known to be committed.
+ * @throws CorruptionError, IdentityError or StorageError, after closing the stores
+ */
+export async function startReplica(shared: SharedResources, options: ReplicaOptions): Promise<ReplicaHandle> {
+  const deps = { ...options, onStartProgress: () => undefined };
+  return new ReplicaHandle(await Runtime.start(deps, replicaProfile(shared, options.config, options)));
+}
+
+/** The result of `startReplica`. */
+export class ReplicaHandle extends NodeHandle {
+  readonly node: ConsensusNode<unknown, unknown>;
+  /** Receives the messages and calls of the other replicas. */
+  readonly inbound: Pick<InboundHandler, 'receive' | 'request'>;
+  readonly #runtime: Runtime;
+
+  /** @internal */
+  constructor(runtime: Runtime) {
+    super(runtime);
+    this.#runtime = runtime;
+    this.node = new ConsensusNode(new Raft(runtime));
+    this.inbound = runtime.inbound;
+  }
+
+  /** True if no caller is waiting, all committed entries are applied, and no snapshot is in progress. */
+  get isIdle(): boolean {
+    return this.#runtime.isIdle;
+  }
+
+  /** True from the start of a hibernation until the replica stops or abandons it. */
+  get isHibernating(): boolean {
+    return this.#runtime.group.core.isHibernating;
+  }
+
+  /** True if the replica has stopped because its group hibernates. Its next start can vote at once. */
+  get hasHibernated(): boolean {
+    return this.#runtime.hasHibernated;
+  }
+
+  /** Starts the hibernation of the group, if this replica is its leader and is idle. Returns true if it has. */
+  hibernate(): boolean {
+    return this.#runtime.hibernate();
+  }
+
+  /** Starts an election at once if the group has just woken. It may be called for every request. */
+  campaign(): void {
+    this.#runtime.campaign();
+  }
+
+  /** Builds a snapshot, unless one has failed recently. A failure is also reported as an event. */
+  async buildSnapshot(): Promise<void> {
+    await this.#runtime.snapshots.builder.buildWithBackoff();
+  }
+
+  /** Builds a snapshot, even if the newest one is up to date. */
+  async rebuildSnapshot(): Promise<void> {
+    await this.#runtime.snapshots.builder.rebuild();
+  }
+
+  /** Opens the newest snapshot, which the caller must close. Resolves with `null` if there is none. */
+  openSnapshot(): Promise<SnapshotReader | null> {
+    return this.#runtime.snapshotStore.latest();
+  }
+
+  /** Stops the replica without transferring its leadership, unlike `node.shutdown`. Idempotent. */
+  stop(): Promise<void> {
+    return this.#runtime.shutdown();
+  }
+}

@@ -1,0 +1,29 @@
+/** The metrics and health codes that a database adds to those of its node. */
+
+import { type MetricSpec, one } from 'zlayer-consensus/internal';
+
+/** They leave the node ready. docs/operations/monitoring.md explains each. */
+export const DATABASE_WARNINGS: readonly string[] = ['LONG_WRITE_LEASE', 'BACKUP_FAILS'];
+
+export function databaseMetrics(
+  lease: { readonly heldMs: number },
+  backup: { readonly lagMs: number | null },
+): readonly MetricSpec[] {
+  return [
+    {
+      name: 'write_lease.held',
+      type: 'gauge',
+      unit: 's',
+      description: 'How long a transaction of this node has held the write lease. Replicated SQLite only.',
+      read: () => one(lease.heldMs / 1000),
+    },
+    {
+      name: 'backup.lag',
+      type: 'gauge',
+      unit: 's',
+      description:
+        'On the leader, how long ago the continuous backup last had every transaction. Replicated SQLite only.',
+      read: () => one(backup.lagMs && backup.lagMs / 1000),
+    },
+  ];
+}
