@@ -7,7 +7,8 @@ const folder = (name) => `${source}${name}/`;
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
   '^packages/[^/]+/src/(index|(core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
-const internal = `${source}(internal|features/host/index)\\.ts$`;
+const internal = `${source}(extension|toolkit|features/host/index)\\.ts$`;
+const testSupport = `${source}test-support\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
 const shared = '^packages/testing/src/(seeded-random|linearizability/render/text)\\.ts$';
@@ -37,7 +38,11 @@ const layers = [
   },
   // The packages know one another by name, and of this one what it shows them.
   { name: 'lmdb', from: '^packages/lmdb/src/', mayImport: [entryPoints, internal, '^packages/lmdb/src/'] },
-  { name: 'testing', from: '^packages/testing/src/', mayImport: [entryPoints, internal, '^packages/testing/src/'] },
+  {
+    name: 'testing',
+    from: '^packages/testing/src/',
+    mayImport: [entryPoints, internal, testSupport, '^packages/testing/src/'],
+  },
   {
     name: 'consumers',
     from: '^packages/(sqlite|coordination|etcd|groups)/src/',
@@ -49,7 +54,7 @@ const layers = [
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },
-  { name: 'bench', from: '^tools/bench/', mayImport: [entryPoints, internal] },
+  { name: 'bench', from: '^tools/bench/', mayImport: [entryPoints, internal, testSupport] },
   { name: 'chaos', from: '^tools/chaos/', mayImport: [entryPoints, shared] },
   { name: 'mutants', from: '^tools/mutants/', mayImport: [] },
 ];

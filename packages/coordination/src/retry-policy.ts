@@ -1,6 +1,6 @@
 /** The pauses and error classes of this package's retries, and the logging of background failures. */
 import { ConsensusError, type ErrorCode, type Logger } from 'zlayer-consensus';
-import { isTransient } from 'zlayer-consensus/internal';
+import { isTransient } from 'zlayer-consensus/toolkit';
 import { CoordinationError, type CoordinationErrorCode } from './errors.ts';
 
 /** The pause before a single request is sent again. */

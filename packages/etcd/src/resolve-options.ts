@@ -6,7 +6,7 @@ import { isIPv4 } from 'node:net';
 import { join } from 'node:path';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { type CommonNodeOptions, ConfigError } from 'zlayer-consensus';
-import { systemRandom } from 'zlayer-consensus/internal';
+import { systemRandom } from 'zlayer-consensus/toolkit';
 import type { MemberTimeouts } from './member/member.ts';
 import { memberIdOf } from './member/member-id.ts';
 import { type MemberMetadata, metadataOf } from './member/member-list.ts';

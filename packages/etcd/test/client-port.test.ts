@@ -8,7 +8,7 @@ import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { consoleLogger } from 'zlayer-consensus';
-import { systemTimers } from 'zlayer-consensus/internal';
+import { systemTimers } from 'zlayer-consensus/toolkit';
 import { type ClientPort, type ClientPortDeps, openClientPort } from '../src/rpc/client-port.ts';
 import type { Accept } from '../src/rpc/http2-stream.ts';
 

@@ -1,9 +1,10 @@
 /** A call from one host to another for background work, which must continue while a host is down. */
 
 import type { NodeId } from 'zlayer-consensus';
-import { isError, withTimeout } from 'zlayer-consensus/internal';
-import { fromRemoteFailure, type NodeHandle, type Replicas } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replicas } from 'zlayer-consensus/internal/host';
 import type { PeerRequest } from 'zlayer-consensus/ports';
+import { fromRemoteFailure, isError, withTimeout } from 'zlayer-consensus/toolkit';
 
 /** Returns the body of the response. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost(

@@ -13,8 +13,9 @@ import {
   PeerRefusedError,
   TimeoutError,
 } from 'zlayer-consensus';
-import { Deadline, fixedPause, handleOf, isTransient, retry, sleep } from 'zlayer-consensus/internal';
-import { gracePeriodMs, type NodeHandle } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { handleOf } from 'zlayer-consensus/extension';
+import { Deadline, fixedPause, gracePeriodMs, isTransient, retry, sleep } from 'zlayer-consensus/toolkit';
 import {
   type CatalogueRequest,
   type CatalogueResponse,

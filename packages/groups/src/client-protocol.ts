@@ -1,8 +1,8 @@
 /** The requests that a client sends to a host. */
 
 import type { NodeId } from 'zlayer-consensus';
-import { schema as is, type Schema } from 'zlayer-consensus/internal/host';
 import type { PeerRequest } from 'zlayer-consensus/ports';
+import { schema as is, type Schema } from 'zlayer-consensus/toolkit';
 import type { BackupOperations } from './backup/protocol.ts';
 import type { GroupPage, ListQuery } from './listing.ts';
 import type { GroupName } from './names.ts';

@@ -11,18 +11,22 @@ import {
   TimeoutError,
 } from 'zlayer-consensus';
 import type { ClientOptions } from 'zlayer-consensus/client';
-import { Deadline, type OptionRules, SYNC_FUNCTION, sleep, systemFileSystem } from 'zlayer-consensus/internal';
+import type { PeerRequest } from 'zlayer-consensus/ports';
 import {
   CALL_OPTIONS,
   type ClientDeps,
+  Deadline,
   encodeForSession,
   Failover,
   schema as is,
+  type OptionRules,
   remoteCalls,
   resolveClientOptions,
   Session,
-} from 'zlayer-consensus/internal/host';
-import type { PeerRequest } from 'zlayer-consensus/ports';
+  SYNC_FUNCTION,
+  sleep,
+  systemFileSystem,
+} from 'zlayer-consensus/toolkit';
 import { type BackupReport, backupGroups } from './backup/backup-groups.ts';
 import type { BackupOptions, BatchDeps } from './backup/batch.ts';
 import { type RestoreOptions, type RestoreReport, restoreGroups } from './backup/restore-groups.ts';

@@ -8,8 +8,9 @@
  */
 
 import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
-import { type Deadline, isError } from 'zlayer-consensus/internal';
-import type { NodeHandle, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import { type Deadline, isError } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isRemoved } from './catalogue-state.ts';
 import { labelOf } from './names.ts';

@@ -9,17 +9,19 @@ import {
   PayloadTooLargeError,
   type ReadOptions,
 } from 'zlayer-consensus';
-import { Deadline, type OptionRules, wrapPlain } from 'zlayer-consensus/internal';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replica } from 'zlayer-consensus/internal/host';
+import type { Codec } from 'zlayer-consensus/ports';
 import {
   CALL_OPTIONS,
+  Deadline,
   decodeReply,
   encodeRequest,
-  type NodeHandle,
-  type Replica,
+  type OptionRules,
   remoteCalls,
   thrownOf,
-} from 'zlayer-consensus/internal/host';
-import type { Codec } from 'zlayer-consensus/ports';
+  wrapPlain,
+} from 'zlayer-consensus/toolkit';
 import type { Kind } from './kinds.ts';
 import type { GroupName } from './names.ts';
 import type { Access, Router } from './router.ts';

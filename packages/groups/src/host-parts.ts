@@ -2,8 +2,9 @@
 
 import { rm } from 'node:fs/promises';
 import type { ConsensusNode } from 'zlayer-consensus';
-import { ApplyGuard, describeValue, handleOf } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
 import { type ReplicaDirectory, Replicas, type SharedLog } from 'zlayer-consensus/internal/host';
+import { ApplyGuard, describeValue } from 'zlayer-consensus/toolkit';
 import { Restores } from './backup/restores.ts';
 import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
 import { Catalogue } from './catalogue.ts';

@@ -2,14 +2,9 @@
 
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { sleep } from 'zlayer-consensus/internal';
-import {
-  schema as is,
-  type NodeHandle,
-  type Replicas,
-  type Schema,
-  type SharedLog,
-} from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import { schema as is, type Schema, sleep } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupMetrics } from './metrics.ts';
 import type { Repair } from './repair.ts';

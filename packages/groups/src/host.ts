@@ -1,9 +1,18 @@
 /** A running host: its calls for the application, its background work, and its shutdown. */
 
 import type { CallOptions, ConsensusNode, NodeId } from 'zlayer-consensus';
-import { BOOLEAN, Deadline, handleOf, isError, isTransient, type OptionRules } from 'zlayer-consensus/internal';
-import { BackgroundTask, CALL_OPTIONS, type NodeHandle } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { handleOf } from 'zlayer-consensus/extension';
 import type { TimerHandle } from 'zlayer-consensus/ports';
+import {
+  BackgroundTask,
+  BOOLEAN,
+  CALL_OPTIONS,
+  Deadline,
+  isError,
+  isTransient,
+  type OptionRules,
+} from 'zlayer-consensus/toolkit';
 import { type Group, GroupHandle } from './group.ts';
 import type { HostParts } from './host-parts.ts';
 import type { HandleOf, Kinds, OpenableKind, OpenableNames } from './kinds.ts';

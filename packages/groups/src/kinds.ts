@@ -2,9 +2,9 @@
 
 import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
 import type { AppHost } from 'zlayer-consensus/app';
-import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/internal';
 import type { KindInstance } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
 import type { ReplicaContext } from './local-replica.ts';
 
 /** The state machine of some groups: the result of `memoryKind`, of `sqliteKind` or of an application's `define`. */

@@ -2,15 +2,16 @@
 
 import { type CallOptions, ConsensusError, type NodeId } from 'zlayer-consensus';
 import {
+  CALL_OPTIONS,
   type Caller,
   COUNT,
   checkOptions,
   type Deadline,
   type OptionRules,
   requestAccess,
+  rule,
   STRING,
-} from 'zlayer-consensus/internal';
-import { CALL_OPTIONS, rule } from 'zlayer-consensus/internal/host';
+} from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, listedIndex } from './catalogue-state.ts';
 import type { GroupName } from './names.ts';

@@ -10,8 +10,9 @@ import {
   type NodeId,
   NoReplicaError,
 } from 'zlayer-consensus';
-import { Deadline, handleOf } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
 import { type ReplicaId, type Replicas, withLabel } from 'zlayer-consensus/internal/host';
+import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse } from './catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from './names.ts';

@@ -5,8 +5,9 @@
  */
 
 import { type CallOptions, TimeoutError } from 'zlayer-consensus';
-import { Deadline } from 'zlayer-consensus/internal';
-import type { NodeHandle, ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { CONCURRENT_GROUPS } from './mover.ts';
 import type { Repair } from './repair.ts';

@@ -7,14 +7,8 @@
  */
 
 import { type BasicNode, type LogIndex, type Membership, type NodeId, NotLeaderError } from 'zlayer-consensus';
-import { Deadline } from 'zlayer-consensus/internal';
-import {
-  schema as is,
-  type MembershipChange,
-  memberOf,
-  type Replica,
-  type Schema,
-} from 'zlayer-consensus/internal/host';
+import { memberOf, type Replica } from 'zlayer-consensus/internal/host';
+import { Deadline, schema as is, type MembershipChange, type Schema } from 'zlayer-consensus/toolkit';
 import { includesReplica, type ReplicaRecord } from './catalogue-state.ts';
 import type { Maintenance } from './router.ts';
 

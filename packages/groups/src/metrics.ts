@@ -1,6 +1,6 @@
 /** The metrics that a host adds to those of its node. docs/reference/metrics.md lists them. */
 
-import { type MetricSpec, one } from 'zlayer-consensus/internal/host';
+import { type MetricSpec, one } from 'zlayer-consensus/extension';
 
 /** The figures of a host. `hostMetrics` describes them. */
 export interface GroupMetrics {

@@ -1,8 +1,15 @@
 /** Computes the status of the cluster from the catalogue and the reports of all hosts. */
 
 import type { NodeId } from 'zlayer-consensus';
-import { type Caller, Deadline, isError, withTimeout } from 'zlayer-consensus/internal';
-import { fromRemoteFailure, includesRole, schema as is } from 'zlayer-consensus/internal/host';
+import {
+  type Caller,
+  Deadline,
+  fromRemoteFailure,
+  includesRole,
+  schema as is,
+  isError,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
 import {
   HOST_REPORT,
   type HostReport,

@@ -11,8 +11,8 @@
  */
 
 import { type LogIndex, type NodeId, TimeoutError } from 'zlayer-consensus';
-import { isError, sleep } from 'zlayer-consensus/internal';
-import { schema as is, type NodeHandle } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { schema as is, isError, sleep } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupRecord, MovePlan, MoveRecord } from './catalogue-state.ts';
 import { MOVE, type MoveInstruction, type MoveResult, moveInstruction, moveResult, WAKE } from './maintenance.ts';

@@ -1,7 +1,7 @@
 /** The name of a group, and the limits on it. */
 
 import { ConsensusError } from 'zlayer-consensus';
-import { describeValue } from 'zlayer-consensus/internal';
+import { describeValue } from 'zlayer-consensus/toolkit';
 
 /** A group is named by its kind, which selects its state machine, and a key that the application chooses. */
 export interface GroupName {

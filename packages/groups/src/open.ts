@@ -1,8 +1,8 @@
 /** `host.open`: finds or creates a group, and lets its kind make a handle for this host's replica. */
 
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
-import { BOOLEAN, Deadline, handleOf, type OptionRules } from 'zlayer-consensus/internal';
-import { CALL_OPTIONS } from 'zlayer-consensus/internal/host';
+import { handleOf } from 'zlayer-consensus/extension';
+import { BOOLEAN, CALL_OPTIONS, Deadline, type OptionRules } from 'zlayer-consensus/toolkit';
 import type { HostParts } from './host-parts.ts';
 import type { Kind, OpenableKind } from './kinds.ts';
 import { replicaContext } from './local-replica.ts';

@@ -9,14 +9,9 @@
 
 import { ConsensusError, type LogId, type NodeId } from 'zlayer-consensus';
 import { compareLogIds, NO_LOG_ID } from 'zlayer-consensus/core';
-import { isError } from 'zlayer-consensus/internal';
-import {
-  schema as is,
-  type NodeHandle,
-  type ReplicaId,
-  type Replicas,
-  type SharedLog,
-} from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
+import { schema as is, isError } from 'zlayer-consensus/toolkit';
 import { askHost } from './ask-host.ts';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isLost, isRemoved, type ReplicaRecord } from './catalogue-state.ts';

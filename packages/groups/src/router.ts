@@ -13,21 +13,24 @@ import {
   NotLeaderError,
   TimeoutError,
 } from 'zlayer-consensus';
-import { abortable, Deadline, isLeaderChange, isTransient, sleep, withTimeout } from 'zlayer-consensus/internal';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replica, ReplicaId, Replicas } from 'zlayer-consensus/internal/host';
+import type { Identity, PeerRequest } from 'zlayer-consensus/ports';
 import {
+  abortable,
+  Deadline,
   decodePeerRequest,
   encodePeerRequest,
   fromRemoteFailure,
   schema as is,
-  type NodeHandle,
-  type Replica,
-  type ReplicaId,
-  type Replicas,
+  isLeaderChange,
+  isTransient,
   ROLES,
   type Schema,
+  sleep,
   type TimeLimit,
-} from 'zlayer-consensus/internal/host';
-import type { Identity, PeerRequest } from 'zlayer-consensus/ports';
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isLost, type ReplicaRecord } from './catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from './names.ts';

@@ -1,6 +1,6 @@
 /** Helpers for the scans over all groups from which a status is computed. */
 
-import type { NodeHandle } from 'zlayer-consensus/internal/host';
+import type { NodeHandle } from 'zlayer-consensus/extension';
 import type { Timers } from 'zlayer-consensus/ports';
 
 /** The length of each list of groups in a status. */

@@ -1,7 +1,7 @@
 /** Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. It wakes none. */
 
 import { ConsensusError } from 'zlayer-consensus';
-import { handleOf } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
 import type { ReplicaId, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Kinds } from './kinds.ts';
 import { type LocalReplicaDeps, replicaContext } from './local-replica.ts';

@@ -7,20 +7,23 @@ import {
   PayloadTooLargeError,
   ProtocolError,
 } from 'zlayer-consensus';
-import { type Caller, checkRole, Deadline, handleOf, requestAccess } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
+import { REPLICA_MESSAGES, REPLICA_REQUEST } from 'zlayer-consensus/internal/host';
+import type { InboundRequestOptions, PeerRequest, Role } from 'zlayer-consensus/ports';
 import {
+  type Caller,
+  checkRole,
+  Deadline,
   decodeReply,
   decodeRequest,
   encodeReply,
   schema as is,
   isClientId,
   permissionDenied,
-  REPLICA_MESSAGES,
-  REPLICA_REQUEST,
+  requestAccess,
   thrownOf,
   unwrapRequests,
-} from 'zlayer-consensus/internal/host';
-import type { InboundRequestOptions, PeerRequest, Role } from 'zlayer-consensus/ports';
+} from 'zlayer-consensus/toolkit';
 import { BACKUP_OPERATIONS } from './backup/operations.ts';
 import { GROUP_REQUEST, groupRequest, type Operations } from './client-protocol.ts';
 import { accessOf } from './group.ts';

@@ -3,24 +3,10 @@
 import { join } from 'node:path';
 import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
-import {
-  abortable,
-  COMMON_NODE_OPTIONS,
-  checkOptions,
-  handleOf,
-  type OptionRules,
-  POSITIVE,
-  required,
-  STRING,
-} from 'zlayer-consensus/internal';
-import {
-  memorySharedLogStores,
-  openSharedLog,
-  rule,
-  SharedLog,
-  type SharedLogOptions,
-} from 'zlayer-consensus/internal/host';
+import { COMMON_NODE_OPTIONS, handleOf } from 'zlayer-consensus/extension';
+import { memorySharedLogStores, openSharedLog, SharedLog, type SharedLogOptions } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { abortable, checkOptions, type OptionRules, POSITIVE, required, rule, STRING } from 'zlayer-consensus/toolkit';
 import {
   applyToCatalogue,
   type CatalogueRequest,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
-import { schema as is } from 'zlayer-consensus/internal/host';
+import { schema as is } from 'zlayer-consensus/toolkit';
 import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
 import type { GroupRecord } from '../src/catalogue-state.ts';
 import { MOVE, type MoveInstruction, moveInstruction, moveResult } from '../src/maintenance.ts';

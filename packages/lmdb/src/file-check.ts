@@ -2,7 +2,7 @@
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
-import { CORRUPTION_HINT } from 'zlayer-consensus/internal';
+import { CORRUPTION_HINT } from 'zlayer-consensus/toolkit';
 
 const DATA_FILE = 'data.mdb';
 

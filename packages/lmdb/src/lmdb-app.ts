@@ -4,7 +4,7 @@
  */
 
 import type { App, AppApi, AppTransaction, NodeApp, ReadTables, Row, TableName } from 'zlayer-consensus/app';
-import { checkOptions } from 'zlayer-consensus/internal';
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import { LMDB_STATE_MACHINE_OPTIONS, LmdbStateMachine, type LmdbStateMachineOptions } from './lmdb-state-machine.ts';
 import type { StateReadTransaction, StateTransaction } from './state-transaction.ts';
 

@@ -1,6 +1,6 @@
 /** Translates LMDB and system errors into `StorageError` or `CorruptionError`, and detects a full disk. */
 import { ConsensusError, CorruptionError, StorageError } from 'zlayer-consensus';
-import { CORRUPTION_HINT, systemFileSystem } from 'zlayer-consensus/internal';
+import { CORRUPTION_HINT, systemFileSystem } from 'zlayer-consensus/toolkit';
 
 /** Describes the LMDB error codes that are reported as corruption. LMDB's own codes are negative, unlike `errno`. */
 const LMDB_CORRUPTED = new Map<unknown, string>([

@@ -3,19 +3,6 @@
 import { types } from 'node:util';
 import { type ConsensusError, FailedRequest, type Migrations, StorageError } from 'zlayer-consensus';
 import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
-import {
-  assertSynchronous,
-  BOOLEAN,
-  checkMigrations,
-  checkOptions,
-  entryFailure,
-  LOCK_OPTIONS,
-  MigrationRequest,
-  type OptionRules,
-  required,
-  STRING,
-  SYNC_FUNCTION,
-} from 'zlayer-consensus/internal';
 import type {
   AppliedState,
   Command,
@@ -32,6 +19,19 @@ import type {
 } from 'zlayer-consensus/ports';
 import type { LockOptions } from 'zlayer-consensus/storage/files';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
+import {
+  assertSynchronous,
+  BOOLEAN,
+  checkMigrations,
+  checkOptions,
+  entryFailure,
+  LOCK_OPTIONS,
+  MigrationRequest,
+  type OptionRules,
+  required,
+  STRING,
+  SYNC_FUNCTION,
+} from 'zlayer-consensus/toolkit';
 import { ChangeLayer } from './change-layer.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';

@@ -14,7 +14,7 @@
  */
 
 import { type LogIndex, SnapshotError } from 'zlayer-consensus';
-import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32, splitFrames } from 'zlayer-consensus/internal';
+import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32, splitFrames } from 'zlayer-consensus/toolkit';
 import type { Row } from './sorted-changes.ts';
 import { ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';

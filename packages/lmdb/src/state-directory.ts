@@ -12,6 +12,8 @@
  * state: after a crash it is either the old or the new one. Leftovers are removed at the next start.
  */
 import { join } from 'node:path';
+import type { StoreIdentity, StoreOptions } from 'zlayer-consensus/ports';
+import type { LockOptions } from 'zlayer-consensus/storage/files';
 import {
   checkStoreOwner,
   type DirectoryLock,
@@ -20,9 +22,7 @@ import {
   retryTransient,
   storeName,
   systemFileSystemWith,
-} from 'zlayer-consensus/internal';
-import type { StoreIdentity, StoreOptions } from 'zlayer-consensus/ports';
-import type { LockOptions } from 'zlayer-consensus/storage/files';
+} from 'zlayer-consensus/toolkit';
 import { lmdbError } from './lmdb-errors.ts';
 import { StateEnvironment } from './state-environment.ts';
 

@@ -5,6 +5,7 @@ import { devNull } from 'node:os';
 import { join } from 'node:path';
 import type { RootDatabase, Transaction } from 'lmdb';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
+import type { AppliedState } from 'zlayer-consensus/ports';
 import {
   CORRUPTION_HINT,
   corruptionErrorIn,
@@ -16,8 +17,7 @@ import {
   putU32,
   type Retry,
   retryTransient,
-} from 'zlayer-consensus/internal';
-import type { AppliedState } from 'zlayer-consensus/ports';
+} from 'zlayer-consensus/toolkit';
 import { checkDataFile } from './file-check.ts';
 import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
 import type { Row, RowChange } from './sorted-changes.ts';

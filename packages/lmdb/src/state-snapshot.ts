@@ -2,8 +2,8 @@
 
 import type { Transaction } from 'lmdb';
 import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
-import { backgroundTimers, hashOfValue, hex, ValueCodec } from 'zlayer-consensus/internal';
 import type { AppliedState, SizedChecksum, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
+import { backgroundTimers, hashOfValue, hex, ValueCodec } from 'zlayer-consensus/toolkit';
 import {
   corruptSnapshot,
   decodeFrames,

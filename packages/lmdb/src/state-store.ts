@@ -1,8 +1,8 @@
 /** A write-back cache over an LMDB environment: the state on disk, plus the changes that are not written yet. */
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
-import { systemClock } from 'zlayer-consensus/internal';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows } from './sorted-changes.ts';

@@ -1,7 +1,7 @@
 /** The transactions and tables through which an application reads and modifies its state. */
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
-import { ValueCodec } from 'zlayer-consensus/internal';
+import { ValueCodec } from 'zlayer-consensus/toolkit';
 import type { ChangeLayer } from './change-layer.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows, type Row } from './sorted-changes.ts';

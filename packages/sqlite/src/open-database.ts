@@ -2,7 +2,7 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
-import { adaptLogger } from 'zlayer-consensus/internal';
+import { adaptLogger } from 'zlayer-consensus/toolkit';
 import { BACKUP_LOG_ENTRIES, type BackupOptions, resolveBackup } from './backup/options.ts';
 import { Database, REMEMBERED_DEFAULT } from './database/database.ts';
 import {

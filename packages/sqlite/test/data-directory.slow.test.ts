@@ -6,7 +6,7 @@ import { readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { lockDirectory } from 'zlayer-consensus/internal';
+import { lockDirectory } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../tools/shared/source-flags.ts';
 import { restoreFile } from '../src/offline/backup-restore.ts';

@@ -1,5 +1,5 @@
 import { deepStrictEqual } from 'node:assert/strict';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 
 /** Returns a readable diff of two values, or `null` if they are deeply equal. */
 export function differenceOf(actual: unknown, expected: unknown): string | null {

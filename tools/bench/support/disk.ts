@@ -2,8 +2,8 @@
 import { mkdir, mkdtemp, open, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LogView } from 'zlayer-consensus/internal';
 import type { LogStore } from 'zlayer-consensus/ports';
+import { LogView } from 'zlayer-consensus/test-support';
 import { Latencies, type LoadResult } from './load.ts';
 
 /** In the working directory, because the system's temporary directory may be in memory. */

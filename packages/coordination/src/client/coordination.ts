@@ -2,9 +2,9 @@
 
 import { type CallOptions, type ConsensusNode, consoleLogger, type Logger, type ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
-import { guardLogger } from 'zlayer-consensus/internal';
 import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
 import type { NodePorts, TextLogger } from 'zlayer-consensus/ports';
+import { guardLogger } from 'zlayer-consensus/toolkit';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';

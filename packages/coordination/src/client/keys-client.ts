@@ -2,8 +2,8 @@
 
 import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
-import { Deadline, fixedPause, isError, retry } from 'zlayer-consensus/internal';
 import type { Timers } from 'zlayer-consensus/ports';
+import { Deadline, fixedPause, isError, retry } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
 import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';

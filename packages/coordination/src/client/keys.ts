@@ -1,7 +1,7 @@
 /** The application API that nodes and remote clients share: keys, watches, leases, locks and elections. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   DeleteRequest,

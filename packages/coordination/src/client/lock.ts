@@ -3,7 +3,7 @@
  * keys of the lock are deleted, so a release wakes exactly one contender.
  */
 import type { CallOptions } from 'zlayer-consensus';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';

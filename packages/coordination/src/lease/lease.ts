@@ -1,7 +1,7 @@
 /** The holder's side of a lease: it is renewed in the background, and the holder gives it up before it can expire. */
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/internal';
 import type { TimerHandle } from 'zlayer-consensus/ports';
+import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { GrantRequest, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';

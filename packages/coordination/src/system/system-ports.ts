@@ -1,7 +1,7 @@
 /** The real clock, timers and randomness. The rest of the package receives them as dependencies. */
 
-import { backgroundTimers, systemClock, systemRandom, systemTimers } from 'zlayer-consensus/internal';
 import type { Clock, Random, Timers } from 'zlayer-consensus/ports';
+import { backgroundTimers, systemClock, systemRandom, systemTimers } from 'zlayer-consensus/toolkit';
 
 export interface Ports {
   readonly clock: Clock;

@@ -1,8 +1,8 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
 import assert from 'node:assert/strict';
 import { ConsensusNodeBuilder, FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
-import { guardLogger } from 'zlayer-consensus/internal';
 import type { Command } from 'zlayer-consensus/ports';
+import { guardLogger } from 'zlayer-consensus/toolkit';
 import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';

@@ -1,7 +1,7 @@
 /** Logs who made which administrative call, from where and with what result, and the calls that were rejected. */
 import { types } from 'node:util';
 import type { Logger } from 'zlayer-consensus';
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 
 /** The request fields that are logged. This is an allowlist, so that a password is never logged. */
 const LOGGED_FIELDS = new Set([

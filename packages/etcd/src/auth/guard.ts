@@ -9,7 +9,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http2';
 import { ConsensusError } from 'zlayer-consensus';
-import { checkAccess, systemClock } from 'zlayer-consensus/internal';
+import { checkAccess, systemClock } from 'zlayer-consensus/toolkit';
 import type { Member } from '../member/member.ts';
 import type { Call, CallListener } from '../rpc/grpc-call.ts';
 import type { Handler, Service } from '../rpc/grpc-server.ts';

@@ -2,7 +2,7 @@
 
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { withAutoTls } from '../auto-tls.ts';
 import { isRemoved } from '../member/is-removed.ts';
 import { formatForOperator } from '../member/operator-messages.ts';

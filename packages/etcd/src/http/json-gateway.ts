@@ -1,6 +1,6 @@
 /** The JSON gateway: serves each gRPC method over plain HTTP, at the same path as etcd's gRPC gateway. */
 import type { Writable } from 'node:stream';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { type Call, checkRequestSize } from '../rpc/grpc-call.ts';
 import type { GrpcServer, Method } from '../rpc/grpc-server.ts';
 import { whenDrained } from '../rpc/http2-stream.ts';

@@ -1,5 +1,7 @@
 /** Prometheus metrics under etcd's names: those of the alerts and the dashboard in etcd's `contrib/mixin`. */
-import { Histogram, handleOf, histogramLines, labelText } from 'zlayer-consensus/internal';
+
+import { handleOf } from 'zlayer-consensus/extension';
+import { Histogram, histogramLines, labelText } from 'zlayer-consensus/toolkit';
 import type { Member } from '../member/member.ts';
 import type { Method } from '../rpc/grpc-server.ts';
 import { nameOfStatus } from '../rpc/status.ts';

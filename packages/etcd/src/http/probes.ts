@@ -1,6 +1,6 @@
 /** etcd's health probes: `/health`, and `/livez` and `/readyz` with their named checks (`etcdhttp/health.go`). */
 
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import type { Member } from '../member/member.ts';
 
 /** Resolves with the reason for a failure, or with `null`. */

@@ -6,7 +6,7 @@
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { Histogram } from 'zlayer-consensus/internal';
+import { Histogram } from 'zlayer-consensus/toolkit';
 import type { CoordinationStateMachine, SingleRequest } from 'zlayer-coordination';
 import { NO_SPACE, StatusError, status } from '../rpc/status.ts';
 

@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, MembershipError } from 'zlayer-consensus';
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import { StatusError, status } from '../rpc/status.ts';
 import { every, randomId } from '../system/timers.ts';
 import type { Member } from './member.ts';

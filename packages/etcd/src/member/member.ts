@@ -2,7 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import {
   ChangeQueue,
   type Coordination,

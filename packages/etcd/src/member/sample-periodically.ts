@@ -1,5 +1,5 @@
 /** Takes the measurements that no request triggers. */
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import { every } from '../system/timers.ts';
 import type { Member } from './member.ts';
 

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
-import { limitConnections, TlsRotation } from 'zlayer-consensus/internal';
+import { limitConnections, TlsRotation } from 'zlayer-consensus/toolkit';
 import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
 import type { EtcdOptions } from '../options.ts';
 import type { ResolvedOptions } from '../resolve-options.ts';

@@ -1,5 +1,5 @@
 /** `etcdserverpb.Auth`: manages users and roles, and issues tokens. `auth/guard.ts` enforces them. */
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import {
   type AuthRole,
   type AuthState,

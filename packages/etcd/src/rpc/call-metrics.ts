@@ -1,5 +1,5 @@
 /** Counts the calls of one method, over gRPC and the JSON gateway. */
-import { Histogram, systemClock } from 'zlayer-consensus/internal';
+import { Histogram, systemClock } from 'zlayer-consensus/toolkit';
 
 export class CallMetrics {
   startedCalls = 0;

@@ -5,9 +5,9 @@ import { createServer as createHttp2Server, type IncomingHttpHeaders, type Serve
 import { createServer, type Server as NetServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, TLSSocket } from 'node:tls';
 import type { Logger } from 'zlayer-consensus';
-import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/internal';
 import type { TlsFiles } from 'zlayer-consensus/network/http';
 import type { Timers } from 'zlayer-consensus/ports';
+import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/toolkit';
 import { type HttpListener, serveHttp2, setHead } from '../http/exchange.ts';
 import { type Endpoint, listenOn } from './endpoint.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';

@@ -1,7 +1,7 @@
 /** One gRPC call: message framing in both directions, and the final status. */
 import type { IncomingHttpHeaders } from 'node:http2';
 import { gunzipSync } from 'node:zlib';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { BINARY, byteLengthOf, type Chunks } from '../wire/encode-in-steps.ts';
 import type { MethodDescription } from '../wire/schema.ts';
 import type { CallMetrics } from './call-metrics.ts';

@@ -1,6 +1,6 @@
 /** Maps errors to gRPC statuses. etcd clients recognize errors by code and text, so both must match etcd's. */
 import { ConsensusError } from 'zlayer-consensus';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { CoordinationError, type CoordinationErrorCode } from 'zlayer-coordination';
 
 /** The gRPC status codes that this server uses, named as in Go. */

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { type FileHandle, mkdir, mkdtemp, open, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { ConfigError, type ConsensusNode, type Logger } from 'zlayer-consensus';
-import { recoveryIndex } from 'zlayer-consensus/internal';
+import { recoveryIndex } from 'zlayer-consensus/toolkit';
 import {
   CoordinationError,
   diskStateMachine,

@@ -6,9 +6,8 @@
 
 import { join } from 'node:path';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
-import { crcOf } from 'zlayer-consensus/internal';
-import { schema as is, isMissing } from 'zlayer-consensus/internal/host';
 import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
+import { crcOf, schema as is, isMissing } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../names.ts';
 import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from './protocol.ts';
 

@@ -1,8 +1,8 @@
 /** The client's side of a backup. */
 
 import { ConsensusError, CorruptionError } from 'zlayer-consensus';
-import { checkOptions, crcOf } from 'zlayer-consensus/internal';
 import type { OpenFile } from 'zlayer-consensus/ports';
+import { checkOptions, crcOf } from 'zlayer-consensus/toolkit';
 import { type GroupName, nameText } from '../names.ts';
 import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';

@@ -1,7 +1,9 @@
 /** The common parts of backup and restore: their options, their calls, and the loop over the groups. */
 
 import { ConsensusError, SnapshotError } from 'zlayer-consensus';
+import type { Clock, FileSystem } from 'zlayer-consensus/ports';
 import {
+  checkedFileSystem,
   Deadline,
   isError,
   isTransient,
@@ -11,9 +13,7 @@ import {
   SIGNAL,
   STRING,
   SYNC_FUNCTION,
-} from 'zlayer-consensus/internal';
-import { checkedFileSystem } from 'zlayer-consensus/internal/host';
-import type { Clock, FileSystem } from 'zlayer-consensus/ports';
+} from 'zlayer-consensus/toolkit';
 import type { Operations } from '../client-protocol.ts';
 import { checkKey, type GroupName, labelOf } from '../names.ts';
 import { BackupFiles } from './backup-files.ts';

@@ -1,6 +1,6 @@
 /** Connects the operations of backup and restore to the components of a host. */
 
-import type { Deadline } from 'zlayer-consensus/internal';
+import type { Deadline } from 'zlayer-consensus/toolkit';
 import type { HostParts } from '../host-parts.ts';
 import { type ArgumentsOf, type BackupOperations, checkArguments, type ResultOf } from './protocol.ts';
 import { readNames, readSnapshot } from './snapshot-source.ts';

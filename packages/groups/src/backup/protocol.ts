@@ -2,7 +2,7 @@
 
 import { types } from 'node:util';
 import type { LogId } from 'zlayer-consensus';
-import { schema as is, type Schema } from 'zlayer-consensus/internal/host';
+import { schema as is, type Schema } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../names.ts';
 
 /** The size of every part of a snapshot but the last, which is shorter and may be empty. */

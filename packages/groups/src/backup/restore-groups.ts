@@ -1,7 +1,7 @@
 /** The client's side of a restore. restores.ts describes the steps. */
 
 import { ConsensusError, CorruptionError, IndeterminateError } from 'zlayer-consensus';
-import { BOOLEAN, checkOptions, isError, type OptionRules, STRING } from 'zlayer-consensus/internal';
+import { BOOLEAN, checkOptions, isError, type OptionRules, STRING } from 'zlayer-consensus/toolkit';
 import { checkKey, labelOf } from '../names.ts';
 import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';

@@ -13,15 +13,17 @@
  */
 
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
-import { abortable, type Deadline, isTransient, withTimeout } from 'zlayer-consensus/internal';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import {
+  abortable,
+  type Deadline,
   decodeReply,
   encodeRequest,
   fromRemoteFailure,
-  type NodeHandle,
-  type Replicas,
-  type SharedLog,
-} from 'zlayer-consensus/internal/host';
+  isTransient,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
 import type { Catalogue } from '../catalogue.ts';
 import { type GroupRecord, isLost, type RestoreRecord } from '../catalogue-state.ts';
 import type { Deletion } from '../deletion.ts';

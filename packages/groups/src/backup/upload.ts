@@ -1,7 +1,8 @@
 /** Receives the snapshot from which this host creates the first replica of a restored group. */
 
 import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
-import { memberOf, type NodeHandle, type ReplicaSource, type Replicas } from 'zlayer-consensus/internal/host';
+import type { NodeHandle, ReplicaSource } from 'zlayer-consensus/extension';
+import { memberOf, type Replicas } from 'zlayer-consensus/internal/host';
 import type { GroupRecord } from '../catalogue-state.ts';
 import { PART_BYTES, type WritePart } from './protocol.ts';
 

@@ -1,6 +1,6 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
 import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
-import { handleOf, type NodeHandle } from 'zlayer-consensus/internal';
+import { handleOf, type NodeHandle } from 'zlayer-consensus/extension';
 import { decodeEnvelope } from '../replica/envelope.ts';
 import { nowMs } from '../system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';

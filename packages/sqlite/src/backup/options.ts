@@ -1,5 +1,5 @@
 /** The option `backup` of `openDatabase`. */
-import { checkOptions, type OptionRules, POSITIVE } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules, POSITIVE } from 'zlayer-consensus/toolkit';
 import { checkTime } from '../replica/waiting-transaction.ts';
 import { type BackupStore, resolveStore } from './store.ts';
 

@@ -11,7 +11,7 @@ import {
   SIGNAL,
   STRING,
   SYNC_FUNCTION,
-} from 'zlayer-consensus/internal';
+} from 'zlayer-consensus/toolkit';
 import { syncDirectoryOf, writeCopy } from '../file/database-file.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
 import { positionOf } from '../import/position-offset.ts';

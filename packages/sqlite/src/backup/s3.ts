@@ -7,7 +7,7 @@ import {
   type S3Client,
 } from '@aws-sdk/client-s3';
 import { StorageError, TimeoutError } from 'zlayer-consensus';
-import { abortable, checkOptions, POSITIVE, required, STRING, whenAborted } from 'zlayer-consensus/internal';
+import { abortable, checkOptions, POSITIVE, required, STRING, whenAborted } from 'zlayer-consensus/toolkit';
 import { after } from '../system/pause.ts';
 import type { BackupStore } from './store.ts';
 

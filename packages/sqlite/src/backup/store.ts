@@ -2,7 +2,7 @@
 import type { Dirent } from 'node:fs';
 import { readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { fileModeFor, systemFileSystem } from 'zlayer-consensus/internal';
+import { fileModeFor, systemFileSystem } from 'zlayer-consensus/toolkit';
 import { randomId } from '../system/random-id.ts';
 
 /**

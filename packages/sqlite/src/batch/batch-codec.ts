@@ -18,7 +18,7 @@
  *
  * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
  */
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../errors.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import { readUsedPages } from '../file/page-layout.ts';

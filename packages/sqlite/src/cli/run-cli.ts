@@ -2,7 +2,7 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 import { runShell, type ShellOptions } from '../shell/shell.ts';

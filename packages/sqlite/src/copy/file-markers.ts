@@ -8,7 +8,7 @@
  */
 
 import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { fileModeFor } from 'zlayer-consensus/internal';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { syncDirectoryOf } from '../file/database-file.ts';
 
 type Suspicion = 'unverified' | 'corrupt';

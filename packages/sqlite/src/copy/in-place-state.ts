@@ -23,7 +23,6 @@ import {
   StoppedError,
   StorageError,
 } from 'zlayer-consensus';
-import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/internal';
 import {
   type AppliedState,
   type Commands,
@@ -34,6 +33,7 @@ import {
   type StateSnapshot,
   type StoreIdentity,
 } from 'zlayer-consensus/ports';
+import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/toolkit';
 import { isCorruption } from '../errors.ts';
 import { checksumsPathOf } from '../file/page-checksums.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';

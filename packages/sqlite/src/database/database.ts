@@ -1,7 +1,7 @@
 /** The application's interface to a replicated database. */
 import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
-import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/internal';
+import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/toolkit';
 import { writeBackup } from '../file/database-file.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';

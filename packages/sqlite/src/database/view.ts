@@ -1,5 +1,5 @@
 /** Synchronous reads of one state of the database. */
-import { BOOLEAN, checkOptions, type OptionRules } from 'zlayer-consensus/internal';
+import { BOOLEAN, checkOptions, type OptionRules } from 'zlayer-consensus/toolkit';
 import type { Connection, StatementResult } from '../sql/connection.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 import { type Parameter, Prepared, type PrepareOptions } from './prepared.ts';

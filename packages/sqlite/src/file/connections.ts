@@ -1,6 +1,6 @@
 /** The two SQLite connections of a node: one that writes and one that reads. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { Connection } from '../sql/connection.ts';
 import { withSqliteCode } from '../sql/sqlite-error.ts';
 import { connect, type UserCode } from '../sql/user-code.ts';

@@ -37,7 +37,7 @@ import {
 } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { fileModeFor } from 'zlayer-consensus/internal';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../errors.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { randomId } from '../system/random-id.ts';

@@ -9,7 +9,7 @@
  * again from the pages. That is why it needs no sync.
  */
 import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
-import { fileModeFor } from 'zlayer-consensus/internal';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../errors.ts';
 import { lockPageOf, readUsedPages } from './page-layout.ts';
 import type { Page, PageCommit } from './wal-format.ts';

@@ -5,7 +5,7 @@
  */
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import type { Logger } from 'zlayer-consensus';
-import { fileModeFor } from 'zlayer-consensus/internal';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import type { View } from '../database/view.ts';
 import { PAGE_BYTES } from '../file/database-file.ts';

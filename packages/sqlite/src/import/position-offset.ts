@@ -8,7 +8,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { LogIndex } from 'zlayer-consensus';
-import { recoveryIndex } from 'zlayer-consensus/internal';
+import { recoveryIndex } from 'zlayer-consensus/toolkit';
 import { readPosition } from '../replica/position.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
-import { fileModeFor, lockDirectory } from 'zlayer-consensus/internal';
+import { fileModeFor, lockDirectory } from 'zlayer-consensus/toolkit';
 import { encodeCopyEnd } from '../file/copy-format.ts';
 import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
 import { PageChecksums } from '../file/page-checksums.ts';

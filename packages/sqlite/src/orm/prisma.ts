@@ -22,7 +22,7 @@ import {
   type SqlResultSet,
   type Transaction,
 } from '@prisma/driver-adapter-utils';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';

@@ -8,7 +8,7 @@
  * None of them decides which statements are allowed. That is done for all callers in sql/connection.ts.
  */
 import type { ReadConsistency } from 'zlayer-consensus';
-import { checkOptions, type OptionRules } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules } from 'zlayer-consensus/toolkit';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';

@@ -3,7 +3,7 @@
  * valid for one request, by the caller that received it, so a repeated request cannot run twice in a transaction.
  */
 import { BusyError } from 'zlayer-consensus';
-import type { Identity } from 'zlayer-consensus/internal';
+import type { Identity } from 'zlayer-consensus/toolkit';
 import { after } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
 import { RemoteError } from './protocol.ts';

@@ -1,6 +1,6 @@
 /** The option `remote` of `openDatabase`. */
 import { type CommonNodeOptions, ConfigError, resolveConfig } from 'zlayer-consensus';
-import { checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/internal';
+import { checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/toolkit';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import type { NodeThread } from '../thread/start-node.ts';
 

@@ -16,7 +16,7 @@ import {
   ServiceCounters,
   systemClock,
   TlsRotation,
-} from 'zlayer-consensus/internal';
+} from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
 import { after } from '../system/pause.ts';
 import { Batons } from './batons.ts';

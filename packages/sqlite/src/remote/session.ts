@@ -4,7 +4,7 @@
  * write connection.
  */
 import { ConsensusError } from 'zlayer-consensus';
-import { type Caller, checkAccess } from 'zlayer-consensus/internal';
+import { type Caller, checkAccess } from 'zlayer-consensus/toolkit';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { View } from '../database/view.ts';

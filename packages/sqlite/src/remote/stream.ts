@@ -1,6 +1,6 @@
 /** A stream of Hrana: it runs the requests of a pipeline in order, on one session. */
 import { ConsensusError } from 'zlayer-consensus';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import {
   type Condition,
   RemoteError,

@@ -9,7 +9,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, IndeterminateError, NoSpaceError } from 'zlayer-consensus';
-import { isError, releaseBuffer } from 'zlayer-consensus/internal';
+import { isError, releaseBuffer } from 'zlayer-consensus/toolkit';
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { ReplicaFileError } from '../errors.ts';
 import { after, nowMs } from '../system/pause.ts';

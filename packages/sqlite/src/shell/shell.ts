@@ -4,7 +4,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import type { WireResult } from '../remote/protocol.ts';
 import { parseStatement, splitScript } from '../remote/sql-text.ts';
 import { ShellClient } from './client.ts';

@@ -5,7 +5,7 @@
  * versions the same actions are recognized in the statement's text. Both feed the same rules, `reasonToReject`.
  */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { COUNTERS_TABLE } from './change-counters.ts';
 import { findIgnored } from './ignored-statements.ts';
 import { prepareFirst } from './prepare.ts';

@@ -5,7 +5,7 @@
  * other: see `acquire`, check-statement.ts and change-counters.ts.
  */
 import type { StatementResultingChanges, StatementSync } from 'node:sqlite';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { ChangeCounters, COUNTERS_TABLE } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';

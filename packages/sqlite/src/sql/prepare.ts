@@ -1,6 +1,6 @@
 /** Prepares statements from long scripts efficiently, and caches prepared statements. */
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 
 /** Length of the first prefix that is tried. */
 export const PREFIX_LENGTH_MIN = 256;

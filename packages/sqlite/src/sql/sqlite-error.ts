@@ -3,7 +3,7 @@
  * their caller.
  */
 
-import { isError } from 'zlayer-consensus/internal';
+import { isError } from 'zlayer-consensus/toolkit';
 
 /** Primary result codes from 1, see https://sqlite.org/rescode.html. */
 const PRIMARY: readonly string[] = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT

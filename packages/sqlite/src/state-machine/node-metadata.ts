@@ -6,8 +6,8 @@
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { IdentityError, StorageError } from 'zlayer-consensus';
-import { fileModeFor } from 'zlayer-consensus/internal';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { emptyChecksum, syncDirectoryOf } from '../file/database-file.ts';
 import type { DatabaseState } from '../replica/batch-entry.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';

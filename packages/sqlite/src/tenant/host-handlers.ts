@@ -1,6 +1,6 @@
 /** Runs a host on the consensus thread, and serves the calls of its proxy (host-proxy.ts). */
 import { type CallOptions, ConsensusError, StoppedError } from 'zlayer-consensus';
-import { handleOf } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
 import {
   type GroupName,
   type Host,

@@ -13,7 +13,7 @@ import {
   resolveConfig,
   StoppedError,
 } from 'zlayer-consensus';
-import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/internal';
+import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/toolkit';
 import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
 import type { Database } from '../database/database.ts';
 import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';

@@ -7,7 +7,7 @@
 // First, because it checks the version of Node.js.
 import '../system/node-sqlite.ts';
 
-import { checkOptions, POSITIVE } from 'zlayer-consensus/internal';
+import { checkOptions, POSITIVE } from 'zlayer-consensus/toolkit';
 import type { OpenableKind } from 'zlayer-groups';
 import { Database, REMEMBERED_DEFAULT } from '../database/database.ts';
 import { type Migrations, readMigrations } from '../database/migrations.ts';

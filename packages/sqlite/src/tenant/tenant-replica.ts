@@ -15,9 +15,10 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { ConsensusError, type ConsensusNode, SnapshotError } from 'zlayer-consensus';
-import { handleOf, systemFileSystem, whenAborted } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
 import type { KindInstance } from 'zlayer-consensus/internal/host';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
+import { systemFileSystem, whenAborted } from 'zlayer-consensus/toolkit';
 import type { LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
 import { FileMarkers } from '../copy/file-markers.ts';
 import { InPlaceState } from '../copy/in-place-state.ts';

@@ -1,7 +1,7 @@
 /** A tenant's database from one wake to the next hibernation, on the application's thread. See tenant-replica.ts. */
 import { type CallOptions, ConsensusError, StoppedError, TimeoutError } from 'zlayer-consensus';
-import { abortable } from 'zlayer-consensus/internal';
 import type { StoreIdentity } from 'zlayer-consensus/ports';
+import { abortable } from 'zlayer-consensus/toolkit';
 import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
 import type { TransactionQueueOptions } from '../replica/transaction-queue.ts';
 import { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';

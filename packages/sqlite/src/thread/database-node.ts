@@ -13,7 +13,7 @@ import type {
   ReadOptions,
   RemoveMemberOptions,
 } from 'zlayer-consensus';
-import { checkOptions, frozen, type OptionRules, SIGNAL } from 'zlayer-consensus/internal';
+import { checkOptions, frozen, type OptionRules, SIGNAL } from 'zlayer-consensus/toolkit';
 import { ContinuousBackup } from '../backup/continuous-backup.ts';
 import type { Leadership, LogRead, RemoteLogSource } from '../backup/log-source.ts';
 import type { BackupConfig } from '../backup/options.ts';

@@ -4,7 +4,7 @@
  * thread, see `blocksRenewals` in replica/transaction-queue.ts.
  */
 import { ConsensusError, type ConsensusNode, type Logger, type NodeId } from 'zlayer-consensus';
-import type { NodeHandle } from 'zlayer-consensus/internal';
+import type { NodeHandle } from 'zlayer-consensus/extension';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
 import { RENEWAL_INTERVAL_MS } from '../replica/write-token.ts';
 import { after, nowMs } from '../system/pause.ts';

@@ -1,6 +1,6 @@
 /** The metrics and health codes that a database adds to those of its node. */
 
-import { type MetricSpec, one } from 'zlayer-consensus/internal';
+import { type MetricSpec, one } from 'zlayer-consensus/extension';
 
 /** They leave the node ready. docs/operations/monitoring.md explains each. */
 export const DATABASE_WARNINGS: readonly string[] = ['LONG_WRITE_LEASE', 'BACKUP_FAILS'];

@@ -14,7 +14,8 @@ import {
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { adaptLogger, handleOf, releaseBuffer } from 'zlayer-consensus/internal';
+import { handleOf } from 'zlayer-consensus/extension';
+import { adaptLogger, releaseBuffer } from 'zlayer-consensus/toolkit';
 import type { Point } from '../backup/format.ts';
 import { type BackupStatus, LogSource } from '../backup/log-source.ts';
 import { type CopyRequest, Donor, type DonorDeps, type Requester } from '../copy/donor.ts';

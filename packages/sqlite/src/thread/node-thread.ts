@@ -1,8 +1,8 @@
 /** Entry point of the consensus thread. It keeps sending heartbeats while the application's event loop is blocked. */
 import { parentPort } from 'node:worker_threads';
 import type { Logger } from 'zlayer-consensus';
-import { PendingDecision, withPlainErrors } from 'zlayer-consensus/internal';
 import type { Authorize } from 'zlayer-consensus/ports';
+import { PendingDecision, withPlainErrors } from 'zlayer-consensus/toolkit';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { ThreadHostOptions } from '../tenant/host-handlers.ts';
 import { type Outcomes, standIns } from './function-options.ts';

@@ -1,7 +1,7 @@
 /** The consensus thread's proxy for the database file, and the handlers that serve it on the application thread. */
 
-import { releaseBuffer } from 'zlayer-consensus/internal';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
+import { releaseBuffer } from 'zlayer-consensus/toolkit';
 import { NOTHING_APPLIED, type Outcomes, SNAPSHOT_CODEC_ID, type Step } from '../state-machine/entries.ts';
 import type { FileCondition, SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { type Call, callHere, type Handlers } from './thread-rpc.ts';

@@ -1,6 +1,6 @@
 /** Starts the Raft node of a database, normally in a worker thread. */
 
-import { checkOptions, SYNC_FUNCTION } from 'zlayer-consensus/internal';
+import { checkOptions, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
 import { DatabaseNode } from './database-node.ts';

@@ -2,8 +2,8 @@
 
 import { Worker } from 'node:worker_threads';
 import { type CommonNodeOptions, consoleLogger, FatalError, type Logger, StoppedError } from 'zlayer-consensus';
-import { adaptLogger, checkAccess } from 'zlayer-consensus/internal';
 import type { AccessCall, Identity } from 'zlayer-consensus/ports';
+import { adaptLogger, checkAccess } from 'zlayer-consensus/toolkit';
 import { callFunctions, refreshFunctions } from './function-options.ts';
 import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
 import { WORKER_PROGRAM } from './worker-program.ts';

@@ -8,7 +8,7 @@ import {
 } from 'node:worker_threads';
 import * as library from 'zlayer-consensus';
 import { ConsensusError, type ErrorCode, IndeterminateError, TimeoutError } from 'zlayer-consensus';
-import { describeValue, isError, whenAborted } from 'zlayer-consensus/internal';
+import { describeValue, isError, whenAborted } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../errors.ts';
 import { soon } from '../system/pause.ts';
 

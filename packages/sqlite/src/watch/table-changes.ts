@@ -3,7 +3,7 @@
  * does not grow with the backlog.
  */
 import type { LogIndex } from 'zlayer-consensus';
-import { whenAborted } from 'zlayer-consensus/internal';
+import { whenAborted } from 'zlayer-consensus/toolkit';
 import { positionOf, readOffset } from '../import/position-offset.ts';
 import type { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { createClient } from '@libsql/client/http';
 import { program } from 'commander';
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import { Random } from '../../../../test/support/random.ts';
 import { integer } from '../../../../tools/shared/command.ts';
 import { type BackupStore, listBackups, recoverDatabase } from '../../src/index.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { type Client, createClient, type InStatement } from '@libsql/client/http';
-import { systemClock } from 'zlayer-consensus/internal';
+import { systemClock } from 'zlayer-consensus/toolkit';
 import type { Random } from '../../../../test/support/random.ts';
 import { pause } from '../../src/system/pause.ts';
 import { IDS, Processes } from './processes.ts';

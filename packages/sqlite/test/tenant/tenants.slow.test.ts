@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Kysely } from 'kysely';
-import { Deadline } from 'zlayer-consensus/internal';
+import { Deadline } from 'zlayer-consensus/toolkit';
 import { memoryKind, startHost } from 'zlayer-groups';
 import { sql } from '../../src/index.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';

@@ -14,7 +14,7 @@ import {
   POSITIVE,
   required,
   SYNC_FUNCTION,
-} from 'zlayer-consensus/internal';
+} from 'zlayer-consensus/toolkit';
 import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
 import { VirtualNetwork } from '../simulated/network/virtual-network.ts';

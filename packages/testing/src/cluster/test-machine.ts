@@ -2,9 +2,9 @@
 
 import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
 import type { AppInstance, AppOptions } from 'zlayer-consensus/app';
-import { ApplyGuard } from 'zlayer-consensus/internal';
 import type { StateMachine } from 'zlayer-consensus/ports';
 import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
+import { ApplyGuard } from 'zlayer-consensus/toolkit';
 import type { SeededRandom } from '../seeded-random.ts';
 import { SimDisk } from '../simulated/disk/sim-disk.ts';
 import { SimTransport } from '../simulated/network/sim-transport.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, type ErrorCode } from 'zlayer-consensus';
-import { isError } from 'zlayer-consensus/internal';
 import type { Entry } from 'zlayer-consensus/ports';
+import { isError } from 'zlayer-consensus/toolkit';
 
 /** Asserts that the call rejects, rather than throws, with one of the given error codes. */
 export async function expectRejection(

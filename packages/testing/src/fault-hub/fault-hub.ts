@@ -1,7 +1,8 @@
 /** Fault injection for nodes that a test builds itself, with any stores, state machine and timers. */
-import { checkOptions } from 'zlayer-consensus/internal';
+
 import { MemHub } from 'zlayer-consensus/network/memory';
 import type { Random, Timers } from 'zlayer-consensus/ports';
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import { FaultRouter, type MessageFilter, type PacketDelay } from './fault-router.ts';
 
 /** Options of {@link FaultHub}. */

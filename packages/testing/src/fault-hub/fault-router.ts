@@ -1,7 +1,8 @@
 /** The router of a `FaultHub`: holds, delays, drops, duplicates and filters the packets of links that are not cut. */
 import { BusyError, UnreachableError } from 'zlayer-consensus';
-import { type CallPacket, entryBytes, MemRouter, type MessagePacket, type SendResult } from 'zlayer-consensus/internal';
 import type { Envelope, Message, Random, Timers } from 'zlayer-consensus/ports';
+import { type CallPacket, MemRouter, type MessagePacket, type SendResult } from 'zlayer-consensus/test-support';
+import { entryBytes } from 'zlayer-consensus/toolkit';
 
 interface FaultRouterOptions {
   readonly timers: Timers | null;

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { ConsensusError, PeerRefusedError } from 'zlayer-consensus';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
-import { COUNTER_MAX } from 'zlayer-consensus/internal';
 import type { LocalIdentity, Message, Peer } from 'zlayer-consensus/ports';
+import { COUNTER_MAX } from 'zlayer-consensus/toolkit';
 import {
   append,
   heartbeat,

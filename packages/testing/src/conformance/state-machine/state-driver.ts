@@ -2,15 +2,15 @@
 
 import { types } from 'node:util';
 import type { FailedRequest } from 'zlayer-consensus';
+import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine, StoreIdentity } from 'zlayer-consensus/ports';
 import {
   type AppliedSnapshot,
   CheckedCodec,
   encodeBatch,
   NO_TAG,
   ReplicatedState,
-  wrapPlain,
-} from 'zlayer-consensus/internal';
-import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine, StoreIdentity } from 'zlayer-consensus/ports';
+} from 'zlayer-consensus/test-support';
+import { wrapPlain } from 'zlayer-consensus/toolkit';
 import { LOG_IDENTITY } from '../fixture.ts';
 
 /** The result for each entry; `undefined` for blank and membership entries. */

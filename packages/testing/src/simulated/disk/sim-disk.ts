@@ -1,18 +1,18 @@
 /** The disk of one simulated node: the real stores over a simulated file system. */
 import { NO_LOG_ID } from 'zlayer-consensus/core';
+import type { AppliedState, FileSystem, NodeStorage, OpenFile } from 'zlayer-consensus/ports';
+import { FileLogStore, FileSnapshotStore } from 'zlayer-consensus/storage/files';
 import {
   BATCH_HEADER_BYTES,
   batchAt,
   batchesFrom,
-  corruptionErrorIn,
   decodeHighWaterMark,
   HIGH_WATER_NAME,
   putEndMarker,
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
-} from 'zlayer-consensus/internal';
-import type { AppliedState, FileSystem, NodeStorage, OpenFile } from 'zlayer-consensus/ports';
-import { FileLogStore, FileSnapshotStore } from 'zlayer-consensus/storage/files';
+} from 'zlayer-consensus/test-support';
+import { corruptionErrorIn } from 'zlayer-consensus/toolkit';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
 import { DiskConditions } from './disk-conditions.ts';

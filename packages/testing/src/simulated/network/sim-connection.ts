@@ -1,7 +1,6 @@
 /** A connection from one simulated node to another. */
 
 import { IndeterminateError, PeerRefusedError, UnreachableError } from 'zlayer-consensus';
-import { decodePooledMessage, encodeMessage, envelopeTo, toRemoteFailure } from 'zlayer-consensus/internal';
 import type {
   LocalIdentity,
   Message,
@@ -11,6 +10,8 @@ import type {
   PeerRequest,
   PeerResponse,
 } from 'zlayer-consensus/ports';
+import { envelopeTo, toRemoteFailure } from 'zlayer-consensus/test-support';
+import { decodePooledMessage, encodeMessage } from 'zlayer-consensus/toolkit';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';
 import type { LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';

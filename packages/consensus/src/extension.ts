@@ -1,0 +1,18 @@
+/**
+ * Extends a running node, or runs many replicas in one process. Start with `handleOf` and `startReplica`.
+ *
+ * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ *
+ * @module zlayer-consensus/extension
+ */
+
+import './base/system/check-node-version.ts';
+
+export type { Environment } from './base/environment.ts';
+export { type MetricSpec, one } from './base/telemetry/metric-spec.ts';
+export type { Extension } from './node/extension.ts';
+export { handleOf, type NodeHandle } from './node/node-handle.ts';
+export { type ReplicaHandle, startReplica } from './node/replica-handle.ts';
+export { type ReplicaSource, writeRestoredReplica } from './node/restored-replica.ts';
+export { SharedResources } from './node/runtime/replica-profile.ts';
+export { COMMON_NODE_OPTIONS } from './start-node.ts';

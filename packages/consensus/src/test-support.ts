@@ -1,0 +1,33 @@
+/**
+ * The formats and adapters with which `zlayer-consensus-testing` and the benchmarks simulate disks and networks.
+ *
+ * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ *
+ * @module zlayer-consensus/test-support
+ */
+
+import './base/system/check-node-version.ts';
+
+export {
+  type CallPacket,
+  MemRouter,
+  type MessagePacket,
+  type SendResult,
+} from './adapters/network/memory/mem-router.ts';
+export { decodeHighWaterMark, HIGH_WATER_NAME } from './adapters/storage/wal/high-water-mark.ts';
+export {
+  BATCH_HEADER_BYTES,
+  batchAt,
+  batchesFrom,
+  putEndMarker,
+  readSegmentHeader,
+  SEGMENT_HEADER_BYTES,
+} from './adapters/storage/wal/log-format.ts';
+export { LogView } from './adapters/storage/wal/log-view.ts';
+export { envelopeTo } from './base/ports/network.ts';
+export { encodeBatch, NO_TAG } from './codec/batch.ts';
+export { encodeFrame } from './codec/peer/peer-frame.ts';
+export { toRemoteFailure } from './codec/rpc/remote-error.ts';
+export { CheckedCodec } from './engine/apply/checked-codec.ts';
+export { ReplicatedState } from './engine/apply/replicated-state.ts';
+export type { AppliedSnapshot } from './engine/apply/session-storage.ts';

@@ -1,0 +1,94 @@
+/**
+ * Helpers that need no running node: bytes and checksums, files and locks, deadlines and retries, option checks,
+ * authentication, and the formats of remote calls and log records.
+ *
+ * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ *
+ * @module zlayer-consensus/toolkit
+ */
+
+import './base/system/check-node-version.ts';
+import * as schema from './codec/rpc/schema.ts';
+
+export { authenticateCaller, foreignSiteProblem, resolveAccess } from './adapters/network/http/callers.ts';
+export { limitConnections, markAuthenticated } from './adapters/network/http/connection-limits.ts';
+export { parseAddress } from './adapters/network/http/peer-address.ts';
+export { listenAt } from './adapters/network/http/raft-service.ts';
+export { ServiceCounters } from './adapters/network/http/server-stream.ts';
+export { TlsRotation } from './adapters/network/http/tls.ts';
+export { hashOfValue } from './adapters/storage/memory/value-hash.ts';
+export { type DirectoryLock, LOCK_OPTIONS, lockDirectory } from './adapters/system/directory-lock.ts';
+export { checkedFileSystem, isMissing } from './adapters/system/file-io.ts';
+export { fileModeFor } from './adapters/system/file-modes.ts';
+export {
+  fileId,
+  type Retry,
+  retryTransient,
+  systemFileSystem,
+  systemFileSystemWith,
+} from './adapters/system/system-file-system.ts';
+export { abortable, whenAborted } from './base/abort.ts';
+export { BackgroundTask } from './base/background-task.ts';
+export { gracePeriodMs } from './base/config.ts';
+export { CALL_OPTIONS, Deadline, type TimeLimit, withTimeout } from './base/deadline.ts';
+export { CORRUPTION_HINT, describeValue } from './base/errors.ts';
+export { checkMigrations, MigrationRequest } from './base/migrations.ts';
+export {
+  type Caller,
+  checkAccess,
+  checkRole,
+  type Identity,
+  includesRole,
+  limitRole,
+  PendingDecision,
+  permissionDenied,
+  ROLES,
+  requestAccess,
+} from './base/ports/access.ts';
+export { assertSynchronous, entryFailure, thrownOf } from './base/ports/apply-function.ts';
+export { isClientId } from './base/ports/network.ts';
+export { isError } from './base/realm.ts';
+export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
+export { checkStoreOwner, storeName } from './base/storage/store-identity.ts';
+export { releaseBuffer } from './base/system/release-buffer.ts';
+export { backgroundTimers, systemClock, systemRandom, systemTimers } from './base/system/system-ports.ts';
+export { adaptLogger, withPlainErrors } from './base/telemetry/adapt-logger.ts';
+export { Events } from './base/telemetry/events.ts';
+export { Histogram } from './base/telemetry/histogram.ts';
+export { guardLogger, NO_OBSERVER } from './base/telemetry/logging.ts';
+export {
+  BOOLEAN,
+  COUNT,
+  checkOptions,
+  type OptionRules,
+  POSITIVE,
+  required,
+  rule,
+  SIGNAL,
+  STRING,
+  SYNC_FUNCTION,
+} from './base/validation.ts';
+export { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putU32 } from './codec/bytes.ts';
+export { hex } from './codec/checksummed-bytes.ts';
+export { crcIn, crcOf } from './codec/crc.ts';
+export { splitFrames } from './codec/peer/frame-stream.ts';
+export { decodePooledMessage, encodeMessage } from './codec/peer/message-bytes.ts';
+export { decodePeerRequest, encodePeerRequest } from './codec/peer/peer-bytes.ts';
+export { decodeReply, decodeRequest, encodeReply, encodeRequest } from './codec/rpc/methods.ts';
+export { fromRemoteFailure } from './codec/rpc/remote-error.ts';
+export type { Schema } from './codec/rpc/schema.ts';
+export { encodeForSession, unwrapRequests, wrapPlain } from './codec/session-bytes.ts';
+export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
+export { ValueCodec } from './codec/value/msgpack-codec.ts';
+export { entryBytes } from './core/entry.ts';
+export { frozen } from './core/frozen.ts';
+export { COUNTER_MAX } from './core/ids.ts';
+export type { MembershipChange } from './core/membership/membership.ts';
+export { Session } from './engine/calls/session.ts';
+export { remoteCalls } from './features/app/calls.ts';
+export { Failover } from './features/client/failover.ts';
+export { type ClientDeps, resolveClientOptions } from './features/client/options.ts';
+export { ApplyGuard } from './features/determinism/apply-guard.ts';
+export { recoveryIndex } from './features/offline/new-cluster.ts';
+export { histogramLines, labelText } from './features/operations/prometheus-text.ts';
+export { schema };
