@@ -7,7 +7,7 @@ const folder = (name) => `${source}${name}/`;
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
   '^packages/[^/]+/src/(index|(core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
-const internal = `${source}(extension|toolkit|features/host/index)\\.ts$`;
+const internal = `${source}(extension|toolkit)\\.ts$`;
 const testSupport = `${source}test-support\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.

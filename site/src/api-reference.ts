@@ -62,7 +62,7 @@ export async function generateApiReference(): Promise<void> {
 function entryPointsOf(path: string): readonly (readonly [string, string])[] {
   const manifest: Manifest = JSON.parse(readRepositoryFile(path));
   return Object.entries(manifest.exports ?? {}).flatMap(([key, { 'zlayer-source': source }]) =>
-    source === undefined || /^\.\/(internal|extension|toolkit|test-support)/.test(key) || manifest.private === true
+    source === undefined || /^\.\/(extension|toolkit|test-support)/.test(key) || manifest.private === true
       ? []
       : [[join(ROOT, path, '..', source), posix.join(manifest.name, key)] as const],
   );

@@ -36,6 +36,6 @@ function publicSourcesOf(manifest: string): readonly string[] {
   const exported: Record<string, { 'zlayer-source'?: string }> =
     JSON.parse(readFileSync(manifest, 'utf8')).exports ?? {};
   return Object.entries(exported).flatMap(([name, { 'zlayer-source': source }]) =>
-    source === undefined || /^\.\/(internal|toolkit|test-support)/.test(name) ? [] : [join(dirname(manifest), source)],
+    source === undefined || /^\.\/(toolkit|test-support)/.test(name) ? [] : [join(dirname(manifest), source)],
   );
 }

@@ -17,7 +17,7 @@ export const ENTRY_POINTS: readonly EntryPoint[] = [
   ...entryPointsOf('groups', groups),
   ...entryPointsOf('lmdb', lmdb),
   ...entryPointsOf('testing', testing),
-].filter(({ name }) => !/\/(internal|extension|toolkit|test-support)/.test(name));
+].filter(({ name }) => !/\/(extension|toolkit|test-support)/.test(name));
 
 interface Manifest {
   readonly name: string;

@@ -29,8 +29,10 @@ export {
 } from './adapters/system/system-file-system.ts';
 export { abortable, whenAborted } from './base/abort.ts';
 export { BackgroundTask } from './base/background-task.ts';
-export { gracePeriodMs } from './base/config.ts';
+export { callAll } from './base/call-all.ts';
+export { gracePeriodMs, type NodeConfig } from './base/config.ts';
 export { CALL_OPTIONS, Deadline, type TimeLimit, withTimeout } from './base/deadline.ts';
+export { EntryList } from './base/entry-list.ts';
 export { CORRUPTION_HINT, describeValue } from './base/errors.ts';
 export { checkMigrations, MigrationRequest } from './base/migrations.ts';
 export {
@@ -46,10 +48,11 @@ export {
   requestAccess,
 } from './base/ports/access.ts';
 export { assertSynchronous, entryFailure, thrownOf } from './base/ports/apply-function.ts';
-export { isClientId } from './base/ports/network.ts';
+export { clientId, isClientId } from './base/ports/network.ts';
 export { isError } from './base/realm.ts';
 export { fixedPause, isLeaderChange, isTransient, retry, sleep } from './base/retry.ts';
-export { checkStoreOwner, storeName } from './base/storage/store-identity.ts';
+export { Slices } from './base/slices.ts';
+export { checkAdoption, checkOwner, checkStoreOwner, storeName } from './base/storage/store-identity.ts';
 export { releaseBuffer } from './base/system/release-buffer.ts';
 export { backgroundTimers, systemClock, systemRandom, systemTimers } from './base/system/system-ports.ts';
 export { adaptLogger, withPlainErrors } from './base/telemetry/adapt-logger.ts';
@@ -68,22 +71,39 @@ export {
   STRING,
   SYNC_FUNCTION,
 } from './base/validation.ts';
-export { ByteReader, ByteWriter, corruptionErrorIn, type MakeError, putU32 } from './codec/bytes.ts';
+export {
+  ByteReader,
+  ByteWriter,
+  corruptionErrorIn,
+  type MakeError,
+  protocolErrorIn,
+  putCounter,
+  putU32,
+} from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
 export { splitFrames } from './codec/peer/frame-stream.ts';
 export { decodePooledMessage, encodeMessage } from './codec/peer/message-bytes.ts';
 export { decodePeerRequest, encodePeerRequest } from './codec/peer/peer-bytes.ts';
-export { decodeReply, decodeRequest, encodeReply, encodeRequest } from './codec/rpc/methods.ts';
+export { allocatePayload, decodeRecord, MAX_RECORD_BYTES, recordOf } from './codec/record.ts';
+export { callPeer, decodeReply, decodeRequest, encodeReply, encodeRequest } from './codec/rpc/methods.ts';
 export { fromRemoteFailure } from './codec/rpc/remote-error.ts';
 export type { Schema } from './codec/rpc/schema.ts';
 export { encodeForSession, unwrapRequests, wrapPlain } from './codec/session-bytes.ts';
-export { decodeAppliedState, encodeAppliedState } from './codec/store-bytes.ts';
+export {
+  decodeAppliedState,
+  encodeAppliedState,
+  readHardState,
+  readStoredSnapshot,
+  writeHardState,
+  writeStoredSnapshot,
+} from './codec/store-bytes.ts';
 export { ValueCodec } from './codec/value/msgpack-codec.ts';
-export { entryBytes } from './core/entry.ts';
+export { entryBytes, MAX_ENTRY_COUNT } from './core/entry.ts';
 export { frozen } from './core/frozen.ts';
-export { COUNTER_MAX } from './core/ids.ts';
-export type { MembershipChange } from './core/membership/membership.ts';
+export { firstEntry } from './core/handler/change-membership.ts';
+export { COUNTER_MAX, isCounter } from './core/ids.ts';
+export { isVotingStore, type MembershipChange } from './core/membership/membership.ts';
 export { Session } from './engine/calls/session.ts';
 export { remoteCalls } from './features/app/calls.ts';
 export { Failover } from './features/client/failover.ts';
@@ -91,4 +111,5 @@ export { type ClientDeps, resolveClientOptions } from './features/client/options
 export { ApplyGuard } from './features/determinism/apply-guard.ts';
 export { recoveryIndex } from './features/offline/new-cluster.ts';
 export { histogramLines, labelText } from './features/operations/prometheus-text.ts';
+export type { AppInstance } from './node/node-app.ts';
 export { schema };

@@ -2,9 +2,9 @@
 
 import type { NodeId } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replicas } from 'zlayer-consensus/internal/host';
 import type { PeerRequest } from 'zlayer-consensus/ports';
 import { fromRemoteFailure, isError, withTimeout } from 'zlayer-consensus/toolkit';
+import type { Replicas } from './replicas/replicas.ts';
 
 /** Returns the body of the response. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost(

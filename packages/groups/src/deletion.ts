@@ -9,11 +9,12 @@
 
 import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import { type Deadline, isError } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isRemoved } from './catalogue-state.ts';
 import { labelOf } from './names.ts';
+import type { Replicas } from './replicas/replicas.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
 import type { Maintenance, Router } from './router.ts';
 
 export interface DeletionDeps {

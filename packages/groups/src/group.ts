@@ -10,7 +10,6 @@ import {
   type ReadOptions,
 } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replica } from 'zlayer-consensus/internal/host';
 import type { Codec } from 'zlayer-consensus/ports';
 import {
   CALL_OPTIONS,
@@ -24,6 +23,7 @@ import {
 } from 'zlayer-consensus/toolkit';
 import type { Kind } from './kinds.ts';
 import type { GroupName } from './names.ts';
+import type { Replica } from './replicas/replica.ts';
 import type { Access, Router } from './router.ts';
 
 /** The interface of every group on a host, whatever its kind. */

@@ -3,7 +3,6 @@
 import { rm } from 'node:fs/promises';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import { type ReplicaDirectory, Replicas, type SharedLog } from 'zlayer-consensus/internal/host';
 import { ApplyGuard, describeValue } from 'zlayer-consensus/toolkit';
 import { Restores } from './backup/restores.ts';
 import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
@@ -18,6 +17,8 @@ import { Monitor } from './monitor.ts';
 import { Mover } from './mover.ts';
 import { checkKey, type GroupName, labelOf } from './names.ts';
 import { Repair } from './repair.ts';
+import { type ReplicaDirectory, Replicas } from './replicas/replicas.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
 import { Router } from './router.ts';
 import { Scrub } from './scrub.ts';
 

@@ -3,11 +3,12 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import { schema as is, type Schema, sleep } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupMetrics } from './metrics.ts';
 import type { Repair } from './repair.ts';
+import type { Replicas } from './replicas/replicas.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
 import { CachedScan, inSteps, top } from './scan.ts';
 import type { HostLoad } from './status.ts';
 import { findUnhealthyGroups } from './unhealthy-groups.ts';

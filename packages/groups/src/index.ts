@@ -27,6 +27,7 @@ export type { GroupPage, ListedGroup, ListOptions, ListQuery } from './listing.t
 export type { LocalReplica, PeerReplica, ReplicaContext, ReplicaInfo } from './local-replica.ts';
 export type { GroupName } from './names.ts';
 export type { OpenOptions } from './open.ts';
+export type { KindInstance, StateCopy } from './replicas/replica.ts';
 export type { HostOptions } from './start-host.ts';
 export { startHost } from './start-host.ts';
 export type { GroupsStatus, HostLoad, HostStatus, NotableGroups, UnhealthyGroup, UnhealthyReason } from './status.ts';

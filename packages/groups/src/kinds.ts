@@ -2,10 +2,10 @@
 
 import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
 import type { AppHost } from 'zlayer-consensus/app';
-import type { KindInstance } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
 import type { ReplicaContext } from './local-replica.ts';
+import type { KindInstance } from './replicas/replica.ts';
 
 /** The state machine of some groups: the result of `memoryKind`, of `sqliteKind` or of an application's `define`. */
 export interface Kind<View = unknown, Calls = unknown> {

@@ -11,11 +11,12 @@ import {
   NoReplicaError,
 } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import { type ReplicaId, type Replicas, withLabel } from 'zlayer-consensus/internal/host';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse } from './catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from './names.ts';
+import { type Replicas, withLabel } from './replicas/replicas.ts';
+import type { ReplicaId } from './replicas/shared-network.ts';
 import type { Router } from './router.ts';
 
 /** Identifies a replica on this host, as plain data. */

@@ -6,11 +6,13 @@
 
 import { type CallOptions, TimeoutError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import { CONCURRENT_GROUPS } from './mover.ts';
 import type { Repair } from './repair.ts';
+import type { Replicas } from './replicas/replicas.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
+import type { ReplicaId } from './replicas/shared-network.ts';
 
 export interface LogLossDeps {
   readonly node: NodeHandle;

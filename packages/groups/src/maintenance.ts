@@ -7,9 +7,9 @@
  */
 
 import { type BasicNode, type LogIndex, type Membership, type NodeId, NotLeaderError } from 'zlayer-consensus';
-import { memberOf, type Replica } from 'zlayer-consensus/internal/host';
 import { Deadline, schema as is, type MembershipChange, type Schema } from 'zlayer-consensus/toolkit';
 import { includesReplica, type ReplicaRecord } from './catalogue-state.ts';
+import { memberOf, type Replica } from './replicas/replica.ts';
 import type { Maintenance } from './router.ts';
 
 export const WAKE = 'wake';

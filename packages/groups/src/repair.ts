@@ -10,7 +10,6 @@
 import { ConsensusError, type LogId, type NodeId } from 'zlayer-consensus';
 import { compareLogIds, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { ReplicaId, Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import { schema as is, isError } from 'zlayer-consensus/toolkit';
 import { askHost } from './ask-host.ts';
 import type { Catalogue } from './catalogue.ts';
@@ -18,6 +17,9 @@ import { type GroupRecord, isLost, isRemoved, type ReplicaRecord } from './catal
 import { WAKE } from './maintenance.ts';
 import { CONCURRENT_GROUPS } from './mover.ts';
 import { labelOf } from './names.ts';
+import type { Replicas } from './replicas/replicas.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
+import type { ReplicaId } from './replicas/shared-network.ts';
 import type { Router } from './router.ts';
 
 export interface RepairDeps {

@@ -14,7 +14,6 @@ import {
   TimeoutError,
 } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replica, ReplicaId, Replicas } from 'zlayer-consensus/internal/host';
 import type { Identity, PeerRequest } from 'zlayer-consensus/ports';
 import {
   abortable,
@@ -34,6 +33,9 @@ import {
 import type { Catalogue } from './catalogue.ts';
 import { type GroupRecord, isLost, type ReplicaRecord } from './catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from './names.ts';
+import type { Replica } from './replicas/replica.ts';
+import type { Replicas } from './replicas/replicas.ts';
+import type { ReplicaId } from './replicas/shared-network.ts';
 
 /**
  * - `write`: creates the group, and is never repeated if it may have had an effect.

@@ -2,10 +2,11 @@
 
 import { ConsensusError } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import type { ReplicaId, SharedLog } from 'zlayer-consensus/internal/host';
 import type { Kinds } from './kinds.ts';
 import { type LocalReplicaDeps, replicaContext } from './local-replica.ts';
 import { labelOf } from './names.ts';
+import type { SharedLog } from './replicas/shared-log.ts';
+import type { ReplicaId } from './replicas/shared-network.ts';
 
 export interface ScrubDeps extends LocalReplicaDeps {
   readonly log: SharedLog;

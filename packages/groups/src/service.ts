@@ -8,7 +8,6 @@ import {
   ProtocolError,
 } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import { REPLICA_MESSAGES, REPLICA_REQUEST } from 'zlayer-consensus/internal/host';
 import type { InboundRequestOptions, PeerRequest, Role } from 'zlayer-consensus/ports';
 import {
   type Caller,
@@ -32,6 +31,7 @@ import { HOST_REPORT, hostReport } from './host-report.ts';
 import { listGroups } from './listing.ts';
 import type { GroupName } from './names.ts';
 import { REPLICA_POSITIONS } from './repair.ts';
+import { REPLICA_MESSAGES, REPLICA_REQUEST } from './replicas/shared-network.ts';
 import { GROUP_RELAY } from './router.ts';
 
 interface Operation<Arguments, Result> {

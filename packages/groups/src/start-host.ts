@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
 import { COMMON_NODE_OPTIONS, handleOf } from 'zlayer-consensus/extension';
-import { memorySharedLogStores, openSharedLog, SharedLog, type SharedLogOptions } from 'zlayer-consensus/internal/host';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { abortable, checkOptions, type OptionRules, POSITIVE, required, rule, STRING } from 'zlayer-consensus/toolkit';
 import {
@@ -18,6 +17,8 @@ import { Host } from './host.ts';
 import { createHostParts, type HostSettings } from './host-parts.ts';
 import type { Kinds } from './kinds.ts';
 import { KIND_PATTERN } from './names.ts';
+import type { SharedLogOptions } from './replicas/log/recover-shared-log.ts';
+import { memorySharedLogStores, openSharedLog, SharedLog } from './replicas/shared-log.ts';
 import { HostService, isHostMethod } from './service.ts';
 
 /** The options of `startHost`: those of `startNode`, with `kinds` in place of the state. `config` applies to all groups. */

@@ -3,8 +3,8 @@
 import { ByteReader, protocolErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
 import { decodePooledMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import { REPLICA_MESSAGES } from '../../../packages/consensus/src/features/host/shared-network.ts';
 import type { Host } from '../../../packages/groups/src/index.ts';
+import { REPLICA_MESSAGES } from '../../../packages/groups/src/replicas/shared-network.ts';
 import type { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { DiskConditions } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';

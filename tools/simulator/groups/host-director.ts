@@ -3,7 +3,7 @@
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
-import type { Replica } from '../../../packages/consensus/src/features/host/replica.ts';
+import type { Replica } from '../../../packages/groups/src/replicas/replica.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { messageOf, NON_MEMBER } from '../../../packages/testing/src/simulated/network/non-member.ts';
 import { FAULT_KINDS, type FaultAction, type FaultItem, type FaultKind, type Target } from '../schedule/fault-item.ts';

@@ -2,8 +2,8 @@
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
-import type { Replica } from '../../../packages/consensus/src/features/host/replica.ts';
 import type { CatalogueState } from '../../../packages/groups/src/catalogue-state.ts';
+import type { Replica } from '../../../packages/groups/src/replicas/replica.ts';
 import type { Trace } from '../trace.ts';
 
 /** The latest start of a replica. It may have stopped, or its host may have crashed. */

@@ -14,7 +14,6 @@
 
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import type { Replicas, SharedLog } from 'zlayer-consensus/internal/host';
 import {
   abortable,
   type Deadline,
@@ -29,6 +28,8 @@ import { type GroupRecord, isLost, type RestoreRecord } from '../catalogue-state
 import type { Deletion } from '../deletion.ts';
 import { WAKE } from '../maintenance.ts';
 import { type GroupName, labelOf, nameText } from '../names.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { SharedLog } from '../replicas/shared-log.ts';
 import type { Router } from '../router.ts';
 import { type ArgumentsOf, type RestoreName, type ResultOf, TRANSFER_IDLE_MS } from './protocol.ts';
 import { Upload } from './upload.ts';

@@ -1,12 +1,12 @@
 /** Serves the snapshots of groups to a backup. The leader of a group opens one, and keeps it open between two parts. */
 
 import { ConsensusError, CorruptionError, SnapshotError } from 'zlayer-consensus';
-import type { Replica, StateCopy } from 'zlayer-consensus/internal/host';
 import { type Clock, IN_PLACE_FORMAT, type SnapshotReader } from 'zlayer-consensus/ports';
 import { abortable, crcOf, type Deadline, schema as is, type TimeLimit } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from '../catalogue.ts';
 import { listedIndex } from '../catalogue-state.ts';
 import { type GroupName, noGroupError } from '../names.ts';
+import type { Replica, StateCopy } from '../replicas/replica.ts';
 import type { Maintenance, Router } from '../router.ts';
 import {
   type ArgumentsOf,

@@ -2,8 +2,9 @@
 
 import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
 import type { NodeHandle, ReplicaSource } from 'zlayer-consensus/extension';
-import { memberOf, type Replicas } from 'zlayer-consensus/internal/host';
 import type { GroupRecord } from '../catalogue-state.ts';
+import { memberOf } from '../replicas/replica.ts';
+import type { Replicas } from '../replicas/replicas.ts';
 import { PART_BYTES, type WritePart } from './protocol.ts';
 
 type Writer = Parameters<ReplicaSource['fill']>[0];

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { type ConsensusConfig, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
-import { openSharedLog } from 'zlayer-consensus/internal/host';
 import type { Logger } from 'zlayer-consensus/ports';
 import { VirtualTime } from '../../../testing/src/cluster/virtual-time.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
@@ -11,6 +10,7 @@ import { SimTransport } from '../../../testing/src/simulated/network/sim-transpo
 import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
 import { GroupClient, type Host, type HostSettings, type Kinds } from '../../src/index.ts';
+import { openSharedLog } from '../../src/replicas/shared-log.ts';
 import { HostBuilder } from '../../src/start-host.ts';
 
 export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {

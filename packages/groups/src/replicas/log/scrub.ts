@@ -1,7 +1,6 @@
 /** Reads all that a group has stored, so that corruption is found while other replicas still have the data. */
-import { CorruptionError } from '../../../base/errors.ts';
-import type { StoreIdentity } from '../../../base/ports/log-store.ts';
-import type { SnapshotStore } from '../../../base/ports/snapshot-store.ts';
+import { CorruptionError } from 'zlayer-consensus';
+import type { SnapshotStore, StoreIdentity } from 'zlayer-consensus/ports';
 import { type Archive, nullIfCorrupt } from './archive.ts';
 import type { BlockRef, GroupId } from './group-image.ts';
 import { decodeSmallSnapshot } from './group-snapshot-store.ts';

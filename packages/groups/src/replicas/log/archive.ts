@@ -8,12 +8,17 @@
  *    9  content
  * ```
  */
-import { CorruptionError } from '../../../base/errors.ts';
-import type { LogStore, LogStoreState } from '../../../base/ports/log-store.ts';
-import { ByteReader, corruptionErrorIn, putCounter } from '../../../codec/bytes.ts';
-import { allocatePayload, decodeRecord } from '../../../codec/record.ts';
-import { type Entry, lastIndexOf, lastLogIdOf, MAX_ENTRY_COUNT, normalEntry } from '../../../core/entry.ts';
-import { isSameLogId, logId } from '../../../core/ids.ts';
+import { CorruptionError } from 'zlayer-consensus';
+import { isSameLogId, lastIndexOf, lastLogIdOf, logId, normalEntry } from 'zlayer-consensus/core';
+import type { Entry, LogStore, LogStoreState } from 'zlayer-consensus/ports';
+import {
+  allocatePayload,
+  ByteReader,
+  corruptionErrorIn,
+  decodeRecord,
+  MAX_ENTRY_COUNT,
+  putCounter,
+} from 'zlayer-consensus/toolkit';
 import type { BlockRef, Extent, GroupId } from './group-image.ts';
 import { STORE_TERM } from './journal.ts';
 import { FORMAT_VERSION } from './journal-format.ts';

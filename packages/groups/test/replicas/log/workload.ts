@@ -1,16 +1,16 @@
 /** Random writes of many groups to a shared log, and a model of the states in which a restart may find each group. */
 import assert from 'node:assert/strict';
-import { readAll } from '../../../../../testing/src/conformance/log-store/context.ts';
-import { describeFound, issueWrite, LogModel } from '../../../../../testing/src/conformance/log-store/log-model.ts';
-import { LogWriteGenerator } from '../../../../../testing/src/conformance/log-store/log-write-generator.ts';
+import { readAll } from '../../../../testing/src/conformance/log-store/context.ts';
+import { describeFound, issueWrite, LogModel } from '../../../../testing/src/conformance/log-store/log-model.ts';
+import { LogWriteGenerator } from '../../../../testing/src/conformance/log-store/log-write-generator.ts';
 import {
   collect,
   publishSnapshot,
   type SampleSnapshot,
   sampleSnapshot,
-} from '../../../../../testing/src/conformance/snapshot-store/context.ts';
-import type { SeededRandom } from '../../../../../testing/src/seeded-random.ts';
-import type { GroupId, SharedLog } from '../../../../src/features/host/shared-log.ts';
+} from '../../../../testing/src/conformance/snapshot-store/context.ts';
+import type { SeededRandom } from '../../../../testing/src/seeded-random.ts';
+import type { GroupId, SharedLog } from '../../../src/replicas/shared-log.ts';
 import { openReplica, type Replica, type SharedDisk } from './shared-disk.ts';
 
 interface GroupState {

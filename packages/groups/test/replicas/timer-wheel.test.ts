@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { fc } from '../../../../../test/support/fast-check.ts';
-import { SharedTurn } from '../../../src/features/host/shared-turn.ts';
-import { TimerWheel } from '../../../src/features/host/timer-wheel.ts';
-import { FakeTime } from '../../support/fake-time.ts';
+import { fc } from '../../../../test/support/fast-check.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
+import { SharedTurn } from '../../src/replicas/shared-turn.ts';
+import { TimerWheel } from '../../src/replicas/timer-wheel.ts';
 
 describe('TimerWheel', () => {
   test('fires each timer that is not cancelled once, never early and only slightly late, on one real timer', () => {

@@ -9,10 +9,20 @@
  *   13  content
  * ```
  */
-import { ByteReader, ByteWriter, corruptionErrorIn, putCounter, putU32 } from '../../../codec/bytes.ts';
-import { allocatePayload, decodeRecord, recordOf } from '../../../codec/record.ts';
-import { readHardState, writeHardState } from '../../../codec/store-bytes.ts';
-import type { Term } from '../../../core/ids.ts';
+
+import type { Term } from 'zlayer-consensus';
+import {
+  allocatePayload,
+  ByteReader,
+  ByteWriter,
+  corruptionErrorIn,
+  decodeRecord,
+  putCounter,
+  putU32,
+  readHardState,
+  recordOf,
+  writeHardState,
+} from 'zlayer-consensus/toolkit';
 import {
   continues,
   type Extent,

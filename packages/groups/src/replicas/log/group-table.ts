@@ -1,5 +1,5 @@
 /** The index of the shared log: the current state of every group, kept equal to what a replay of the journal gives. */
-import { CorruptionError } from '../../../base/errors.ts';
+import { CorruptionError } from 'zlayer-consensus';
 import { positionCountOf } from './archive.ts';
 import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
 import type { Journal } from './journal.ts';

@@ -2,19 +2,26 @@
  * The `SnapshotStore` of one group in the shared log. A snapshot is collected in memory and published as a record of the
  * journal. Once it exceeds `SMALL_SNAPSHOT_BYTES`, it continues in a store of the group's own.
  */
-import { CorruptionError, SnapshotError, StorageError } from '../../../base/errors.ts';
-import type { StoreIdentity, StoreOptions } from '../../../base/ports/log-store.ts';
+import { CorruptionError, SnapshotError, StorageError } from 'zlayer-consensus';
 import type {
+  SnapshotMeta,
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
   StoredSnapshot,
-} from '../../../base/ports/snapshot-store.ts';
-import { checkStoreOwner, storeName } from '../../../base/storage/store-identity.ts';
-import { ByteReader, ByteWriter, corruptionErrorIn } from '../../../codec/bytes.ts';
-import { crcOf } from '../../../codec/crc.ts';
-import { readStoredSnapshot, writeStoredSnapshot } from '../../../codec/store-bytes.ts';
-import type { SnapshotMeta } from '../../../core/message.ts';
+  StoreIdentity,
+  StoreOptions,
+} from 'zlayer-consensus/ports';
+import {
+  ByteReader,
+  ByteWriter,
+  checkStoreOwner,
+  corruptionErrorIn,
+  crcOf,
+  readStoredSnapshot,
+  storeName,
+  writeStoredSnapshot,
+} from 'zlayer-consensus/toolkit';
 import { nullIfCorrupt } from './archive.ts';
 import type { SnapshotLocation } from './group-image.ts';
 import { type OpenGroup, readIfNeeded } from './open-group.ts';

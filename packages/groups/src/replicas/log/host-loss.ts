@@ -7,8 +7,11 @@
  *
  * Losses are numbered. A group is *suspect* until its hard state is saved with the number of the last loss.
  */
-import { type HardState, withLossMark } from '../../../core/hard-state.ts';
-import { COUNTER_MAX, type NodeId } from '../../../core/ids.ts';
+
+import type { NodeId } from 'zlayer-consensus';
+import { withLossMark } from 'zlayer-consensus/core';
+import type { HardState } from 'zlayer-consensus/ports';
+import { COUNTER_MAX } from 'zlayer-consensus/toolkit';
 import type { GroupHead, GroupId } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { encodeRecord, type HostRecord, type Loss } from './journal-format.ts';

@@ -1,7 +1,7 @@
 /** `SHARED_LOG_SEEDS=20` runs more and longer histories, from `TEST_SEED` on. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SeededRandom } from '../../../../../testing/src/seeded-random.ts';
+import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { SharedDisk } from './shared-disk.ts';
 import { Workload } from './workload.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { sampleEntries } from '../../../../../testing/src/conformance/sample-entries.ts';
-import { endOfTerm, type HardState } from '../../../../src/core/hard-state.ts';
-import type { SharedLog } from '../../../../src/features/host/shared-log.ts';
+import { endOfTerm, type HardState } from '../../../../consensus/src/core/hard-state.ts';
+import { sampleEntries } from '../../../../testing/src/conformance/sample-entries.ts';
+import type { SharedLog } from '../../../src/replicas/shared-log.ts';
 import { OWNER, openReplica, SharedDisk } from './shared-disk.ts';
 
 function hardState(term: number, votedFor: number | null = null, promiseMs = 0): HardState {

@@ -3,8 +3,8 @@
  * for many groups, and their heartbeats share one write to each peer.
  */
 
-import { callAll } from '../../base/call-all.ts';
-import type { Clock, TimerHandle, Timers } from '../../base/ports/clock.ts';
+import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
+import { callAll } from 'zlayer-consensus/toolkit';
 
 /** A timer is late by at most this share of its delay, or by 1 ms. */
 const LATENESS_SHARE = 1 / 8;

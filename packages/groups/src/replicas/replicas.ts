@@ -3,25 +3,30 @@
  * replicas. `docs/internals/groups.md` describes how it works.
  */
 
-import { gracePeriodMs, type NodeConfig } from '../../base/config.ts';
-import { type TimeLimit, withTimeout } from '../../base/deadline.ts';
-import { BusyError, NoReplicaError, NotLeaderError, StoppedError } from '../../base/errors.ts';
-import type { Random, TimerHandle, Timers } from '../../base/ports/clock.ts';
-import type { Codec } from '../../base/ports/codec.ts';
-import type { LogStore } from '../../base/ports/log-store.ts';
-import type { PeerRequest } from '../../base/ports/network.ts';
-import type { NodeStorage } from '../../base/ports/node-storage.ts';
-import type { Logger, Observer } from '../../base/ports/telemetry.ts';
-import { isError } from '../../base/realm.ts';
-import { callPeer } from '../../codec/rpc/methods.ts';
-import { msgpackCodec } from '../../codec/value/msgpack-codec.ts';
-import { firstEntry } from '../../core/handler/change-membership.ts';
-import type { LogIndex, NodeId } from '../../core/ids.ts';
-import type { Message } from '../../core/message.ts';
-import type { NodeHandle } from '../../node/node-handle.ts';
-import { startReplica } from '../../node/replica-handle.ts';
-import { type ReplicaSource, writeRestoredReplica } from '../../node/restored-replica.ts';
-import { SharedResources } from '../../node/runtime/replica-profile.ts';
+import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
+import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
+import type {
+  Codec,
+  LogStore,
+  Message,
+  NodeStorage,
+  Observer,
+  PeerRequest,
+  Random,
+  TimerHandle,
+  Timers,
+} from 'zlayer-consensus/ports';
+import {
+  callPeer,
+  firstEntry,
+  gracePeriodMs,
+  isError,
+  type NodeConfig,
+  type TimeLimit,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
 import type { KindInstance } from './replica.ts';
 import { memberOf, Replica } from './replica.ts';
 import type { GroupId, SharedLog } from './shared-log.ts';

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readAll } from '../../../../../testing/src/conformance/log-store/context.ts';
-import { sampleEntries, sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
-import { publishSnapshot, sampleSnapshot } from '../../../../../testing/src/conformance/snapshot-store/context.ts';
-import { SeededRandom } from '../../../../../testing/src/seeded-random.ts';
-import { MemLogStore } from '../../../../src/adapters/storage/memory/mem-storage.ts';
-import { CorruptionError } from '../../../../src/base/errors.ts';
-import { normalEntry } from '../../../../src/core/entry.ts';
-import { logId } from '../../../../src/core/ids.ts';
-import { memorySharedLogStores, SharedLog } from '../../../../src/features/host/shared-log.ts';
+import { MemLogStore } from '../../../../consensus/src/adapters/storage/memory/mem-storage.ts';
+import { CorruptionError } from '../../../../consensus/src/base/errors.ts';
+import { normalEntry } from '../../../../consensus/src/core/entry.ts';
+import { logId } from '../../../../consensus/src/core/ids.ts';
+import { readAll } from '../../../../testing/src/conformance/log-store/context.ts';
+import { sampleEntries, sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
+import { publishSnapshot, sampleSnapshot } from '../../../../testing/src/conformance/snapshot-store/context.ts';
+import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
+import { memorySharedLogStores, SharedLog } from '../../../src/replicas/shared-log.ts';
 import { INITIAL, ManualTimers, OWNER, openReplica, SharedDisk, STOPPED_CLOCK } from './shared-disk.ts';
 
 type Stores = ReturnType<typeof memorySharedLogStores>;

@@ -1,11 +1,9 @@
 /** Where the shared log keeps the snapshots that are too large for its records: in a snapshot store for each group. */
 import { join } from 'node:path';
-import { MemSnapshotStore } from '../../../adapters/storage/memory/mem-storage.ts';
-import { FileSnapshotStore } from '../../../adapters/storage/snapshots/file-snapshot-store.ts';
-import { checkedFileSystem } from '../../../adapters/system/file-io.ts';
-import { retryTransient, systemFileSystemWith } from '../../../adapters/system/system-file-system.ts';
-import type { FileSystem } from '../../../base/ports/file-system.ts';
-import type { SnapshotStore } from '../../../base/ports/snapshot-store.ts';
+import type { FileSystem, SnapshotStore } from 'zlayer-consensus/ports';
+import { FileSnapshotStore } from 'zlayer-consensus/storage/files';
+import { MemSnapshotStore } from 'zlayer-consensus/storage/memory';
+import { checkedFileSystem, retryTransient, systemFileSystemWith } from 'zlayer-consensus/toolkit';
 import type { GroupId } from './group-image.ts';
 
 /** The snapshot stores of the groups whose snapshots exceed 64 KiB. */

@@ -1,14 +1,14 @@
 import { describe, test } from 'node:test';
-import { runSuite } from '../../../../../testing/src/conformance/conformance-suite.ts';
-import { type Fixture, LOG_IDENTITY } from '../../../../../testing/src/conformance/fixture.ts';
-import { logStoreSuite } from '../../../../../testing/src/conformance/log-store/suite.ts';
-import { sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
-import { snapshotStoreSuite } from '../../../../../testing/src/conformance/snapshot-store/suite.ts';
-import { StorageError } from '../../../../src/base/errors.ts';
-import type { LogStore, LogStoreOpenOptions } from '../../../../src/base/ports/log-store.ts';
-import type { NodeStorage } from '../../../../src/base/ports/node-storage.ts';
-import type { SnapshotStore } from '../../../../src/base/ports/snapshot-store.ts';
-import type { SharedLog } from '../../../../src/features/host/shared-log.ts';
+import { StorageError } from '../../../../consensus/src/base/errors.ts';
+import type { LogStore, LogStoreOpenOptions } from '../../../../consensus/src/base/ports/log-store.ts';
+import type { NodeStorage } from '../../../../consensus/src/base/ports/node-storage.ts';
+import type { SnapshotStore } from '../../../../consensus/src/base/ports/snapshot-store.ts';
+import { runSuite } from '../../../../testing/src/conformance/conformance-suite.ts';
+import { type Fixture, LOG_IDENTITY } from '../../../../testing/src/conformance/fixture.ts';
+import { logStoreSuite } from '../../../../testing/src/conformance/log-store/suite.ts';
+import { sampleEntry } from '../../../../testing/src/conformance/sample-entries.ts';
+import { snapshotStoreSuite } from '../../../../testing/src/conformance/snapshot-store/suite.ts';
+import type { SharedLog } from '../../../src/replicas/shared-log.ts';
 import { INITIAL, SharedDisk } from './shared-disk.ts';
 
 const GROUP = 2;

@@ -1,10 +1,9 @@
 /** The journal: group commit of the records of all groups into one `LogStore`, which is read only at a start. */
-import { CorruptionError, StorageError } from '../../../base/errors.ts';
-import type { Timers } from '../../../base/ports/clock.ts';
-import type { LogStore, LogStoreState } from '../../../base/ports/log-store.ts';
-import { type Entry, normalEntry } from '../../../core/entry.ts';
-import type { HardState } from '../../../core/hard-state.ts';
-import { type LogIndex, logId } from '../../../core/ids.ts';
+
+import type { LogIndex } from 'zlayer-consensus';
+import { CorruptionError, StorageError } from 'zlayer-consensus';
+import { logId, normalEntry } from 'zlayer-consensus/core';
+import type { Entry, HardState, LogStore, LogStoreState, Timers } from 'zlayer-consensus/ports';
 import type { GroupId } from './group-image.ts';
 import {
   decodePayload,

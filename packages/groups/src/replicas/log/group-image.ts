@@ -1,9 +1,10 @@
 /** The shared log's in-memory state of one group, and the changes to it. */
-import { EntryList } from '../../../base/entry-list.ts';
-import { CorruptionError } from '../../../base/errors.ts';
-import { type Entry, entryBytes, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
-import type { HardState } from '../../../core/hard-state.ts';
-import type { LogId, LogIndex } from '../../../core/ids.ts';
+
+import type { LogId, LogIndex } from 'zlayer-consensus';
+import { CorruptionError } from 'zlayer-consensus';
+import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
+import type { Entry, HardState } from 'zlayer-consensus/ports';
+import { EntryList, entryBytes } from 'zlayer-consensus/toolkit';
 
 /** Identifies a Raft group. A non-negative safe integer that is never reused. */
 export type GroupId = number;

@@ -1,8 +1,8 @@
 /** The resources that the replicas of a host share, and the checks that they leave to the host. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { drive, watch } from '../../support/fake-node.ts';
-import { ReplicaGroup } from '../../support/replica-group.ts';
+import { drive, watch } from '../support/fake-node.ts';
+import { ReplicaGroup } from '../support/replica-group.ts';
 
 describe('a replica', () => {
   test('logs nothing and sends no report between a wake and its hibernation', async () => {

@@ -10,18 +10,32 @@
  * A request names the generation of the replica that it is for. A reply is addressed to the channel of its request.
  */
 
-import type { NodeConfig } from '../../base/config.ts';
-import { withTimeout } from '../../base/deadline.ts';
-import { ConsensusError, ProtocolError, UnreachableError } from '../../base/errors.ts';
-import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
-import type { Network, PeerConnection, PeerEvents, PeerRequest, PeerResponse } from '../../base/ports/network.ts';
-import { isError } from '../../base/realm.ts';
-import { ByteReader, ByteWriter, protocolErrorIn } from '../../codec/bytes.ts';
-import { decodePooledMessage, encodeMessage } from '../../codec/peer/message-bytes.ts';
-import { decodePeerRequest, encodePeerRequest } from '../../codec/peer/peer-bytes.ts';
-import { fromRemoteFailure } from '../../codec/rpc/remote-error.ts';
-import type { LogIndex, NodeId } from '../../core/ids.ts';
-import type { Message } from '../../core/message.ts';
+import type { LogIndex, NodeId } from 'zlayer-consensus';
+import { ConsensusError, ProtocolError, UnreachableError } from 'zlayer-consensus';
+import type {
+  Clock,
+  Message,
+  Network,
+  PeerConnection,
+  PeerEvents,
+  PeerRequest,
+  PeerResponse,
+  Random,
+  Timers,
+} from 'zlayer-consensus/ports';
+import type { NodeConfig } from 'zlayer-consensus/toolkit';
+import {
+  ByteReader,
+  ByteWriter,
+  decodePeerRequest,
+  decodePooledMessage,
+  encodeMessage,
+  encodePeerRequest,
+  fromRemoteFailure,
+  isError,
+  protocolErrorIn,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
 import type { GroupId } from './shared-log.ts';
 
 /** Identifies one replica of a group on a given host. */

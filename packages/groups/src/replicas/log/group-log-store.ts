@@ -1,11 +1,17 @@
 /** The `LogStore` of one group in the shared log. */
-import { StorageError } from '../../../base/errors.ts';
-import type { LogStore, LogStoreOpenOptions, LogStoreState, StoreIdentity } from '../../../base/ports/log-store.ts';
-import { checkAdoption } from '../../../base/storage/store-identity.ts';
-import { MAX_RECORD_BYTES, recordOf } from '../../../codec/record.ts';
-import { canFollow, type Entry, entryBytes, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
-import type { HardState } from '../../../core/hard-state.ts';
-import { type LogId, type LogIndex, logId } from '../../../core/ids.ts';
+
+import type { LogId, LogIndex } from 'zlayer-consensus';
+import { StorageError } from 'zlayer-consensus';
+import { canFollow, lastIndexOf, lastLogIdOf, logId } from 'zlayer-consensus/core';
+import type {
+  Entry,
+  HardState,
+  LogStore,
+  LogStoreOpenOptions,
+  LogStoreState,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
+import { checkAdoption, entryBytes, MAX_RECORD_BYTES, recordOf } from 'zlayer-consensus/toolkit';
 import { EXTENT_BYTES } from './compactor.ts';
 import type { Extent } from './group-image.ts';
 import { type OpenGroup, readIfNeeded } from './open-group.ts';

@@ -1,16 +1,19 @@
 /** The storage that all groups on a host share. `docs/internals/shared-log.md` describes how it works. */
 import { join } from 'node:path';
-import { MemLogStore } from '../../adapters/storage/memory/mem-storage.ts';
-import { FileLogStore } from '../../adapters/storage/wal/file-log-store.ts';
-import { CorruptionError, StorageError } from '../../base/errors.ts';
-import type { FileSystem } from '../../base/ports/file-system.ts';
-import type { LogStoreOpenOptions, StoreIdentity } from '../../base/ports/log-store.ts';
-import type { NodeStorage } from '../../base/ports/node-storage.ts';
-import { checkOwner } from '../../base/storage/store-identity.ts';
-import { recordOf } from '../../codec/record.ts';
-import type { Entry } from '../../core/entry.ts';
-import { type HardState, INITIAL_HARD_STATE } from '../../core/hard-state.ts';
-import { isCounter, type LogId, type LogIndex, NO_LOG_ID, type Term } from '../../core/ids.ts';
+import type { LogId, LogIndex, Term } from 'zlayer-consensus';
+import { CorruptionError, StorageError } from 'zlayer-consensus';
+import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
+import type {
+  Entry,
+  FileSystem,
+  HardState,
+  LogStoreOpenOptions,
+  NodeStorage,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
+import { FileLogStore } from 'zlayer-consensus/storage/files';
+import { MemLogStore } from 'zlayer-consensus/storage/memory';
+import { checkOwner, isCounter, recordOf } from 'zlayer-consensus/toolkit';
 import { Compactor } from './log/compactor.ts';
 import { type GroupChange, type GroupHead, type GroupImage, type GroupId as Id, LOST } from './log/group-image.ts';
 import { GroupLogStore } from './log/group-log-store.ts';

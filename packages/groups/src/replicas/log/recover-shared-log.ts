@@ -1,9 +1,9 @@
 /** Opens the stores under a shared log, checks that they belong together, and rebuilds the index from the journal. */
 
-import { CORRUPTION_HINT, CorruptionError, IdentityError } from '../../../base/errors.ts';
-import type { Clock, Timers } from '../../../base/ports/clock.ts';
-import type { LogStore, LogStoreState, StoreOptions } from '../../../base/ports/log-store.ts';
-import type { NodeId } from '../../../core/ids.ts';
+import type { NodeId } from 'zlayer-consensus';
+import { CorruptionError, IdentityError } from 'zlayer-consensus';
+import type { Clock, LogStore, LogStoreState, StoreOptions, Timers } from 'zlayer-consensus/ports';
+import { CORRUPTION_HINT } from 'zlayer-consensus/toolkit';
 import { Archive } from './archive.ts';
 import { LOST } from './group-image.ts';
 import { GroupTable } from './group-table.ts';

@@ -6,10 +6,9 @@
  * - *Cleaning* copies the needed blocks from the start of the archive to its end, and purges the start.
  */
 
-import type { Clock, TimerHandle, Timers } from '../../../base/ports/clock.ts';
-import { Slices } from '../../../base/slices.ts';
-import { recordOf } from '../../../codec/record.ts';
-import { type Entry, lastIndexOf, lastLogIdOf } from '../../../core/entry.ts';
+import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
+import type { Clock, Entry, TimerHandle, Timers } from 'zlayer-consensus/ports';
+import { recordOf, Slices } from 'zlayer-consensus/toolkit';
 import { type Archive, BYTES_PER_POSITION, type GroupBlock, nullIfCorrupt } from './archive.ts';
 import { type Extent, type GroupId, type GroupImage, LOST } from './group-image.ts';
 import type { GroupTable } from './group-table.ts';

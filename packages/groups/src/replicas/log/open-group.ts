@@ -1,6 +1,6 @@
 /** The access to the shared log that the two stores of an awake replica have in common. */
-import { CorruptionError } from '../../../base/errors.ts';
-import type { StoreIdentity } from '../../../base/ports/log-store.ts';
+import { CorruptionError } from 'zlayer-consensus';
+import type { StoreIdentity } from 'zlayer-consensus/ports';
 import type { Archive } from './archive.ts';
 import type { GroupChange, GroupId, GroupImage } from './group-image.ts';
 import type { Journal } from './journal.ts';

@@ -6,7 +6,7 @@
  * A busy group therefore delays the others by one step, however many inputs it has.
  */
 
-import type { Clock, Timers } from '../../base/ports/clock.ts';
+import type { Clock, Timers } from 'zlayer-consensus/ports';
 
 /** After this long the remaining steps wait for the next iteration, so that sockets are read and writes are flushed. */
 const TURN_MS = 10;

@@ -1,15 +1,11 @@
 /** An awake replica of a group: an ordinary node on views of its host's log and network. */
 
-import { Deadline, type TimeLimit } from '../../base/deadline.ts';
-import { BusyError, NotLeaderError } from '../../base/errors.ts';
-import type { Identity } from '../../base/ports/access.ts';
-import { clientId, type PeerRequest } from '../../base/ports/network.ts';
-import type { AppliedState, StateSnapshot } from '../../base/ports/state-machine.ts';
-import type { LogIndex, NodeId } from '../../core/ids.ts';
-import { type BasicNode, isVotingStore } from '../../core/membership/membership.ts';
-import type { ConsensusNode } from '../../node/consensus-node.ts';
-import type { AppInstance } from '../../node/node-app.ts';
-import type { ReplicaHandle } from '../../node/replica-handle.ts';
+import type { BasicNode, ConsensusNode, LogIndex, NodeId } from 'zlayer-consensus';
+import { BusyError, NotLeaderError } from 'zlayer-consensus';
+import type { ReplicaHandle } from 'zlayer-consensus/extension';
+import type { AppliedState, Identity, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
+import type { AppInstance } from 'zlayer-consensus/toolkit';
+import { clientId, Deadline, isVotingStore, type TimeLimit } from 'zlayer-consensus/toolkit';
 import type { GroupId } from './shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 
