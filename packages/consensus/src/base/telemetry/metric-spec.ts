@@ -25,6 +25,7 @@ export interface MeasuredSpec extends CommonSpec {
   readonly measured: string;
 }
 
+/** A metric. Its name must be unique on a node; see `Extension.metrics` for the exception. */
 export type MetricSpec<Sample = unknown> = GaugeSpec<Sample> | MeasuredSpec;
 
 /** Returns the readings of a gauge without a label: none if the value is unknown. */
