@@ -1,6 +1,6 @@
 /** Schema migrations. Each runs once per cluster, on whichever node reaches it first, after it has confirmed its file. */
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConsensusError } from 'zlayer-consensus';
 import { isCorruption } from '../errors.ts';
@@ -120,12 +120,19 @@ export function findPending(view: View, migrations: Migrations): readonly (reado
   const hashes = read('__drizzle_migrations', 'SELECT hash FROM __drizzle_migrations');
   // Each row accounts for one migration, because a later one may have the same text.
   const takeHash = (text: string): boolean => {
-    const index = hashes.indexOf(createHash('sha256').update(text).digest('hex'));
+    const spellings = [text, withLineEnding(text, '\n'), withLineEnding(text, '\r\n')];
+    const own: unknown[] = spellings.map((spelling) => createHash('sha256').update(spelling).digest('hex'));
+    const index = hashes.findIndex((hash) => own.includes(hash));
     return index >= 0 && hashes.splice(index, 1).length > 0;
   };
   return Object.entries(migrations)
     .sort(([left], [right]) => (left < right ? -1 : 1))
     .filter(([name, text]) => !hasRun(view, name, text) && !names.includes(name) && !takeHash(text));
+}
+
+/** Git converts line endings on checkout, so the same migration differs between builds on Windows and on Linux. */
+function withLineEnding(text: string, ending: string): string {
+  return text.replace(/\r?\n/g, ending);
 }
 
 function hasTable(view: View, name: string): boolean {
@@ -137,7 +144,7 @@ function hasRun(view: View, name: string, text: string): boolean {
     return false;
   }
   const found = view.get<{ text: string }>(sql`SELECT text FROM zlayer_migration WHERE name = ${name}`);
-  if (found !== undefined && found.text !== text) {
+  if (found !== undefined && withLineEnding(found.text, '\n') !== withLineEnding(text, '\n')) {
     throw new TypeError(`migration ${name} was modified after it was applied: revert it and add a new migration`);
   }
   return found !== undefined;
@@ -145,18 +152,20 @@ function hasRun(view: View, name: string, text: string): boolean {
 
 /**
  * Reads migrations from a directory. Recognizes `NAME.sql` (Drizzle and most other tools) and `NAME/migration.sql`
- * (Prisma), and ignores all other files.
+ * (Prisma), also through symbolic links, and ignores all other files.
  * @param directory the directory to read
  * @returns the SQL of each migration by name
- * @throws the file system's error if the directory cannot be read
+ * @throws the file system's error if the directory cannot be read, or has a broken link
  */
 export function readMigrations(directory: string): Migrations {
-  const migrations = readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
-    const path = join(directory, entry.name);
-    if (entry.isDirectory()) {
-      return readdirSync(path).includes('migration.sql') ? [[entry.name, join(path, 'migration.sql')] as const] : [];
+  // A Kubernetes volume keeps its files in folders whose names begin with two dots, and links to them.
+  const names = readdirSync(directory).filter((name) => !name.startsWith('..'));
+  const migrations = names.flatMap((name) => {
+    const path = join(directory, name);
+    if (statSync(path).isDirectory()) {
+      return readdirSync(path).includes('migration.sql') ? [[name, join(path, 'migration.sql')] as const] : [];
     }
-    return entry.name.endsWith('.sql') ? [[entry.name.slice(0, -'.sql'.length), path] as const] : [];
+    return name.endsWith('.sql') ? [[name.slice(0, -'.sql'.length), path] as const] : [];
   });
   return Object.fromEntries(migrations.map(([name, path]) => [name, readFileSync(path, 'utf8')]));
 }
