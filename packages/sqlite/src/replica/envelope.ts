@@ -4,7 +4,8 @@
  * ```text
  *   0  ID of the sending process : 8 bytes
  *   8  flags: 1 wants the token, 2 holds the lease; the upper four bits are `leaseDoublings` : u8
- *   9  the batch (see replica.ts); empty if the entry is only an announcement
+ *   9  `commitMs` : u16, little-endian
+ *  11  the batch (see replica.ts); empty if the entry is only an announcement
  * ```
  */
 export interface Envelope {
@@ -15,20 +16,25 @@ export interface Envelope {
   readonly holdsLease: boolean;
   /** The lease that the batch takes lasts 2^n times as long as usual without a renewal. From 0, the default, to 15. */
   readonly leaseDoublings?: number;
+  /** How long the sender's previous entry took until the sender applied it. From 0, the default, to 65,535. */
+  readonly commitMs?: number;
   readonly batch: Uint8Array;
 }
 
 const FLAGS_AT = 8;
-const HEAD_BYTES = 9;
+const COMMIT_MS_AT = 9;
+const HEAD_BYTES = 11;
 const WANTS_TOKEN = 1;
 const HOLDS_LEASE = 2;
 const DOUBLINGS_SHIFT = 4;
 
-export function encodeEnvelope({ sender, wantsToken, holdsLease, leaseDoublings = 0, batch }: Envelope): Uint8Array {
+export function encodeEnvelope(envelope: Envelope): Uint8Array {
+  const { sender, wantsToken, holdsLease, leaseDoublings = 0, commitMs = 0, batch } = envelope;
   const head = Buffer.alloc(HEAD_BYTES);
   head.write(sender, 'hex');
   head[FLAGS_AT] =
     (wantsToken ? WANTS_TOKEN : 0) | (holdsLease ? HOLDS_LEASE : 0) | (leaseDoublings << DOUBLINGS_SHIFT);
+  head.writeUInt16LE(commitMs, COMMIT_MS_AT);
   return Buffer.concat([head, batch]);
 }
 
@@ -40,6 +46,7 @@ export function decodeEnvelope(entry: Uint8Array): Envelope {
     wantsToken: (flags & WANTS_TOKEN) !== 0,
     holdsLease: (flags & HOLDS_LEASE) !== 0,
     leaseDoublings: flags >> DOUBLINGS_SHIFT,
+    commitMs: head.length < HEAD_BYTES ? 0 : head.readUInt16LE(COMMIT_MS_AT),
     batch: entry.subarray(HEAD_BYTES),
   };
 }

@@ -40,7 +40,7 @@ export interface EntryLog {
 }
 
 export interface TransactionQueueOptions extends WaitQueueOptions {
-  /** How long to wait for a node that holds the write token; 0 disables waiting. Default: 100. */
+  /** How long to wait for a nearby node that holds the write token; 0 disables waiting. Default: 100. */
   readonly tokenTimeoutMs?: number;
   /**
    * Set it if the lease is renewed on the thread that runs the transactions. A batch that is repeated under the lease
@@ -352,6 +352,7 @@ export class TransactionQueue {
         sender: this.#token.ownId,
         wantsToken,
         holdsLease: false,
+        commitMs: this.#token.onAppend(),
         batch: new Uint8Array(0),
       });
       this.#log.append(this.#announcement);
@@ -426,7 +427,8 @@ export class TransactionQueue {
     this.#hasFollowUp = false;
     this.#batch = batch;
     this.#outcomes = outcomes;
-    this.#entry = encodeEnvelope({ sender: this.#token.ownId, wantsToken, holdsLease, leaseDoublings, batch: entry });
+    const [sender, commitMs] = [this.#token.ownId, this.#token.onAppend()];
+    this.#entry = encodeEnvelope({ sender, wantsToken, holdsLease, leaseDoublings, commitMs, batch: entry });
     releaseBuffer(entry);
     this.#log.append(this.#entry);
   }

@@ -13,6 +13,9 @@
  * until the next accepted batch, until its holder releases it, or until its holder stops renewing it (see
  * thread/lease-renewer.ts).
  *
+ * A node that is far from the others needs a whole commit to use its turn. Each entry therefore says how long its
+ * sender's previous entry took, and twice that time is added to the timeout while the sender holds the token.
+ *
  * The lease expires by the log, not by a clock: a waiting node repeats its request at intervals, and the lease ends when
  * `REQUESTS_MAX` requests of one node have no renewal between them. Time in which nothing can be committed, as during an
  * election, or in which the waiting node applies nothing, therefore does not count against the holder.
@@ -30,6 +33,8 @@ export const RENEWAL_INTERVAL_MS = 250;
 export const REQUEST_INTERVAL_MS = 500;
 /** With `REQUEST_INTERVAL_MS`, the lease of a crashed node delays a write by 1.5 to 2 seconds. */
 export const REQUESTS_MAX = 4;
+/** A commit that took longer, as during an election, says nothing about distance. It bounds the wait for a crashed node. */
+const COMMIT_MAX_MS = 1000;
 /** Upper bound on the duration of a transaction under the lease. */
 export const LIMIT_MAX_MS = 3_600_000;
 
@@ -47,6 +52,11 @@ export class WriteToken {
   readonly ownId: string = randomId(8);
   readonly #tokenTimeoutMs: number;
   #waiting: readonly string[] = [];
+  /** The latest `commitMs` of each node in `#waiting`. */
+  readonly #commitMsOf = new Map<string, number>();
+  #ownCommitMs = 0;
+  /** When this node appended the oldest entry that it has not yet observed. */
+  #appendedMs: number | null = null;
   /** When the current holder received the token. */
   #sinceMs = 0;
   /** When the last batch of any node was accepted. Null if none was since the start or `reset`. */
@@ -58,14 +68,20 @@ export class WriteToken {
   /** The number of those requests at which the current lease expires. */
   #requestsMax = REQUESTS_MAX;
 
-  /** `tokenTimeoutMs` is how long to wait for a holder that does not have the lease. */
+  /** `tokenTimeoutMs` is how long to wait for a nearby holder that does not have the lease; 0 disables waiting. */
   constructor(tokenTimeoutMs: number) {
     this.#tokenTimeoutMs = tokenTimeoutMs;
   }
 
+  /** Call for every entry that this node appends, except renewals. Returns the `commitMs` for its envelope. */
+  onAppend(): number {
+    this.#appendedMs ??= nowMs();
+    return this.#ownCommitMs;
+  }
+
   /** Call for every entry that is not a renewal. */
   observe(
-    { sender, wantsToken, holdsLease, leaseDoublings = 0 }: Omit<Envelope, 'batch'>,
+    { sender, wantsToken, holdsLease, leaseDoublings = 0, commitMs = 0 }: Omit<Envelope, 'batch'>,
     outcome: BatchOutcome,
   ): void {
     const others = this.#waiting.filter((name) => name !== sender);
@@ -80,6 +96,7 @@ export class WriteToken {
     } else if (!this.#waiting.includes(sender)) {
       this.#waiting = [...this.#waiting, sender];
     }
+    this.#recordCommit(sender, commitMs);
     if (outcome === 'none' && wantsToken && sender !== first) {
       this.#countRequest(sender);
     }
@@ -112,13 +129,15 @@ export class WriteToken {
       return this.isRequestDue ? REQUEST_INTERVAL_MS : Math.max(1, this.#requestedMs + REQUEST_INTERVAL_MS - nowMs());
     }
     while (this.#waiting.length > 0 && !this.isHeld) {
-      const waitMs = this.#sinceMs + this.#tokenTimeoutMs - nowMs();
+      const commitMs = this.#commitMsOf.get(this.#waiting[0] ?? '') ?? 0;
+      const turnMs = this.#tokenTimeoutMs === 0 ? 0 : this.#tokenTimeoutMs + 2 * commitMs;
+      const waitMs = this.#sinceMs + turnMs - nowMs();
       if (waitMs > 0) {
         return waitMs;
       }
       // The holder has crashed, or failed to release the token.
       this.#waiting = this.#waiting.slice(1);
-      this.#sinceMs = Math.max(this.#sinceMs + this.#tokenTimeoutMs, this.#writtenMs ?? 0);
+      this.#sinceMs = Math.max(this.#sinceMs + turnMs, this.#writtenMs ?? 0);
     }
     return 0;
   }
@@ -148,12 +167,26 @@ export class WriteToken {
   reset(): void {
     this.#waiting = [];
     this.#writtenMs = null;
+    this.#appendedMs = null;
     this.#requestsMax = REQUESTS_MAX;
     this.#leaseRequests = null;
   }
 
   get #isLeasedToOther(): boolean {
     return this.#leaseRequests !== null && !this.isHeld;
+  }
+
+  #recordCommit(sender: string, commitMs: number): void {
+    if (sender === this.ownId && this.#appendedMs !== null) {
+      this.#ownCommitMs = Math.min(Math.round(nowMs() - this.#appendedMs), COMMIT_MAX_MS);
+      this.#appendedMs = null;
+    }
+    this.#commitMsOf.set(sender, commitMs);
+    for (const name of this.#commitMsOf.keys()) {
+      if (!this.#waiting.includes(name)) {
+        this.#commitMsOf.delete(name);
+      }
+    }
   }
 
   #countRequest(sender: string): void {

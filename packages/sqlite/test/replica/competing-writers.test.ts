@@ -80,6 +80,31 @@ describe('statements on nodes that compete for the write token', () => {
   }
 });
 
+test('a node that is 250 ms from the log gets its turns, although the other node is next to it', async (t) => {
+  const nodes = await openNodes(t, 2, 100);
+  const [near, far] = nodes;
+  assert.ok(far !== undefined);
+  const counts = [0, 0];
+  const write = (node: SharedLogNode, index: number): void =>
+    void node.send(insert(index)).done.then(() => {
+      counts[index] = (counts[index] ?? 0) + 1;
+      write(node, index);
+    });
+  nodes.forEach(write);
+  // The length of the log at each step of 10 ms. The far node sees it 25 steps later.
+  const lengths = new Array<number>(25).fill(0);
+  for (let step = 0; step < 400; step += 1) {
+    lengths.push(far.logLength);
+    while (near.applyNext() !== null) {}
+    while (far.logLength - far.behind < (lengths[step] ?? 0)) {
+      far.applyNext();
+    }
+    await setImmediate();
+    near.advance(10);
+  }
+  assert.ok((counts[1] ?? 0) >= 8, `${counts} writes in 4 seconds`);
+});
+
 test('compiles a schema change against the current schema, after it lost or another node changed that', async (t) => {
   const nodes = await openNodes(t, 2);
   const [own, other] = nodes;

@@ -76,6 +76,7 @@ describe('the write token', () => {
       wantsToken: true,
       holdsLease: true,
       leaseDoublings: 12,
+      commitMs: 500,
       batch: Buffer.from('batch'),
     };
     assert.deepEqual(decodeEnvelope(encodeEnvelope(sent)), sent);
@@ -84,6 +85,7 @@ describe('the write token', () => {
       wantsToken: false,
       holdsLease: false,
       leaseDoublings: 0,
+      commitMs: 0,
       batch: new Uint8Array(0),
     };
     assert.deepEqual(decodeEnvelope(new Uint8Array(3)), nothing);
