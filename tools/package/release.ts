@@ -1,7 +1,7 @@
 /** `npm run release`: versions and packs all packages, and rehearses their release. See docs/internals/releasing.md. */
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
-import { createCommand, EXIT_CODES, runCommand } from '../shared/command.ts';
+import { createCommand, EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
 import { packWorkspaces, RELEASE_FOLDER } from './tarballs.ts';
 import { setVersion } from './version.ts';
 import { publishedWorkspaces, ROOT } from './workspaces.ts';
@@ -13,6 +13,10 @@ await runCommand(async (argv) => {
   const [version] = createCommand('release', description)
     .argument('[version]', 'first set this version in the working tree; by default no source file changes')
     .parse(argv, { from: 'user' }).args;
+  // Without it, zlayer-sqlite would have its extension for this machine at most.
+  if (spawnSync('zig', ['version']).status !== 0) {
+    throw new UsageError('a release needs zig on the PATH: see docs/internals/releasing.md');
+  }
   if (version !== undefined) {
     setVersion(ROOT, version);
   }

@@ -16,7 +16,6 @@ import {
 import { scrubContinuously } from './file/scrub.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
-import { installExtension } from './remote/extension.ts';
 import { type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
@@ -89,7 +88,10 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   }
   const config = resolveRemote(remote, local, thread);
   checkUserCode(local);
-  const extensions = [...(local.extensions ?? []), installExtension(local.directory)];
+  const limits = Number.isFinite(config.statementLimitMs)
+    ? [(await import('./remote/extension.ts')).findExtension()]
+    : [];
+  const extensions = [...(local.extensions ?? []), ...limits];
   const { database, closed } = await openLocally(thread, { ...local, extensions });
   try {
     await serveRemote(database, { config, node: local, signal: closed });

@@ -119,4 +119,17 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     ],
     test: 'packages/sqlite/test/copy/fetcher.test.ts',
   },
+  {
+    name: 'sqlite-lost-transaction-as-http-error',
+    bug: 'A node answers a transaction that it does not have with an HTTP error, so the client commits the rest of it.',
+    origin: '@tursodatabase/serverless 1.4.1 opens a new stream after any HTTP error',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/batons.ts',
+        search: 'return baton?.startsWith(TRANSACTION) === true;',
+        replace: "return baton === '';",
+      },
+    ],
+    test: 'packages/sqlite/test/remote/atomicity.test.ts',
+  },
 ];

@@ -1,6 +1,7 @@
 /** A transaction that spans several event-loop ticks. Unless it is read-only, all other writes wait until it ends. */
 import type { CallOptions, ReadConsistency } from 'zlayer-consensus';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
+import { readPosition } from '../replica/position.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
@@ -36,8 +37,8 @@ export class AsyncTransaction extends Transaction {
   readonly #connection: () => Connection;
   readonly #before: View;
   readonly #options: AsyncTransactionOptions;
-  /** The value of `#changes()` at the start, or null if SQLite itself enforces foreign keys. */
-  readonly #changesBefore: string | null;
+  /** The value of `#changes()` at the start, or null if the commit need not check foreign keys. */
+  #changesBefore: string | null;
 
   constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
     const acquired = Connection.of(open.writer).acquire({ allowsSavepoints: true });
@@ -52,6 +53,17 @@ export class AsyncTransaction extends Transaction {
     this.#before = before;
     this.#options = options;
     this.#changesBefore = options.enforcesForeignKeys === false ? this.#changes() : null;
+  }
+
+  /** Internal: identifies the data with which the transaction began. Equal IDs mean that no write lies between. */
+  readStartingBatchId(): string {
+    const { batchId, previousId } = readPosition(this.#connection());
+    return this.#open.followsEmptyBatch ? previousId : batchId;
+  }
+
+  /** Internal: lets a transaction with `enforcesForeignKeys: false` commit new violations. */
+  skipForeignKeyCheck(): void {
+    this.#changesBefore = null;
   }
 
   /**

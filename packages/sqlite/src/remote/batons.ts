@@ -1,17 +1,30 @@
 /**
  * Keeps streams between their requests. A baton is a random 128-bit handle to a stream in this node's memory. It is
  * valid for one request, by the caller that received it, so a repeated request cannot run twice in a transaction.
+ *
+ * A baton also says whether its stream has a transaction. Some clients react to an HTTP error, or to a response without
+ * a baton, by opening a new stream, on which the rest of their transaction would be committed statement by statement.
+ * So a node that does not have the stream of such a baton continues it as an aborted transaction, which only ROLLBACK or
+ * COMMIT can end. That needs no memory, and therefore works on every node, and after a restart.
  */
 import { BusyError } from 'zlayer-consensus';
 import type { Identity } from 'zlayer-consensus/toolkit';
 import { after } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
 import { RemoteError } from './protocol.ts';
-import type { Backend } from './session.ts';
 import { Stream } from './stream.ts';
+import type { Backend } from './transaction.ts';
 
 /** How long a stream without a transaction is kept. It blocks nobody, and connection pools keep such streams. */
 const IDLE_STREAM_MS = 300_000;
+/** The prefixes of a baton whose stream has a transaction. */
+const TRANSACTION = 'transaction-';
+const WITHOUT_FOREIGN_KEYS = `${TRANSACTION}without-foreign-keys-`;
+
+/** True if the client that holds `baton` is in a transaction. */
+export function isInTransaction(baton: string | null): baton is string {
+  return baton?.startsWith(TRANSACTION) === true;
+}
 
 interface Waiting {
   readonly stream: Stream;
@@ -33,7 +46,7 @@ export class Batons {
 
   /**
    * Returns the stream of a baton, or a new one for null. The caller must pass it to `keep`.
-   * @throws RemoteError (`STREAM_EXPIRED`); BusyError if no stream can be opened
+   * @throws RemoteError (`STREAM_EXPIRED`) or BusyError, but never for the baton of a transaction
    */
   take(baton: string | null, caller: Identity): Stream {
     const stream = baton === null ? this.#open() : this.#resume(baton, caller);
@@ -41,17 +54,32 @@ export class Batons {
     return stream;
   }
 
-  /** Returns the baton for the stream's next request, or null if the stream is closed. */
+  /** Returns the baton for the stream's next request, or null if the stream has ended. */
   keep(stream: Stream, owner: Identity): string | null {
     this.#activeCount -= 1;
-    if (stream.isClosed || this.#isClosed) {
-      stream.close();
+    if (stream.isClosed) {
       return null;
     }
-    const baton = randomId(16);
-    const idleMs = stream.hasTransaction ? this.#backend.config.idleLimitMs : IDLE_STREAM_MS;
+    const { session } = stream;
+    const prefix = session.transaction === null ? '' : session.enforcesForeignKeys ? TRANSACTION : WITHOUT_FOREIGN_KEYS;
+    const baton = prefix + randomId(16);
+    // A missing transaction is not kept, since its baton says everything about it.
+    if (
+      this.#isClosed ||
+      session.transaction?.state === 'missing' ||
+      this.#waiting.size >= this.#backend.config.streamsMax
+    ) {
+      stream.close();
+      return baton;
+    }
+    const idleMs = session.isAutocommit ? IDLE_STREAM_MS : this.#backend.config.idleLimitMs;
     this.#waiting.set(baton, { stream, owner, cancelTimer: after(idleMs, () => this.#remove(baton)?.close()) });
     return baton;
+  }
+
+  /** Closes the stream of a baton, and so aborts its transaction, if this node has it and it belongs to `caller`. */
+  discard(baton: string, caller: Identity): void {
+    this.#removeOwn(baton, caller)?.close();
   }
 
   close(): void {
@@ -65,7 +93,7 @@ export class Batons {
     const { streamsMax } = this.#backend.config;
     if (this.#activeCount + this.#waiting.size >= streamsMax) {
       // Some clients never close their streams.
-      const [oldest] = [...this.#waiting].find(([, { stream }]) => !stream.hasTransaction) ?? [];
+      const [oldest] = [...this.#waiting].find(([, { stream }]) => stream.session.isAutocommit) ?? [];
       if (oldest === undefined) {
         throw new BusyError('transactions', `overloaded: ${streamsMax} streams are in use (streamsMax); retry later`);
       }
@@ -74,17 +102,25 @@ export class Batons {
     return new Stream(this.#backend);
   }
 
-  #resume(baton: string, { name, role }: Identity): Stream {
-    const owner = this.#waiting.get(baton)?.owner;
-    const stream = owner?.name === name && owner.role === role ? this.#remove(baton) : undefined;
-    if (stream === undefined) {
+  #resume(baton: string, caller: Identity): Stream {
+    const stream = this.#removeOwn(baton, caller);
+    if (stream !== undefined) {
+      return stream;
+    }
+    if (!isInTransaction(baton)) {
       throw new RemoteError(
         'STREAM_EXPIRED',
-        'the stream has expired, or the baton is not valid for this node and caller; the request was not run. A ' +
-          `transaction is rolled back after ${this.#backend.config.idleLimitMs} ms without a request (idleLimitMs)`,
+        'the stream has expired, or belongs to another node or caller; the request was not run',
       );
     }
-    return stream;
+    const aborted = new Stream(this.#backend);
+    aborted.session.continueAborted({ enforcesForeignKeys: !baton.startsWith(WITHOUT_FOREIGN_KEYS) });
+    return aborted;
+  }
+
+  #removeOwn(baton: string, { name, role }: Identity): Stream | undefined {
+    const owner = this.#waiting.get(baton)?.owner;
+    return owner?.name === name && owner.role === role ? this.#remove(baton) : undefined;
   }
 
   #remove(baton: string): Stream | undefined {

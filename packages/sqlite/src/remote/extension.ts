@@ -1,45 +1,35 @@
-/** Provides the extension limits.c as a file that SQLite can load. */
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
-import { randomId } from '../system/random-id.ts';
-import { COMPILED, readSource } from './extension-files.ts';
-
-export const MACHINE: string = `${process.platform}-${process.arch}`;
-
-let binary: Uint8Array | null = null;
-
 /**
- * Writes the extension into a node's data directory, and returns its path.
- * @throws Error if the package does not contain it for this machine, and it cannot be compiled
+ * Finds the compiled extension limits.c, which build-extension.ts puts into the package. Import this module dynamically,
+ * so that only applications with the option `remote` need a test runner or bundler that supports `import.meta`.
  */
-export function installExtension(directory: string): string {
-  const embedded = COMPILED[MACHINE];
-  binary ??= embedded === undefined ? compileExtension() : Buffer.from(embedded, 'base64');
-  const path = resolve(directory, 'remote-limits.so');
-  // A previous process that is still running may have the old file mapped.
-  const temporary = `${path}.${randomId(8)}`;
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
-  writeFileSync(temporary, binary, { mode: 0o600 });
-  renameSync(temporary, path);
-  return path;
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+
+export const PLATFORM: string = `${process.platform}-${process.arch}`;
+
+/** @throws Error (`MODULE_NOT_FOUND`) in a bundle that runs without the installed package */
+export function extensionPath(platform: string): string {
+  // In a bundle, this file is outside the package, and may have no URL.
+  const { resolve } = process.getBuiltinModule('node:module').createRequire(import.meta.url ?? `${process.cwd()}/`);
+  const name = `limits-${platform}.${platform.startsWith('darwin') ? 'dylib' : 'so'}`;
+  return join(dirname(resolve('zlayer-sqlite/package.json')), 'native', name);
 }
 
-/** @throws Error if there is no working C compiler */
-export function compileExtension(): Uint8Array {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
-  const path = join(directory, 'limits.so');
-  // The file then names no particular C library, and uses that of the process.
-  const linking = process.platform === 'linux' ? ['-nostdlib', '-fno-stack-protector'] : [];
-  const args = ['-O2', '-s', '-shared', '-fPIC', ...linking, '-o', path, '-x', 'c', '-'];
+/** @throws Error if the package does not have the extension for this machine */
+export function findExtension(): string {
+  let missing: string;
   try {
-    const { execFileSync } = process.getBuiltinModule('node:child_process');
-    execFileSync(process.env['CC'] ?? 'cc', args, { input: readSource(), stdio: 'pipe' });
-    return readFileSync(path);
-  } catch (cause) {
-    const advice = `install a C compiler here, or pack zlayer-sqlite on ${MACHINE} with one`;
-    throw new Error(`cannot compile the SQLite extension that the option \`remote\` needs: ${advice}`, { cause });
-  } finally {
-    rmSync(directory, { recursive: true });
+    const path = extensionPath(PLATFORM);
+    if (existsSync(path)) {
+      return path;
+    }
+    missing = `${path} does not exist`;
+  } catch {
+    missing = 'zlayer-sqlite is not in node_modules';
   }
+  throw new Error(
+    `remote SQL needs the extension that limits statements on ${PLATFORM}, but ${missing}. Install a zlayer-sqlite that ` +
+      'was packed with zig, or with a C compiler on this platform. Or set statementLimitMs to Infinity, which lets one ' +
+      'statement block the process for any time',
+  );
 }

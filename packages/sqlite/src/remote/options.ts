@@ -9,13 +9,9 @@ export interface RemoteOptions {
   /** The `host:port` to listen on. With a host name, the node listens on all interfaces. */
   readonly address: string;
   /**
-   * The URL at which clients reach this particular node. Set it behind a load balancer, so that the requests of a
-   * transaction all go to the node that began it. Default: none.
-   */
-  readonly baseUrl?: string | undefined;
-  /**
    * A statement is stopped after this many milliseconds. Until then it blocks the application's event loop. Default:
-   * 2000. With the node's `listen`, the default and maximum are a quarter of `electionTimeoutMinMs`.
+   * 2000. With the node's `listen`, the default and maximum are a quarter of `electionTimeoutMinMs`. The limit needs
+   * the package's native extension. `Infinity` turns it off, and with it the limit on the length of a value.
    */
   readonly statementLimitMs?: number | undefined;
   /** A transaction is rolled back if its client sends nothing for this many milliseconds. Default: 5000. */
@@ -30,7 +26,7 @@ export interface RemoteOptions {
   readonly streamsMax?: number | undefined;
 }
 
-type Limit = Exclude<keyof RemoteOptions, 'address' | 'baseUrl'>;
+type Limit = Exclude<keyof RemoteOptions, 'address'>;
 
 /** Validated `RemoteOptions`, with their defaults. */
 export type RemoteConfig = Omit<RemoteOptions, Limit> & { readonly [Name in Limit]: number };
@@ -41,8 +37,10 @@ const BODY_BYTES_MAX = 80 * MIB;
 
 const RULES: OptionRules<RemoteOptions> = {
   address: required(STRING),
-  baseUrl: STRING,
-  statementLimitMs: POSITIVE,
+  statementLimitMs: {
+    expected: 'a positive integer or Infinity',
+    accepts: (value) => value === Number.POSITIVE_INFINITY || POSITIVE.accepts(value),
+  },
   idleLimitMs: POSITIVE,
   transactionLimitMs: POSITIVE,
   requestBytesMax: POSITIVE,
@@ -66,11 +64,10 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     streamsMax: options.streamsMax ?? 512,
   };
   const atMost = (name: Limit, max: number, reason = '') =>
-    config[name] > max
+    config[name] > max && Number.isFinite(config[name])
       ? [{ field: `remote.${name}`, value: config[name], rule: `must be at most ${max}${reason}` }]
       : [];
   const sharing = thread === 'worker' ? '' : ", because `listen` puts Raft on the application's thread";
-  const hasValidUrl = config.baseUrl === undefined || /^https?:$/.test(URL.parse(config.baseUrl)?.protocol ?? '');
   const isOpen = node.tls !== undefined && (node.authToken ?? node.credentials) === undefined;
   const problems = [
     ...atMost('statementLimitMs', statementMaxMs, sharing),
@@ -78,7 +75,6 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     ...atMost('transactionLimitMs', LIMIT_MAX_MS),
     ...atMost('requestBytesMax', BODY_BYTES_MAX),
     ...atMost('responseBytesMax', BODY_BYTES_MAX),
-    ...(hasValidUrl ? [] : [{ field: 'remote.baseUrl', value: config.baseUrl, rule: 'must be an http or https URL' }]),
     ...(isOpen ? [{ field: 'remote', rule: 'requires credentials, because it needs no client certificate' }] : []),
   ];
   if (problems.length > 0) {

@@ -6,7 +6,7 @@
  */
 import type { SqlValue } from '../sql/sql.ts';
 
-/** The codes of the server's own errors. Others are those of SQLite and of the library. */
+/** The codes of the errors that the server raises itself. It also passes on those of SQLite and of the library. */
 export type RemoteErrorCode =
   | 'PROTOCOL'
   | 'PAYLOAD_TOO_LARGE'
@@ -15,7 +15,10 @@ export type RemoteErrorCode =
   | 'STATEMENT_TIMEOUT'
   | 'TRANSACTION_ABORTED'
   | 'SQL_REJECTED'
-  | 'ARGS_INVALID';
+  | 'ARGS_INVALID'
+  | 'SQLITE_BUSY'
+  | 'SQLITE_ERROR'
+  | 'SQLITE_READONLY';
 
 export class RemoteError extends Error {
   readonly code: RemoteErrorCode;
@@ -99,6 +102,31 @@ export function decodePipeline(body: string): { readonly baton: string | null; r
 export function decodeCursor(body: string): { readonly baton: string | null; readonly steps: readonly Step[] } {
   const root = Field.parse(body);
   return { baton: batonOf(root), steps: decodeSteps(root.get('batch')) };
+}
+
+/** The baton, or the type of a request. Neither can match inside a string, where quotes are escaped. */
+const OUTLINE =
+  /"baton" ?: ?"([\w-]{1,100})"|"type" ?: ?"(?:close|close_sql|store_sql|execute|batch|sequence|describe|get_autocommit)"/g;
+/** Longer than any match of `OUTLINE`. */
+const OUTLINE_LENGTH_MAX = 128;
+
+/** What a response must know about a body that cannot be decoded, or is too large to keep. */
+export class BodyOutline {
+  baton: string | null = null;
+  requestCount = 0;
+  /** The end of the previous chunk, in which a match may have begun. */
+  #rest = '';
+
+  add(chunk: Buffer): void {
+    const text = this.#rest + chunk.toString('latin1');
+    let end = 0;
+    for (const { 0: match, 1: baton = null, index } of text.matchAll(OUTLINE)) {
+      this.baton ??= baton;
+      this.requestCount += baton === null ? 1 : 0;
+      end = index + match.length;
+    }
+    this.#rest = text.slice(Math.max(end, text.length - OUTLINE_LENGTH_MAX));
+  }
 }
 
 /** Integers must be `bigint`, since a `number` is a float. */

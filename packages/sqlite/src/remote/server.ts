@@ -4,7 +4,6 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { BusyError, type CommonNodeOptions, consoleLogger } from 'zlayer-consensus';
 import {
   authenticateCaller,
-  type Caller,
   checkRole,
   guardLogger,
   limitConnections,
@@ -19,16 +18,20 @@ import {
 } from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
 import { after } from '../system/pause.ts';
-import { Batons } from './batons.ts';
+import { Batons, isInTransaction } from './batons.ts';
 import type { RemoteConfig } from './options.ts';
-import { cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';
-import type { Backend, Exchange } from './session.ts';
+import { BodyOutline, cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';
+import type { Exchange } from './session.ts';
 import { Turns } from './statement-limits.ts';
 import { type Stream, toWireError } from './stream.ts';
+import type { Backend } from './transaction.ts';
 
 type Endpoint = 'version' | 'pipeline' | 'cursor';
 
-/** Every endpoint needs the role `read`. Each statement is authorized again: see session.ts. */
+/**
+ * Clients ask for the version without their token. The other endpoints need the role `read`, and each statement is
+ * authorized again: see session.ts.
+ */
 export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map([
   ['GET /v2', 'version'],
   ['GET /v3', 'version'],
@@ -39,6 +42,8 @@ export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map([
 
 /** Longer than common clients keep an idle connection. A write on a connection that is being closed has no clear outcome. */
 const KEEP_ALIVE_MS = 120_000;
+/** Bounds the response to a refused pipeline, which repeats the error for each of its requests. */
+const REFUSED_RESULTS_MAX = 1000;
 
 export interface ServerOptions {
   readonly config: RemoteConfig;
@@ -90,8 +95,7 @@ class RemoteService {
   #runningCount = 0;
 
   constructor(backend: Backend, node: CommonNodeOptions, server: Server) {
-    const { address, baseUrl } = backend.config;
-    const hosts = [parseAddress(address)?.host, URL.parse(baseUrl ?? '')?.hostname];
+    const host = parseAddress(backend.config.address)?.host;
     this.#config = backend.config;
     this.#server = server;
     this.#batons = new Batons(backend);
@@ -99,7 +103,7 @@ class RemoteService {
       ...(node.authToken !== undefined && { authToken: node.authToken }),
       ...(node.credentials !== undefined && { credentials: node.credentials }),
       authorize: node.authorize,
-      allowedHosts: hosts.filter((host) => host !== undefined),
+      allowedHosts: host === undefined ? [] : [host],
     });
     const logger = guardLogger(node.logger ?? consoleLogger);
     this.#rejections = new ServiceCounters({ clock: systemClock, logger, observer: NO_OBSERVER });
@@ -115,14 +119,12 @@ class RemoteService {
 
   async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     try {
-      const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
-      checkRole(caller, { method: 'sql', role: 'read' });
       const endpoint = ENDPOINTS.get(`${request.method} ${request.url?.split('?', 1)[0]}`);
       if (endpoint === undefined) {
         const message = `no such endpoint; this server has ${[...ENDPOINTS.keys()].join(', ')}`;
-        send(response, 404, JSON.stringify({ message, code: 'PROTOCOL' }));
+        sendError(response, 404, new RemoteError('PROTOCOL', message));
       } else {
-        send(response, 200, endpoint === 'version' ? '{}' : await this.#serve(endpoint, request, caller));
+        send(response, 200, endpoint === 'version' ? '{}' : await this.#serve(endpoint, request));
       }
     } catch (error) {
       this.#reject(request, response, error);
@@ -130,29 +132,54 @@ class RemoteService {
     this.#closeConnectionsIfDone();
   }
 
-  async #serve(endpoint: Endpoint, request: IncomingMessage, caller: Caller): Promise<string> {
-    const { streamsMax, requestBytesMax, responseBytesMax, baseUrl = null } = this.#config;
-    if (this.#requestCount >= streamsMax) {
-      throw new BusyError('transactions', `overloaded: ${streamsMax} requests are in progress; retry later`);
-    }
+  async #serve(endpoint: Endpoint, request: IncomingMessage): Promise<string> {
+    const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
+    checkRole(caller, { method: 'sql', role: 'read' });
+    const { streamsMax, requestBytesMax, responseBytesMax } = this.#config;
     const { socket } = request;
     const isAbandoned = (): boolean => !socket.writable;
     const exchange: Exchange = { caller, isAbandoned, bytesLeft: responseBytesMax, hasFailedBegin: false };
-    this.#requestCount += 1;
+    const outline = new BodyOutline();
+    const isBusy = this.#requestCount >= streamsMax;
+    this.#requestCount += isBusy ? 0 : 1;
     try {
-      const body = await readBody(request, requestBytesMax);
-      if (endpoint === 'pipeline') {
-        const { baton, requests } = decodePipeline(body);
-        const [next, results] = await this.#run(baton, exchange, (stream) => stream.runPipeline(requests, exchange));
-        return JSON.stringify({ baton: next, base_url: baseUrl, results });
+      const body = await readBody(request, isBusy ? 0 : requestBytesMax, outline);
+      if (isBusy) {
+        throw new BusyError('transactions', `overloaded: ${streamsMax} requests are in progress; retry later`);
       }
-      const { baton, steps } = decodeCursor(body);
-      const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(steps, exchange));
-      const lines = [{ baton: next, base_url: baseUrl }, ...cursorEntries(batch)];
-      return lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+      if (body === null) {
+        throw new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${requestBytesMax} bytes (requestBytesMax)`);
+      }
+      return await this.#respondTo(endpoint, body, exchange);
+    } catch (thrown) {
+      const { baton, requestCount } = outline;
+      if (!isInTransaction(baton)) {
+        throw thrown;
+      }
+      // After an HTTP error, a client might continue without its transaction: see batons.ts. The refused request may
+      // have been its ROLLBACK, so the transaction must not accept further writes either.
+      this.#batons.discard(baton, caller.identity);
+      const failure = { type: 'error', error: toWireError(thrown) };
+      const results = new Array(Math.min(Math.max(1, requestCount), REFUSED_RESULTS_MAX)).fill(failure);
+      const head = { baton, base_url: null };
+      return endpoint === 'pipeline' ? JSON.stringify({ ...head, results }) : toLines([head, failure]);
     } finally {
-      this.#requestCount -= 1;
+      this.#requestCount -= isBusy ? 0 : 1;
     }
+  }
+
+  async #respondTo(endpoint: Endpoint, body: Buffer, exchange: Exchange): Promise<string> {
+    if (!isUtf8(body)) {
+      throw new RemoteError('PROTOCOL', 'the body is not UTF-8');
+    }
+    if (endpoint === 'pipeline') {
+      const { baton, requests } = decodePipeline(body.toString());
+      const [next, results] = await this.#run(baton, exchange, (stream) => stream.runPipeline(requests, exchange));
+      return JSON.stringify({ baton: next, base_url: null, results });
+    }
+    const { baton, steps } = decodeCursor(body.toString());
+    const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(steps, exchange));
+    return toLines([{ baton: next, base_url: null }, ...cursorEntries(batch)]);
   }
 
   /** Returns the next baton, and the result of `run`, which reports errors in its result and never rejects. */
@@ -174,7 +201,7 @@ class RemoteService {
 
   #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {
     if (error instanceof RemoteError) {
-      send(response, error.code === 'PAYLOAD_TOO_LARGE' ? 413 : 400, JSON.stringify(toWireError(error)));
+      sendError(response, error.code === 'PAYLOAD_TOO_LARGE' ? 413 : 400, error);
       return;
     }
     const rejection = this.#rejections.onRejected(error, request);
@@ -182,7 +209,7 @@ class RemoteService {
     if (rejection.kind === 'unauthenticated') {
       response.setHeader('www-authenticate', 'Bearer');
     }
-    send(response, rejection.status, JSON.stringify(toWireError(rejection.error)));
+    sendError(response, rejection.status, rejection.error);
   }
 
   #closeConnectionsIfDone(): void {
@@ -193,25 +220,32 @@ class RemoteService {
   }
 }
 
-/** The rest of an oversized body is discarded, so that a client that is still sending receives the error. */
-function readBody(request: IncomingMessage, bytesMax: number): Promise<string> {
-  const { promise, resolve, reject } = Promise.withResolvers<string>();
+/** Resolves with null if the body exceeds `bytesMax`. Such a body is read to its end for `outline`, but not kept. */
+function readBody(request: IncomingMessage, bytesMax: number, outline: BodyOutline): Promise<Buffer | null> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer | null>();
   const chunks: Buffer[] = [];
   let bytes = 0;
   request.on('data', (chunk: Buffer) => {
+    outline.add(chunk);
     bytes += chunk.length;
     chunks.push(chunk);
     if (bytes > bytesMax) {
       chunks.length = 0;
-      reject(new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${bytesMax} bytes (requestBytesMax)`));
     }
   });
-  request.on('end', () => {
-    const body = Buffer.concat(chunks);
-    return isUtf8(body) ? resolve(body.toString()) : reject(new RemoteError('PROTOCOL', 'the body is not UTF-8'));
-  });
+  request.on('end', () => resolve(bytes > bytesMax ? null : Buffer.concat(chunks)));
   request.on('error', () => reject(new RemoteError('PROTOCOL', 'the body is incomplete')));
   return promise;
+}
+
+function sendError(response: ServerResponse, status: number, error: unknown): void {
+  const { message, code } = toWireError(error);
+  // libSQL's Go client prints only the field `error`.
+  send(response, status, JSON.stringify({ message, code, error: message }));
+}
+
+function toLines(entries: readonly object[]): string {
+  return entries.map((entry) => `${JSON.stringify(entry)}\n`).join('');
 }
 
 function send(response: ServerResponse, status: number, body: string): void {

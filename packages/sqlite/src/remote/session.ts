@@ -1,26 +1,16 @@
 /**
- * The state that a SQLite client expects of a connection: its transaction and PRAGMA foreign_keys. Every statement is
- * authorized here, with the role that the connection on which it runs would allow, so a reader's SQL never reaches the
- * write connection.
+ * The state that a SQLite client expects of a connection: its transaction, PRAGMA foreign_keys and the last row ID.
+ * Every statement is authorized here, with the role that the connection on which it runs would allow, so a reader's SQL
+ * never reaches the write connection.
  */
-import { ConsensusError } from 'zlayer-consensus';
+import type { StatementResultingChanges } from 'node:sqlite';
 import { type Caller, checkAccess } from 'zlayer-consensus/toolkit';
-import type { AsyncTransaction } from '../database/async-transaction.ts';
-import type { Database } from '../database/database.ts';
 import { View } from '../database/view.ts';
 import type { Connection } from '../sql/connection.ts';
-import type { RemoteConfig } from './options.ts';
 import { NO_RESULT, RemoteError, type Statement, type WireResult } from './protocol.ts';
 import { type ParsedStatement, parseStatement } from './sql-text.ts';
 import { bindValues, checkedText, describeColumns, type Executed, runStatement } from './statement.ts';
-import type { Turns } from './statement-limits.ts';
-
-/** What all sessions of a node share. */
-export interface Backend {
-  readonly database: Database;
-  readonly config: RemoteConfig;
-  readonly turns: Turns;
-}
+import { type Backend, RemoteTransaction } from './transaction.ts';
 
 /** One HTTP request. */
 export interface Exchange {
@@ -35,36 +25,61 @@ export interface Exchange {
 
 type Run = (connection: Connection) => Executed;
 
-interface Open {
-  readonly transaction: AsyncTransaction;
-  readonly role: 'read' | 'write';
+export interface ExecuteOptions {
+  readonly text: string;
+  /** False if the statement is one of several in a batch or a script. */
+  readonly isAlone: boolean;
 }
 
 export class RemoteSession {
   readonly #backend: Backend;
-  /**
-   * It stays set if the transaction is rolled back without the client's request, until the client ends it. Otherwise the
-   * rest of its statements would each be committed on their own.
-   */
-  #open: Open | null = null;
+  #transaction: RemoteTransaction | null = null;
   #enforcesForeignKeys = true;
+  /** True directly after a COMMIT that failed. SQLite may keep such a transaction open, so clients roll it back. */
+  #hasFailedCommit = false;
+  /** The result of the last INSERT, UPDATE or DELETE. */
+  #counts: StatementResultingChanges | null = null;
 
   constructor(backend: Backend) {
     this.#backend = backend;
   }
 
-  get isAutocommit(): boolean {
-    return this.#open === null;
+  /** The transaction that the client has begun and not ended, even if it has been rolled back. */
+  get transaction(): RemoteTransaction | null {
+    return this.#transaction;
   }
 
-  async execute(text: string, statement: Statement, exchange: Exchange): Promise<WireResult> {
+  /**
+   * As in SQLite, this is true after ON CONFLICT ROLLBACK, and the client may then read or begin a transaction. Other
+   * writes still fail, because the client may have queued them as part of the transaction.
+   */
+  get isAutocommit(): boolean {
+    return this.#transaction === null || this.#transaction.state === 'rolled-back';
+  }
+
+  get enforcesForeignKeys(): boolean {
+    return this.#enforcesForeignKeys;
+  }
+
+  /** Makes a new session stand for one whose transaction this node does not have. */
+  continueAborted({ enforcesForeignKeys }: { readonly enforcesForeignKeys: boolean }): void {
+    this.#transaction = RemoteTransaction.missing(this.#backend);
+    this.#enforcesForeignKeys = enforcesForeignKeys;
+  }
+
+  async execute(statement: Statement, { text, isAlone }: ExecuteOptions, exchange: Exchange): Promise<WireResult> {
     const parsed = await this.#parse(text, exchange);
     const { command } = parsed;
+    const followsFailedCommit = this.#hasFailedCommit;
+    this.#hasFailedCommit = false;
+    if (followsFailedCommit && command.type === 'rollback') {
+      return NO_RESULT;
+    }
     if (exchange.hasFailedBegin) {
       exchange.hasFailedBegin = command.type !== 'commit' && command.type !== 'rollback';
       throw new RemoteError('TRANSACTION_ABORTED', 'the statement was not run, because the BEGIN before it failed');
     }
-    if (parsed.opensTransaction && command.type !== 'begin' && this.#open === null) {
+    if (parsed.opensTransaction && command.type !== 'begin' && this.isAutocommit) {
       exchange.hasFailedBegin = true;
       throw new RemoteError(
         'SQL_REJECTED',
@@ -73,7 +88,7 @@ export class RemoteSession {
     }
     switch (command.type) {
       case 'begin':
-        await this.#begin(command.mode, text, exchange);
+        await this.#begin(command.mode, { text, isAlone }, exchange);
         return NO_RESULT;
       case 'commit':
       case 'rollback':
@@ -82,15 +97,19 @@ export class RemoteSession {
       case 'foreign-keys':
         authorize(exchange, 'read', text);
         return this.#foreignKeys(command.isOn);
+      case 'defer-foreign-keys':
+        authorize(exchange, this.#transaction?.role ?? 'read', text);
+        await this.#deferForeignKeys(command.isOn);
+        return NO_RESULT;
       default:
-        authorize(exchange, command.type === 'read' ? (this.#open?.role ?? 'read') : 'write', text);
+        authorize(exchange, command.type === 'read' ? (this.#transaction?.role ?? 'read') : 'write', text);
         return await this.#run(parsed, statement, exchange);
     }
   }
 
   async describe(text: string, exchange: Exchange): Promise<object> {
     const parsed = await this.#parse(text, exchange);
-    authorize(exchange, this.#open?.role ?? 'read', text);
+    authorize(exchange, this.#transaction?.role ?? 'read', text);
     const { type } = parsed.command;
     const isWrite = type === 'change' || type === 'write';
     const compile: Run = (connection) => ({
@@ -108,7 +127,7 @@ export class RemoteSession {
 
   /** Rolls back the open transaction, if there is one. */
   close(): void {
-    this.#open?.transaction.rollBack();
+    this.#transaction?.rollBack();
   }
 
   async #parse(text: string, exchange: Exchange): Promise<ParsedStatement> {
@@ -118,38 +137,37 @@ export class RemoteSession {
     return await this.#backend.turns.run(() => parseStatement(text));
   }
 
-  async #begin(mode: 'read' | 'write' | 'deferred', text: string, exchange: Exchange): Promise<void> {
-    if (this.#open !== null) {
-      throw new RemoteError('SQL_REJECTED', 'a transaction is already open: end it with COMMIT or ROLLBACK');
+  async #begin(mode: 'read' | 'write' | 'deferred', options: ExecuteOptions, exchange: Exchange): Promise<void> {
+    if (!this.isAutocommit) {
+      this.#transaction?.assertIntact();
+      throw new RemoteError('SQLITE_ERROR', 'cannot start a transaction within a transaction');
     }
     exchange.hasFailedBegin = true;
-    // A transaction cannot take the write lease later, so a deferred one takes it now if its caller may write.
-    const role = mode === 'write' || (mode === 'deferred' && mayWrite(exchange, text)) ? 'write' : 'read';
-    authorize(exchange, role, text);
-    const transaction = await this.#backend.database.begin({
-      limitMs: this.#backend.config.transactionLimitMs,
-      readOnly: role === 'read',
-      enforcesForeignKeys: role === 'read' || this.#enforcesForeignKeys,
-    });
-    this.#open = { transaction, role };
+    const role = mode === 'write' || (mode === 'deferred' && mayWrite(exchange, options.text)) ? 'write' : 'read';
+    authorize(exchange, role, options.text);
+    const transaction = new RemoteTransaction(this.#backend, { role, enforcesForeignKeys: this.#enforcesForeignKeys });
+    // A batch is not deferred. It would often fail with SQLITE_BUSY, since taking the lease needs a commit.
+    if (mode !== 'deferred' || !options.isAlone) {
+      await (role === 'write' ? transaction.startWriting() : transaction.startReading());
+    }
+    this.#transaction = transaction;
     exchange.hasFailedBegin = false;
   }
 
   /** Needs no authorization of its own: BEGIN had it, and a stream belongs to one caller with one role. */
   async #end(type: 'commit' | 'rollback'): Promise<void> {
-    const transaction = this.#open?.transaction;
-    if (transaction === undefined) {
-      throw new RemoteError('SQL_REJECTED', `cannot ${type}: no transaction is active`);
+    const transaction = this.#transaction;
+    if (transaction === null) {
+      throw new RemoteError('SQLITE_ERROR', `cannot ${type} - no transaction is active`);
     }
-    this.#open = null;
-    try {
-      if (type === 'commit') {
-        connectionOf(transaction);
-        await transaction.commit();
-      }
-    } finally {
+    this.#transaction = null;
+    if (type === 'rollback') {
       transaction.rollBack();
+      return;
     }
+    this.#hasFailedCommit = true;
+    await transaction.commit();
+    this.#hasFailedCommit = false;
   }
 
   #foreignKeys(isOn: boolean | null): WireResult {
@@ -157,7 +175,7 @@ export class RemoteSession {
       const value = { type: 'integer', value: this.#enforcesForeignKeys ? '1' : '0' } as const;
       return { ...NO_RESULT, cols: [{ name: 'foreign_keys', decltype: null }], rows: [[value]] };
     }
-    if (this.#open === null) {
+    if (this.isAutocommit) {
       this.#enforcesForeignKeys = isOn;
     } else if (!isOn && this.#enforcesForeignKeys) {
       // SQLite would ignore it, and a subsequent DROP TABLE would cascade to the referencing rows.
@@ -166,38 +184,54 @@ export class RemoteSession {
     return NO_RESULT;
   }
 
+  /** As in SQLite, the pragma ends with its transaction, so it has no effect outside of one. */
+  async #deferForeignKeys(isOn: boolean): Promise<void> {
+    if (!this.isAutocommit && this.#transaction?.role === 'write') {
+      View.connectionOf(await this.#transaction.startWriting()).deferForeignKeys(isOn);
+    }
+  }
+
   async #run(parsed: ParsedStatement, statement: Statement, exchange: Exchange): Promise<WireResult> {
     const { type } = parsed.command;
-    const query = { text: checkedText(parsed), values: bindValues(parsed, statement), readsBigInts: true };
+    const query = { text: checkedText(parsed), ...bindValues(parsed, statement), readsBigInts: true };
     const { config } = this.#backend;
     const options = { config, isChange: type === 'change', wantsRows: statement.wantsRows };
-    const run: Run = (connection) => runStatement(connection, query, { ...options, bytesLeft: exchange.bytesLeft });
-    const { result, bytes } = await (type === 'read' ? this.#read(run) : this.#write(run));
+    const run: Run = (connection) =>
+      connection.counters.continueFrom(this.#counts, () =>
+        runStatement(connection, query, { ...options, bytesLeft: exchange.bytesLeft }),
+      );
+    // A savepoint must be on the connection on which the transaction will write.
+    if (parsed.opensTransaction && this.#transaction?.role === 'write') {
+      await this.#transaction.startWriting();
+    }
+    const { result, bytes, counts } = await (type === 'read' ? this.#read(run) : this.#write(run));
     exchange.bytesLeft -= bytes;
+    this.#counts = counts ?? this.#counts;
     return result;
   }
 
   #read(run: Run): Promise<Executed> {
     const { database, turns } = this.#backend;
-    const open = this.#open;
-    if (open !== null) {
-      return turns.run(() => run(connectionOf(open.transaction)));
+    if (this.#transaction !== null && !this.isAutocommit) {
+      return this.#transaction.read(run);
     }
     return turns.repeat(() => database.read((view) => turns.tryRun(() => run(View.connectionOf(view)))));
   }
 
   async #write(run: Run): Promise<Executed> {
-    const { database, turns, config } = this.#backend;
-    if (this.#open?.role === 'read') {
-      throw new RemoteError('SQL_REJECTED', 'cannot write in a read-only transaction');
-    }
-    if (this.#open !== null) {
-      return await writeIn(this.#open.transaction, run, turns);
+    const { database, turns } = this.#backend;
+    if (this.#transaction !== null) {
+      return await this.#transaction.write(run);
     }
     if (!this.#enforcesForeignKeys) {
-      const options = { limitMs: config.transactionLimitMs, enforcesForeignKeys: false };
-      const transaction = await database.begin(options);
-      return await transaction.complete(() => writeIn(transaction, run, turns));
+      const transaction = new RemoteTransaction(this.#backend, { role: 'write', enforcesForeignKeys: false });
+      try {
+        const executed = await transaction.write(run);
+        await transaction.commit();
+        return executed;
+      } finally {
+        transaction.rollBack();
+      }
     }
     // An interrupted statement fails its whole batch, whose transactions the queue then runs again.
     let timeout: RemoteError | null = null;
@@ -216,44 +250,6 @@ export class RemoteSession {
     // Only an attempt that ran nothing is repeated. An error, such as `INDETERMINATE`, goes to the client.
     return await turns.repeat(() => database.transaction((view) => turns.tryRun(() => runUnlessStopped(view))));
   }
-}
-
-async function writeIn(transaction: AsyncTransaction, run: Run, turns: Turns): Promise<Executed> {
-  try {
-    return await turns.run(() => run(connectionOf(transaction)));
-  } catch (error) {
-    // The statement has made all its changes before it returns the first row of RETURNING.
-    if (error instanceof RemoteError) {
-      transaction.rollBack();
-    } else {
-      rollBackIfEnded(transaction);
-    }
-    throw error;
-  }
-}
-
-/** Releases the write lease at once if SQLite has rolled back on its own, as for ON CONFLICT ROLLBACK. */
-function rollBackIfEnded(transaction: AsyncTransaction): void {
-  try {
-    transaction.assertOpen();
-  } catch {
-    transaction.rollBack();
-  }
-}
-
-/** @throws RemoteError (`TRANSACTION_ABORTED`) if the transaction has been rolled back */
-function connectionOf(transaction: AsyncTransaction): Connection {
-  try {
-    return View.connectionOf(transaction);
-  } catch (error) {
-    const reason = ConsensusError.is(error) ? reasonOf(error) : 'a statement failed';
-    throw new RemoteError('TRANSACTION_ABORTED', `the transaction was rolled back, and can only be ended: ${reason}`);
-  }
-}
-
-function reasonOf(error: ConsensusError): string {
-  // The library's message would name the option of `begin`.
-  return 'timeoutMs' in error ? `it exceeded ${error.timeoutMs} ms (transactionLimitMs)` : error.message;
 }
 
 function authorize({ caller }: Exchange, role: 'read' | 'write', text: string): void {

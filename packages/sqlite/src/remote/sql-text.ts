@@ -2,23 +2,25 @@
  * What the server and the shell must know about SQL before SQLite sees it: where a statement ends, whether it reads,
  * writes or controls a transaction, its parameters, and the names that it mentions.
  */
+import { numberPlaceholders, PLACEHOLDER, type Placeholders } from '../sql/parameters.ts';
 
-/** White space or a comment; or, in the group, a string, a quoted name, a parameter, a word or any other character. */
-const TOKEN =
-  /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)|('[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|\?\d*|[:@#]?[\w$\u0080-\uffff]+|[\s\S])/g;
+const GAP = /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/;
+const QUOTED = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?/;
+const WORD_OR_CHARACTER = /[\w$\u0080-\uffff]+|[\s\S]/;
+/** White space or a comment; or, in the group, any other token. The access rules need the same tokens as SQLite's. */
+const TOKEN = new RegExp(`${GAP.source}|(${QUOTED.source}|${PLACEHOLDER.source}|${WORD_OR_CHARACTER.source})`, 'g');
 const PARAMETER = /^(?:\?|[:@#$].)/;
 const QUOTES = /^['"`[]|['"`\]]$/g;
 /** The maximum length of a name that is checked. */
 const NAME_LENGTH_MAX = 64;
 /** Enough tokens to recognize the kind of any statement. */
 const HEAD_TOKENS = 8;
-/** SQLite's limit on the number of a parameter. */
-const PARAMETERS_MAX = 32_766;
 
 const TRIGGER = /^(?:explain (?:query plan )?)?create (?:temp(?:orary)? )?trigger\b/;
 const BEGIN = /^begin(?: (deferred|immediate|exclusive))?(?: transaction)?( readonly)?$/;
 const END = /^(commit|end|rollback)(?: transaction)?$/;
-const FOREIGN_KEYS = /^pragma (?:main \. )?foreign_keys(?: [=(] (?:(on|1|true|yes)|(off|0|false|no))(?: \))?)?$/;
+const FOREIGN_KEYS =
+  /^pragma (?:main \. )?(defer_)?foreign_keys(?: [=(] (?:(on|1|true|yes)|(off|0|false|no))(?: \))?)?$/;
 const WRITING_PRAGMA = /^pragma (?:\S+ \. )?(?:(?:user_version|application_id) [=(]|incremental_vacuum)/;
 const READ = /^(?:select|values|explain|pragma|savepoint|release|rollback)\b/;
 const CHANGE = /^(?:insert|update|delete|replace|with)\b/;
@@ -29,16 +31,13 @@ const CHANGE_WORD = /^(?:into|update|delete)$/;
 export type Command =
   | { readonly type: 'read' | 'change' | 'write' | 'commit' | 'rollback' }
   | { readonly type: 'begin'; readonly mode: 'read' | 'write' | 'deferred' }
-  | { readonly type: 'foreign-keys'; readonly isOn: boolean | null };
+  | { readonly type: 'foreign-keys'; readonly isOn: boolean | null }
+  | { readonly type: 'defer-foreign-keys'; readonly isOn: boolean };
 
 export interface ParsedStatement {
   readonly command: Command;
-  /** The statement, in which every parameter is a `?`. */
   readonly text: string;
-  /** The name of each parameter, in SQLite's numbering; null for a `?` and for an unused number. */
-  readonly parameters: readonly (string | null)[];
-  /** For each `?` of `text`, its index in `parameters`. */
-  readonly slots: readonly number[];
+  readonly parameters: Placeholders;
   /** Every word, quoted name and short string, in lower case and without quotes. */
   readonly names: ReadonlySet<string>;
   readonly isExplain: boolean;
@@ -89,19 +88,16 @@ export function splitScript(script: string): SplitScript {
 }
 
 /** @throws RangeError for a parameter number that SQLite does not allow */
-export function parseStatement(original: string): ParsedStatement {
+export function parseStatement(text: string): ParsedStatement {
   const head: string[] = [];
   const names = new Set<string>();
-  const parameters = new Parameters();
-  let [text, copied, hasChangeWord] = ['', 0, false];
-  for (const token of tokensOf(original)) {
+  const parameters: string[] = [];
+  let hasChangeWord = false;
+  for (const token of tokensOf(text)) {
     const word = token.text.length <= NAME_LENGTH_MAX ? token.text.toLowerCase() : '';
     const name = word.replace(QUOTES, '');
     if (PARAMETER.test(token.text)) {
-      parameters.add(token.text);
-      // The space keeps a following digit from becoming the number of the parameter.
-      text += `${original.slice(copied, token.start)}? `;
-      copied = token.start + token.text.length;
+      parameters.push(token.text);
     }
     if (word !== ';' && head.length < HEAD_TOKENS) {
       head.push(name);
@@ -111,9 +107,8 @@ export function parseStatement(original: string): ParsedStatement {
   }
   return {
     command: hasChangeWord && CHANGE.test(head[0] ?? '') ? { type: 'change' } : commandOf(head.join(' ')),
-    text: text + original.slice(copied),
-    parameters: parameters.names,
-    slots: parameters.slots,
+    text,
+    parameters: numberPlaceholders(parameters),
     names,
     isExplain: head[0] === 'explain',
     opensTransaction: head[0] === 'begin' || head[0] === 'savepoint',
@@ -150,33 +145,14 @@ function commandOf(head: string): Command {
   if (end !== undefined) {
     return { type: end === 'rollback' ? 'rollback' : 'commit' };
   }
-  const [pragma, on, off] = FOREIGN_KEYS.exec(head) ?? [];
-  if (pragma !== undefined) {
-    return { type: 'foreign-keys', isOn: (on ?? off) === undefined ? null : on !== undefined };
+  const [pragma, defer, on, off] = FOREIGN_KEYS.exec(head) ?? [];
+  const isOn = (on ?? off) === undefined ? null : on !== undefined;
+  if (pragma !== undefined && defer === undefined) {
+    return { type: 'foreign-keys', isOn };
+  }
+  if (isOn !== null) {
+    return { type: 'defer-foreign-keys', isOn };
   }
   const isRead = (READ.test(head) && !WRITING_PRAGMA.test(head)) || head.startsWith('with ');
   return { type: isRead ? 'read' : 'write' };
-}
-
-/** Numbers parameters as SQLite does: https://sqlite.org/lang_expr.html#parameters */
-class Parameters {
-  readonly names: (string | null)[] = [];
-  readonly slots: number[] = [];
-  readonly #indexes = new Map<string, number>();
-
-  add(name: string): void {
-    const isNumbered = name !== '?' && name.startsWith('?');
-    const index = isNumbered ? Number(name.slice(1)) - 1 : (this.#indexes.get(name) ?? this.names.length);
-    if (index < 0 || index >= PARAMETERS_MAX) {
-      throw new RangeError(`the number of a parameter must be between 1 and ${PARAMETERS_MAX}`);
-    }
-    while (this.names.length <= index) {
-      this.names.push(null);
-    }
-    if (name !== '?') {
-      this.names[index] ??= name;
-      this.#indexes.set(name, index);
-    }
-    this.slots.push(index);
-  }
 }

@@ -19,6 +19,10 @@ export interface Limits {
  * `valueBytesMax`. When SQLite interrupts a write, it rolls back the whole transaction.
  */
 export function withLimits<T>(connection: Connection, { limitMs, valueBytesMax }: Limits, run: () => T): T {
+  // Without a time limit, the extension is not loaded.
+  if (!Number.isFinite(limitMs)) {
+    return run();
+  }
   const setLimits = connection.prepareOwn('SELECT zlayer_limit(?, ?)');
   try {
     setLimits.get(limitMs, valueBytesMax);

@@ -1,5 +1,7 @@
 /** Checks, binds and runs one statement of a remote caller, in addition to the checks that apply to all callers. */
+import type { StatementResultingChanges } from 'node:sqlite';
 import type { Connection } from '../sql/connection.ts';
+import { isNamed } from '../sql/parameters.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
 import type { RemoteConfig } from './options.ts';
 import { encodeValue, RemoteError, type Statement, type WireColumn, type WireResult } from './protocol.ts';
@@ -21,6 +23,8 @@ export interface Executed {
   readonly result: WireResult;
   /** The approximate size of the result in JSON. */
   readonly bytes: number;
+  /** What an INSERT, UPDATE or DELETE leaves for `changes()` and `last_insert_rowid()`. */
+  readonly counts?: StatementResultingChanges | null;
 }
 
 export interface RunOptions {
@@ -60,28 +64,37 @@ function hideOwnTables(text: string, table: string): string {
 }
 
 /**
- * Returns the value of each `?` in the statement's text. A name may lack its prefix, and takes precedence over a position.
+ * Returns the values of the statement's parameters. A name may lack its prefix, and takes precedence over a position.
  * @throws RemoteError (`ARGS_INVALID`) if a value is missing or has no parameter
  */
-export function bindValues({ parameters, slots }: ParsedStatement, { args, namedArgs }: Statement): SqlValue[] {
+export function bindValues(parsed: ParsedStatement, { args, namedArgs }: Statement): Pick<Sql, 'values' | 'named'> {
+  const { parameters } = parsed;
   const unused = new Set(namedArgs.keys());
-  const values = slots.map((index) => {
-    const name = parameters[index] ?? null;
+  const values: SqlValue[] = [];
+  const named: Record<string, SqlValue> = {};
+  // Without a `?` in the statement, a parameter that has no name is a skipped number, which needs no value.
+  const skipped = parsed.names.has('?') ? undefined : null;
+  for (const [index, name] of parameters.entries()) {
     const key = name === null ? undefined : [name, name.slice(1)].find((spelling) => namedArgs.has(spelling));
-    const value = key === undefined ? args[index] : namedArgs.get(key);
+    const positional = index < args.length || name !== null ? args[index] : skipped;
+    const value = key === undefined ? positional : namedArgs.get(key);
     if (value === undefined) {
       throw new RemoteError('ARGS_INVALID', `no value was given for parameter ${name ?? index + 1}`);
     }
     if (key !== undefined) {
       unused.delete(key);
     }
-    return value;
-  });
+    if (isNamed(name)) {
+      named[name] = value;
+    } else {
+      values.push(value);
+    }
+  }
   const [extra = args.length > parameters.length ? parameters.length + 1 : null] = unused;
   if (extra !== null) {
     throw new RemoteError('ARGS_INVALID', `the statement has no parameter ${extra}`);
   }
-  return values;
+  return { values, named };
 }
 
 /** @throws RemoteError (`STATEMENT_TIMEOUT`, `RESPONSE_TOO_LARGE`); the errors of `Connection.execute` */
@@ -108,7 +121,7 @@ export function runStatement(connection: Connection, query: Sql, options: RunOpt
     affected_row_count: Number(counts?.changes ?? 0),
     last_insert_rowid: counts === null ? null : String(counts.lastInsertRowid),
   };
-  return { result, bytes };
+  return { result, bytes, counts };
 }
 
 /** Compiles a statement without running it. */

@@ -12,9 +12,10 @@ import {
   type WireError,
   type WireResult,
 } from './protocol.ts';
-import { type Backend, type Exchange, RemoteSession } from './session.ts';
+import { type Exchange, RemoteSession } from './session.ts';
 import { parseStatement, splitScript } from './sql-text.ts';
 import type { Turns } from './statement-limits.ts';
+import type { Backend } from './transaction.ts';
 
 /** Limits on the SQL that a stream keeps for `store_sql`. */
 const STORED_COUNT_MAX = 1000;
@@ -25,14 +26,14 @@ const MESSAGE_LENGTH_MAX = 400;
 type StreamResult = { readonly type: 'ok'; readonly response: object } | { readonly type: 'error'; error: WireError };
 
 export class Stream {
-  readonly #session: RemoteSession;
+  readonly session: RemoteSession;
   readonly #turns: Turns;
   readonly #stored = new Map<number, string>();
   #storedLength = 0;
   #isClosed = false;
 
   constructor(backend: Backend) {
-    this.#session = new RemoteSession(backend);
+    this.session = new RemoteSession(backend);
     this.#turns = backend.turns;
   }
 
@@ -40,14 +41,10 @@ export class Stream {
     return this.#isClosed;
   }
 
-  get hasTransaction(): boolean {
-    return !this.#session.isAutocommit;
-  }
-
   /** Rolls back the open transaction, if there is one. */
   close(): void {
     this.#isClosed = true;
-    this.#session.close();
+    this.session.close();
   }
 
   /** Runs every request, even after one has failed. */
@@ -71,7 +68,8 @@ export class Stream {
     for (const { condition, statement } of steps) {
       let [result, error]: [WireResult | null, WireError | null] = [null, null];
       try {
-        result = condition === null || this.#holds(condition, batch) ? await this.#execute(statement, exchange) : null;
+        const isDue = condition === null || this.#holds(condition, batch);
+        result = isDue ? await this.#execute(statement, exchange, steps.length === 1) : null;
       } catch (thrown) {
         error = toWireError(thrown);
       }
@@ -88,13 +86,13 @@ export class Stream {
     }
     switch (request.type) {
       case 'execute':
-        return { result: await this.#execute(request.statement, exchange) };
+        return { result: await this.#execute(request.statement, exchange, true) };
       case 'batch':
         return { result: await this.runBatch(request.steps, exchange) };
       case 'describe':
-        return { result: await this.#session.describe(this.#textOf(request.source), exchange) };
+        return { result: await this.session.describe(this.#textOf(request.source), exchange) };
       case 'get_autocommit':
-        return { is_autocommit: this.#session.isAutocommit };
+        return { is_autocommit: this.session.isAutocommit };
       case 'sequence':
         await this.#runScript(this.#textOf(request.source), exchange);
         return {};
@@ -111,14 +109,15 @@ export class Stream {
     }
   }
 
-  #execute(statement: Statement, exchange: Exchange): Promise<WireResult> {
-    return this.#session.execute(this.#textOf(statement.source), statement, exchange);
+  #execute(statement: Statement, exchange: Exchange, isAlone: boolean): Promise<WireResult> {
+    return this.session.execute(statement, { text: this.#textOf(statement.source), isAlone }, exchange);
   }
 
   async #runScript(script: string, exchange: Exchange): Promise<void> {
     const { statements, rest } = await this.#turns.run(() => splitScript(script));
-    for (const source of rest === '' ? statements : [...statements, rest]) {
-      await this.#execute({ source, args: [], namedArgs: new Map(), wantsRows: false }, exchange);
+    const sources = rest === '' ? statements : [...statements, rest];
+    for (const source of sources) {
+      await this.#execute({ source, args: [], namedArgs: new Map(), wantsRows: false }, exchange, sources.length === 1);
     }
   }
 
@@ -135,7 +134,7 @@ export class Stream {
       case 'or':
         return condition.conditions.some((inner) => this.#holds(inner, batch));
       case 'is_autocommit':
-        return this.#session.isAutocommit;
+        return this.session.isAutocommit;
     }
   }
 
@@ -154,6 +153,8 @@ export class Stream {
   #textOf(source: SqlSource): string {
     const text = typeof source === 'string' ? source : this.#stored.get(source);
     if (text === undefined) {
+      // If the stored SQL was lost with the transaction, that is what the client needs to know.
+      this.session.transaction?.assertIntact();
       throw new RemoteError('PROTOCOL', `no SQL is stored with sql_id ${source}`);
     }
     return text;
@@ -177,5 +178,10 @@ export function toWireError(error: unknown): WireError {
   const isKnown = error instanceof RemoteError || ConsensusError.is(error) || String(code).startsWith('SQLITE_');
   // The checks that apply to all callers throw TypeError and RangeError.
   const otherCode = isError(error) && /^(?:Type|Range)Error$/.test(error.name) ? 'SQL_REJECTED' : 'INTERNAL';
-  return { message: message.slice(0, MESSAGE_LENGTH_MAX), code: isKnown ? String(code) : otherCode };
+  return { message: message.slice(0, MESSAGE_LENGTH_MAX), code: isKnown ? primaryOf(String(code)) : otherCode };
+}
+
+/** libSQL reports SQLITE_CONSTRAINT for SQLITE_CONSTRAINT_UNIQUE, and applications compare with that. */
+function primaryOf(code: string): string {
+  return /^SQLITE_[A-Z]+/.exec(code)?.[0] ?? code;
 }

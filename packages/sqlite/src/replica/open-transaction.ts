@@ -37,6 +37,8 @@ export class OpenTransaction {
   readonly lost: Promise<never>;
   /** Resolves when the transaction has ended in any way. A commit may still be in flight. */
   readonly ended: Promise<void>;
+  /** True if the latest batch in the file did nothing but take the write lease for this transaction. */
+  readonly followsEmptyBatch: boolean;
   readonly #onEnded: () => void;
   readonly #writer: DatabaseSync;
   readonly #ending: Ending;
@@ -44,12 +46,13 @@ export class OpenTransaction {
   readonly #onLost: (reason: unknown) => void;
   #endedBy: { readonly reason: unknown } | null = null;
 
-  constructor(writer: DatabaseSync, limitMs: number, ending: Ending) {
+  constructor(writer: DatabaseSync, limitMs: number, ending: Ending, followsEmptyBatch: boolean = false) {
     const { promise, reject } = Promise.withResolvers<never>();
     // The owner need not await this promise, because `writer` throws the same reason.
     promise.catch(() => undefined);
     [this.lost, this.#onLost] = [promise, reject];
     ({ promise: this.ended, resolve: this.#onEnded } = Promise.withResolvers<void>());
+    this.followsEmptyBatch = followsEmptyBatch;
     this.#writer = writer;
     this.#ending = ending;
     this.#cancelTimer = after(limitMs, () => this.lose(limitError(limitMs)));

@@ -71,6 +71,8 @@ export class TransactionQueue {
   #needsLease = false;
   /** True if the latest batch took the lease for this node, and no transaction has run under it yet. */
   #hasUnusedLease = false;
+  /** True if the latest batch was this node's, and did nothing but take the lease. */
+  #isLatestEmpty = false;
   /** True from the start of a transaction under the lease until its outcome is known. */
   #isRenewing = false;
   /**
@@ -247,6 +249,7 @@ export class TransactionQueue {
   #endBatch(isConfirmed: boolean): void {
     const [batch, outcomes, own] = [this.#batch, this.#outcomes, this.#entry];
     const hadLease = this.#isRenewing;
+    this.#isLatestEmpty = isConfirmed && batch.length === 1 && batch[0]?.isBegin === true;
     this.#clearBatch();
     if (isConfirmed) {
       this.#waitQueue.onConfirmed();
@@ -452,11 +455,8 @@ export class TransactionQueue {
       this.#open = null;
       this.#schedule();
     };
-    this.#open = new OpenTransaction(replica.begin(options), limitMs, {
-      commit,
-      rollBack: () => replica.rollBack(),
-      onEnd,
-    });
+    const ending = { commit, rollBack: () => replica.rollBack(), onEnd };
+    this.#open = new OpenTransaction(replica.begin(options), limitMs, ending, this.#isLatestEmpty);
     return this.#open;
   }
 }

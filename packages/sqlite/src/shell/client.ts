@@ -1,4 +1,5 @@
 /** The shell's client of Hrana. It holds a stream only during a transaction, and never repeats a statement. */
+import { isInTransaction } from '../remote/batons.ts';
 import { NO_RESULT, type WireBatchResult, type WireError, type WireResult } from '../remote/protocol.ts';
 import { parseStatement } from '../remote/sql-text.ts';
 
@@ -18,10 +19,8 @@ export interface Outcome {
 
 interface Reply {
   readonly baton: string | null;
-  readonly base_url: string | null;
   readonly results: readonly [
     batch: { readonly response: { readonly result: WireBatchResult } },
-    state: { readonly response: { readonly is_autocommit: boolean } },
     pragma: { readonly response?: { readonly result: WireResult } },
   ];
 }
@@ -64,16 +63,16 @@ export class ShellClient {
     }));
     const requests = [
       { type: 'batch', batch: { steps } },
-      { type: 'get_autocommit' },
       { type: 'execute', stmt: { sql: 'PRAGMA foreign_keys' } },
     ];
     try {
       const { url, reply } = await this.#send(requests);
-      const [batch, state, pragma] = reply.results;
+      const [batch, pragma] = reply.results;
       const [setting] = pragma.response?.result.rows[0] ?? [];
       this.#enforcesForeignKeys = setting?.type === 'integer' ? setting.value === '1' : this.#enforcesForeignKeys;
-      this.#stream = { url: reply.base_url ?? url, baton: reply.baton };
-      if (state.response.is_autocommit) {
+      this.#stream = { url, baton: reply.baton };
+      // Unlike `get_autocommit`, the baton still shows a transaction that SQLite has rolled back.
+      if (!isInTransaction(reply.baton)) {
         await this.close();
       }
       const { step_results, step_errors } = batch.response.result;

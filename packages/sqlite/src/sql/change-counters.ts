@@ -21,6 +21,8 @@ export class ChangeCounters {
   /** Null on the read connection. */
   #reset: StatementSync | null = null;
   #totalAtReset = 0n;
+  /** Stands in for the values that the transaction has not set. */
+  #earlier: StatementResultingChanges | null = null;
 
   constructor(database: DatabaseSync) {
     this.#database = database;
@@ -42,6 +44,16 @@ export class ChangeCounters {
     this.#totalAtReset = this.total();
   }
 
+  /** Calls `run` for a caller that has a connection of its own, on which earlier transactions have left `earlier`. */
+  continueFrom<T>(earlier: StatementResultingChanges | null, run: () => T): T {
+    this.#earlier = earlier;
+    try {
+      return run();
+    } finally {
+      this.#earlier = null;
+    }
+  }
+
   /** SQLite's `total_changes()`: the rows that all callers have changed on this connection. */
   total(): bigint {
     // Safe: the statement reads integers as bigint.
@@ -53,7 +65,7 @@ export class ChangeCounters {
     const hasInserted = lastInsertRowid !== NO_ROW_ID;
     return {
       changes: hasInserted || this.#isOwnCount(changes) ? changes : 0n,
-      lastInsertRowid: hasInserted ? lastInsertRowid : 0n,
+      lastInsertRowid: hasInserted ? lastInsertRowid : (this.#earlier?.lastInsertRowid ?? 0n),
     };
   }
 
@@ -67,21 +79,24 @@ export class ChangeCounters {
 
   #lastInsertRowid(): number | bigint {
     const { lastInsertRowid } = this.#probe.run();
-    if (this.#reset === null || lastInsertRowid === NO_ROW_ID) {
+    const own =
+      this.#reset === null || lastInsertRowid === NO_ROW_ID ? this.#earlier?.lastInsertRowid : lastInsertRowid;
+    if (own === undefined) {
       throw new TypeError(
         'last_insert_rowid() needs an earlier INSERT in the same transaction: use `lastInsertRowid` of the result, or RETURNING',
       );
     }
-    return lastInsertRowid;
+    return own;
   }
 
   #changes(): number | bigint {
     const { changes } = this.#probe.run();
-    if (!this.#isOwnCount(changes)) {
+    const own = this.#isOwnCount(changes) ? changes : this.#earlier?.changes;
+    if (own === undefined) {
       throw new TypeError(
         'changes() needs an earlier INSERT, UPDATE or DELETE in the same transaction: use `changes` of the result',
       );
     }
-    return changes;
+    return own;
   }
 }

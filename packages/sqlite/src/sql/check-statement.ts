@@ -7,7 +7,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/toolkit';
 import { COUNTERS_TABLE } from './change-counters.ts';
-import { findIgnored } from './ignored-statements.ts';
+import { findIgnored, MAINTENANCE_PRAGMAS } from './ignored-statements.ts';
 import { prepareFirst } from './prepare.ts';
 
 /** An action of a statement that a rule checks. Names are in lower case. */
@@ -47,20 +47,14 @@ const SQLITE = {
   SAVEPOINT: 32,
 };
 
-/** Read-only pragmas. */
+/** Pragmas that take an argument, and only report. */
 const REPORTING_PRAGMAS: ReadonlySet<string> = new Set([
-  'collation_list',
-  'compile_options',
-  'database_list',
   'foreign_key_check',
   'foreign_key_list',
-  'freelist_count',
-  'function_list',
   'index_info',
   'index_list',
   'index_xinfo',
   'integrity_check',
-  'page_count',
   'quick_check',
   'table_info',
   'table_list',
@@ -196,7 +190,8 @@ function reasonToRejectPragma(name: string, value: string | null): string | null
     const isSame = value === null || value.replace(/\W/g, '') === fixed;
     return isSame ? null : unusable(`setting PRAGMA ${name}`, `it is always ${fixed}`);
   }
-  const isAllowed = REPORTING_PRAGMAS.has(name) || FILE_PRAGMAS.has(name);
+  const onlyReads = value === null && !MAINTENANCE_PRAGMAS.has(name);
+  const isAllowed = onlyReads || REPORTING_PRAGMAS.has(name) || FILE_PRAGMAS.has(name);
   return isAllowed ? null : unusable(`PRAGMA ${name}`, 'it would apply to one node only');
 }
 
@@ -255,7 +250,8 @@ const TOKEN = /(?:\s|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$))*(\w+|\S|$)/gy;
 /** Enough tokens for the longest statement prefix that is examined. */
 const HEAD_TOKENS = 14;
 const EXPLAIN = /^explain (?:query plan )?/;
-const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: [=(]([^;]*))?/;
+/** Whatever follows the name counts as a value, so a spelling that this misreads is never taken for a read. */
+const PRAGMA = /^pragma (?:\w+ \. )?(\w*)(?: *(?:;|$)|(?: [=(])?([^;]*))/;
 const SAVEPOINT = /^(?:savepoint|release(?: savepoint)?|rollback(?: transaction)? to(?: savepoint)?) (?:["'[`] )?(\w*)/;
 /** Only these statements can create something in the temporary database. */
 const MAY_MAKE_TEMPORARY = /^(?:create|analyze|pragma)\b/i;

@@ -38,6 +38,7 @@ export interface AcquireOptions {
 
 interface Compiled extends CheckedStatement {
   readonly placeholders: Placeholders;
+  readonly isPragma: boolean;
   /** The names of its columns, which are valid while `#releaseCount` is `releaseCount`. */
   names?: { readonly all: readonly string[]; readonly releaseCount: number };
 }
@@ -70,6 +71,8 @@ export class Connection {
    */
   hasStableSchema = false;
   #releaseCount = 0;
+  /** True if statements may have been compiled while foreign keys were deferred. */
+  #hasDeferred = false;
 
   private constructor(database: DatabaseSync) {
     connections.set(database, this);
@@ -94,6 +97,10 @@ export class Connection {
    * transaction's only access to it, and throws a TypeError once the transaction has ended.
    */
   acquire({ allowsSavepoints }: AcquireOptions): () => Connection {
+    if (this.#hasDeferred) {
+      this.deferForeignKeys(false);
+      this.#hasDeferred = false;
+    }
     this.counters.reset();
     const owner = { allowsSavepoints };
     this.#owner = owner;
@@ -104,6 +111,17 @@ export class Connection {
       }
       return connectionWithin(this);
     };
+  }
+
+  /**
+   * Sets PRAGMA defer_foreign_keys, for a caller that has SQLite's transaction to itself. SQLite resets it at the end of
+   * the transaction, but keeps the statements that it compiled meanwhile. Such an INSERT then reports a violation and
+   * still stores its row (findings/sqlite-failed-insert-after-deferred-keys.sh). So `acquire` sets the pragma again,
+   * which makes SQLite recompile them.
+   */
+  deferForeignKeys(isOn: boolean): void {
+    this.#hasDeferred = true;
+    this.database.exec(`PRAGMA defer_foreign_keys = ${Number(isOn)}`);
   }
 
   /** Like `release`, for a transaction that is about to commit. Drops its temporary objects, as a rollback would. */
@@ -146,7 +164,7 @@ export class Connection {
   }
 
   run(query: Sql): StatementResultingChanges {
-    return this.#run(query, false, ({ statement }, values) => this.#runForChanges(statement, values, query));
+    return this.#run(query, false, (compiled, values) => this.#runForChanges(compiled, values, query));
   }
 
   /**
@@ -154,9 +172,10 @@ export class Connection {
    * @param keepsRow is called as soon as each row is read, and can throw to stop a result from growing
    */
   execute(query: Sql, keepsRow?: (row: SqlValue[]) => boolean): StatementResult {
-    return this.#run(query, true, ({ statement }, values) => {
+    return this.#run(query, true, (compiled, values) => {
+      const { statement } = compiled;
       if (statement.columns().length === 0) {
-        return { columns: [], rows: [], changes: this.#runForChanges(statement, values, query) };
+        return { columns: [], rows: [], changes: this.#runForChanges(compiled, values, query) };
       }
       statement.setReadBigInts(true);
       const convert = (value: SqlValue): SqlValue =>
@@ -267,10 +286,15 @@ export class Connection {
   }
 
   #runForChanges(
-    statement: StatementSync,
+    { statement, isPragma }: Compiled,
     values: readonly SqlValue[],
     { readsBigInts }: Sql,
   ): StatementResultingChanges {
+    if (isPragma) {
+      // `run` takes one step, but PRAGMA incremental_vacuum needs one for each page.
+      this.database.exec(statement.sourceSQL);
+      return readsBigInts ? { changes: 0n, lastInsertRowid: 0n } : { changes: 0, lastInsertRowid: 0 };
+    }
     // Without bigints, Node.js 24 rounds a row id above 2^53, and Node.js 26 throws although the row was written.
     statement.setReadBigInts(true);
     const { changes, lastInsertRowid } = this.counters.ownOf(statement.run(...values));
@@ -295,7 +319,13 @@ export class Connection {
     if (skipGap(own.slice(checked.length)) !== '') {
       throw new TypeError(`the SQL contains more than one statement, but only the first would run: ${text}`);
     }
-    return { ...checked, placeholders: findPlaceholders(checked.statement.sourceSQL) };
+    // `toArguments` passes each name with its prefix. Otherwise Node.js would reject `:a` and `@a` in one statement.
+    checked.statement.setAllowBareNamedParameters(false);
+    return {
+      ...checked,
+      placeholders: findPlaceholders(checked.statement.sourceSQL),
+      isPragma: /^pragma\b/i.test(own),
+    };
   }
 
   /** Prepares the first statement of `text`. */

@@ -1,50 +1,90 @@
 /** Matches values to the parameters of a statement. `node:sqlite` would bind NULL to a parameter that has no value. */
+import { DatabaseSync } from '../system/node-sqlite.ts';
 import { QUOTED } from './check-statement.ts';
 import { checkValue, type Sql, type SqlValue } from './sql.ts';
 
-/** The parameters of a statement. */
-export interface Placeholders {
-  /** How many positional values it takes. As in SQLite, `?3` needs three. */
-  readonly count: number;
-  /** Its named parameters, with their prefix. */
-  readonly names: readonly string[];
-}
+/**
+ * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each is its first
+ * spelling, such as `:a` or `?3`, or null for a `?` and for a number that is skipped.
+ */
+export type Placeholders = readonly (string | null)[];
 
-/** A `$` inside a word belongs to an identifier. */
-const PLACEHOLDER = /\?\d*|(?:[:@]|(?<![\w$\u0080-\uffff])\$)[\w$\u0080-\uffff]+/g;
+/** A parameter, as SQLite's tokenizer reads it. A name may contain `::`, and end with any text in parentheses. */
+export const PLACEHOLDER: RegExp = /\?\d*|[:@#$](?:[\w$\u0080-\uffff]|::)+(?:\([^ \t\n\v\f\r)]*\)?)?/;
+/** Words are matched, because a `$` inside one belongs to it. */
+const TOKEN = new RegExp(`${QUOTED.source}|(${PLACEHOLDER.source})|\\ufeff|[\\w$\\u0080-\\uffff]+`, 'g');
+/** SQLite's limit on the number of a parameter. */
+const PARAMETERS_MAX = 32_766;
 
 /** `text` is one valid statement. */
 export function findPlaceholders(text: string): Placeholders {
-  const names = new Set<string>();
-  let count = 0;
-  for (const found of text.replace(QUOTED, ' ').match(PLACEHOLDER) ?? []) {
-    if (found.startsWith('?')) {
-      count = found === '?' ? count + 1 : Math.max(count, Number(found.slice(1)));
-    } else {
-      names.add(found);
+  const spellings = /[?:@#$]/.test(text) ? Array.from(text.matchAll(TOKEN), (match) => match[1]) : [];
+  return numberPlaceholders(spellings.filter((spelling) => spelling !== undefined));
+}
+
+/**
+ * @param spellings the parameters of a statement, in the order of its text
+ * @throws RangeError for a number that SQLite does not allow
+ */
+export function numberPlaceholders(spellings: readonly string[]): Placeholders {
+  const placeholders: (string | null)[] = [];
+  const indexes = new Map<string, number>();
+  for (const spelling of spellings) {
+    const isNumbered = spelling !== '?' && spelling.startsWith('?');
+    const index = isNumbered ? Number(spelling.slice(1)) - 1 : (indexes.get(spelling) ?? placeholders.length);
+    if (index < 0 || index >= PARAMETERS_MAX) {
+      throw new RangeError(`the number of a parameter must be between 1 and ${PARAMETERS_MAX}`);
+    }
+    while (placeholders.length <= index) {
+      placeholders.push(null);
+    }
+    if (spelling !== '?') {
+      placeholders[index] ??= spelling;
+      indexes.set(spelling, index);
     }
   }
-  return { count, names: [...names] };
+  return placeholders;
+}
+
+/** True for a parameter that takes one of `Sql.named`. The others take `Sql.values`, in order. */
+export function isNamed(placeholder: string | null): placeholder is string {
+  return placeholder !== null && !placeholder.startsWith('?');
 }
 
 /**
  * Returns the arguments for a method of `StatementSync`. Named values that the statement does not use are ignored.
  * @throws RangeError if a value is missing, or there are too many positional values
  */
-export function toArguments({ count, names }: Placeholders, { text, values, named }: Sql): readonly SqlValue[] {
-  if (values.length !== count) {
-    throw new RangeError(`Too ${values.length < count ? 'few' : 'many'} parameter values were provided`);
-  }
-  if (names.length === 0) {
+export function toArguments(placeholders: Placeholders, { text, values, named = {} }: Sql): readonly SqlValue[] {
+  if (values.length === placeholders.length && placeholders.every((placeholder) => placeholder === null)) {
     return values;
   }
-  const entries = names.map((name) => {
-    if (named === undefined || !Object.hasOwn(named, name.slice(1))) {
-      throw new RangeError(`Missing named parameter "${name.slice(1)}"`);
+  const others = placeholders.filter((placeholder) => !isNamed(placeholder));
+  if (values.length !== others.length) {
+    throw new RangeError(`Too ${values.length < others.length ? 'few' : 'many'} parameter values were provided`);
+  }
+  const entries = placeholders.filter(isNamed).map((name) => {
+    const key = Object.hasOwn(named, name) ? name : name.slice(1);
+    if (!Object.hasOwn(named, key)) {
+      throw new RangeError(`Missing named parameter "${key}"`);
     }
-    checkValue(named[name.slice(1)], name, text);
-    return [name, named[name.slice(1)]];
+    checkValue(named[key], name, text);
+    return [name, named[key]];
   });
+  const isByPosition = (index: number): boolean => NUMBERED_BIND_BY_POSITION || others[index] === null;
+  const numbered = values.flatMap((value, index) => (isByPosition(index) ? [] : [[others[index], value]]));
   // The methods accept an object of named values before the positional ones.
-  return [Object.fromEntries(entries), ...values];
+  return [Object.fromEntries([...entries, ...numbered]), ...values.filter((_, index) => isByPosition(index))];
+}
+
+/** Early releases of Node.js 22 and 24 skip a parameter such as `?1` when they bind by position. */
+const NUMBERED_BIND_BY_POSITION = bindsNumberedByPosition();
+
+function bindsNumberedByPosition(): boolean {
+  const database = new DatabaseSync(':memory:');
+  try {
+    return database.prepare('SELECT ?1 AS first, ?').get(1)?.['first'] === 1;
+  } finally {
+    database.close();
+  }
 }

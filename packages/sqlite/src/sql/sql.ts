@@ -10,7 +10,7 @@ export interface Sql {
   /** The SQL, with a `?` placeholder for each value. */
   readonly text: string;
   readonly values: readonly SqlValue[];
-  /** Values of named parameters, by name without the prefix. */
+  /** Values of named parameters, by name. A name with its prefix, such as `:id`, takes precedence. */
   readonly named?: Readonly<Record<string, SqlValue>> | undefined;
   /** If true, all integers are read as `bigint`. Otherwise an integer beyond 2^53 throws. */
   readonly readsBigInts: boolean;

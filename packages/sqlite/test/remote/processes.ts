@@ -38,7 +38,7 @@ export class Processes {
 
   async start(id: number): Promise<void> {
     const peers = this.#addresses.slice(0, IDS.length);
-    const remote = { address: new URL(this.urlOf(id)).host, statementLimitMs: 60_000 };
+    const remote = { address: new URL(this.urlOf(id)).host };
     const options = { ...this.#options, id, address: peers[id - 1], peers, remote };
     const argument = JSON.stringify({ ...options, directory: join(this.#directory, `${id}`) });
     this.#nodes.set(id, fork(new URL('node-process.ts', import.meta.url), [argument]));

@@ -9,7 +9,7 @@ import { sql } from '../../src/index.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
 import { pause } from '../../src/system/pause.ts';
 import type { TestOptions } from '../support/databases.ts';
-import { codesOf, countTo, pipeline, post, SLOW_ROWS, serveAlone, textsIn } from './support.ts';
+import { codesOf, countTo, NEEDS_EXTENSION, pipeline, post, SLOW_ROWS, serveAlone, textsIn } from './support.ts';
 
 const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
 const CLOSE = { type: 'close' };
@@ -37,7 +37,7 @@ describe('@libsql/client', () => {
     const added = await client.execute('INSERT INTO item VALUES (:id, @text) RETURNING text', { id: 5, '@text': 'a' });
     assert.deepEqual([added.rowsAffected, added.lastInsertRowid, added.columnTypes], [1, 5n, ['TEXT']]);
     assert.equal((await client.execute("UPDATE item SET text = 'b' WHERE id = 6")).rowsAffected, 0);
-    await assert.rejects(client.execute('INSERT INTO item (id) VALUES (5)'), { code: 'SQLITE_CONSTRAINT_PRIMARYKEY' });
+    await assert.rejects(client.execute('INSERT INTO item (id) VALUES (5)'), { code: 'SQLITE_CONSTRAINT' });
     await assert.rejects(client.execute('SELECT ?, ?', [1]), { code: 'ARGS_INVALID' });
     await assert.rejects(client.execute('SELECT ?', [1, 2]), { code: 'ARGS_INVALID' });
     await assert.rejects(client.execute('SELECT :a', { a: 1, b: 2 }), { code: 'ARGS_INVALID' });
@@ -48,7 +48,7 @@ describe('@libsql/client', () => {
     const { client, database } = await serveAlone(t);
     await assert.rejects(client.batch([insert('lost'), 'SELECT missing']), { code: 'SQLITE_ERROR' });
     await assert.rejects(client.executeMultiple(`BEGIN; ${insert('lost')}; SELECT missing; COMMIT`));
-    await assert.rejects(client.batch([insert('lost')], 'read'), { code: 'SQL_REJECTED' });
+    await assert.rejects(client.batch([insert('lost')], 'read'), { code: 'SQLITE_READONLY' });
     await client.batch([insert('a'), insert('b')], 'write');
     const [reader, writer] = [await client.transaction('read'), await client.transaction('write')];
     await reader.execute('SELECT 1');
@@ -91,9 +91,74 @@ describe('@libsql/client', () => {
   });
 });
 
+describe('SQL means what it means in SQLite', () => {
+  test('parameters are bound without a change of the text', async (t) => {
+    const { client } = await serveAlone(t);
+    const named = await client.execute('SELECT 2 * :a, 2 * @a UNION SELECT 9, 9 ORDER BY 2 * :a', { ':a': 1, '@a': 2 });
+    assert.deepEqual(named.toJSON().rows, [
+      [2, 4],
+      [9, 9],
+    ]);
+    assert.deepEqual(named.columns, ['2 * :a', '2 * @a']);
+    const mixed = await client.execute('SELECT ?, :a, ?4, ?, ?2, $b(c), ?1', [1, 2, 3, 4, 5, 6]);
+    assert.deepEqual(mixed.toJSON().rows, [[1, 2, 4, 5, 2, 6, 1]]);
+    assert.deepEqual((await client.execute('SELECT ?3', { 3: 'a' })).toJSON().rows, [['a']]);
+  });
+
+  test('a plain BEGIN blocks nobody until it writes, and cannot write once what it read is outdated', async (t) => {
+    const { url, database } = await serveAlone(t);
+    const READ = 'SELECT count(*) FROM item';
+    const [unused, outdated] = [await pipeline(url, ['BEGIN']), await pipeline(url, ['BEGIN', READ])];
+    assert.deepEqual(codesOf(await pipeline(url, ['BEGIN', READ, insert('a'), 'COMMIT'])), ['OK', 'OK', 'OK', 'OK']);
+    const refused = await pipeline(url, [READ, insert('lost'), 'COMMIT'], outdated);
+    assert.deepEqual(refused.results?.[0]?.response?.result?.rows, [[{ type: 'integer', value: '0' }]]);
+    assert.deepEqual(codesOf(refused), ['OK', 'SQLITE_BUSY', 'OK']);
+    await pipeline(url, [READ, insert('b'), 'COMMIT'], unused);
+    assert.deepEqual(await textsIn(database), ['a', 'b']);
+  });
+
+  test('a transaction that inherits the write lease sees that the previous one has changed what it read', async (t) => {
+    const { database } = await serveAlone(t);
+    const first = await database.begin();
+    const reader = await database.begin({ readOnly: true });
+    const next = database.begin();
+    first.run(sql`INSERT INTO item (text) VALUES ('a')`);
+    await first.commit();
+    assert.notEqual((await next).readStartingBatchId(), reader.readStartingBatchId());
+  });
+
+  test('a setting can be read, and incremental_vacuum frees every page', async (t) => {
+    const { client } = await serveAlone(t);
+    assert.deepEqual((await client.execute('PRAGMA read_uncommitted')).toJSON().rows, [[0]]);
+    await client.executeMultiple('CREATE TABLE a AS SELECT zeroblob(50000); DROP TABLE a; PRAGMA incremental_vacuum');
+    assert.deepEqual((await client.execute('PRAGMA freelist_count')).toJSON().rows, [[0]]);
+  });
+
+  test('a stream keeps its own last row ID and number of changes', async (t) => {
+    const { url, database } = await serveAlone(t);
+    const first = await pipeline(url, ['INSERT INTO item (id) VALUES (40), (41)']);
+    await database.run(sql`INSERT INTO item VALUES (7, 'other')`);
+    const copy = "UPDATE item SET text = last_insert_rowid() || ' ' || changes() WHERE id = 40";
+    const { results } = await pipeline(url, [copy, 'SELECT last_insert_rowid()'], first);
+    assert.deepEqual(results?.[1]?.response?.result?.rows, [[{ type: 'integer', value: '41' }]]);
+    assert.deepEqual(await textsIn(database), ['other', '41 2', null]);
+    assert.deepEqual(codesOf(await pipeline(url, [copy])), ['SQL_REJECTED']);
+  });
+
+  test('foreign keys can be deferred until a COMMIT, whose failure is followed by a ROLLBACK', async (t) => {
+    const { url } = await serveAlone(t);
+    const [defer, orphan] = ['PRAGMA defer_foreign_keys = ON', 'INSERT INTO child VALUES (1)'];
+    await pipeline(url, ['CREATE TABLE child (item REFERENCES item)']);
+    const failed = await pipeline(url, ['BEGIN', defer, orphan, 'COMMIT', 'ROLLBACK', 'ROLLBACK']);
+    assert.deepEqual(codesOf(failed), ['OK', 'OK', 'OK', 'SQLITE_CONSTRAINT', 'OK', 'SQLITE_ERROR']);
+    const next = await pipeline(url, ['BEGIN', orphan, defer, orphan, insert('a'), 'COMMIT']);
+    assert.deepEqual(codesOf(next), ['OK', 'SQLITE_CONSTRAINT', 'OK', 'OK', 'OK', 'OK']);
+  });
+});
+
 describe('the protocol', () => {
   test('runs a cursor with conditions and stored SQL, and describes statements', async (t) => {
-    const { url } = await serveAlone(t, { baseUrl: 'http://localhost:1' });
+    const { url } = await serveAlone(t);
     const first = await pipeline(url, [
       { type: 'store_sql', sql_id: 1, sql: 'VALUES (NULL)' },
       { type: 'store_sql', sql_id: 1, sql: 'SELECT 2' },
@@ -113,7 +178,6 @@ describe('the protocol', () => {
     const body = JSON.stringify({ baton: first.baton, batch: { steps } });
     const lines = (await (await fetch(`${url}/v3/cursor`, { method: 'POST', body })).text()).trimEnd().split('\n');
     const [head, ...entries] = lines.map((line) => JSON.parse(line));
-    assert.equal(head.base_url, 'http://localhost:1');
     assert.deepEqual(entries, [
       { type: 'step_error', step: 0, error: { message: 'no such column: missing', code: 'SQLITE_ERROR' } },
       { type: 'step_begin', step: 2, cols: [{ name: 'column1', decltype: null }] },
@@ -127,7 +191,7 @@ describe('the protocol', () => {
 
   test('runs nothing of a malformed or oversized request, and keeps its stream', async (t) => {
     const { url, database } = await serveAlone(t, { requestBytesMax: 1000 });
-    const { baton } = await pipeline(url, ['BEGIN', insert('a')]);
+    const { baton } = await pipeline(url, []);
     const withValue = (value: object) => ({ type: 'execute', stmt: { sql: 'SELECT ?', args: [value] } });
     const malformed: readonly (readonly [object, string])[] = [
       [{ type: 'other' }, 'type'],
@@ -147,7 +211,8 @@ describe('the protocol', () => {
     const oversized = await pipeline(url, [insert('x'.repeat(300_000))], { baton });
     assert.deepEqual([oversized.status, oversized.code], [413, 'PAYLOAD_TOO_LARGE']);
     assert.equal((await post(`${url}/v3-protobuf/pipeline`, '')).status, 404);
-    assert.deepEqual(codesOf(await pipeline(url, ['COMMIT'], { baton })), ['OK']);
+    assert.equal(Object(oversized).error, oversized.message);
+    assert.deepEqual(codesOf(await pipeline(url, [insert('a')], { baton })), ['OK']);
     assert.deepEqual(await textsIn(database), ['a']);
   });
 
@@ -156,9 +221,8 @@ describe('the protocol', () => {
     const idle = await pipeline(url, []);
     const first = await pipeline(url, ['BEGIN']);
     const second = await pipeline(url, [insert('a')], first);
-    for (const baton of [first.baton, '0'.repeat(32)]) {
-      assert.equal((await pipeline(url, [insert('a')], { baton })).code, 'STREAM_EXPIRED');
-    }
+    assert.deepEqual(codesOf(await pipeline(url, [insert('a')], first)), ['TRANSACTION_ABORTED']);
+    assert.equal((await pipeline(url, [insert('a')], { baton: '0'.repeat(32) })).code, 'STREAM_EXPIRED');
     assert.deepEqual(codesOf(await pipeline(url, ['BEGIN TRANSACTION READONLY'])), ['OK']);
     assert.equal((await pipeline(url, [], idle)).code, 'STREAM_EXPIRED');
     const { status, code } = await pipeline(url, []);
@@ -177,8 +241,8 @@ describe('the protocol', () => {
       insert('lost'),
       { type: 'get_autocommit' },
     ]);
-    assert.deepEqual(codesOf(aborted), ['OK', 'OK', 'SQLITE_CONSTRAINT_PRIMARYKEY', 'TRANSACTION_ABORTED', 'OK']);
-    assert.equal(aborted.results?.[4]?.response?.is_autocommit, false);
+    assert.deepEqual(codesOf(aborted), ['OK', 'OK', 'SQLITE_CONSTRAINT', 'TRANSACTION_ABORTED', 'OK']);
+    assert.equal(aborted.results?.[4]?.response?.is_autocommit, true);
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
     assert.deepEqual(codesOf(await pipeline(url, ['COMMIT', insert('b')], aborted)), ['TRANSACTION_ABORTED', 'OK']);
     assert.deepEqual(await textsIn(database), ['a', 'b']);
@@ -213,8 +277,9 @@ describe('limits', () => {
     const { url, database } = await serveAlone(t, { idleLimitMs: 20 });
     const { baton } = await pipeline(url, ['BEGIN IMMEDIATE', insert('lost')]);
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
-    const { status, code } = await pipeline(url, ['COMMIT'], { baton });
-    assert.deepEqual([status, code, await textsIn(database)], [400, 'STREAM_EXPIRED', ['a']]);
+    const reply = await pipeline(url, ['COMMIT'], { baton });
+    assert.deepEqual([codesOf(reply), await textsIn(database)], [['TRANSACTION_ABORTED'], ['a']]);
+    assert.match(reply.results?.[0]?.error?.message ?? '', /idleLimitMs/);
   });
 
   test('a client that disconnects while it waits for BEGIN does not keep the write lease', async (t) => {
@@ -234,14 +299,14 @@ describe('limits', () => {
 
   test('a transaction ends at its time limit', async (t) => {
     const { url, database } = await serveAlone(t, { transactionLimitMs: 20 });
-    const begun = await pipeline(url, ['BEGIN']);
+    const begun = await pipeline(url, ['BEGIN IMMEDIATE']);
     await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
     const reply = await pipeline(url, [insert('lost'), 'ROLLBACK'], begun);
     assert.deepEqual([codesOf(reply), await textsIn(database)], [['TRANSACTION_ABORTED', 'OK'], ['a']]);
     assert.match(reply.results?.[0]?.error?.message ?? '', /transactionLimitMs/);
   });
 
-  test('a running statement is stopped, once, without harm to the writes in its batch', async (t) => {
+  test('a running statement is stopped, once, without harm to the writes in its batch', NEEDS_EXTENSION, async (t) => {
     const { isWaiting, options } = observeArrival();
     let startCount = 0;
     const limits = { statementLimitMs: 20 };
@@ -276,7 +341,7 @@ describe('limits', () => {
     assert.deepEqual(events, ['statement', 'application', 'statement']);
   });
 
-  test('a result that is too large fails its statement, and a write with it', async (t) => {
+  test('a result that is too large fails its statement, and a write with it', NEEDS_EXTENSION, async (t) => {
     const { url, client, database } = await serveAlone(t, { responseBytesMax: 10_000 });
     await assert.rejects(client.execute(countTo(10_000).replace('count(*)', 'i')), { code: 'RESPONSE_TOO_LARGE' });
     await assert.rejects(client.execute('SELECT length(randomblob(20000))'), { code: 'SQLITE_TOOBIG' });
@@ -288,7 +353,10 @@ describe('limits', () => {
   });
 
   test('rejects a statement limit that could cause an election, and other invalid options', async (t) => {
-    await assert.rejects(serveAlone(t, { statementLimitMs: 60_001, baseUrl: 'node-1' }), /statementLimitMs.*baseUrl/s);
+    await assert.rejects(
+      serveAlone(t, { statementLimitMs: 60_001, idleLimitMs: 1e9 }),
+      /statementLimitMs.*idleLimitMs/s,
+    );
     await assert.rejects(serveAlone(t, { idleLimitMs: 0 }), TypeError);
     const { url } = await serveAlone(t);
     await assert.rejects(serveAlone(t, { address: new URL(url).host }), { code: 'CONFIG' });

@@ -17,9 +17,16 @@ INSERT INTO zlayer_position VALUES(0);
 CREATE TABLE child (parent REFERENCES parent, note);
 INSERT INTO child VALUES(1,'ä;
 ''b'); /* a comment; over the end of a chunk */
-CREATE TABLE parent (id INTEGER PRIMARY KEY);
+CREATE TABLE parent (id INTEGER PRIMARY KEY AUTOINCREMENT);
 INSERT INTO parent VALUES(1);
+ANALYZE sqlite_schema;
+INSERT INTO sqlite_stat4 VALUES('parent','a)''b','1 1','0 0','0 0',x'0209');
+PRAGMA writable_schema=ON;
+CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
+DELETE FROM sqlite_sequence;
+INSERT INTO sqlite_sequence VALUES('parent',7);
 CREATE TRIGGER t AFTER INSERT ON parent BEGIN DELETE FROM child; END;
+PRAGMA writable_schema=OFF;
 COMMIT;
 `;
 
@@ -61,7 +68,6 @@ test('loads a dump completely or not at all', async (t) => {
     [DUMP.replace('COMMIT;', ''), /may be truncated/],
     [DUMP.slice(0, DUMP.indexOf('ä')), /unrecognized token/],
     [DUMP.replace('parent VALUES', 'missing VALUES'), /no such table.*\n {2}in: INSERT INTO missing/],
-    [DUMP.replace('parent VALUES(1)', 'parent VALUES(2)'), /reference missing rows/],
   ] as const) {
     const { isOk, errors } = await run(url, piped(text));
     assert.match(errors, error);
@@ -70,6 +76,20 @@ test('loads a dump completely or not at all', async (t) => {
   const errors = 'skipping the internal table zlayer_position\n';
   assert.deepEqual(await run(url, piped(DUMP)), { isOk: true, output: '', errors });
   assert.deepEqual(database.all(sql`SELECT * FROM child`), [{ parent: 1, note: "ä;\n'b" }]);
+  assert.equal((await database.run(sql`INSERT INTO parent DEFAULT VALUES`)).lastInsertRowid, 8);
+});
+
+test('rebuilds a referenced table with the scripts of drizzle-kit and Prisma', async (t) => {
+  const { url, database } = await serveAlone(t);
+  await database.exec(`INSERT INTO item VALUES (1, 'a'); CREATE TABLE child (item REFERENCES item ON DELETE CASCADE);
+    INSERT INTO child VALUES (1)`);
+  const drizzle = `PRAGMA foreign_keys=OFF;--> statement-breakpoint
+    CREATE TABLE new (id INTEGER PRIMARY KEY, text TEXT NOT NULL); INSERT INTO new SELECT * FROM item;
+    DROP TABLE item; ALTER TABLE new RENAME TO item; PRAGMA foreign_keys=ON;`;
+  for (const script of [drizzle, `PRAGMA defer_foreign_keys=ON; ${drizzle} PRAGMA defer_foreign_keys=OFF;`]) {
+    assert.deepEqual(await run(url, piped(script)), { isOk: true, output: '', errors: '' });
+    assert.deepEqual(database.all(sql`SELECT text FROM child JOIN item ON item = id`), [{ text: 'a' }]);
+  }
 });
 
 test('in a terminal, continues after an error, and keeps a private history', async (t) => {
@@ -92,12 +112,20 @@ test('in a terminal, continues after an error, and keeps a private history', asy
 test('does not commit the rest of a transaction that has expired', async (t) => {
   const { url, database } = await serveAlone(t, { idleLimitMs: 20 });
   const client = new ShellClient([url], null);
-  await client.run(['BEGIN']);
+  await client.run(['BEGIN IMMEDIATE']);
   await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
   const codes: unknown[] = [];
   for (const statement of ['DELETE FROM item', 'DELETE FROM item', 'ROLLBACK', 'SELECT 1']) {
     codes.push((await client.run([statement])).error?.code);
   }
-  assert.deepEqual(codes, ['STREAM_EXPIRED', 'TRANSACTION_ABORTED', undefined, undefined]);
+  assert.deepEqual(codes, ['TRANSACTION_ABORTED', 'TRANSACTION_ABORTED', undefined, undefined]);
   assert.deepEqual(await textsIn(database), ['a']);
+});
+
+test('does not commit the rest of a transaction that SQLite has rolled back', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const client = new ShellClient([url], null);
+  await client.run(['BEGIN', 'INSERT OR ROLLBACK INTO item (id) VALUES (1), (1)']);
+  assert.equal((await client.run(['INSERT INTO item DEFAULT VALUES'])).error?.code, 'TRANSACTION_ABORTED');
+  assert.deepEqual(await textsIn(database), []);
 });

@@ -34,10 +34,8 @@ test('tells reads from writes, and treats what it does not know as a write', () 
 });
 
 test('numbers parameters as SQLite does', () => {
-  const { text, parameters, slots } = parseStatement("SELECT ?, :a, ?4, $b, :a, '?', a$c, ?1");
-  assert.equal(text, "SELECT ? , ? , ? , ? , ? , '?', a$c, ? ");
-  assert.deepEqual(parameters, ['?1', ':a', null, '?4', '$b']);
-  assert.deepEqual(slots, [0, 1, 3, 4, 1, 0]);
+  const { parameters } = parseStatement("SELECT ?, :a, ?4, $b, :a, '?', a$c, ?1, @d::e(f)");
+  assert.deepEqual(parameters, ['?1', ':a', null, '?4', '$b', '@d::e(f)']);
   assert.throws(() => parseStatement('SELECT ?99999'), RangeError);
 });
 

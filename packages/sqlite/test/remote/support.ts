@@ -2,6 +2,7 @@
 import type { TestContext } from 'node:test';
 import { type Client, createClient } from '@libsql/client/http';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { buildForThisMachine } from '../../build-extension.ts';
 import type { Database, RemoteOptions } from '../../src/index.ts';
 import type { WireError, WireResult } from '../../src/remote/protocol.ts';
 import { CONFIG, openAlone, type TestOptions } from '../support/databases.ts';
@@ -13,8 +14,16 @@ export function countTo(rows: number): string {
 
 export const SLOW_ROWS = 10_000_000;
 
+const HAS_EXTENSION = buildForThisMachine();
+/** The options of a test that needs the limits of a statement. */
+export const NEEDS_EXTENSION: { readonly skip: string | false } = { skip: !HAS_EXTENSION && 'needs a C compiler' };
+
 /** No pause of a busy machine reaches these limits. A test of a limit lowers that one. */
-export const GENEROUS = { statementLimitMs: 60_000, idleLimitMs: 600_000, transactionLimitMs: 600_000 } as const;
+export const GENEROUS: Omit<RemoteOptions, 'address'> = {
+  statementLimitMs: HAS_EXTENSION ? 60_000 : Number.POSITIVE_INFINITY,
+  idleLimitMs: 600_000,
+  transactionLimitMs: 600_000,
+};
 
 export interface Served {
   readonly database: Database;
@@ -38,7 +47,6 @@ export async function serveAlone(
 export interface Reply extends Partial<WireError> {
   readonly status: number;
   readonly baton?: string | null;
-  readonly base_url?: string | null;
   readonly results?: readonly {
     readonly error?: WireError;
     readonly response?: { readonly result?: WireResult; readonly is_autocommit?: boolean };

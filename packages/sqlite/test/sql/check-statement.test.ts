@@ -10,6 +10,7 @@ const REJECTED = [
   ...["ATTACH ':memory:' AS other", 'DETACH other', 'VACUUM'],
   ...['PRAGMA foreign_keys = off', 'PRAGMA main."foreign_keys"(0)', 'EXPLAIN QUERY PLAN PRAGMA foreign_keys = off'],
   ...['PRAGMA defer_foreign_keys = on', 'PRAGMA case_sensitive_like = on', 'PRAGMA query_only = off'],
+  ...['PRAGMA "query_only" = off', "PRAGMA 'main'.foreign_keys = 0", 'PRAGMA "wal_checkpoint"', 'PRAGMA [optimize]'],
   ...["PRAGMA encoding = 'UTF-16'", 'PRAGMA page_size = 512', 'PRAGMA TEMP.user_version = 1'],
   ...['SELECT TOTAL_CHANGES ( )', 'SELECT "total_changes"/**/()', 'CREATE VIEW a AS SELECT total_changes()'],
 ];
@@ -21,6 +22,7 @@ const TEMPORARY = [
 
 const ALLOWED = [
   ...['SAVEPOINT a', 'RELEASE SAVEPOINT a', 'ROLLBACK TO "a"', 'PRAGMA TABLE_INFO(item)', 'PRAGMA user_version = 1'],
+  ...['PRAGMA read_uncommitted', 'PRAGMA main.schema_version ; SELECT 1', 'PRAGMA foreign_keys'],
   ...['PRAGMA encoding', 'PRAGMA main.encoding = "UTF-8"; SELECT 1', 'PRAGMA page_size = 4096', 'ANALYZE'],
   ...[
     'ALTER TABLE item RENAME TO temp',

@@ -1,0 +1,181 @@
+/**
+ * The transaction of a remote caller, from its BEGIN until it sends COMMIT or ROLLBACK. If the transaction is rolled back
+ * earlier, its statements fail. Otherwise the rest of them would each be committed on their own.
+ */
+import { ConsensusError } from 'zlayer-consensus';
+import type { AsyncTransaction } from '../database/async-transaction.ts';
+import type { Database } from '../database/database.ts';
+import { View } from '../database/view.ts';
+import type { Connection } from '../sql/connection.ts';
+import type { RemoteConfig } from './options.ts';
+import { RemoteError } from './protocol.ts';
+import type { Turns } from './statement-limits.ts';
+
+/** What all sessions of a node share. */
+export interface Backend {
+  readonly database: Database;
+  readonly config: RemoteConfig;
+  readonly turns: Turns;
+}
+
+export interface RemoteTransactionOptions {
+  /** With `read`, the transaction can never write. */
+  readonly role: 'read' | 'write';
+  readonly enforcesForeignKeys: boolean;
+}
+
+/**
+ * ```text
+ *   deferred ── a read ──> reading ── a write ──> writing ── ON CONFLICT ROLLBACK ──> rolled-back
+ *       └────────────── a write ─────────────────────┘
+ * ```
+ * Only `writing` holds the write lease. `missing` stands for a transaction that this node does not have: see batons.ts.
+ */
+type State =
+  | { readonly type: 'deferred' | 'rolled-back' | 'missing' }
+  | { readonly type: 'reading' | 'writing'; readonly open: AsyncTransaction };
+
+export class RemoteTransaction {
+  readonly role: 'read' | 'write';
+  readonly #backend: Backend;
+  readonly #enforcesForeignKeys: boolean;
+  #state: State = { type: 'deferred' };
+
+  constructor(backend: Backend, { role, enforcesForeignKeys }: RemoteTransactionOptions) {
+    this.#backend = backend;
+    this.role = role;
+    this.#enforcesForeignKeys = enforcesForeignKeys;
+  }
+
+  static missing(backend: Backend): RemoteTransaction {
+    const transaction = new RemoteTransaction(backend, { role: 'read', enforcesForeignKeys: true });
+    transaction.#state = { type: 'missing' };
+    return transaction;
+  }
+
+  get state(): State['type'] {
+    return this.#state.type;
+  }
+
+  /** @throws RemoteError (`TRANSACTION_ABORTED`), here and below, if the transaction has been rolled back */
+  assertIntact(): void {
+    const state = this.#state;
+    if ('open' in state) {
+      connectionOf(state.open);
+    } else if (state.type === 'rolled-back') {
+      throw abortedError('a statement failed');
+    } else if (state.type === 'missing') {
+      throw abortedError(
+        `it was idle for ${this.#backend.config.idleLimitMs} ms (idleLimitMs), one of its requests was refused, or ` +
+          'it began on another node or before a restart',
+      );
+    }
+  }
+
+  /** Fixes the state that the transaction sees, unless an earlier statement has done so. */
+  async startReading(): Promise<AsyncTransaction> {
+    this.assertIntact();
+    if ('open' in this.#state) {
+      return this.#state.open;
+    }
+    const open = await this.#backend.database.begin({
+      limitMs: this.#backend.config.transactionLimitMs,
+      readOnly: true,
+    });
+    this.#state = { type: 'reading', open };
+    return open;
+  }
+
+  /**
+   * Takes the write lease, unless the transaction has it.
+   * @throws RemoteError (`SQLITE_BUSY`), as SQLite does, if the database has changed since the transaction first read it
+   */
+  async startWriting(): Promise<AsyncTransaction> {
+    this.assertIntact();
+    const before = this.#state;
+    if (before.type === 'writing') {
+      return before.open;
+    }
+    if (this.role === 'read') {
+      throw new RemoteError('SQLITE_READONLY', 'cannot write in a read-only transaction');
+    }
+    const { database, config } = this.#backend;
+    const readBatchId = 'open' in before ? before.open.readStartingBatchId() : null;
+    const options = { limitMs: config.transactionLimitMs, enforcesForeignKeys: this.#enforcesForeignKeys };
+    const open = await database.begin(options);
+    try {
+      this.assertIntact();
+      if (readBatchId !== null && readBatchId !== open.readStartingBatchId()) {
+        const advice = 'retry it, or begin it with BEGIN IMMEDIATE';
+        throw new RemoteError('SQLITE_BUSY', `database is locked: it changed after the transaction read it; ${advice}`);
+      }
+    } catch (error) {
+      open.rollBack();
+      throw error;
+    }
+    this.rollBack();
+    // As in SQLite. A script may rebuild a referenced table in several transactions.
+    open.skipForeignKeyCheck();
+    this.#state = { type: 'writing', open };
+    return open;
+  }
+
+  async read<T extends object>(run: (connection: Connection) => T): Promise<T> {
+    const open = await this.startReading();
+    return await this.#backend.turns.run(() => run(connectionOf(open)));
+  }
+
+  async write<T extends object>(run: (connection: Connection) => T): Promise<T> {
+    const open = await this.startWriting();
+    return await this.#backend.turns.run(() => {
+      const connection = connectionOf(open);
+      try {
+        return run(connection);
+      } catch (error) {
+        if (error instanceof RemoteError) {
+          // The statement has made all its changes before it returns the first row of RETURNING.
+          open.rollBack();
+        } else if (!connection.database.isTransaction) {
+          open.rollBack();
+          this.#state = { type: 'rolled-back' };
+        }
+        throw error;
+      }
+    });
+  }
+
+  /** A transaction whose commit fails is rolled back. */
+  async commit(): Promise<void> {
+    try {
+      this.assertIntact();
+      if ('open' in this.#state) {
+        await this.#state.open.commit();
+      }
+    } finally {
+      this.rollBack();
+    }
+  }
+
+  rollBack(): void {
+    if ('open' in this.#state) {
+      this.#state.open.rollBack();
+    }
+  }
+}
+
+function connectionOf(open: AsyncTransaction): Connection {
+  try {
+    return View.connectionOf(open);
+  } catch (error) {
+    throw abortedError(ConsensusError.is(error) ? reasonOf(error) : 'a statement failed');
+  }
+}
+
+function abortedError(reason: string): RemoteError {
+  return new RemoteError('TRANSACTION_ABORTED', `the transaction was rolled back, and needs a ROLLBACK: ${reason}`);
+}
+
+function reasonOf(error: ConsensusError): string {
+  // The library's message would name the option of `begin`.
+  return 'timeoutMs' in error ? `it exceeded ${error.timeoutMs} ms (transactionLimitMs)` : error.message;
+}
