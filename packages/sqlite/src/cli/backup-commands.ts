@@ -5,7 +5,7 @@ import type { BackupStore } from '../backup/store.ts';
 import { nowMs } from '../system/pause.ts';
 
 interface StoreOptions {
-  readonly endpoint?: string;
+  readonly endpoint?: string | undefined;
 }
 
 interface RecoverFlags extends StoreOptions {
@@ -55,15 +55,24 @@ export function addBackupCommands(program: Command, print: (line: string) => voi
 
 async function withStore<T>(
   location: string,
-  { endpoint }: StoreOptions,
+  options: StoreOptions,
   use: (store: string | BackupStore) => Promise<T>,
 ): Promise<T> {
+  const { store, close } = await openStore(location, options);
+  return await use(store).finally(close);
+}
+
+/** Returns the store that a command line names. An idle store does not keep the process alive. */
+export async function openStore(
+  location: string,
+  { endpoint }: StoreOptions,
+): Promise<{ readonly store: string | BackupStore; readonly close?: () => void }> {
   const [, bucket, prefix] = /^s3:\/\/([^/]+)(?:\/(.+)?)?$/.exec(location) ?? [];
   if (bucket === undefined) {
     if (location.includes('://') || endpoint !== undefined) {
       throw new TypeError(`${location} is not of the form s3://BUCKET/PREFIX`);
     }
-    return await use(location);
+    return { store: location };
   }
   const { S3Client } = await import('@aws-sdk/client-s3').catch((cause: unknown) => {
     throw new TypeError('an S3 store needs its client: npm install @aws-sdk/client-s3', { cause });
@@ -72,11 +81,7 @@ async function withStore<T>(
   // Most other stores ignore the region, but the client requires one.
   const region = process.env['AWS_REGION'] ?? 'us-east-1';
   const client = new S3Client(endpoint === undefined ? {} : { endpoint, region, forcePathStyle: true });
-  try {
-    return await use(s3Store(client, { bucket, prefix }));
-  } finally {
-    client.destroy();
-  }
+  return { store: s3Store(client, { bucket, prefix }), close: () => client.destroy() };
 }
 
 function progressPrinter(print: (line: string) => void): (progress: RecoveryProgress) => void {

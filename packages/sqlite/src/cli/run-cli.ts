@@ -7,6 +7,7 @@ import { backupFile, restoreFile } from '../offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
 import { runShell, type ShellOptions } from '../shell/shell.ts';
 import { addBackupCommands } from './backup-commands.ts';
+import { addServeCommand } from './serve.ts';
 
 type ExitCode = 0 | 1 | 2;
 type Print = (line: string) => void;
@@ -37,10 +38,11 @@ export async function runCli(args: readonly string[], print: Print): Promise<Exi
 function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Command {
   const write = (text: string): void => print(text.trimEnd());
   const program = new Command('zlayer-sqlite')
-    .description('Queries, checks, compares, backs up and restores replicated SQLite databases.')
+    .description('Serves, queries, checks, compares, backs up and restores replicated SQLite databases.')
     .addHelpText('afterAll', HELP_FOOTER)
     .configureOutput({ writeOut: write, writeErr: write })
     .exitOverride();
+  addServeCommand(program, print);
   program
     .command('check <databases...>')
     .description('check integrity, and print the state ID and a checksum of all pages')

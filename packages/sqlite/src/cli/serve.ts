@@ -1,0 +1,193 @@
+/** `zlayer-sqlite serve`: translates flags and environment variables into the options of `openDatabase`. */
+import { randomBytes } from 'node:crypto';
+import { isIPv4 } from 'node:net';
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { stopOnSignals } from 'zlayer-consensus';
+import { parseAddress } from 'zlayer-consensus/toolkit';
+import { type DatabaseOptions, openDatabase } from '../open-database.ts';
+import { pause } from '../system/pause.ts';
+import { openStore } from './backup-commands.ts';
+
+const CLIENT_ROLES = ['monitor', 'read', 'write', 'admin'] as const;
+type TokenRole = (typeof CLIENT_ROLES)[number] | 'peer';
+type Token = NonNullable<DatabaseOptions['authToken']>;
+
+interface Flags extends Readonly<Partial<Record<`${TokenRole}TokenFile`, string>>> {
+  readonly id: number;
+  readonly directory: string;
+  readonly address: string;
+  readonly peers?: string;
+  readonly voters?: number;
+  readonly sqlAddress: string;
+  readonly operationsAddress?: string;
+  readonly migrations?: string;
+  readonly tlsCaFile?: string;
+  readonly tlsCertFile?: string;
+  readonly tlsKeyFile?: string;
+  readonly backup?: string;
+  readonly backupEndpoint?: string;
+  readonly backupRetentionMs?: number;
+  readonly statementLimitMs?: number;
+  readonly idleLimitMs?: number;
+  readonly transactionLimitMs?: number;
+}
+
+const HELP = `
+Instead of a file, a token can be in a variable such as ZLAYER_SQLITE_WRITE_TOKEN.
+An address other than loopback requires credentials. SIGTERM and SIGINT stop the node gracefully.`;
+
+export function addServeCommand(program: Command, print: (line: string) => void): void {
+  const command = program
+    .command('serve')
+    .description('run a node that serves remote SQL; by default a single node on loopback')
+    .addHelpText('after', HELP)
+    .action((flags: Flags) => serve(flags, print));
+  for (const option of createOptions()) {
+    command.addOption(option.env(variableOf(option.name())));
+  }
+}
+
+function createOptions(): Option[] {
+  const number = (flags: string, help: string): Option => new Option(flags, help).argParser(parseNumber);
+  return [
+    new Option('--id <id>', "the node's ID, or the name of a StatefulSet's pod: db-0 is node 1")
+      .argParser(parseId)
+      .default(1),
+    new Option('--directory <path>', 'the data directory').default('data'),
+    new Option('--address <host:port>', 'where the other nodes reach this one').default('127.0.0.1:9000'),
+    new Option('--peers <addresses>', 'the addresses of the initial nodes, separated by commas (default: this node)'),
+    number('--voters <n>', 'join the cluster at --peers if necessary, and keep this many voters'),
+    new Option('--sql-address <host:port>', 'where to serve SQL').default('127.0.0.1:8080'),
+    new Option('--operations-address <host:port>', 'a further address for probes and metrics, without TLS'),
+    new Option('--migrations <path>', 'a directory of migrations to apply'),
+    new Option('--peer-token-file <file>', 'the token that the nodes share'),
+    ...CLIENT_ROLES.map((role) => new Option(`--${role}-token-file <file>`, `the token of the role ${role}`)),
+    new Option('--tls-ca-file <file>', "the authority of the nodes' certificates"),
+    new Option('--tls-cert-file <file>', "this node's certificate, for its peers and for HTTPS"),
+    new Option('--tls-key-file <file>', 'the key of that certificate'),
+    new Option('--backup <store>', 'back up continuously to a directory that all nodes share, or s3://BUCKET/PREFIX'),
+    new Option('--backup-endpoint <url>', "the URL of an S3-compatible store other than Amazon's"),
+    number('--backup-retention-ms <n>', 'how far back the database can be restored'),
+    number('--statement-limit-ms <n>', 'the time limit of a statement, or Infinity'),
+    number('--idle-limit-ms <n>', 'how long a transaction may wait for its client'),
+    number('--transaction-limit-ms <n>', 'the time limit of a transaction'),
+  ];
+}
+
+/** Resolves once the node serves SQL, which keeps the process alive until a signal or a fatal error. */
+async function serve(flags: Flags, print: (line: string) => void): Promise<void> {
+  const options = { ...nodeOptionsOf(flags), ...accessOptionsOf(flags), backup: await backupOptionsOf(flags) };
+  // The first start waits for the peers, and a migration may be slow. Process 1 would ignore a signal until then.
+  const signal = stopOnSignals(async () => {
+    const database = await opening.catch(() => null);
+    await database?.close();
+    // The last responses, which tell whether a write was applied, are sent first.
+    await pause(0);
+  });
+  const opening = openDatabase({ ...options, signal });
+  try {
+    await opening;
+  } catch (error) {
+    if (signal.aborted) {
+      return;
+    }
+    throw error;
+  }
+  print(`node ${flags.id} serves SQL at ${options.tls === undefined ? 'http' : 'https'}://${flags.sqlAddress}`);
+}
+
+function nodeOptionsOf(flags: Flags): DatabaseOptions {
+  const { id, directory, address, peers = address, voters, operationsAddress, migrations } = flags;
+  const { sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs } = flags;
+  return {
+    id,
+    directory,
+    address,
+    peers: peers.split(',').map((peer) => peer.trim()),
+    ...(voters !== undefined && { join: true, autopilot: { voters } }),
+    operationsAddress,
+    migrations,
+    remote: { address: sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs },
+  };
+}
+
+/** @throws TypeError if an address that other machines can reach lacks its credentials */
+function accessOptionsOf(flags: Flags): Pick<DatabaseOptions, 'authToken' | 'credentials' | 'tls'> {
+  const { address, peers = address, sqlAddress, operationsAddress = sqlAddress } = flags;
+  const [peerToken, tls] = [tokenOf(flags, 'peer'), tlsOf(flags)];
+  const clients = CLIENT_ROLES.flatMap((role) => {
+    const token = tokenOf(flags, role);
+    return token === undefined ? [] : [[role, { role, token }] as const];
+  });
+  const arePeersKnown = peerToken !== undefined || tls !== undefined;
+  const isAlone = peers === address && isLoopback(address);
+  if (!isLoopback(sqlAddress) && clients.every(([role]) => role === 'monitor')) {
+    throw new TypeError(`--sql-address ${sqlAddress} requires a token of the role read, write or admin`);
+  }
+  if (!isLoopback(operationsAddress) && !arePeersKnown && clients.length === 0) {
+    throw new TypeError(`--operations-address ${operationsAddress} requires a token, such as --monitor-token-file`);
+  }
+  if (!arePeersKnown && (!isLoopback(address) || (clients.length > 0 && !isAlone))) {
+    throw new TypeError('the nodes must authenticate each other: set --peer-token-file, or the TLS files');
+  }
+  // The library requires a token for the nodes, although a single node has nobody to share it with.
+  const authToken = clients.length > 0 && !arePeersKnown ? randomBytes(32).toString('hex') : peerToken;
+  return {
+    tls,
+    ...(authToken !== undefined && { authToken }),
+    ...(clients.length > 0 && { credentials: Object.fromEntries(clients) }),
+  };
+}
+
+/** There is no flag for the token itself, because other users can see the arguments of a process. */
+function tokenOf(flags: Flags, role: TokenRole): Token | undefined {
+  const variable = variableOf(`${role}-token`);
+  const [file, value] = [flags[`${role}TokenFile`], process.env[variable]];
+  if (file !== undefined && value !== undefined) {
+    throw new TypeError(`set either --${role}-token-file or ${variable}`);
+  }
+  return file === undefined ? value : { file };
+}
+
+function tlsOf({ tlsCaFile: caFile, tlsCertFile: certFile, tlsKeyFile: keyFile }: Flags): DatabaseOptions['tls'] {
+  if (caFile !== undefined && certFile !== undefined && keyFile !== undefined) {
+    return { caFile, certFile, keyFile };
+  }
+  if ((caFile ?? certFile ?? keyFile) !== undefined) {
+    throw new TypeError('TLS requires all of --tls-ca-file, --tls-cert-file and --tls-key-file');
+  }
+  return undefined;
+}
+
+async function backupOptionsOf(flags: Flags): Promise<DatabaseOptions['backup']> {
+  const { backup, backupEndpoint: endpoint, backupRetentionMs: retentionMs } = flags;
+  if (backup === undefined && (endpoint ?? retentionMs) !== undefined) {
+    throw new TypeError('--backup-endpoint and --backup-retention-ms require --backup');
+  }
+  return backup === undefined ? undefined : { store: (await openStore(backup, { endpoint })).store, retentionMs };
+}
+
+function isLoopback(address: string): boolean {
+  // An invalid address is reported by `openDatabase`.
+  const { host } = parseAddress(address) ?? { host: 'localhost' };
+  return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
+}
+
+function variableOf(flag: string): string {
+  return `ZLAYER_SQLITE_${flag.toUpperCase().replaceAll('-', '_')}`;
+}
+
+function parseId(text: string): number {
+  const [, ordinal] = /^[a-z][a-z\d.-]*-(\d+)$/.exec(text) ?? [];
+  if (ordinal === undefined && !/^[1-9]\d*$/.test(text)) {
+    throw new InvalidArgumentError('Expected a positive integer, or a name such as db-0.');
+  }
+  return ordinal === undefined ? Number(text) : Number(ordinal) + 1;
+}
+
+function parseNumber(text: string): number {
+  if (!/^(?:[1-9]\d*|Infinity)$/.test(text)) {
+    throw new InvalidArgumentError('Expected a positive integer.');
+  }
+  return Number(text);
+}

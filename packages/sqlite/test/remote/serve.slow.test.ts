@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { type TestContext, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { createClient } from '@libsql/client/http';
+import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { runCli } from '../../src/cli/run-cli.ts';
+import { recoverDatabase } from '../../src/index.ts';
+import { newPath } from '../support/replica.ts';
+import { pipeline } from './support.ts';
+
+const MAIN = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
+const [PEER_TOKEN, WRITE_TOKEN] = ['the-secret-token-of-the-nodes', 'the-secret-token-of-a-writer'];
+
+/** Starts `zlayer-sqlite serve` without flags. The names of the variables lack their prefix. */
+function serve(t: TestContext, variables: Readonly<Record<string, string | undefined>>) {
+  const all = Object.entries({ STATEMENT_LIMIT_MS: 'Infinity', ...variables });
+  const env = { ...process.env, ...Object.fromEntries(all.map(([name, value]) => [`ZLAYER_SQLITE_${name}`, value])) };
+  const child = spawn(process.execPath, ['--conditions=zlayer-source', MAIN, 'serve'], { env });
+  const exited = once(child, 'exit');
+  t.after(() => child.kill('SIGKILL'));
+  const printed = once(child.stdout, 'data').then(String);
+  const logged = once(child.stderr, 'data');
+  return { printed, logged, stop: () => child.kill('SIGTERM') && exited };
+}
+
+test('nodes that are configured by variables serve SQL and probes, and complete the backup on SIGTERM', async (t) => {
+  const root = dirname(newPath(t));
+  const [OPERATIONS_ADDRESS, ...addresses] = await freeAddresses(5);
+  const peers = addresses.slice(0, 2);
+  writeFileSync(join(root, '001.sql'), 'CREATE TABLE item (text)');
+  writeFileSync(join(root, 'token'), `${WRITE_TOKEN}\n`);
+  const BACKUP = dirname(newPath(t));
+  const shared = { PEERS: peers.join(), PEER_TOKEN, WRITE_TOKEN_FILE: join(root, 'token'), MIGRATIONS: root, BACKUP };
+  const nodes = peers.map((ADDRESS, at) =>
+    serve(t, {
+      ...shared,
+      ...(at === 0 && { OPERATIONS_ADDRESS }),
+      ID: `db-${at}`,
+      ADDRESS,
+      DIRECTORY: join(root, `data-${at}`),
+      SQL_ADDRESS: addresses[2 + at],
+    }),
+  );
+  const url = `http://${addresses[3]}`;
+  assert.equal((await Promise.all(nodes.map(({ printed }) => printed)))[1], `node 2 serves SQL at ${url}\n`);
+  assert.equal((await pipeline(url, [])).status, 401);
+  await createClient({ url, authToken: WRITE_TOKEN }).execute("INSERT INTO item VALUES ('a')");
+  assert.equal((await fetch(`http://${OPERATIONS_ADDRESS}/livez`)).status, 200);
+  await Promise.all(nodes.map(({ stop }) => stop()));
+  const to = newPath(t);
+  await recoverDatabase({ store: BACKUP, to });
+  const file = new DatabaseSync(to);
+  t.after(() => file.close());
+  assert.equal(file.prepare('SELECT text FROM item').get()?.['text'], 'a');
+});
+
+test('a node that is still waiting for its peers stops on SIGTERM', async (t) => {
+  const [ADDRESS, other, SQL_ADDRESS] = await freeAddresses(3);
+  const node = serve(t, { ADDRESS, PEERS: `${ADDRESS},${other}`, SQL_ADDRESS, DIRECTORY: newPath(t) });
+  await node.logged;
+  assert.deepEqual(await node.stop(), [null, 'SIGTERM']);
+});
+
+test('an address other than loopback requires credentials, and incomplete settings are rejected', async () => {
+  for (const [flags, message] of [
+    ['--sql-address 0.0.0.0:8080', /requires a token of the role/],
+    ['--sql-address db:8080 --peer-token-file a --monitor-token-file b', /requires a token of the role/],
+    ['--operations-address 0.0.0.0:8081', /requires a token/],
+    ['--address 10.0.0.1:9000 --write-token-file a', /authenticate each other/],
+    ['--tls-cert-file a', /requires all of/],
+    ['--backup-endpoint http://localhost', /require --backup/],
+    ['--id db', /a name such as db-0/],
+  ] as const) {
+    const lines: string[] = [];
+    assert.equal(await runCli(['serve', ...flags.split(' ')], (line) => lines.push(line)), 2);
+    assert.match(lines.join('\n'), message);
+  }
+});
