@@ -1,9 +1,10 @@
 /** What happens when a request version is activated, and what must not happen before. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { ReplayDiffersError } from 'zlayer-consensus';
 import { appBuilder, type NodeApp } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
-import { startReleases } from './support.ts';
+import { failureOf, startReleases } from './support.ts';
 
 const { command, effect, define } = appBuilder((): string[] => []);
 const add = command({ run: (log, text: string) => log.push(text) });
@@ -61,6 +62,39 @@ describe('a migration', () => {
     assert.throws(() => define({ commands: {}, versions, migrations: { 2: async () => undefined } }), /neither async/);
     // @ts-expect-error: a migration changes the state in place
     define({ commands: {}, versions, migrations: { 2: (log) => [...log, 'new'] } });
+  });
+});
+
+describe('a changed initial state', () => {
+  const release = (initial: object) => {
+    const { command, define } = appBuilder(() => ({ sold: 0, ...initial }));
+    return define({ commands: { sell: command({ run: (state) => ++state.sold }) } });
+  };
+
+  for (const how of ['a graceful stop', 'a crash']) {
+    test(`is refused after ${how}, unless the operator accepts it`, async (t) => {
+      const { cluster, deploy } = await startReleases(release({}), 1);
+      await cluster.run(cluster.node(1).commands.sell());
+      await (how === 'a crash' ? cluster.advance(2000) : cluster.run(cluster.node(1).shutdown()));
+      const refusal = await failureOf(deploy(1, release({ refunds: 0 })));
+      assert.ok(refusal instanceof ReplayDiffersError);
+      assert.match(refusal.message, how === 'a crash' ? /the checksum of the state/ : /initialState returns another/);
+      process.env['ZLAYER_ACCEPT_REPLAY'] = refusal.override;
+      t.after(() => delete process.env['ZLAYER_ACCEPT_REPLAY']);
+      const node = await deploy(1, release({ refunds: 0 }));
+      assert.equal((await cluster.run(node.commands.sell())).value, 2);
+      await cluster.run(node.shutdown());
+      await deploy(1, release({ refunds: 0 }));
+    });
+  }
+
+  test('on a new node is replaced by the state of the others', async () => {
+    const { cluster, deploy } = await startReleases(release({}));
+    await cluster.run(cluster.node(1).commands.sell());
+    cluster.crash(3, { losesData: true });
+    await deploy(3, release({ refunds: 0 }));
+    await cluster.advance(5000);
+    assert.deepEqual(await cluster.agreedState(), { sold: 1 });
   });
 });
 

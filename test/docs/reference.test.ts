@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
 import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
 import { HEALTH_CODES } from '../../packages/consensus/src/base/telemetry/health-reason.ts';
+import { APP_WARNINGS } from '../../packages/consensus/src/features/app/replica.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
 import { DATABASE_WARNINGS } from '../../packages/sqlite/src/thread/monitoring.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
@@ -45,7 +46,7 @@ describe('docs/operations/monitoring.md', () => {
     const sections = findSections(readRepositoryFile('docs/operations/monitoring.md'), 2);
     const health = sections.find(({ heading }) => heading === 'Health')?.text ?? '';
     const documented = [...health.matchAll(/^\| `([A-Z_]+)` \| [^|]+ \| [^|]+ \|$/gm)].map(([, code]) => code);
-    assert.deepEqual(documented, [...HEALTH_CODES, ...DATABASE_WARNINGS]);
+    assert.deepEqual(documented, [...HEALTH_CODES, ...APP_WARNINGS, ...DATABASE_WARNINGS]);
   });
 });
 

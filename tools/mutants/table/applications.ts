@@ -1,11 +1,11 @@
-/** Bugs that make a timer or an effect of an application run twice, early or never. */
-import type { Mutant } from '../mutant.ts';
+/** Bugs that make a timer, an effect or a migration run twice, early or never. */
+import type { AnyMutant } from '../mutant.ts';
 
 const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
 
 const options = { workload: 'app', durationMs: 6000 } as const;
 
-export const APPLICATION_MUTANTS: readonly Mutant[] = [
+export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'replaced-timer-fires',
     bug: 'A request to fire a timer is applied without a check, although the timer was replaced after the leader read it.',
@@ -45,5 +45,49 @@ export const APPLICATION_MUTANTS: readonly Mutant[] = [
     ],
     options,
     pinned: [3],
+  },
+  {
+    name: 'unmatched-outcome-is-a-duplicate',
+    bug: 'An outcome that matches no effect is ignored, so a renamed or reordered effect runs again after a replay.',
+    origin: 'formerly in this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/features/app/outbox.ts',
+        search: 'exact !== undefined || this.#removed.keys.has(key)',
+        replace: "key !== '' || this.#removed.keys.has(key)",
+      },
+    ],
+    test: 'test/app/effect-outcomes.test.ts',
+  },
+  {
+    name: 'migration-of-skipped-version-omitted',
+    bug: 'When several versions are activated at once, only the migration of the last one runs.',
+    origin: 'the hazard of a release that some clusters skip',
+    patches: [
+      { file: 'packages/consensus/src/base/migrations.ts', search: 'version <= to', replace: 'version === to' },
+    ],
+    test: 'test/app/versions.test.ts',
+  },
+  {
+    name: 'changed-initial-state-starts',
+    bug: 'A node starts from a snapshot that was built with another initial state.',
+    origin: 'formerly in this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
+        search: 'own.value !== stored.value',
+        replace: "own.value === ''",
+      },
+    ],
+    test: 'test/app/versions.test.ts',
+  },
+  {
+    name: 'command-named-before-its-version',
+    bug: 'An outcome or a timer names a command that the nodes of the previous release lack.',
+    origin: 'formerly in this library',
+    patches: [
+      { file: 'packages/consensus/src/features/app/registry.ts', search: '<= version ?', replace: '<= version + 1 ?' },
+    ],
+    test: 'test/app/versions.test.ts',
   },
 ];

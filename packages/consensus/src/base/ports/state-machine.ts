@@ -229,9 +229,15 @@ export interface StateMachine<Request, Response, View = unknown> {
    * @param meta The position of the snapshot, which a durable state stores as its own.
    * @param codecId The format that `snapshot` reported.
    * @param chunks The bytes, in chunks of any size.
+   * @param reportDifference As `Commands.reportDifference`, if this release would not have arrived at this state.
    * @throws SnapshotError if they are corrupt or in an unknown format; the state is then unchanged
    */
-  restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
+  restore(
+    meta: SnapshotMeta,
+    codecId: string,
+    chunks: AsyncIterable<Uint8Array>,
+    reportDifference?: (description: string) => void,
+  ): Promise<void>;
   /** Without it, snapshots are not checked before they are used. */
   readonly snapshotFormat?: SnapshotFormat;
   /** Releases all resources. Later calls to other methods fail. Idempotent. */

@@ -53,7 +53,7 @@ export class ReplicatedState {
   readonly versions: RequestVersions;
   /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
   readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
-  /** Receives the calls of `Commands.reportDifference`, during `apply`. It must not throw. */
+  /** Receives the calls of `reportDifference`, during `apply` and `restore`. It must not throw. */
   onDifference: (at: LogId, description: string) => void = () => undefined;
   readonly #machine: AnyStateMachine;
   readonly #codec: CheckedCodec;
@@ -146,7 +146,7 @@ export class ReplicatedState {
     const { records, format, rest } = await openSnapshot(codecId, chunks);
     // Validate the sessions before the current state is replaced.
     sessionsIn(this.#codec, records);
-    await this.#machine.restore(meta, format, rest);
+    await this.#machine.restore(meta, format, rest, (description) => this.onDifference(meta.lastLogId, description));
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
     this.#load(records);
   }

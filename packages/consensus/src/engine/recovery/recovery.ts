@@ -80,13 +80,21 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const { logStore, logState, stateMachine } = deps;
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
+  const differences: [at: LogId, description: string][] = [];
+  stateMachine.onDifference = (...difference) => differences.push(difference);
   if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
     await restore(deps, deps.snapshot, reporter);
   }
   const plan = await createPlan(deps);
   throwIfProblem(deps, plan);
 
-  const replayed = await replay(deps, await ReplayCheck.load(deps, plan.committed), reporter);
+  const check = await ReplayCheck.load(deps, plan.committed);
+  for (const [at, description] of differences) {
+    check.onDifference(at, description, (refusal) => {
+      throw refusal;
+    });
+  }
+  const replayed = await replay(deps, check, reporter);
   let newest = replayed.snapshot ?? deps.snapshot;
   let { lastPurged: purged, lastLogId: last } = logState;
   if (plan.bumpTo !== null) {

@@ -14,7 +14,7 @@ import { Dispatcher } from './dispatcher.ts';
 import { KeyedCall } from './idempotency.ts';
 import { appMetrics } from './metrics.ts';
 import { type OperatorApi, operatorApi } from './operator-api.ts';
-import type { Replica } from './replica.ts';
+import { APP_WARNINGS, type Replica } from './replica.ts';
 import type { CommandRequest, SystemRequest } from './requests.ts';
 import { resultOf } from './result.ts';
 import { parseThen } from './schema.ts';
@@ -41,6 +41,7 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
     leaderJob: dispatcher,
     appStatus: () => replica.status(),
     metrics: appMetrics(() => replica.status()),
+    healthWarnings: APP_WARNINGS,
     prepareRequest: (request) => prepareForClient(node, replica, request),
     query: (request, options) => {
       const { query, input } = Object(request);

@@ -154,6 +154,7 @@ function instantiate(
     migrations: registry.migrations,
     uncomparedTables: [KEYS],
   });
+  executor.observe(store.stateMachine);
   return {
     stateMachine: store.stateMachine,
     attach: (node) =>

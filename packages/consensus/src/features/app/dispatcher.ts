@@ -30,6 +30,7 @@ export class Dispatcher implements LeaderJob {
   }
 
   update(phase: LeaderPhase): void {
+    this.#replica.checkHandlers();
     this.#isLeading = phase === 'leading';
     if (phase === 'following') {
       this.#effects.abort();

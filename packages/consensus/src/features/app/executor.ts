@@ -3,6 +3,7 @@
 import { types } from 'node:util';
 import { StorageError } from '../../base/errors.ts';
 import { type ApplyContext, FailedRequest } from '../../base/ports/apply-function.ts';
+import type { Commands, StateMachine } from '../../base/ports/state-machine.ts';
 import type { AppHost } from '../../node/node-app.ts';
 import { Context, type Write } from './context.ts';
 import type { CommandContext } from './handlers.ts';
@@ -27,12 +28,30 @@ export class Executor {
   readonly addsEffects: Set<string> = new Set();
   readonly #registry: Registry;
   readonly #run: Run;
-  readonly #outbox = new Outbox();
+  /** The argument of the state machine's current `apply`. `null` before the first one on an opened or restored state. */
+  #commands: Commands<unknown, unknown> | null = null;
+  readonly #outbox = new Outbox((description) => this.#commands?.reportDifference(description));
 
   constructor(registry: Registry, { guard }: AppHost, isInMemory: boolean) {
     this.#registry = registry;
     const run: Run = (state, call, context) => this.#callHandler(state, call, context);
     this.#run = guard?.wrap(run, { isInMemory, isRejected }) ?? run;
+  }
+
+  /** Observes the state machine that calls `apply`, whichever store it belongs to. */
+  observe(stateMachine: StateMachine<unknown, unknown>): void {
+    const [apply, restore] = [stateMachine.apply.bind(stateMachine), stateMachine.restore.bind(stateMachine)];
+    stateMachine.apply = (commands) => {
+      if (this.#commands === null) {
+        this.#outbox.startAt(commands.applied.lastApplied.index);
+      }
+      this.#commands = commands;
+      return apply(commands);
+    };
+    stateMachine.restore = async (...snapshot) => {
+      await restore(...snapshot);
+      this.#commands = null;
+    };
   }
 
   /** Keeps a request out of the log if this leader could not apply it, as when a follower runs a newer release. */
@@ -184,7 +203,7 @@ export class Executor {
 
   #succeed(transaction: AppTransaction, request: System<'succeed'>, context: ApplyContext): Outcome {
     const { command, result } = request;
-    const row = this.#outbox.succeed(transaction, request);
+    const row = this.#outbox.succeed(transaction, request, context);
     return row === undefined || command === null
       ? undefined
       : this.#follow(transaction, { command, input: { input: unpack(row.input), result } }, context, null);

@@ -53,8 +53,8 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
     read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
     snapshot: (applied) => machine.snapshot(applied),
     ...(machine.checksum && { checksum: machine.checksum }),
-    restore: async (meta, codecId, chunks) => {
-      await machine.restore(meta, codecId, chunks);
+    restore: async (...snapshot) => {
+      await machine.restore(...snapshot);
       if (!types.isMap(Object(machine.state).tables)) {
         throw new SnapshotError('the snapshot was built by a node with a plain apply function, not by an application');
       }

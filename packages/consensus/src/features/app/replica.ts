@@ -6,7 +6,18 @@ import type { LogIndex } from '../../core/ids.ts';
 import type { NodeHandle } from '../../node/node-handle.ts';
 import type { Executor } from './executor.ts';
 import type { AnyCommand, Registry } from './registry.ts';
-import { type AppStore, effectTable, emittedEffects, firstRow, type ReadTables, TIMERS } from './tables.ts';
+import {
+  type AppStore,
+  effectTable,
+  emittedEffects,
+  firstRow,
+  type ReadTables,
+  TIMER_COUNTS,
+  TIMERS,
+} from './tables.ts';
+
+/** The health reasons of an application. They leave the node ready. */
+export const APP_WARNINGS: readonly string[] = ['HANDLER_MISSING'];
 
 export interface ReplicaDeps {
   readonly handle: NodeHandle;
@@ -22,6 +33,7 @@ export class Replica {
   readonly store: AppStore<unknown>;
   #status: AppStatus = { pendingTimers: 0, nextTimerMs: null, effects: [] };
   #statusIndex: LogIndex | null = null;
+  #handlersCheckedIndex: LogIndex | null = null;
 
   constructor({ handle, registry, executor, store }: ReplicaDeps) {
     this.handle = handle;
@@ -42,6 +54,29 @@ export class Replica {
       }
     }
     return this.#status;
+  }
+
+  /** Reports the pending timers and effects that this release cannot run, whether or not it leads. Never throws. */
+  checkHandlers(): void {
+    const { handle } = this;
+    if (handle.stopped !== null || handle.appliedLogId.index === this.#handlersCheckedIndex) {
+      return;
+    }
+    this.#handlersCheckedIndex = handle.appliedLogId.index;
+    try {
+      const missing = this.store.readTables((tables) => missingHandlers(tables, this.registry));
+      if (missing.length === 0) {
+        handle.health.withdraw('HANDLER_MISSING');
+      } else {
+        const advice = 'deploy a release that defines them, or call node.effects.discard or node.timers.cancel';
+        handle.health.state(
+          'HANDLER_MISSING',
+          `pending work needs handlers that this release lacks (${missing.join(', ')}): ${advice}`,
+        );
+      }
+    } catch (error) {
+      handle.env.fail(error);
+    }
   }
 
   /**
@@ -72,6 +107,22 @@ export class Replica {
   #effectCount(): number {
     return this.status().effects.reduce((sum, { pending, failing, dead }) => sum + pending + failing + dead, 0);
   }
+}
+
+function missingHandlers(tables: ReadTables, { effects, allCommands }: Registry): string[] {
+  const isPending = (name: string): boolean =>
+    tables.size(effectTable('pending', name)) + tables.size(effectTable('failing', name)) > 0;
+  const missing = emittedEffects(tables)
+    .filter((name) => !effects.has(name) && isPending(name))
+    .map((name) => `the effect '${name}'`);
+  const counts = [...tables.earliest(TIMER_COUNTS)].flatMap(({ key }) => tables.get(TIMER_COUNTS, key) ?? []);
+  for (const { command, needsNextTime } of counts) {
+    const handler = allCommands.get(command);
+    if (handler === undefined || (needsNextTime && handler.nextTime === undefined)) {
+      missing.push(`the timer command '${command}'${needsNextTime ? ' with a nextTime' : ''}`);
+    }
+  }
+  return missing.sort();
 }
 
 function statusOf(tables: ReadTables, registry: Registry): AppStatus {

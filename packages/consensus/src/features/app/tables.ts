@@ -159,6 +159,15 @@ export function effectKey({ logId, timeMs }: ApplyContext, position: number): st
   return `${timeMs.toString(16)}-${logId.index.toString(16).padStart(14, '0')}-${position.toString(16).padStart(6, '0')}`;
 }
 
+/** Returns the entry that emitted an effect, and the effect's position among those of that entry. */
+export function emissionOf(key: string): { readonly index: LogIndex; readonly position: number } {
+  const [index = 0, position = 0] = key
+    .split('-')
+    .slice(-2)
+    .map((digits) => Number.parseInt(digits, 16));
+  return { index, position };
+}
+
 export function firstRow(tables: ReadTables, table: string): Row | undefined {
   const [first] = tables.earliest(table);
   return first;

@@ -5,14 +5,10 @@ import { Dispatcher } from '../../../src/features/app/dispatcher.ts';
 test('polls again after a pause, even if a scheduled poll has already seen its end', (t) => {
   const immediates: (() => void)[] = [];
   const readTables = t.mock.fn(() => Number.POSITIVE_INFINITY);
-  const env = {
-    config: { proposeTimeoutMs: 1000 },
-    clock: { nowMs: () => 0, wallMs: () => 0 },
-    timers: { scheduleImmediate: (run: () => void) => immediates.push(run) },
-  };
-  const group = { core: { clockSkewMs: () => 0 } };
-  const runtime = { env, group, leaderWork: { phase: 'leading' }, appliedLogId: { index: 1 }, fail: assert.ifError };
-  const dispatcher = new Dispatcher(Object({ runtime, store: { readTables }, registry: { effects: new Map() } }));
+  const env = { timers: { scheduleImmediate: (run: () => void) => immediates.push(run) }, fail: assert.ifError };
+  const handle = { env, leaderPhase: 'leading', appliedLogId: { index: 1 }, logTimeMs: () => 0 };
+  const replica = { handle, store: { readTables }, registry: { effects: new Map() }, checkHandlers: () => undefined };
+  const dispatcher = new Dispatcher(Object(replica));
   dispatcher.update('leading');
   dispatcher.update('pausing');
   immediates.shift()?.();

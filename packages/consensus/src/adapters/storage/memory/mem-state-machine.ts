@@ -35,7 +35,7 @@ import { hex } from '../../../codec/checksummed-bytes.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { CopyOnWrite } from './copy-on-write.ts';
 import { runGuarded } from './query-guard.ts';
-import { decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID } from './state-format.ts';
+import { decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID, type StateHeader } from './state-format.ts';
 import {
   customStateViews,
   MemStateSnapshot,
@@ -45,7 +45,7 @@ import {
   type StateViews,
   verifyState,
 } from './state-snapshot.ts';
-import { ValueHasher } from './value-hash.ts';
+import { hashOfValue, ValueHasher } from './value-hash.ts';
 
 const CHECKSUM_METHOD = 'zlayer-mem-values/1';
 
@@ -57,7 +57,11 @@ const STEPS_PER_CHECK = 1000;
 
 /** Options for `MemStateMachine`. Only `initialState` and `apply` are required. */
 export interface MemStateMachineOptions<State, Request, Response> {
-  /** Creates the state before the first entry. It must return a new object on every call. */
+  /**
+   * Creates the state before the first entry. It must return a new object on every call, with the same content on all
+   * nodes and in all releases: use `migrations` to change it. A node does not start from a snapshot that was built with
+   * another initial state.
+   */
   readonly initialState: () => State;
   /**
    * Applies a request by modifying the state in place. It must be synchronous and deterministic: if it uses anything
@@ -172,6 +176,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   /** True if the last checksum took more than `UNSLICED_STEPS_MAX` steps. */
   #isLarge = false;
   #isOpen = false;
+  /** Set by `open`. */
+  #initial: Pick<StateHeader, 'initial'> = {};
   #state: State;
   /** Set when an apply failed in a way that other nodes may not share. Nothing can be applied afterwards. */
   #failure: ConsensusError | null = null;
@@ -228,6 +234,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     }
     this.#isOpen = true;
     this.#replaceState(this.#options.initialState());
+    this.#initial = initialOf(this.#state);
   }
 
   /**
@@ -249,7 +256,9 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     this.#checkUsable('snapshot');
     const release = this.#applies.hold();
     try {
-      return new MemStateSnapshot(lastApplied, this.#views(this.#state, release), this.#slices());
+      const { term: lastTerm, index: lastIndex } = lastApplied;
+      const header = { kind: this.#builder.kind, lastTerm, lastIndex, ...this.#initial };
+      return new MemStateSnapshot(header, this.#views(this.#state, release), this.#slices());
     } catch (error) {
       release();
       throw ConsensusError.is(error) ? error : new SnapshotError('the state could not be copied', error);
@@ -261,13 +270,25 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
    * @throws SnapshotError (`SNAPSHOT`) if the data is corrupt, incomplete or in another format. The state is then
    * unchanged.
    */
-  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async restore(
+    meta: SnapshotMeta,
+    codecId: string,
+    chunks: AsyncIterable<Uint8Array>,
+    reportDifference?: (description: string) => void,
+  ): Promise<void> {
     this.#checkOpen('restore');
     checkFormat(codecId);
-    const state = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
+    const { state, header } = await restoreState(this.#builder, meta, decodeSnapshot(chunks, this.#slices()));
     this.#checkOpen('restore');
     // Unchecked cast: only the kind of the state can be verified at run time, not its type.
     this.#replaceState(state as State);
+    const [own, stored] = [this.#initial.initial, header?.initial];
+    if (own !== undefined && own.method === stored?.method && own.value !== stored.value) {
+      reportDifference?.(
+        'initialState returns another state than it did when the snapshot was built; keep it as it was, and add ' +
+          'fields in `migrations`',
+      );
+    }
   }
 
   async close(): Promise<void> {
@@ -391,6 +412,15 @@ function checkStateMachineOptions<State, Request, Response>(
   }
   if (isSnapshotDetached === true && (snapshot === undefined || isGenerator(snapshot))) {
     throw new TypeError("'isSnapshotDetached' requires a 'snapshot' function that is not a generator");
+  }
+}
+
+function initialOf(state: unknown): Pick<StateHeader, 'initial'> {
+  try {
+    return { initial: { method: CHECKSUM_METHOD, value: hex(hashOfValue(state)) } };
+  } catch {
+    // Only plain data has a checksum. Another state needs the `snapshot` option, or its snapshots report the problem.
+    return {};
   }
 }
 

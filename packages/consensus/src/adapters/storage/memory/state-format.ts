@@ -19,6 +19,7 @@
 
 import { types } from 'node:util';
 import { SnapshotError } from '../../../base/errors.ts';
+import type { ContentChecksum } from '../../../base/ports/state-machine.ts';
 import type { Slices } from '../../../base/slices.ts';
 import { ByteQueue, FRAME_LENGTH_BYTES, splitFrames } from '../../../codec/peer/frame-stream.ts';
 import {
@@ -49,6 +50,8 @@ export interface StateHeader {
   readonly kind: StateKind;
   readonly lastTerm: number;
   readonly lastIndex: number;
+  /** The checksum of what `initialState` returned on the node that built the snapshot, if that is plain data. */
+  readonly initial?: ContentChecksum;
 }
 
 /** @throws TypeError if the state is a class instance, which a snapshot cannot restore */

@@ -7,7 +7,7 @@ import { ConsensusError, SnapshotError } from '../../../base/errors.ts';
 import type { StateSnapshot } from '../../../base/ports/state-machine.ts';
 import type { Slices } from '../../../base/slices.ts';
 import { ValueFault } from '../../../codec/value/value-writer.ts';
-import { isSameLogId, type LogId, logId } from '../../../core/ids.ts';
+import { isSameLogId, logId } from '../../../core/ids.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import type { CopyOnWrite, StateCopy } from './copy-on-write.ts';
 import {
@@ -39,13 +39,13 @@ export class MemStateSnapshot implements StateSnapshot {
   readonly pauseReason: string | undefined;
   /** `null` once the view is released, so that its data can be garbage-collected. */
   #view: MemStateView | null;
-  readonly #lastApplied: LogId;
+  readonly #header: StateHeader;
   readonly #slices: Slices;
   #isStarted = false;
   #isClosed = false;
 
-  constructor(lastApplied: LogId, view: MemStateView, slices: Slices) {
-    this.#lastApplied = lastApplied;
+  constructor(header: StateHeader, view: MemStateView, slices: Slices) {
+    this.#header = header;
     this.pauseReason = view.pauseReason;
     this.#slices = slices;
     this.#view = view;
@@ -81,12 +81,10 @@ export class MemStateSnapshot implements StateSnapshot {
   }
 
   async *#encode(view: MemStateView): AsyncGenerator<Uint8Array, void> {
-    const { term: lastTerm, index: lastIndex } = this.#lastApplied;
-    const header: StateHeader = { kind: view.kind, lastTerm, lastIndex };
     this.#slices.begin();
     const writer = new StateWriter(view.copy);
     const frames = new FrameEncoder();
-    yield* this.#write(writer, [header], frames);
+    yield* this.#write(writer, [this.#header], frames);
     const parts = view.parts();
     // Two loops, because `for await` over a synchronous iterable costs several microtasks per part.
     if (Symbol.asyncIterator in parts) {
@@ -184,7 +182,7 @@ export async function restoreState(
   builder: StateBuilder,
   meta: SnapshotMeta,
   values: AsyncIterable<unknown>,
-): Promise<unknown> {
+): Promise<{ readonly state: unknown; readonly header: StateHeader | null }> {
   const reader = new PartReader(values, builder.kind, meta);
   try {
     const state = await (builder.kind === 'custom' ? builder.restore(reader.parts()) : onlyOne(reader.parts()));
@@ -192,7 +190,7 @@ export async function restoreState(
     if (builder.kind !== 'custom' && kindOfState(state) !== builder.kind) {
       throw new SnapshotError(`the snapshot is corrupt: its state is not of kind '${builder.kind}'`);
     }
-    return state;
+    return { state, header: reader.header };
   } catch (error) {
     throw ConsensusError.is(error) ? error : new SnapshotError('the snapshot could not be restored', error);
   }
@@ -207,6 +205,7 @@ export async function verifyState(kind: StateKind, meta: SnapshotMeta, values: A
 
 /** Checks the header, and tracks whether all parts were read, since a custom `restore` might stop early. */
 class PartReader {
+  header: StateHeader | null = null;
   readonly #values: AsyncIterable<unknown>;
   readonly #kind: StateKind;
   readonly #meta: SnapshotMeta;
@@ -219,16 +218,14 @@ class PartReader {
   }
 
   async *parts(): AsyncGenerator<unknown, void> {
-    let isHeader = true;
     for await (const value of this.#values) {
-      if (isHeader) {
-        checkedHeader(value, this.#kind, this.#meta);
-        isHeader = false;
+      if (this.header === null) {
+        this.header = checkedHeader(value, this.#kind, this.#meta);
       } else {
         yield value;
       }
     }
-    if (isHeader) {
+    if (this.header === null) {
       throw new SnapshotError('the snapshot is corrupt: it is empty');
     }
     this.#isComplete = true;
