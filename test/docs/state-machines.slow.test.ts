@@ -71,22 +71,6 @@ describe('docs/guide/state-machines.md', () => {
       }
     }
   });
-
-  test('shows a check that detects an incompatible release', async (t) => {
-    const { assertSameResults } = await moduleWith(t, 'assertSameResults');
-    const { apply } = await moduleWith(t, 'Since release 2');
-    const holdFor = (forMs: number) => ({
-      initialState: () => new Map(),
-      apply: (rooms: object, request: object, context: object) => apply(rooms, { forMs, ...request }, context),
-    });
-    const requests = [
-      { room: 'blue', by: 'Ada' },
-      { room: 'blue', by: 'Bob' },
-    ];
-    assertSameResults([holdFor(600_000), { initialState: () => new Map(), apply }], requests);
-    assert.throws(() => assertSameResults([holdFor(600_000), holdFor(300_000)], requests), assert.AssertionError);
-    assert.throws(() => assertSameResults([holdFor(600_000), holdFor(60_000)], requests), /'Ada'/);
-  });
 });
 
 /** Imports the code block that contains the given text. */

@@ -31,6 +31,7 @@ export { abortable, whenAborted } from './base/abort.ts';
 export { BackgroundTask } from './base/background-task.ts';
 export { callAll } from './base/call-all.ts';
 export { gracePeriodMs, type NodeConfig } from './base/config.ts';
+export { copyOfData } from './base/copy-data.ts';
 export { CALL_OPTIONS, Deadline, type TimeLimit, withTimeout } from './base/deadline.ts';
 export { EntryList } from './base/entry-list.ts';
 export { CORRUPTION_HINT, describeValue } from './base/errors.ts';

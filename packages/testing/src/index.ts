@@ -6,6 +6,7 @@
  */
 export type { TestCluster, TestClusterOptions, TestClusterSettings } from './cluster/test-cluster.ts';
 export { startTestCluster } from './cluster/test-cluster.ts';
+export type { TestRelease } from './cluster/test-machine.ts';
 export type { ConformanceCase, ConformanceSuite, NotCovered } from './conformance/conformance-suite.ts';
 export { runSuite } from './conformance/conformance-suite.ts';
 export type { CapabilityOptions, Fixture, FixtureCapability, FixtureFault } from './conformance/fixture.ts';

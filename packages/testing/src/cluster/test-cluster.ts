@@ -3,12 +3,14 @@
  * simulated disks and a virtual clock.
  */
 
-import type { ConsensusConfig, ConsensusNode, MemoryStateOptions, NodeId } from 'zlayer-consensus';
-import type { AppOptions, OperatorApi } from 'zlayer-consensus/app';
+import type { ConsensusConfig, ConsensusNode, NodeId } from 'zlayer-consensus';
+import type { OperatorApi } from 'zlayer-consensus/app';
+import type { StateMachine } from 'zlayer-consensus/ports';
 import {
   BOOLEAN,
   COUNT,
   checkOptions,
+  copyOfData,
   describeValue,
   type OptionRules,
   POSITIVE,
@@ -19,12 +21,13 @@ import { differenceOf } from '../difference.ts';
 import { SeededRandom } from '../seeded-random.ts';
 import { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { WALL_START_MS } from '../simulated/time/virtual-clock.ts';
-import { TestMachine } from './test-machine.ts';
+import { AppliedRequests } from './applied-requests.ts';
+import { TestMachine, type TestRelease } from './test-machine.ts';
 import { VirtualTime } from './virtual-time.ts';
 
-/** Options of {@link startTestCluster}: an `app`, or `initialState`, `apply` and the rest, as for `startNode`. */
+/** Options of {@link startTestCluster}: the code that the nodes run, and the settings of the cluster. */
 export type TestClusterOptions<State, Request, Response, Api = unknown> = TestClusterSettings &
-  (MemoryStateOptions<State, Request, Response> | AppOptions<State, Api>);
+  TestRelease<State, Request, Response, Api>;
 
 /** The options of {@link startTestCluster} that do not depend on the kind of state. */
 export interface TestClusterSettings {
@@ -37,15 +40,27 @@ export interface TestClusterSettings {
 }
 
 const SETTINGS: OptionRules<TestClusterSettings> = { nodes: POSITIVE, config: true, seed: COUNT };
-const OPTIONS = {
+const IN_MEMORY = {
   initialState: required(SYNC_FUNCTION),
   apply: required(SYNC_FUNCTION),
   validate: SYNC_FUNCTION,
   versions: true,
   migrations: true,
-  ...SETTINGS,
 } as const;
-const APP_OPTIONS = { app: true, ...SETTINGS } as const;
+
+function rulesOf(release: object): object {
+  const has = (name: string): boolean => Object.hasOwn(Object(release), name);
+  return has('app') ? { app: true } : has('stateMachine') ? { stateMachine: required(SYNC_FUNCTION) } : IN_MEMORY;
+}
+
+/** The health reasons that fail an upgrade. */
+const UPGRADE_PROBLEMS: ReadonlySet<string> = new Set([
+  'FATAL',
+  'STATE_DIVERGED',
+  'STATE_REPAIRED',
+  'STATES_DIFFER',
+  'HANDLER_MISSING',
+]);
 
 /** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */
 const WAIT_TIMEOUT_MS = 60_000;
@@ -53,13 +68,16 @@ const WAIT_TIMEOUT_MS = 60_000;
 /** `advance` simulates this much time between two searches for timers and effects that are due. */
 const STEP_MS = 250;
 
+/** An upgrade lets this much time pass after each step, before it compares the nodes. */
+const SETTLE_MS = 1000;
+
 const LATENCY_MAX_MS = 1;
 /** The maximum time that the network takes to report an unreachable peer. */
 const DETECTION_MAX_MS = 100;
 
 /**
  * Starts and bootstraps a cluster in this process. The cluster uses no sockets, files or real timers, so it does not
- * need to be closed. A test runs identically every time for the same `seed`.
+ * need to be closed, unless its state is in LMDB. A test runs identically every time for the same `seed`.
  *
  * ```ts
  * const cluster = await startTestCluster({ initialState: () => new Map<string, number>(), apply });
@@ -70,15 +88,15 @@ const DETECTION_MAX_MS = 100;
  * const value = await cluster.run(second.read((state) => state.get('a')));
  * ```
  *
- * @returns The cluster, once every node has joined.
+ * @returns The cluster, once every node has joined and the release's highest request version is active.
  * @throws TypeError or ConfigError if an option is invalid.
  */
 export async function startTestCluster<State, Request, Response, Api = unknown>(
   options: TestClusterOptions<State, Request, Response, Api>,
 ): Promise<TestCluster<State, Request, Response, Api>> {
-  checkOptions<object>('startTestCluster', options, Object.hasOwn(Object(options), 'app') ? APP_OPTIONS : OPTIONS);
+  checkOptions<object>('startTestCluster', options, { ...rulesOf(options), ...SETTINGS });
   const cluster = new TestCluster(options);
-  await Promise.all(cluster.ids.map((id) => cluster.restart(id)));
+  await TestCluster.start(cluster);
   return cluster;
 }
 
@@ -95,14 +113,13 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   readonly #machines: ReadonlyMap<NodeId, TestMachine<State, Request, Response, Api>>;
   /** The first mistake that the determinism guard found. */
   #violation: Error | null = null;
-  readonly #isApp: boolean;
+  readonly #applied = new AppliedRequests();
   /** The time by which `advance` has moved the wall clocks without simulating it. */
   #skippedMs = 0;
 
   /** @internal Use `startTestCluster`. */
   constructor(options: TestClusterOptions<State, Request, Response, Api>) {
     const { nodes = 3, config = {}, seed = 1, ...state } = options;
-    this.#isApp = 'app' in state;
     const random = new SeededRandom(`test-cluster-${seed}`);
     const ignore = (): void => undefined;
     this.#network = new VirtualNetwork({
@@ -117,7 +134,8 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     const deps = {
       network: this.#network,
       config,
-      state,
+      time: this.#time,
+      applied: this.#applied,
       onViolation: (error: Error) => {
         this.#violation ??= error;
       },
@@ -125,8 +143,16 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     };
     const ids = Array.from({ length: nodes }, (_, position) => position + 1);
     this.#machines = new Map(
-      ids.map((id) => [id, new TestMachine(id, { ...deps, random: random.fork(`node-${id}`) })]),
+      ids.map((id) => [id, new TestMachine(id, state, { ...deps, random: random.fork(`node-${id}`) })]),
     );
+  }
+
+  /** @internal Use `startTestCluster`. */
+  static async start<State, Request, Response, Api>(
+    cluster: TestCluster<State, Request, Response, Api>,
+  ): Promise<void> {
+    await Promise.all(cluster.ids.map((id) => cluster.restart(id)));
+    await cluster.#activateVersion();
   }
 
   /** The IDs of all nodes, including crashed ones. */
@@ -148,7 +174,8 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   }
 
   /**
-   * Returns the node's current state. This is the live object, so do not modify it.
+   * Returns the node's current state. This is the live object, so do not modify it. A state in LMDB can be read only
+   * with `read` and queries.
    *
    * @throws Error if the node is not running.
    */
@@ -262,6 +289,57 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   }
 
   /**
+   * Deploys the next release as a rolling upgrade, and fails if it behaves differently before its version is active.
+   *
+   * First the new release replays every request that the cluster has applied, unless its `versions.min` excludes some.
+   * Then each node is stopped gracefully, started with the new release, and made the leader, and `work` is called.
+   * Finally the new version is activated, which runs its migrations. All nodes must be running and connected.
+   *
+   * ```ts
+   * const cluster = await startTestCluster({ initialState: () => new Map<string, number>(), apply });
+   * const next = { initialState: () => new Map<string, number>(), apply };
+   * await cluster.upgrade(next, (node) => cluster.run(node.propose({ key: 'a', value: 1 })));
+   * ```
+   *
+   * @param next The new release.
+   * @param work Makes the calls that the previous release supports, while both run. It receives the upgraded node.
+   * @returns This cluster, with the types of the new release.
+   * @throws Error if a result, a state, a timer or an effect differs, if a pending timer or effect has no handler, or if
+   * a node stops or does not start.
+   */
+  async upgrade<NextState, NextRequest, NextResponse, NextApi = unknown>(
+    next: TestRelease<NextState, NextRequest, NextResponse, NextApi>,
+    work?: (node: ConsensusNode<NextRequest, NextResponse, NextState> & NextApi) => unknown,
+  ): Promise<TestCluster<NextState, NextRequest, NextResponse, NextApi>> {
+    checkOptions<object>('upgrade', next, rulesOf(next));
+    // Safe: the cluster uses its type parameters only for its results, which come from the new release from here on.
+    const upgraded = this as unknown as TestCluster<NextState, NextRequest, NextResponse, NextApi>;
+    await upgraded.#replayWith(next);
+    for (const machine of upgraded.#machines.values()) {
+      await this.run(this.node(machine.id).shutdown());
+      machine.crash();
+      machine.release = next;
+      const node = await upgraded.restart(machine.id);
+      await this.#checkUpgrade();
+      await this.run((await this.leader()).transferLeadership(machine.id));
+      await this.until(() => node.isLeader());
+      await work?.(node);
+      await this.#checkUpgrade();
+    }
+    await this.#activateVersion();
+    await this.#checkUpgrade();
+    return upgraded;
+  }
+
+  /** Kills all nodes, and resolves when their files are closed. Only a cluster with a state in LMDB needs this. */
+  async close(): Promise<void> {
+    for (const machine of this.#machines.values()) {
+      machine.crash();
+    }
+    await this.advance(1);
+  }
+
+  /**
    * Disconnects the nodes in `side` from all other nodes, but not from each other. Earlier partitions stay in effect.
    */
   partition(side: readonly NodeId[]): void {
@@ -291,16 +369,59 @@ export class TestCluster<State, Request, Response, Api = unknown> {
       throw this.#violation;
     }
     const state = this.state(leader.nodeId);
-    for (const { id } of running) {
-      const difference = differenceOf(this.state(id), state);
-      if (difference === null) {
-        continue;
+    const own = capture(this.#machine(leader.nodeId).stateMachine);
+    const compared = running.map(async ({ id, stateMachine }) => {
+      const difference = stateDifference(await capture(stateMachine), await own);
+      if (difference !== null) {
+        throw new Error(
+          `nodes ${id} and ${leader.nodeId} have different states after applying the same requests: ${difference}`,
+        );
       }
-      throw new Error(
-        `nodes ${id} and ${leader.nodeId} have different states after applying the same requests: ${difference}`,
-      );
-    }
+    });
+    await this.run(Promise.all([own, ...compared]));
     return state;
+  }
+
+  async #replayWith(release: TestRelease<State, Request, Response, Api>): Promise<void> {
+    await this.#checkUpgrade();
+    const node = await this.leader();
+    const leader = this.#machine(node.nodeId);
+    const spare = leader.createSpare(release);
+    if (!this.#applied.isSupportedBy(spare)) {
+      return;
+    }
+    const compare = async (): Promise<string | null> => {
+      const { index } = node.metrics().lastApplied;
+      const expected = await capture(leader.stateMachine);
+      await spare.open({ nodeId: leader.id, clusterId: null, instanceId: 'replay', clusterName: 'replay' });
+      await this.#applied.replay(spare, index);
+      return this.#applied.difference ?? stateDifference(await capture(spare), expected);
+    };
+    const difference = await this.run(compare().finally(() => spare.close()));
+    if (difference !== null) {
+      throw new Error(`the new release does not reproduce what the cluster has applied: ${difference}`);
+    }
+  }
+
+  /** Gives the timers and effects that are due time to run, and then compares the nodes. */
+  async #checkUpgrade(): Promise<void> {
+    const problem = (): string | undefined =>
+      this.#applied.difference ??
+      this.ids.flatMap((id) => this.node(id).health().reasons).find(({ code }) => UPGRADE_PROBLEMS.has(code))?.message;
+    await this.#time.wait(SETTLE_MS, () => this.#applied.difference !== null);
+    if (problem() !== undefined) {
+      throw new Error(`the upgrade failed: ${problem()}`);
+    }
+    await this.agreedState();
+  }
+
+  /** Waits until the highest version that all nodes support is active, or one of them has stopped. */
+  async #activateVersion(): Promise<void> {
+    const max = Math.min(...[...this.#machines.values()].map(({ stateMachine }) => stateMachine?.versions?.max ?? 1));
+    const nodes = this.ids.map((id) => this.node(id));
+    await this.until(
+      () => nodes.every((node) => node.requestVersion() >= max) || nodes.some(({ signal }) => signal.aborted),
+    );
   }
 
   get #wallMs(): number {
@@ -310,8 +431,11 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   /** Returns the times of the first timers and effects. Without a leader, an election is due now. */
   async #dueTimes(): Promise<number[]> {
     const leader = this.#leader();
-    if (!this.#isApp || leader === undefined) {
-      return this.#isApp ? [0] : [];
+    if (!('app' in this.#machine(leader?.nodeId ?? 1).release)) {
+      return [];
+    }
+    if (leader === undefined) {
+      return [0];
     }
     // Safe: the node runs an application.
     const { timers, effects } = leader as unknown as OperatorApi;
@@ -361,4 +485,21 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     }
     return machine;
   }
+}
+
+interface CapturedState {
+  /** `null` for a durable state. */
+  readonly state: unknown;
+  readonly checksum: string | undefined;
+}
+
+/** Captures a state as it is at the call. */
+async function capture(machine: StateMachine<unknown, unknown> | undefined): Promise<CapturedState> {
+  const state = machine?.isDurable === false ? copyOfData(machine.read?.((all) => all)) : null;
+  return { state, checksum: (await machine?.checksum?.())?.value };
+}
+
+function stateDifference(actual: CapturedState, expected: CapturedState): string | null {
+  const unseen = 'their checksums differ, because of rows in LMDB, timers, effects, or the order in a Map or Set';
+  return differenceOf(actual.state, expected.state) ?? (actual.checksum === expected.checksum ? null : unseen);
 }

@@ -1,9 +1,15 @@
 /** One machine of a test cluster: a disk and, unless it has crashed, a process that runs a node. */
 
-import { type ConsensusConfig, type ConsensusNode, ConsensusNodeBuilder, type NodeId } from 'zlayer-consensus';
-import type { AppInstance, AppOptions } from 'zlayer-consensus/app';
+import {
+  type ConsensusConfig,
+  type ConsensusNode,
+  ConsensusNodeBuilder,
+  type MemoryStateOptions,
+  type NodeId,
+} from 'zlayer-consensus';
+import type { AppInstance, NodeApp } from 'zlayer-consensus/app';
 import type { StateMachine } from 'zlayer-consensus/ports';
-import { MemStateMachine, type MemStateMachineOptions } from 'zlayer-consensus/storage/memory';
+import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { ApplyGuard } from 'zlayer-consensus/toolkit';
 import type { SeededRandom } from '../seeded-random.ts';
 import { SimDisk } from '../simulated/disk/sim-disk.ts';
@@ -11,12 +17,27 @@ import { SimTransport } from '../simulated/network/sim-transport.ts';
 import type { VirtualNetwork } from '../simulated/network/virtual-network.ts';
 import { addressOf } from '../simulated/network/virtual-network.ts';
 import { SimProcess } from '../simulated/time/sim-process.ts';
+import type { AppliedRequests } from './applied-requests.ts';
+import { holdTimeDuringCalls } from './real-files.ts';
+import type { VirtualTime } from './virtual-time.ts';
 
-export interface TestMachineDeps<State, Request, Response, Api> {
+/**
+ * The code that the nodes of a test cluster run: an `app`, or `initialState`, `apply` and the rest, as for `startNode`.
+ *
+ * For a state in LMDB, `app` or `stateMachine` is a function. It receives a file name, which is unique in the cluster for
+ * each disk, and creates the state in a folder of that name: `(name) => lmdbApp(app, { directory: join(temp, name) })`.
+ */
+export type TestRelease<State, Request, Response, Api = unknown> =
+  | MemoryStateOptions<State, Request, Response>
+  | { readonly app: NodeApp<State, Api> | ((name: string) => NodeApp<State, Api>) }
+  | { readonly stateMachine: (name: string) => StateMachine<Request, Response, State> };
+
+export interface TestMachineDeps {
+  readonly time: VirtualTime;
+  readonly applied: AppliedRequests;
   readonly network: VirtualNetwork;
   readonly random: SeededRandom;
   readonly config: Partial<ConsensusConfig>;
-  readonly state: MemStateMachineOptions<State, Request, Response> | AppOptions<State, Api>;
   /** Receives what the determinism guard finds. */
   readonly onViolation: (error: Error) => void;
   /** Called after each callback of the process. */
@@ -37,16 +58,21 @@ const IN_FLIGHT_MAX = 1000;
 
 export class TestMachine<State, Request, Response, Api> {
   readonly id: NodeId;
-  readonly #deps: TestMachineDeps<State, Request, Response, Api>;
+  /** The code of the next process. */
+  release: TestRelease<State, Request, Response, Api>;
+  readonly #deps: TestMachineDeps;
   #disk: SimDisk;
+  #diskCount = 0;
   #hasLostData = false;
+  #spareCount = 0;
   #startCount = 0;
   #skippedMs = 0;
   #isAccepting = false;
   #incarnation: Incarnation<State, Request, Response, Api> | null = null;
 
-  constructor(id: NodeId, deps: TestMachineDeps<State, Request, Response, Api>) {
+  constructor(id: NodeId, release: TestRelease<State, Request, Response, Api>, deps: TestMachineDeps) {
     this.id = id;
+    this.release = release;
     this.#deps = deps;
     this.#disk = this.#newDisk();
   }
@@ -69,9 +95,24 @@ export class TestMachine<State, Request, Response, Api> {
     return this.#incarnation?.node ?? null;
   }
 
+  /** `undefined` if no process is running. */
+  get stateMachine(): StateMachine<unknown, unknown, State> | undefined {
+    return this.#incarnation?.stateMachine;
+  }
+
   /** The live state; `undefined` if no process is running. */
   get state(): State | undefined {
     return this.#incarnation?.stateMachine.read?.((state) => state);
+  }
+
+  /** Creates a state machine of a release that belongs to no node. It runs in this machine's process. */
+  createSpare(release: TestRelease<State, Request, Response, Api>): StateMachine<unknown, unknown, State> {
+    if (this.#incarnation === null) {
+      throw new Error(`node ${this.id} is not running`);
+    }
+    this.#spareCount += 1;
+    const name = `replay-${this.id}-${this.#spareCount}`;
+    return this.#instantiate(release, this.#incarnation.process, name, 'the new release').stateMachine;
   }
 
   /** Starts a process from the data on disk. The promise never settles if the process crashes during startup. */
@@ -91,7 +132,12 @@ export class TestMachine<State, Request, Response, Api> {
     });
     const identity = { nodeId: this.id, addr: this.address };
     const transport = new SimTransport({ network, process, ...identity, maxInFlight: IN_FLIGHT_MAX });
-    const { stateMachine, attach } = this.#instantiate(process);
+    const { stateMachine, attach } = this.#instantiate(
+      this.release,
+      process,
+      `node-${this.id}-${this.#diskCount}`,
+      `node ${this.id}`,
+    );
     const incarnation: Incarnation<State, Request, Response, Api> = { process, transport, stateMachine, node: null };
     this.#incarnation = incarnation;
     const node = await new ConsensusNodeBuilder(this.id, this.address)
@@ -107,6 +153,10 @@ export class TestMachine<State, Request, Response, Api> {
   crash(): void {
     this.#incarnation?.process.kill();
     this.#incarnation?.transport.crash();
+    // A state with real files must release them. It keeps what it has applied, as it may in a real crash.
+    if (this.#incarnation?.stateMachine.isDurable === true) {
+      void this.#incarnation.stateMachine.close();
+    }
     this.#incarnation = null;
     this.#isAccepting = false;
     this.#disk.crash();
@@ -124,18 +174,32 @@ export class TestMachine<State, Request, Response, Api> {
     this.#hasLostData = true;
   }
 
-  #instantiate(process: SimProcess): AppInstance<State, unknown> {
-    const { state, onViolation } = this.#deps;
+  #instantiate(
+    release: TestRelease<State, Request, Response, Api>,
+    process: SimProcess,
+    name: string,
+    description: string,
+  ): AppInstance<State, unknown> {
+    const { time, applied, onViolation } = this.#deps;
     const guard = new ApplyGuard({ mode: 'strict', clock: process, onViolation });
     const host = { guardsQueries: true, clock: process, timers: process };
-    if ('app' in state) {
-      return state.app.instantiate({ ...host, guard });
+    let instance: AppInstance<State, unknown>;
+    if ('app' in release) {
+      instance = (typeof release.app === 'function' ? release.app(name) : release.app).instantiate({ ...host, guard });
+    } else if ('stateMachine' in release) {
+      instance = { stateMachine: release.stateMachine(name), attach: (node) => node };
+    } else {
+      const apply = guard.wrap(release.apply, { isInMemory: true });
+      instance = { stateMachine: new MemStateMachine({ ...release, ...host, apply }), attach: (node) => node };
     }
-    const apply = guard.wrap(state.apply, { isInMemory: true });
-    return {
-      stateMachine: new MemStateMachine<State, Request, Response>({ ...state, ...host, apply }),
-      attach: (node) => node,
-    };
+    if (instance.stateMachine.isDurable) {
+      holdTimeDuringCalls(instance.stateMachine, (work) => {
+        time.hold(work);
+        return new Promise((resolve) => void Promise.allSettled([work]).then(() => process.io(() => resolve(work))));
+      });
+    }
+    applied.observe(instance.stateMachine, description);
+    return instance;
   }
 
   /** A leader delays a wall clock jump until an operator accepts it. Every jump here is intended, so accept it. */
@@ -154,6 +218,7 @@ export class TestMachine<State, Request, Response, Api> {
   }
 
   #newDisk(): SimDisk {
+    this.#diskCount += 1;
     return new SimDisk({ random: this.#deps.random.fork(`disk-${this.#startCount}`), syncMaxMs: SYNC_MAX_MS });
   }
 }

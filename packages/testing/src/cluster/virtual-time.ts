@@ -11,6 +11,7 @@ interface Wait {
 export class VirtualTime {
   readonly timeline: Timeline = new Timeline();
   readonly #waits = new Set<Wait>();
+  readonly #holds = new Set<Promise<unknown>>();
   #isMoving = false;
 
   /**
@@ -28,6 +29,13 @@ export class VirtualTime {
     });
   }
 
+  /** Stops time until `work`, which is real I/O, has settled. */
+  hold(work: Promise<unknown>): void {
+    const held: Promise<unknown> = Promise.allSettled([work]).then(() => this.#holds.delete(held));
+    this.#holds.add(held);
+    this.timeline.halt();
+  }
+
   /** Evaluates the conditions of all waits, and stops time if one of them holds. */
   checkWaits(): void {
     for (const { isOver } of this.#waits) {
@@ -43,6 +51,10 @@ export class VirtualTime {
     await Promise.resolve();
     try {
       for (this.#settle(); this.#waits.size > 0; this.#settle()) {
+        if (this.#holds.size > 0) {
+          await Promise.all(this.#holds);
+          continue;
+        }
         await this.timeline.run(Math.min(...[...this.#waits].map(({ untilMs }) => untilMs)));
       }
     } catch (error) {

@@ -1,0 +1,119 @@
+/** Records what the nodes of a test cluster apply, so that the results of two releases can be compared. */
+
+import { inspect } from 'node:util';
+import { FailedRequest } from 'zlayer-consensus';
+import type { AppliedState, Command, Commands, StateMachine } from 'zlayer-consensus/ports';
+import { copyOfData } from 'zlayer-consensus/toolkit';
+import { differenceOf } from '../difference.ts';
+
+type AnyStateMachine = StateMachine<unknown, unknown>;
+
+interface Applied {
+  readonly position: AppliedState;
+  readonly version: number;
+  /** Returns a new copy of the request, as this state machine receives it; `null` if it would get none. */
+  readonly requestFor: (machine: AnyStateMachine) => { readonly request: unknown } | null;
+}
+
+export class AppliedRequests {
+  /** Describes the first result that differed from an earlier one, or that a state machine reported. */
+  difference: string | null = null;
+  /** By log index, which is also the order in which they were first applied. */
+  readonly #applied = new Map<number, Applied>();
+  readonly #results = new Map<number, { readonly by: string; readonly result: unknown }>();
+
+  /** Records the requests of a state machine, and compares its results. `by` names it in messages. */
+  observe(machine: AnyStateMachine, by: string): void {
+    const [apply, activationRequest] = [machine.apply.bind(machine), machine.activationRequest?.bind(machine)];
+    let current: Commands<unknown, unknown> | null = null;
+    machine.apply = (commands) => {
+      current = commands;
+      return apply(this.#observed(commands, by));
+    };
+    // Every activation is recorded, because a later release may have a migration for it.
+    machine.activationRequest = (from, to) => {
+      this.#add(current?.applied, to, (other) => {
+        const request = other.activationRequest?.(from, to);
+        return request === undefined ? null : { request };
+      });
+      return activationRequest?.(from, to);
+    };
+  }
+
+  /** True if the release of this state machine supports the versions of all recorded requests. */
+  isSupportedBy({ versions }: AnyStateMachine): boolean {
+    const [first] = this.#applied.values();
+    return first === undefined || first.version >= (versions?.min ?? 1);
+  }
+
+  /** Applies the recorded requests up to `lastIndex` to a new state machine. */
+  async replay(machine: AnyStateMachine, lastIndex: number): Promise<void> {
+    const recorded = [...this.#applied.values()].filter(({ position }) => position.lastApplied.index <= lastIndex);
+    for (const { position, version, requestFor } of recorded) {
+      const given = requestFor(machine);
+      const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version };
+      const queue = given === null ? [] : [{ ...given, context }];
+      await machine.apply({
+        applied: position,
+        next: () => queue.pop() ?? null,
+        respond: () => undefined,
+        changedRecords: () => [],
+        reportDifference: () => undefined,
+      });
+    }
+  }
+
+  #add(position: AppliedState | undefined, version: number, requestFor: Applied['requestFor']): void {
+    if (position !== undefined && !this.#applied.has(position.lastApplied.index)) {
+      this.#applied.set(position.lastApplied.index, { position, version, requestFor });
+    }
+  }
+
+  #observed(commands: Commands<unknown, unknown>, by: string): Commands<unknown, unknown> {
+    const unanswered: Command<unknown>[] = [];
+    return {
+      get applied() {
+        return commands.applied;
+      },
+      next: () => {
+        const command = commands.next();
+        if (command !== null) {
+          const request = copyOfData(command.request);
+          unanswered.push({ ...command, request });
+          this.#add(commands.applied, command.context.version, () => ({ request: copyOfData(request) }));
+        }
+        return command;
+      },
+      respond: (response) => {
+        commands.respond(response);
+        const command = unanswered.shift();
+        if (command !== undefined) {
+          this.#compare(command, by, comparable(response));
+        }
+      },
+      changedRecords: () => commands.changedRecords(),
+      reportDifference: (description) => {
+        this.difference ??= `${by} differs at entry ${commands.applied.lastApplied.index}: ${description}`;
+        commands.reportDifference(description);
+      },
+    };
+  }
+
+  #compare({ request, context }: Command<unknown>, by: string, result: unknown): void {
+    const { index } = context.logId;
+    const first = this.#results.get(index);
+    if (first === undefined) {
+      this.#results.set(index, { by, result });
+      return;
+    }
+    const difference = this.difference === null ? differenceOf(result, first.result) : null;
+    if (difference !== null) {
+      this.difference = `${by} and ${first.by} have different results for entry ${index}, ${inspect(request)}: ${difference}`;
+    }
+  }
+}
+
+/** The wording of an error is no difference, also where an idempotency key repeats it. */
+function comparable(response: unknown): unknown {
+  return response instanceof FailedRequest || Object(response).failure === 'threw' ? 'threw' : copyOfData(response);
+}

@@ -1,0 +1,51 @@
+/** Lets a state machine with real files, such as LMDB's, run in virtual time. */
+
+import type { StateMachine } from 'zlayer-consensus/ports';
+
+/** Stops virtual time until `work` has settled, and then continues in the simulated process. */
+export type Hold = <T>(work: Promise<T>) => Promise<T>;
+
+/**
+ * Makes each asynchronous call of the state machine take no virtual time. Snapshots pass through memory, because the
+ * simulated disk and network make no progress during such a call.
+ */
+export function holdTimeDuringCalls(machine: StateMachine<unknown, unknown>, hold: Hold): void {
+  const snapshot = machine.snapshot.bind(machine);
+  machine.snapshot = async (applied) => {
+    const view = await snapshot(applied);
+    const chunks = await readAll(view.chunks()).finally(() => view.close());
+    return { codecId: view.codecId, chunks: () => streamOf(chunks), close: async () => undefined };
+  };
+  for (const name of ['open', 'apply', 'snapshot', 'checksum', 'checkFiles', 'close'] as const) {
+    const call: unknown = machine[name];
+    if (typeof call === 'function') {
+      Reflect.set(machine, name, (...given: unknown[]) => {
+        const result = call.apply(machine, given);
+        return result === undefined ? undefined : hold(result);
+      });
+    }
+  }
+  const buffered =
+    (read: typeof machine.restore): typeof machine.restore =>
+    async (meta, codecId, chunks, ...rest) => {
+      const all = await readAll(chunks);
+      await hold(read(meta, codecId, streamOf(all), ...rest));
+    };
+  machine.restore = buffered(machine.restore.bind(machine));
+  const { snapshotFormat } = machine;
+  if (snapshotFormat?.verify !== undefined) {
+    snapshotFormat.verify = buffered(snapshotFormat.verify.bind(snapshotFormat));
+  }
+}
+
+async function readAll(chunks: AsyncIterable<Uint8Array>): Promise<Uint8Array[]> {
+  const all: Uint8Array[] = [];
+  for await (const chunk of chunks) {
+    all.push(Uint8Array.from(chunk));
+  }
+  return all;
+}
+
+async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array, void> {
+  yield* chunks;
+}

@@ -1,0 +1,92 @@
+/** Releases of a state in LMDB, on the test kit. */
+import assert from 'node:assert/strict';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { appBuilder } from 'zlayer-consensus/app';
+import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
+import { startTestCluster } from 'zlayer-consensus-testing';
+
+async function temporaryFolder(t: TestContext): Promise<string> {
+  const folder = await mkdtemp(join(tmpdir(), 'zlayer-releases-'));
+  t.after(() => rm(folder, { recursive: true }));
+  return folder;
+}
+
+test('an application is upgraded with a migration, and a renamed effect is found', async (t) => {
+  const folder = await temporaryFolder(t);
+  const { command, query, effect, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const mailed: string[] = [];
+  const release = (max: number, effectName: string) => {
+    const mail = effect({ run: (order: string) => void mailed.push(order) });
+    const place = command({
+      run(rows, order: string, { emit }) {
+        rows.table('orders').put(order, true);
+        emit(mail, order);
+      },
+    });
+    const count = (rows: StateTransaction): void => rows.table('totals').put('orders', rows.table('orders').count());
+    const app = define({
+      commands: { place },
+      queries: { total: query({ run: (rows) => rows.table('totals').get('orders') }) },
+      effects: { [effectName]: mail },
+      versions: { min: 1, max },
+      migrations: max === 2 ? { 2: count } : {},
+    });
+    return { app: (name: string) => lmdbApp(app, { directory: join(folder, name) }) };
+  };
+  const cluster = await startTestCluster(release(1, 'mail'));
+  try {
+    await cluster.run(cluster.node(1).commands.place('a'));
+    await cluster.upgrade(release(2, 'mail'), (node) => node.nodeId === 1 && cluster.run(node.commands.place('b')));
+    await cluster.run((await cluster.leader()).raft.trigger().snapshot());
+    cluster.crash(1, { losesData: true });
+    await cluster.restart(1);
+    assert.deepEqual([await cluster.run(cluster.node(1).queries.total()), mailed], [2, ['a', 'b']]);
+    await assert.rejects(cluster.upgrade(release(2, 'sendMail')), /an outcome of 'mail'/);
+  } finally {
+    await cluster.close();
+  }
+});
+
+test('a pending effect whose handler was removed fails the upgrade', async (t) => {
+  const folder = await temporaryFolder(t);
+  const { command, effect, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const mail = effect({ run: () => assert.fail('down'), backoffMs: 300_000 });
+  const place = command({ run: (_rows, _input, { emit }) => emit(mail, undefined) });
+  const first = define({ commands: { place }, effects: { mail }, versions: { min: 1, max: 2 } });
+  const next = define({ commands: {}, versions: { min: 2, max: 2 } });
+  const directoryOf = (name: string) => ({ directory: join(folder, name) });
+  const running = define({ commands: { place }, effects: { mail } });
+  const cluster = await startTestCluster({ app: (name) => lmdbApp(running, directoryOf(name)), nodes: 1 });
+  try {
+    await cluster.run(cluster.node(1).commands.place());
+    await cluster.upgrade({ app: (name) => lmdbApp(first, directoryOf(name)) });
+    await assert.rejects(
+      cluster.upgrade({ app: (name) => lmdbApp(next, directoryOf(name)) }),
+      /lacks \(the effect 'mail'/,
+    );
+  } finally {
+    await cluster.close();
+  }
+});
+
+test('an apply that writes another row is found, although it returns nothing', async (t) => {
+  const folder = await temporaryFolder(t);
+  const release = (fee: number) => ({
+    stateMachine: (name: string) =>
+      new LmdbStateMachine<number, void>({
+        directory: join(folder, name),
+        apply: (rows, cents) => rows.table('payments').put(cents, cents + fee),
+      }),
+  });
+  const cluster = await startTestCluster({ ...release(1), nodes: 1 });
+  try {
+    await cluster.run(cluster.node(1).propose(10));
+    await cluster.upgrade(release(1));
+    await assert.rejects(cluster.upgrade(release(5)), /their checksums differ/);
+  } finally {
+    await cluster.close();
+  }
+});
