@@ -132,4 +132,82 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     ],
     test: 'packages/sqlite/test/remote/atomicity.test.ts',
   },
+  {
+    name: 'sqlite-backup-joins-histories',
+    bug: 'A segment continues the backup although its batches do not lead to the state of the node.',
+    origin: 'LTX: a chain of checksums from a snapshot',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/log-source.ts',
+        search: 'checksum === until.checksum',
+        replace: 'true',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/model.test.ts',
+  },
+  {
+    name: 'sqlite-backup-ignores-gap',
+    bug: 'A state after a missing segment counts as restorable.',
+    origin: 'LTX: a chain of checksums from a snapshot',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/chain.ts',
+        search: 'routes.get(nameOf(segment.from))',
+        replace: '[...routes.values()].at(-1)',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/model.test.ts',
+  },
+  {
+    name: 'sqlite-backup-not-checked',
+    bug: 'The leader reads the store only once per term.',
+    origin: 'a store that was emptied while the health stayed clean',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/uploader.ts',
+        search: "this.#postpone('check', CHECK_INTERVAL_MS);",
+        replace: "this.#postpone('check', Number.POSITIVE_INFINITY);",
+      },
+    ],
+    test: 'packages/sqlite/test/backup/model.test.ts',
+  },
+  {
+    name: 'sqlite-backup-not-read-back',
+    bug: 'The check trusts the names of objects.',
+    origin: 'a corrupt object, which no listing shows',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/uploader.ts',
+        search: 'readsBack && route ?',
+        replace: 'readsBack && route && before === null ?',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/model.test.ts',
+  },
+  {
+    name: 'sqlite-restore-by-log-time',
+    bug: 'A restore selects by the log time, which holds back a correction of the clocks.',
+    origin: 'a restore that contained a later DELETE',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/recovery-plan.ts',
+        search: 'timeMs + span.clockOffsetMs',
+        replace: 'timeMs + 0 * span.clockOffsetMs',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/recover.test.ts',
+  },
+  {
+    name: 'sqlite-retention-trusts-clock',
+    bug: 'One snapshot with a time in the future expires all others.',
+    origin: 'the log time, which never goes back',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/catalog.ts',
+        search: 'ageMs - Math.max(0, longestMs - snapshotIntervalMs)',
+        replace: 'ageMs - 0 * snapshotIntervalMs',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/recover.test.ts',
+  },
 ];

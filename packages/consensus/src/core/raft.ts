@@ -33,7 +33,7 @@ import { campaign, countOwnVote } from './role/candidate.ts';
 import { commitAcknowledged } from './role/commit.ts';
 import { becomeFollower, bumpTerm, isOnlyLeader } from './role/follower.ts';
 import { clearLossMark, clearLossMarkIfRefilled } from './role/log-loss.ts';
-import { acceptClockJump, clockSkewMs } from './role/log-time.ts';
+import { acceptClockJump, clockSkewMs, logTimeBehindMs } from './role/log-time.ts';
 import { isLeaderLive } from './role/transition.ts';
 import { type Core, createState, type InitialState } from './state.ts';
 import { type PeerStatus, peersOf, Status } from './status.ts';
@@ -205,6 +205,12 @@ export class RaftCore {
   /** The wall clock jump that this leader is holding back, in milliseconds; 0 if there is none, and on other nodes. */
   get heldClockJumpMs(): number {
     return this.#leader()?.time.heldJumpMs ?? 0;
+  }
+
+  /** On the leader, how far the log time is behind the median of the voters' clocks, in milliseconds; otherwise null. */
+  logTimeBehindMs(nowMs: number): number | null {
+    const leader = this.#leader();
+    return leader ? logTimeBehindMs(this.#core.state, leader, nowMs) : null;
   }
 
   /** Processes a single input. See `stepAll`. */

@@ -113,6 +113,11 @@ export class NodeHandle {
     return Math.floor(time.wallMs + this.#runtime.group.core.clockSkewMs(time)) - 1;
   }
 
+  /** On the leader, how far the log time is behind the median of the voters' clocks, in milliseconds; otherwise `null`. */
+  logTimeBehindMs(): number | null {
+    return this.#runtime.group.core.logTimeBehindMs(this.env.clock.nowMs());
+  }
+
   /** Returns `null` unless the node runs an application of `zlayer-consensus/app`. */
   appStatus(): AppStatus | null {
     return this.#runtime.extensions.current.appStatus?.() ?? null;
@@ -189,11 +194,6 @@ export class NodeHandle {
   /** Handles a remote call as the node does if no extension intercepts it. */
   handleCall(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
     return this.#runtime.server.handle(from, request, options);
-  }
-
-  /** True if the log has an entry at this position, or its snapshot ends there. */
-  hasEntry(logId: LogId): boolean {
-    return this.#runtime.group.core.hasEntry(logId);
   }
 
   /**

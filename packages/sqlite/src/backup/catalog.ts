@@ -1,83 +1,106 @@
 /** Finds out what a store contains, from the names of its objects, and deletes what has expired. */
+import { Chain, type Objects } from './chain.ts';
 import {
-  comparePoints,
-  type Point,
+  hourOf,
+  lastIndexInKey,
   parseSegmentKey,
   parseSnapshotKey,
-  pointInKey,
+  partKeys,
+  partsPrefix,
   type Segment,
   type Snapshot,
+  snapshotKey,
 } from './format.ts';
 import type { BackupStore } from './store.ts';
 
 const DELETE_KEYS_MAX = 1000;
-
-/** A generation that has at least one complete snapshot. See format.ts. */
-export interface Generation {
-  readonly name: string;
-  readonly clusterId: string;
-  /** Oldest first. */
-  readonly snapshots: readonly Snapshot[];
-  readonly oldest: Snapshot;
-  readonly newest: Snapshot;
-  /** The point after which the next segment begins. */
-  readonly logEnd: Point;
-  /** The latest point that can be restored. A snapshot may be stored before the segments that precede it. */
-  readonly end: Point;
-}
+/** The number of folders that are listed at the same time. */
+const LISTINGS_MAX = 16;
+/** For more hours than these, one listing of all segments is used. */
+const HOURS_MAX = 200;
 
 export interface Scope {
   readonly store: BackupStore;
-  /** Default: all clusters. */
-  readonly clusterId?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Returns the generations. Those of one cluster are ordered by their ends. */
-export async function readGenerations(scope: Scope): Promise<readonly Generation[]> {
-  const generations: Generation[] = [];
-  for (const [name, snapshots] of Map.groupBy(await readSnapshots(scope), ({ generation }) => generation)) {
-    const [oldest, newest] = [snapshots[0], snapshots.at(-1)];
-    if (oldest !== undefined && newest !== undefined) {
-      const segments = listSegments(scope, name);
-      const logEnd = laterOf(oldest.point, (await segments.next()).value?.point ?? oldest.point);
-      await segments.return(undefined);
-      const clusterId = name.slice(0, name.indexOf('/'));
-      generations.push({ name, clusterId, snapshots, oldest, newest, logEnd, end: laterOf(logEnd, newest.point) });
-    }
-  }
-  return generations.sort((left, right) => comparePoints(left.end, right.end));
+export interface ClusterScope extends Scope {
+  readonly clusterId: string;
 }
 
-/** Yields the segments of a generation, newest first. */
-export async function* listSegments({ store, signal }: Scope, generation: string): AsyncGenerator<Segment, undefined> {
-  for await (const key of store.list(`log/${generation}/`, signal)) {
-    const segment = parseSegmentKey(key);
-    if (segment !== null) {
-      yield segment;
-    }
-  }
+/** Returns the objects of one cluster or of all, by cluster ID. */
+export async function readObjects(
+  scope: Scope & { readonly clusterId?: string | undefined },
+): Promise<Map<string, Objects>> {
+  const folder = scope.clusterId === undefined ? '' : `${scope.clusterId}/`;
+  const snapshots = await readSnapshots(scope, folder);
+  const parts = new Set(await list(scope, `pages/${folder}`));
+  const segments = await readSegments(scope, [`log/${folder}`]);
+  const incomplete = snapshots.filter((snapshot) => !partKeys(snapshot).every((key) => parts.has(key)));
+  const unusable = new Set(incomplete.map(snapshotKey));
+  const clusterIds = new Set([...snapshots, ...segments].map(({ clusterId }) => clusterId));
+  return new Map(
+    [...clusterIds].sort().map((id) => {
+      const isOwn = ({ clusterId }: Snapshot | Segment): boolean => clusterId === id;
+      return [id, { snapshots: snapshots.filter(isOwn), segments: segments.filter(isOwn), unusable }];
+    }),
+  );
 }
 
 /**
- * Deletes the objects of one cluster that are not needed to restore `timeMs` or any later time. It deletes only what
- * precedes a complete snapshot, so even a deposed leader can call it safely.
+ * Returns the chain that begins with the newest `snapshotCount` complete snapshots. It lists no older segments, and none
+ * that begin after the hour of `untilTimeMs`.
  */
-export async function deleteBefore(scope: Scope & { readonly clusterId: string }, timeMs: number): Promise<void> {
+export async function readRecentChain(scope: ClusterScope, snapshotCount: number, untilTimeMs: number): Promise<Chain> {
+  const { clusterId } = scope;
+  const [snapshots, unusable] = [[] as Snapshot[], new Set<string>()];
+  for (const snapshot of (await readSnapshots(scope, `${clusterId}/`)).toReversed()) {
+    if (snapshots.length - unusable.size < snapshotCount) {
+      const parts = new Set(await list(scope, partsPrefix(snapshot)));
+      snapshots.unshift(snapshot);
+      if (!partKeys(snapshot).every((key) => parts.has(key))) {
+        unusable.add(snapshotKey(snapshot));
+      }
+    }
+  }
+  const firstHour = snapshots.length > unusable.size ? hourOf(snapshots[0]?.point.timeMs ?? 0) : 0;
+  const length = Math.max(1, hourOf(untilTimeMs) - firstHour + 1);
+  const hours = length > HOURS_MAX ? [''] : Array.from({ length }, (_, at) => `${firstHour + at}/`);
+  const segments = await readSegments(
+    scope,
+    hours.map((hour) => `log/${clusterId}/${hour}`),
+  );
+  return new Chain({ snapshots, segments, unusable });
+}
+
+/** Returns the snapshots whose keys begin with `folder`, oldest first. */
+export async function readSnapshots(scope: Scope, folder: string): Promise<readonly Snapshot[]> {
+  const keys = await list(scope, `snapshots/${folder}`);
+  return keys.flatMap((key) => parseSnapshotKey(key) ?? []).sort((left, right) => left.point.index - right.point.index);
+}
+
+export interface Retention {
+  readonly retentionMs: number;
+  readonly snapshotIntervalMs: number;
+}
+
+/**
+ * Deletes the objects of one cluster that are not needed to restore the `retentionMs` before its newest snapshot. It
+ * deletes only what precedes a complete snapshot, so even a deposed leader can call it safely.
+ */
+export async function deleteExpired(scope: ClusterScope, retention: Retention): Promise<void> {
   const { store, clusterId, signal } = scope;
-  const kept = firstNeededPoint(await readGenerations(scope), timeMs);
+  const objects = (await readObjects(scope)).get(clusterId);
+  const kept = objects && findExpired(objects, retention).find((index) => canBeginAt(objects, index));
   if (kept === undefined) {
     return;
   }
   // Snapshots go first, so that an interruption leaves none that lacks its parts or segments.
   for (const kind of ['snapshots', 'pages', 'log']) {
-    const expired: string[] = [];
-    for await (const key of store.list(`${kind}/${clusterId}/`, signal)) {
-      const point = pointInKey(key);
-      if (point !== null && comparePoints(point, kept) < 0) {
-        expired.push(key);
-      }
-    }
+    const lastExpired = kind === 'log' ? kept : kept - 1;
+    const expired = (await list(scope, `${kind}/${clusterId}/`)).filter(
+      (key) => (lastIndexInKey(key) ?? kept + 1) <= lastExpired,
+    );
     while (expired.length > 0) {
       signal?.throwIfAborted();
       await store.delete(expired.splice(-DELETE_KEYS_MAX), signal);
@@ -86,31 +109,53 @@ export async function deleteBefore(scope: Scope & { readonly clusterId: string }
 }
 
 /**
- * Returns the newest snapshot up to `timeMs`. Generations can overlap, and segments are useless without a snapshot of
- * their own generation, so one that continues beyond that snapshot keeps its older one.
+ * Returns the indexes of the complete snapshots that are at least `retentionMs` older than the newest, newest first.
+ *
+ * The log time cannot return once it has followed a clock into the future, which would expire everything. So the longest
+ * time between two snapshots counts as no more than `snapshotIntervalMs`. If the database was merely idle for that time,
+ * more is kept than necessary.
  */
-function firstNeededPoint(generations: readonly Generation[], timeMs: number): Point | undefined {
-  const candidates = generations
-    .flatMap(({ snapshots, end }) => {
-      const start = snapshots.findLast(({ point }) => point.timeMs <= timeMs)?.point;
-      return start === undefined ? [] : [{ start, end }];
-    })
-    .sort((left, right) => comparePoints(left.start, right.start));
-  const newest = candidates.at(-1)?.start;
-  return newest && candidates.find(({ end }) => comparePoints(end, newest) >= 0)?.start;
-}
-
-async function readSnapshots({ store, clusterId, signal }: Scope): Promise<readonly Snapshot[]> {
-  const snapshots: Snapshot[] = [];
-  for await (const key of store.list(clusterId === undefined ? 'snapshots/' : `snapshots/${clusterId}/`, signal)) {
-    const snapshot = parseSnapshotKey(key);
-    if (snapshot !== null) {
-      snapshots.push(snapshot);
+function findExpired({ snapshots, unusable }: Objects, { retentionMs, snapshotIntervalMs }: Retention): number[] {
+  const points = snapshots.filter((snapshot) => !unusable.has(snapshotKey(snapshot))).map(({ point }) => point);
+  const expired: number[] = [];
+  let [ageMs, longestMs] = [0, 0];
+  for (let later = points.pop(), next = points.pop(); later && next; later = next, next = points.pop()) {
+    ageMs += later.timeMs - next.timeMs;
+    longestMs = Math.max(longestMs, later.timeMs - next.timeMs);
+    if (ageMs - Math.max(0, longestMs - snapshotIntervalMs) >= retentionMs) {
+      expired.push(next.index);
     }
   }
-  return snapshots.sort((left, right) => comparePoints(left.point, right.point));
+  return expired;
 }
 
-export function laterOf(left: Point, right: Point): Point {
-  return comparePoints(left, right) < 0 ? right : left;
+/** False if a later state needs an older snapshot, because its segments bypass that of a deposed leader at `index`. */
+function canBeginAt(objects: Objects, index: number): boolean {
+  const rest = new Chain({ ...objects, snapshots: objects.snapshots.filter(({ point }) => point.index >= index) })
+    .periods;
+  return new Chain(objects).periods.every(
+    ({ first, last }) =>
+      last.to.index < index ||
+      rest.some(
+        (each) => each.first.from.index <= Math.max(index, first.from.index) && each.last.to.index >= last.to.index,
+      ),
+  );
+}
+
+async function readSegments(scope: Scope, prefixes: readonly string[]): Promise<readonly Segment[]> {
+  const keys: string[][] = [];
+  for (let at = 0; at < prefixes.length; at += LISTINGS_MAX) {
+    keys.push(...(await Promise.all(prefixes.slice(at, at + LISTINGS_MAX).map((prefix) => list(scope, prefix)))));
+  }
+  return keys.flat().flatMap((key) => parseSegmentKey(key) ?? []);
+}
+
+/** Sorts the keys, so that nothing depends on the order of the store. */
+async function list({ store, signal }: Scope, prefix: string): Promise<string[]> {
+  signal?.throwIfAborted();
+  const keys: string[] = [];
+  for await (const key of store.list(prefix, signal)) {
+    keys.push(key);
+  }
+  return keys.sort();
 }

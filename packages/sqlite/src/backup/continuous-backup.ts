@@ -2,19 +2,37 @@
  * Runs one `Uploader` per term. It runs on the application thread, because a store cannot be passed to another thread,
  * and therefore polls the leadership. Noticing a lost leadership late is harmless: see format.ts.
  */
-import { after, pause } from '../system/pause.ts';
-import { Uploader, type UploaderDeps } from './uploader.ts';
+import { type Logger, StorageError } from 'zlayer-consensus';
+import { readOffset } from '../import/position-offset.ts';
+import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
+import { after, nowMs, pause } from '../system/pause.ts';
+import type { Point } from './format.ts';
+import type { RemoteLogSource } from './log-source.ts';
+import type { BackupConfig } from './options.ts';
+import { type BackupSource, Uploader } from './uploader.ts';
 
 /** The longest time between two checks of the leadership. It bounds what a failover adds to the lag. */
-const CHECK_INTERVAL_MAX_MS = 250;
+const POLL_INTERVAL_MAX_MS = 250;
+
+export interface ContinuousBackupDeps {
+  readonly config: BackupConfig;
+  readonly log: RemoteLogSource;
+  readonly state: SqliteStateMachine;
+  readonly logger: Logger;
+}
 
 export class ContinuousBackup {
-  readonly #deps: UploaderDeps;
+  readonly #deps: ContinuousBackupDeps;
+  /** That of the latest term in which this node knew a leader. */
   #uploader: Uploader | null = null;
-  #lastEnded: Promise<void> = Promise.resolve();
+  /** Ends the steps of that uploader. */
+  #stepping = new AbortController();
+  /** Resolves once no step is in progress, so that calls to a store that hangs do not accumulate. Never rejects. */
+  #stepsEnded: Promise<void> = Promise.resolve();
+  #isFinishing = false;
 
   /** Runs until the database is closed. */
-  constructor(deps: UploaderDeps) {
+  constructor(deps: ContinuousBackupDeps) {
     this.#deps = deps;
     this.#run().catch((error: unknown) => {
       if (!deps.state.closed.aborted) {
@@ -23,25 +41,29 @@ export class ContinuousBackup {
     });
   }
 
-  /** Stores the latest transactions before a shutdown. Gives up after `timeoutMs`, and never rejects. */
+  /**
+   * Refuses further writes, and stores all that were acknowledged. Logs a warning if that fails or takes longer than
+   * `timeoutMs`, and never rejects.
+   */
   async finish(timeoutMs: number): Promise<void> {
-    const { promise: timedOut, resolve } = Promise.withResolvers<string>();
-    const cancelTimer = after(timeoutMs, () => resolve(`the store did not respond within ${timeoutMs} ms`));
-    const problem = await Promise.race([this.#finishUploader().catch(String), timedOut]).finally(cancelTimer);
+    const { state, logger } = this.#deps;
+    const finish = async (): Promise<string | null> => {
+      const problem = await within(
+        timeoutMs / 2,
+        state.stopWrites().then(() => null),
+        'a write is still in flight',
+      );
+      await this.#followLeadership();
+      this.#isFinishing = true;
+      this.#stepping.abort();
+      await this.#stepsEnded;
+      await this.#uploader?.finish();
+      return this.#uploader === null ? 'this node has not had a leader' : problem;
+    };
+    const problem = await within(timeoutMs, finish().catch(String), `the store did not respond within ${timeoutMs} ms`);
     if (problem !== null) {
-      this.#deps.logger.warn({}, `closing although the backup may lack the latest transactions: ${problem}`);
+      logger.warn({}, `closing although the backup may lack the latest transactions: ${problem}`);
     }
-  }
-
-  async #finishUploader(): Promise<string | null> {
-    await this.#followLeadership();
-    const uploader = this.#uploader;
-    if (uploader?.leadership.isLeader !== true) {
-      return null;
-    }
-    uploader.finish();
-    await uploader.ended;
-    return uploader.status.problem;
   }
 
   async #run(): Promise<void> {
@@ -49,22 +71,70 @@ export class ContinuousBackup {
     try {
       for (;;) {
         await this.#followLeadership();
-        await pause(Math.min(config.intervalMs, CHECK_INTERVAL_MAX_MS), state.closed);
+        await pause(Math.min(config.intervalMs, POLL_INTERVAL_MAX_MS), state.closed);
       }
     } finally {
+      this.#stepping.abort();
       this.#uploader?.stop();
     }
   }
 
   async #followLeadership(): Promise<void> {
-    const leadership = await this.#deps.log.report(this.#uploader?.status ?? { lagMs: 0, problem: null });
-    const before = this.#uploader?.leadership;
+    const { log, state } = this.#deps;
+    const previous = this.#uploader;
+    const before = previous?.leadership;
+    const reported = await log.report(previous?.status ?? { lagMs: 0, problem: null });
+    const leadership = reported ?? (before && { ...before, isLeader: false });
     const isUnchanged = leadership?.term === before?.term && leadership?.isLeader === before?.isLeader;
-    if (isUnchanged || this.#deps.state.closed.aborted) {
+    if (
+      leadership === undefined ||
+      isUnchanged ||
+      previous !== this.#uploader ||
+      this.#isFinishing ||
+      state.closed.aborted
+    ) {
       return;
     }
-    this.#uploader?.stop();
-    this.#uploader = leadership && new Uploader(this.#deps, leadership, this.#lastEnded);
-    this.#lastEnded = this.#uploader?.ended ?? this.#lastEnded;
+    this.#stepping.abort();
+    previous?.stop();
+    const uploader = new Uploader({ ...this.#deps, source: sourceOf(state), clock: { nowMs, pause } }, leadership);
+    [this.#uploader, this.#stepping] = [uploader, new AbortController()];
+    const { signal } = this.#stepping;
+    this.#stepsEnded = this.#stepsEnded.then(() => previous?.whenIdle()).then(() => this.#step(uploader, signal));
   }
+
+  async #step(uploader: Uploader, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const dueMs = nowMs() + this.#deps.config.intervalMs;
+      await uploader.step();
+      // It rejects only when the signal aborts.
+      await pause(Math.max(0, dueMs - nowMs()), signal).catch(() => undefined);
+    }
+  }
+}
+
+function sourceOf(state: SqliteStateMachine): BackupSource {
+  const point = (): Point => {
+    if (state.condition !== 'valid') {
+      throw new StorageError(`the database file of this node is ${state.condition}`);
+    }
+    const { lastApplied, lastTimeMs } = state.applied();
+    return { index: lastApplied.index, timeMs: lastTimeMs, checksum: state.contentChecksum };
+  };
+  return {
+    point,
+    // `state.snapshot` takes its snapshot before it first awaits anything.
+    snapshot: async () => ({
+      point: point(),
+      positionOffset: readOffset(state.connection),
+      ...(await state.snapshot()),
+    }),
+  };
+}
+
+/** Resolves as `promise` does, or with `late` after `timeoutMs`. */
+function within<T>(timeoutMs: number, promise: Promise<T>, late: T): Promise<T> {
+  const { promise: timedOut, resolve } = Promise.withResolvers<T>();
+  const cancelTimer = after(timeoutMs, () => resolve(late));
+  return Promise.race([promise, timedOut]).finally(cancelTimer);
 }

@@ -1,45 +1,49 @@
 /**
  * The names and contents of the objects of a continuous backup.
  *
- * A **generation** is an unbroken run of one cluster's log, with snapshots of the database at some of its entries. It is
- * named `CLUSTER_ID/RANDOM_ID`. A **point** is written as `INDEX-TERM-TIME`.
+ * A **point** is a state of the database, written as `INDEX-TIME-CHECKSUM`. `CLOCK` is what must be added to the log's
+ * times in an object to get those of the wall clock.
  *
  * ```text
- *   log/GENERATION/ORDER/ORDER-AFTER-POINT             a segment: the batches after index AFTER, up to the point
- *   pages/GENERATION/POINT-ID/NUMBER                   a part of a snapshot: gzipped pages
- *   snapshots/GENERATION/POINT-ID-OFFSET-PARTS-BYTES   marks a snapshot as complete; its body is empty
+ *   log/CLUSTER/HOUR/POINT_POINT_CLOCK              a segment: the batches that lead from one point to the other
+ *   pages/CLUSTER/POINT_ID/NUMBER                   a part of a snapshot: gzipped bytes of a copy (see copy-format.ts)
+ *   snapshots/CLUSTER/POINT_ID_OFFSET_PARTS_CLOCK   marks a snapshot as complete; its body is empty
  *
  *   object    format version: 1 : u8 | body | CRC-32 of the key and the preceding bytes : u32
- *   segment   for each batch:   log index : f64 | time : f64 | length : u32 | the batch (see replica.ts)
+ *   segment   for each batch:   log index : f64 | time : f64 | length : u32 | the batch (see batch-entry.ts)
  * ```
  *
  * A name determines its contents: committed entries are the same on all nodes, and each snapshot has a random ID. So a
- * deposed leader can only add correct objects, and the store needs neither locks nor conditional writes. `ORDER` counts
- * down, so that a listing begins with the newest segment.
+ * deposed leader can only add correct objects, and the store needs neither locks nor conditional writes. `HOUR` is that
+ * of the first point, so that the recent segments can be listed without the older ones.
  */
 import { crc32 } from 'node:zlib';
-import { CorruptionError, type LogId, type LogIndex } from 'zlayer-consensus';
+import { CorruptionError, type LogIndex } from 'zlayer-consensus';
+import type { Checksum } from '../file/page-checksums.ts';
 import type { BackupStore } from './store.ts';
 
-/** An entry of the log. `timeMs` is the log time of the latest request up to that entry, or later. */
-export interface Point extends LogId {
+/** The state of the database after an entry of the log. */
+export interface Point {
+  readonly index: LogIndex;
+  /** The log time of the latest request up to that entry, or later. */
   readonly timeMs: number;
+  readonly checksum: Checksum;
 }
 
 export interface Segment {
-  readonly generation: string;
-  readonly afterIndex: LogIndex;
-  readonly point: Point;
+  readonly clusterId: string;
+  readonly from: Point;
+  readonly to: Point;
+  /** How far the wall clock was ahead of the log time. It is 0 unless a clock has been set. */
+  readonly clockOffsetMs: number;
 }
 
-export interface Snapshot {
-  readonly generation: string;
+export interface Snapshot extends Pick<Segment, 'clusterId' | 'clockOffsetMs'> {
   readonly point: Point;
   readonly id: string;
   /** See position-offset.ts. */
-  readonly offset: number;
+  readonly positionOffset: number;
   readonly partCount: number;
-  readonly sizeBytes: number;
 }
 
 export interface LoggedBatch {
@@ -52,64 +56,91 @@ const FORMAT_VERSION = 1;
 const CHECKSUM_BYTES = 4;
 const BATCH_HEAD_BYTES = 20;
 
-const GENERATION = String.raw`([^/]+/[\da-f]+)`;
-const POINT = String.raw`(\d+-\d+-\d+)`;
-const SEGMENT_KEY = new RegExp(String.raw`^log/${GENERATION}/\d{12}/\d{4}-(\d+)-${POINT}$`);
-const SNAPSHOT_KEY = new RegExp(String.raw`^snapshots/${GENERATION}/${POINT}-([\da-f]+)-(\d+)-(\d+)-(\d+)$`);
+const HOUR_MS = 3_600_000;
+
+const POINT = String.raw`(\d+-\d+-[\da-f]{16})`;
+const SEGMENT_KEY = new RegExp(String.raw`^log/([^/]+)/\d+/${POINT}_${POINT}_(-?\d+)$`);
+const SNAPSHOT_KEY = new RegExp(String.raw`^snapshots/([^/]+)/${POINT}_([\da-f]+)_(\d+)_(\d+)_(-?\d+)$`);
 /** Also matches the temporary files that a killed process leaves in a directory. */
-const ANY_KEY = new RegExp(String.raw`^(?:log/${GENERATION}/\d{12}/\d{4}-\d+-|\w+/${GENERATION}/)${POINT}`);
+const ANY_KEY = new RegExp(String.raw`^(?:log/[^/]+/\d+/${POINT}_|\w+/[^/]+/)${POINT}_`);
+
+/** An object is missing, or does not match its checksum. */
+export class DamagedObjectError extends CorruptionError {
+  readonly key: string;
+
+  constructor(key: string, message: string) {
+    super(message);
+    this.key = key;
+  }
+}
 
 /** A cluster ID has the form `STORE/UNIQUE after FORMER ...`. The backup uses `STORE.UNIQUE`, which is one folder. */
 export function clusterIdInKeys(clusterId: string): string {
   return clusterId.replace(/ .*/, '').replace(/[^\w-]/g, '.');
 }
 
-export function segmentKey({ generation, afterIndex, point }: Segment): string {
-  const order = String(Number.MAX_SAFE_INTEGER - point.index).padStart(16, '0');
-  // The split limits the number of files in a directory.
-  return `log/${generation}/${order.slice(0, 12)}/${order.slice(12)}-${afterIndex}-${formatPoint(point)}`;
+/** A cluster whose disks were reverted has several histories. The backups of the later ones are `ID.2`, `ID.3` and so on. */
+export function forkId(clusterId: string, number: number): string {
+  return number === 1 ? clusterId : `${clusterId}.${number}`;
 }
 
-export function snapshotKey({ generation, point, id, offset, partCount, sizeBytes }: Snapshot): string {
-  return `snapshots/${generation}/${formatPoint(point)}-${id}-${offset}-${partCount}-${sizeBytes}`;
+/** The inverse of `forkId`. Returns 1 for the ID of another cluster. */
+export function forkNumberOf(clusterId: string, id: string): number {
+  return (id.startsWith(`${clusterId}.`) && Number(id.slice(clusterId.length + 1))) || 1;
 }
 
-export function partKey(
-  { generation, point, id }: Pick<Snapshot, 'generation' | 'point' | 'id'>,
-  part: number,
-): string {
-  return `pages/${generation}/${formatPoint(point)}-${id}/${part}`;
+export function hourOf(timeMs: number): number {
+  return Math.floor(timeMs / HOUR_MS);
+}
+
+export function segmentKey({ clusterId, from, to, clockOffsetMs }: Segment): string {
+  return `log/${clusterId}/${hourOf(from.timeMs)}/${formatPoint(from)}_${formatPoint(to)}_${clockOffsetMs}`;
+}
+
+export function snapshotKey({ clusterId, point, id, positionOffset, partCount, clockOffsetMs }: Snapshot): string {
+  return `snapshots/${clusterId}/${formatPoint(point)}_${id}_${positionOffset}_${partCount}_${clockOffsetMs}`;
+}
+
+export function partsPrefix({ clusterId, point, id }: Snapshot): string {
+  return `pages/${clusterId}/${formatPoint(point)}_${id}/`;
+}
+
+export function partKey(snapshot: Snapshot, part: number): string {
+  return `${partsPrefix(snapshot)}${part}`;
+}
+
+export function partKeys(snapshot: Snapshot): readonly string[] {
+  return Array.from({ length: snapshot.partCount }, (_, part) => partKey(snapshot, part));
 }
 
 export function parseSegmentKey(key: string): Segment | null {
-  const [, generation, afterIndex, point = ''] = SEGMENT_KEY.exec(key) ?? [];
-  return generation === undefined ? null : { generation, afterIndex: Number(afterIndex), point: parsePoint(point) };
+  const [, clusterId, from = '', to = '', offset] = SEGMENT_KEY.exec(key) ?? [];
+  return clusterId === undefined
+    ? null
+    : { clusterId, from: parsePoint(from), to: parsePoint(to), clockOffsetMs: Number(offset) };
 }
 
 export function parseSnapshotKey(key: string): Snapshot | null {
-  const [, generation, point = '', id = '', ...numbers] = SNAPSHOT_KEY.exec(key) ?? [];
-  const [offset = 0, partCount = 0, sizeBytes = 0] = numbers.map(Number);
-  return generation === undefined ? null : { generation, point: parsePoint(point), id, offset, partCount, sizeBytes };
+  const [, clusterId, point = '', id = '', ...numbers] = SNAPSHOT_KEY.exec(key) ?? [];
+  const [positionOffset = 0, partCount = 0, clockOffsetMs = 0] = numbers.map(Number);
+  return clusterId === undefined
+    ? null
+    : { clusterId, point: parsePoint(point), id, positionOffset, partCount, clockOffsetMs };
 }
 
-/** Returns the point in the name of any object, or null if the backup did not write that object. */
-export function pointInKey(key: string): Point | null {
-  const point = ANY_KEY.exec(key)?.[3];
-  return point === undefined ? null : parsePoint(point);
+/** Returns the last log index that any object covers, or null if the backup did not write that object. */
+export function lastIndexInKey(key: string): LogIndex | null {
+  const point = ANY_KEY.exec(key)?.[2];
+  return point === undefined ? null : parsePoint(point).index;
 }
 
-/** Orders points as Raft orders logs (§5.4.1). */
-export function comparePoints(left: LogId, right: LogId): number {
-  return left.term - right.term || left.index - right.index;
-}
-
-function formatPoint({ index, term, timeMs }: Point): string {
-  return `${index}-${term}-${timeMs}`;
+function formatPoint({ index, timeMs, checksum }: Point): string {
+  return `${index}-${timeMs}-${checksum}`;
 }
 
 function parsePoint(text: string): Point {
-  const [index = 0, term = 0, timeMs = 0] = text.split('-').map(Number);
-  return { index, term, timeMs };
+  const [index, timeMs, checksum = ''] = text.split('-');
+  return { index: Number(index), timeMs: Number(timeMs), checksum };
 }
 
 export function putObject(store: BackupStore, key: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -119,16 +150,16 @@ export function putObject(store: BackupStore, key: string, body: Uint8Array, sig
   return store.put(key, bytes, signal);
 }
 
-/** @throws CorruptionError if the object is missing or corrupt */
-export async function getObject(store: BackupStore, key: string, signal: AbortSignal): Promise<Buffer> {
+/** @throws DamagedObjectError; CorruptionError for an unknown format version */
+export async function getObject(store: BackupStore, key: string, signal: AbortSignal | undefined): Promise<Buffer> {
   const found = await store.get(key, signal);
   if (found === null) {
-    throw new CorruptionError(`the backup is incomplete: ${key} is missing`);
+    throw new DamagedObjectError(key, `the backup is incomplete: ${key} is missing`);
   }
   const bytes = Buffer.from(found.buffer, found.byteOffset, found.byteLength);
   const end = bytes.byteLength - CHECKSUM_BYTES;
   if (end < 1 || bytes.readUInt32BE(end) !== checksumOf(key, bytes)) {
-    throw new CorruptionError(`the backup is corrupt: ${key} does not match its checksum`);
+    throw new DamagedObjectError(key, `the backup is corrupt: ${key} does not match its checksum`);
   }
   if (bytes[0] !== FORMAT_VERSION) {
     throw new CorruptionError(`${key} has the format version ${bytes[0]}, which this release cannot read`);

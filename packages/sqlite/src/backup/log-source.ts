@@ -1,11 +1,12 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
-import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
+import { ConsensusError, type ConsensusNode, type LogIndex } from 'zlayer-consensus';
 import { handleOf, type NodeHandle } from 'zlayer-consensus/extension';
+import { decodeBatchEntry } from '../replica/batch-entry.ts';
 import { decodeEnvelope } from '../replica/envelope.ts';
 import { nowMs } from '../system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';
 
-/** A segment ends with the read that takes it beyond this size. */
+/** A segment ends with the entry that takes it beyond this size. */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 
 /** The current term, and whether this node leads in it. */
@@ -23,14 +24,51 @@ export interface BackupStatus {
 }
 
 export type LogRead =
-  | { readonly type: 'segment'; readonly point: Point; readonly body: Uint8Array; readonly hasMore: boolean }
-  /** `unavailable`: the log does not contain the point, or has been compacted beyond it. */
-  | { readonly type: 'unchanged' | 'unavailable' };
+  | { readonly type: 'segment'; readonly to: Point; readonly body: Uint8Array }
+  /** `unavailable`: the log has been compacted. `diverged`: the first point is not part of this node's history. */
+  | { readonly type: 'unavailable' | 'diverged' };
 
 /** `LogSource`, as the application thread sees it. */
 export interface RemoteLogSource {
   report(status: BackupStatus): Promise<Leadership | null>;
-  read(after: Point): Promise<LogRead>;
+  read(from: Point, until: Point): Promise<LogRead>;
+  clockOffsetMs(): Promise<number | null>;
+  /** Resolves once this node has applied everything that was committed before the call. */
+  waitUntilFresh(): Promise<void>;
+}
+
+/** Reads some applied entries, beginning at an index. Those without a batch may be left out. */
+export type ReadBatches = (
+  index: LogIndex,
+) => Promise<{ readonly batches: readonly LoggedBatch[]; readonly nextIndex: LogIndex }>;
+
+/**
+ * Returns the batches that lead from one point to `until`, or as far towards it as one segment holds. It follows their
+ * checksums, and so leaves out the batches that the nodes rejected.
+ */
+export async function readSegment(read: ReadBatches, from: Point, until: Point): Promise<LogRead> {
+  const kept: LoggedBatch[] = [];
+  let [{ checksum }, bytes] = [from, 0];
+  for (let index = from.index + 1; index <= until.index; ) {
+    const { batches, nextIndex } = await read(index);
+    for (const logged of batches) {
+      const { before, after } = decodeBatchEntry(logged.batch);
+      if (logged.index <= until.index && before.checksum === checksum) {
+        kept.push(logged);
+        checksum = after.checksum;
+        bytes += logged.batch.byteLength;
+        if (bytes >= SEGMENT_BYTES && logged.index < until.index) {
+          return {
+            type: 'segment',
+            to: { index: logged.index, timeMs: logged.timeMs, checksum },
+            body: encodeBatches(kept),
+          };
+        }
+      }
+    }
+    index = nextIndex;
+  }
+  return checksum === until.checksum ? { type: 'segment', to: until, body: encodeBatches(kept) } : { type: 'diverged' };
 }
 
 export class LogSource {
@@ -68,43 +106,30 @@ export class LogSource {
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
   }
 
-  /** Reads the applied batches that follow a point. */
-  async read(after: Point): Promise<LogRead> {
-    const { appliedLogId } = this.#node;
-    if (!this.#node.hasEntry(after)) {
-      return { type: 'unavailable' };
-    }
+  /** See `Segment.clockOffsetMs`. Null unless this node is the leader. */
+  clockOffsetMs(): number | null {
+    return this.#node.logTimeBehindMs();
+  }
+
+  /** See `readSegment`. */
+  async read(from: Point, until: Point): Promise<LogRead> {
+    const node = this.#node;
+    const readBatches: ReadBatches = async (index) => {
+      const { requests, nextIndex } = await node.readLog(index, { timeoutMs: node.env.config.storageTimeoutMs });
+      const batches = requests.flatMap(({ logId, timeMs, request }) => {
+        // Safe: the state machine validates every request.
+        const { batch } = decodeEnvelope(request as Uint8Array);
+        return batch.byteLength > 0 ? [{ index: logId.index, timeMs, batch }] : [];
+      });
+      return { batches, nextIndex };
+    };
     try {
-      return after.index < appliedLogId.index ? await this.#readSegment(after) : { type: 'unchanged' };
+      return await readSegment(readBatches, from, until);
     } catch (error) {
       if (ConsensusError.is(error) && error.code === 'COMPACTED') {
         return { type: 'unavailable' };
       }
       throw error;
     }
-  }
-
-  async #readSegment(after: Point): Promise<LogRead> {
-    const node = this.#node;
-    const batches: LoggedBatch[] = [];
-    let [point, bytes] = [after, 0];
-    for (let index = after.index + 1; bytes < SEGMENT_BYTES; ) {
-      const { requests, nextIndex } = await node.readLog(index, { timeoutMs: node.env.config.storageTimeoutMs });
-      for (const { logId, timeMs, request } of requests) {
-        // Safe: the state machine validates every request.
-        const { batch } = decodeEnvelope(request as Uint8Array);
-        if (batch.byteLength > 0) {
-          batches.push({ index: logId.index, timeMs, batch });
-        }
-        point = { ...logId, timeMs };
-        bytes += batch.byteLength;
-      }
-      if (nextIndex > node.appliedLogId.index) {
-        point = { ...node.appliedLogId, timeMs: point.timeMs };
-        return { type: 'segment', point, body: encodeBatches(batches), hasMore: false };
-      }
-      index = nextIndex;
-    }
-    return { type: 'segment', point, body: encodeBatches(batches), hasMore: true };
   }
 }

@@ -1,4 +1,4 @@
-/** Builds a database file from a continuous backup. It applies the segments to a snapshot exactly as a node would. */
+/** Builds a database file from a continuous backup. It applies the segments to a snapshot as a node would, and verifies each state. */
 import { existsSync, linkSync, rmSync } from 'node:fs';
 import { promisify, types } from 'node:util';
 import { gunzip } from 'node:zlib';
@@ -14,12 +14,20 @@ import {
 } from 'zlayer-consensus/toolkit';
 import { syncDirectoryOf, writeCopy } from '../file/database-file.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
-import { positionOf } from '../import/position-offset.ts';
 import { Replica } from '../replica/replica.ts';
 import { randomId } from '../system/random-id.ts';
-import { type Generation, laterOf, readGenerations } from './catalog.ts';
-import { comparePoints, decodeBatches, getObject, type Point, partKey, segmentKey, snapshotKey } from './format.ts';
-import { measure, planRecovery, type RecoveryPlan, type Target } from './recovery-plan.ts';
+import { readObjects } from './catalog.ts';
+import { Chain, type Objects } from './chain.ts';
+import {
+  DamagedObjectError,
+  decodeBatches,
+  getObject,
+  type Point,
+  partKeys,
+  segmentKey,
+  snapshotKey,
+} from './format.ts';
+import { END, type Moment, momentIn, planRecovery, type RecoveryPlan, type Target } from './recovery-plan.ts';
 import { type BackupStore, resolveStore } from './store.ts';
 
 /** Options of `recoverDatabase`. Without `time` and `position`, it restores the end of the backup. */
@@ -32,7 +40,7 @@ export interface RecoverOptions {
   readonly time?: Date | undefined;
   /** Restores the state that a node had at this `Database.position`. */
   readonly position?: number | undefined;
-  /** Needed only if several clusters have written to the store, and the time or position does not select one. */
+  /** The cluster to restore. Required if several have written to the store. */
   readonly clusterId?: string | undefined;
   /** Called after each object of the store. */
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
@@ -67,7 +75,7 @@ export interface RecoveryReport extends BackupPoint {
 
 /** A period of which every moment was backed up. */
 export interface BackupRange {
-  /** The cluster that wrote it. A cluster that was started from a backup has a new ID. */
+  /** The cluster that wrote it. A cluster that was started from a backup, or whose disks were reverted, has a new ID. */
   readonly clusterId: string;
   /** The oldest state that can be restored. */
   readonly from: BackupPoint;
@@ -77,7 +85,6 @@ export interface BackupRange {
 
 interface Recovery extends RecoveryPlan, Pick<RecoverOptions, 'onProgress'> {
   readonly store: BackupStore;
-  readonly target: Target;
   readonly signal: AbortSignal;
 }
 
@@ -97,29 +104,21 @@ const WAL_FRAMES_MAX = 4000;
 const decompress = promisify(gunzip);
 
 /**
- * Lists the periods that a continuous backup covers, oldest first. It reads only the names of objects.
+ * Lists the periods that can be restored from a continuous backup, oldest first. It reads only the names of objects, so
+ * it shows the gap of a missing object, but that of a corrupt one only after the leader has found it.
  * @param store the `store` of the option `backup`
  * @throws the errors of the store
  */
 export async function listBackups(store: string | BackupStore): Promise<BackupRange[]> {
-  const generations = await readGenerations({ store: resolveStore(store) });
-  const periods: Generation[] = [];
-  for (const next of generations.toSorted((left, right) => comparePoints(left.oldest.point, right.oldest.point))) {
-    const at = periods.findLastIndex(({ clusterId }) => clusterId === next.clusterId);
-    const last = periods[at];
-    if (last !== undefined && comparePoints(last.end, next.oldest.point) >= 0) {
-      // Overlapping generations form one period.
-      periods[at] = { ...last, end: laterOf(last.end, next.end) };
-    } else {
-      periods.push(next);
-    }
-  }
-  return periods
-    .map(({ clusterId, oldest: { point, offset }, end }) => ({
-      clusterId,
-      from: describePoint(point, offset),
-      to: describePoint(end, offset),
-    }))
+  const clusters = await readObjects({ store: resolveStore(store) });
+  return [...clusters]
+    .flatMap(([clusterId, objects]) =>
+      new Chain(objects).periods.map(({ first, last }) => ({
+        clusterId,
+        from: toBackupPoint(momentIn(objects, first, first.from)),
+        to: toBackupPoint(momentIn(objects, last, last.to)),
+      })),
+    )
     .sort((left, right) => left.from.time.getTime() - right.from.time.getTime());
 }
 
@@ -131,9 +130,9 @@ export async function listBackups(store: string | BackupStore): Promise<BackupRa
  * await recoverDatabase({ store: '/mnt/backups/shop', to: 'shop.db', time: new Date('2026-03-01T09:30:00Z') });
  * ```
  * @param options the store, the file to create, and the time or position
- * @returns the time and position that were restored
+ * @returns the cluster, time and position that were restored
  * @throws RangeError if the backup does not cover the time or position, or `clusterId` is needed
- * @throws CorruptionError (`CORRUPTION`) if an object that is needed is missing or corrupt
+ * @throws CorruptionError (`CORRUPTION`) if an object that is needed is missing or corrupt; the message names the gap
  * @throws TypeError for an invalid option, or if the file exists; the errors of the store
  */
 export async function recoverDatabase(options: RecoverOptions): Promise<RecoveryReport> {
@@ -145,26 +144,60 @@ export async function recoverDatabase(options: RecoverOptions): Promise<Recovery
   if (existing !== undefined) {
     throw new TypeError(`${existing} already exists: remove it, or choose another path`);
   }
-  const ending = new AbortController();
-  const signal = AbortSignal.any([ending.signal, ...(options.signal ? [options.signal] : [])]);
+  const [id, objects] = onlyCluster(await readObjects({ store, clusterId, signal: options.signal }));
+  const unusable = new Set(objects.unusable);
+  const problems: string[] = [];
+  // Another route, such as that from an older snapshot, may avoid a damaged object.
+  for (let plan = planRecovery(objects, target); ; ) {
+    const ending = new AbortController();
+    const signal = AbortSignal.any([ending.signal, ...(options.signal ? [options.signal] : [])]);
+    try {
+      const reached = await writeFile(to, { ...plan, store, signal, onProgress });
+      return { ...toBackupPoint(reached), clusterId: id, isLatest: plan.isLatest };
+    } catch (error) {
+      if (!(error instanceof DamagedObjectError)) {
+        throw error;
+      }
+      unusable.add(error.key.startsWith('log/') ? error.key : snapshotKey(plan.snapshot));
+      problems.push(error.message);
+    } finally {
+      ending.abort();
+    }
+    try {
+      plan = planRecovery({ ...objects, unusable }, target);
+    } catch (error) {
+      throw new CorruptionError([...problems, Object(error).message].join('; '), error);
+    }
+  }
+}
+
+/** The newest cluster may be a drill, or may have been started empty by mistake, so none is chosen by default. */
+function onlyCluster(clusters: ReadonlyMap<string, Objects>): readonly [string, Objects] {
+  const [only, other] = clusters;
+  if (only === undefined) {
+    throw new RangeError('no backup was found: check the location of the store, and the cluster ID if you gave one');
+  }
+  if (other !== undefined) {
+    const ids = [...clusters.keys()].join(', ');
+    throw new RangeError(
+      `the store has backups of several clusters; see \`history\`, and choose one by its ID: ${ids}`,
+    );
+  }
+  return only;
+}
+
+/** Resolves with the last entry that was restored. */
+async function writeFile(to: string, recovery: Recovery): Promise<Moment> {
   const copy = `${to}-copy-${randomId(8)}`;
   try {
-    const recovery = {
-      ...(await planRecovery({ store, clusterId, signal }, target)),
-      store,
-      target,
-      signal,
-      onProgress,
-    };
-    await writeCopy(to, readSnapshot(recovery), copy);
-    const reached = await applySegments(copy, recovery);
+    const checksums = await writeCopy(to, readSnapshot(recovery), copy);
+    const file = ReplicaFile.open(copy, { checksums });
+    const reached = await applySegments(file, recovery).finally(() => file.close());
     // Unlike a rename, this fails if the file has been created in the meantime.
     linkSync(copy, to);
     syncDirectoryOf(to);
-    const { generation, snapshot, isLatest } = recovery;
-    return { ...describePoint(reached, snapshot.offset), clusterId: generation.clusterId, isLatest };
+    return recovery.momentOf(reached);
   } finally {
-    ending.abort();
     for (const end of ['', '-wal', '-shm', '-checksums']) {
       rmSync(`${copy}${end}`, { force: true });
     }
@@ -178,54 +211,57 @@ function targetOf({ time, position }: RecoverOptions): Target {
   if (time !== undefined && position !== undefined) {
     throw new TypeError('recoverDatabase takes a time or a position, not both');
   }
-  return position === undefined
-    ? { unit: 'time', value: time?.getTime() ?? Number.POSITIVE_INFINITY }
-    : { unit: 'position', value: position };
+  if (position !== undefined) {
+    return { unit: 'position', value: position };
+  }
+  return time === undefined ? END : { unit: 'time', value: time.getTime() };
 }
 
 async function* readSnapshot(recovery: Recovery): AsyncGenerator<Uint8Array, void> {
-  const { snapshot, generation } = recovery;
-  const keys = Array.from({ length: snapshot.partCount }, (_, part) => partKey(snapshot, part));
-  try {
-    await getObject(recovery.store, snapshotKey(snapshot), recovery.signal);
-    for await (const body of download(recovery, 'snapshot', keys)) {
-      yield await decompress(body);
-    }
-  } catch (error) {
-    if (error instanceof CorruptionError && snapshot !== generation.oldest) {
-      const remedy = `delete ${snapshotKey(snapshot)} to restore from the previous snapshot`;
-      throw new CorruptionError(`${error.message}; ${remedy}`, error);
-    }
-    throw error;
+  for await (const body of download(recovery, 'snapshot', partKeys(recovery.snapshot))) {
+    yield await decompress(body);
   }
 }
 
 /** Resolves with the last entry that was applied. */
-async function applySegments(path: string, recovery: Recovery): Promise<Omit<Point, 'term'>> {
-  const { target, generation, snapshot, segments } = recovery;
-  const isWanted = (entry: Omit<Point, 'term'>): boolean => measure(target, generation, entry) <= target.value;
-  const file = ReplicaFile.open(path);
-  try {
-    const replica = Replica.open(file);
-    let reached: Omit<Point, 'term'> = snapshot.point;
-    for await (const body of download(recovery, 'log', segments.map(segmentKey))) {
-      for (const { batch, ...entry } of decodeBatches(body)) {
-        if (entry.index > reached.index && isWanted(entry)) {
-          replica.apply(batch, null, true);
-          reached = entry;
-        }
-        if (file.walFrames >= WAL_FRAMES_MAX) {
-          file.checkpoint();
-        }
+async function applySegments(file: ReplicaFile, recovery: Recovery): Promise<Omit<Point, 'checksum'>> {
+  const { snapshot, segments, limit, momentOf } = recovery;
+  const replica = Replica.open(file);
+  const verify = (key: string, { checksum }: Point): void => {
+    if (replica.state.checksum !== checksum) {
+      throw new DamagedObjectError(
+        key,
+        `the backup is corrupt: ${key} results in the checksum ${replica.state.checksum}`,
+      );
+    }
+  };
+  verify(snapshotKey(snapshot), snapshot.point);
+  let reached: Omit<Point, 'checksum'> = snapshot.point;
+  const remaining = segments.values();
+  for await (const body of download(recovery, 'log', segments.map(segmentKey))) {
+    const { value: segment } = remaining.next();
+    const isWanted = (entry: Omit<Point, 'checksum'>): boolean =>
+      segment !== segments.at(-1) || momentOf(entry)[limit.unit] <= limit.value;
+    for (const { batch, ...entry } of [...decodeBatches(body)].filter(isWanted)) {
+      if (replica.apply(batch, null, true) === 'rejected') {
+        throw new CorruptionError(
+          `the backup is corrupt: the batch at index ${entry.index} does not follow the previous one`,
+        );
+      }
+      reached = entry;
+      if (file.walFrames >= WAL_FRAMES_MAX) {
+        file.checkpoint();
       }
     }
-    replica.flush();
-    // `close` would checkpoint too, but would not report a full disk.
-    file.checkpoint();
-    return reached;
-  } finally {
-    file.close();
+    if (segment !== undefined && isWanted(segment.to)) {
+      verify(segmentKey(segment), segment.to);
+      reached = segment.to;
+    }
   }
+  replica.flush();
+  // `close` would checkpoint too, but would not report a full disk.
+  file.checkpoint();
+  return reached;
 }
 
 /** Yields the bodies of objects in order, while the following ones are being downloaded. */
@@ -249,6 +285,6 @@ async function* download(
   }
 }
 
-function describePoint({ index, timeMs }: Omit<Point, 'term'>, offset: number): BackupPoint {
-  return { time: new Date(timeMs), position: positionOf(index, offset) };
+function toBackupPoint({ time, position }: Moment): BackupPoint {
+  return { time: new Date(time), position };
 }

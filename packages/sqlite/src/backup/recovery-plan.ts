@@ -1,8 +1,8 @@
 /** Chooses the snapshot and the segments from which a time or a position is restored. */
 import { CorruptionError } from 'zlayer-consensus';
 import { positionOf } from '../import/position-offset.ts';
-import { type Generation, listSegments, readGenerations, type Scope } from './catalog.ts';
-import { comparePoints, type Point, type Segment, type Snapshot } from './format.ts';
+import { Chain, type Objects, type Span, segmentsOf } from './chain.ts';
+import type { Point, Segment, Snapshot } from './format.ts';
 
 /** The last moment to restore. `Infinity` selects the end of the backup. */
 export interface Target {
@@ -10,89 +10,92 @@ export interface Target {
   readonly value: number;
 }
 
+/** A log entry, with its time by the wall clock. */
+export interface Moment {
+  readonly position: number;
+  readonly time: number;
+}
+
 export interface RecoveryPlan {
-  readonly generation: Generation;
   readonly snapshot: Snapshot;
-  /** In log order. They may overlap, and the last one may extend beyond the target. */
+  /** In log order. Each begins where the previous one ends. */
   readonly segments: readonly Segment[];
+  /** The last moment to restore from the last segment. The earlier ones are applied whole. */
+  readonly limit: Target;
+  /** Places an entry of the last object. */
+  readonly momentOf: (entry: Omit<Point, 'checksum'>) => Moment;
   /** True if the backup has nothing after the target. */
   readonly isLatest: boolean;
 }
 
-/** Returns an entry's time or position, whichever the target is. */
-export function measure({ unit }: Target, { oldest }: Generation, point: Omit<Point, 'term'>): number {
-  return unit === 'time' ? point.timeMs : positionOf(point.index, oldest.offset);
+export const END: Target = { unit: 'time', value: Number.POSITIVE_INFINITY };
+
+/** Returns the position and the corrected time of an entry in `span`. */
+export function momentIn({ snapshots }: Objects, span: Span, { index, timeMs }: Omit<Point, 'checksum'>): Moment {
+  return { position: positionOf(index, snapshots[0]?.positionOffset ?? 0), time: timeMs + span.clockOffsetMs };
 }
 
 /**
- * @throws RangeError if the store does not cover the target, or several clusters do
- * @throws CorruptionError if segments are missing
+ * @throws RangeError if the backup never covered the target
+ * @throws CorruptionError if objects that it needs are missing
  */
-export async function planRecovery(scope: Scope, target: Target): Promise<RecoveryPlan> {
-  const { generation, isLatest } = chooseGeneration(await readGenerations(scope), target);
-  const valueAt = (point: Point): number => measure(target, generation, point);
-  const snapshot = generation.snapshots.findLast(({ point }) => valueAt(point) <= target.value) ?? generation.oldest;
-  const found: Segment[] = [];
-  for await (const segment of listSegments(scope, generation.name)) {
-    if (segment.point.index <= snapshot.point.index) {
-      break;
-    }
-    found.push(segment);
+export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
+  const chain = new Chain(objects);
+  const valueAt = (span: Span, point: Point): number => momentIn(objects, span, point)[target.unit];
+  const [startOf, endOf] = [(span: Span) => valueAt(span, span.from), (span: Span) => valueAt(span, span.to)];
+  const [first, last] = [chain.periods[0]?.first, chain.spans.at(-1)];
+  if (first === undefined || last === undefined) {
+    throw new CorruptionError('the backup is incomplete: it has no complete snapshot');
   }
-  const segments: Segment[] = [];
-  let reached = snapshot.point;
-  // Later entries can have the same time, but not the same position.
-  const isReached = (): boolean => valueAt(reached) >= target.value + (target.unit === 'time' ? 1 : 0);
-  for (const segment of found.sort((left, right) => left.afterIndex - right.afterIndex)) {
-    if (!isReached() && segment.afterIndex <= reached.index && segment.point.index > reached.index) {
-      segments.push(segment);
-      reached = segment.point;
-    }
+  const format = (value: number): string =>
+    target.unit === 'time' ? new Date(value).toISOString() : `position ${value}`;
+  if (target.unit === 'position' && target.value > endOf(last)) {
+    throw new RangeError(`${format(target.value)} is after the end of the backup, ${format(endOf(last))}`);
   }
-  if (!isReached() && reached.index < generation.end.index) {
-    const position = positionOf(reached.index, snapshot.offset);
-    throw new CorruptionError(
-      `the backup is incomplete: log/${generation.name} lacks the entries after ${formatTime(reached.timeMs)}; ` +
-        `it can be restored up to position ${position}`,
-    );
+  const planFor = (span: Span | undefined, limit: Target): RecoveryPlan | undefined =>
+    span?.route
+      ? {
+          snapshot: span.route.snapshot,
+          segments: segmentsOf(span.route),
+          limit,
+          momentOf: (entry) => momentIn(objects, span, entry),
+          isLatest: span === last && limit === END,
+        }
+      : undefined;
+  const restorable = chain.spans.filter(({ route }) => route !== null);
+  if (target.value >= endOf(last)) {
+    return planFor(last, END) ?? throwGap(objects, chain, last);
   }
-  return { generation, snapshot, segments, isLatest };
+  // After a clock was set back, a time occurs twice. The later one is that of the corrected clock.
+  const contains = (span: Span): boolean => startOf(span) <= target.value && target.value <= endOf(span);
+  const containing = chain.spans.findLast(contains);
+  if (containing === undefined && !restorable.some((span) => startOf(span) <= target.value)) {
+    throw new RangeError(`${format(target.value)} is before the oldest backup, which is at ${format(startOf(first))}`);
+  }
+  if (containing !== undefined) {
+    const span = restorable.findLast((each) => contains(each) && each.to.index >= containing.from.index);
+    return planFor(span, target) ?? throwGap(objects, chain, containing);
+  }
+  // Nothing is missing if the clock was set forward between two spans.
+  const next = chain.spans
+    .filter((span) => startOf(span) > target.value)
+    .reduce((best, span) => (startOf(span) < startOf(best) ? span : best));
+  const previous = restorable.findLast((span) => span.to.index === next.from.index && endOf(span) <= target.value);
+  return planFor(previous, END) ?? throwGap(objects, chain, next);
 }
 
-function chooseGeneration(all: readonly Generation[], target: Target): Pick<RecoveryPlan, 'generation' | 'isLatest'> {
-  const startOf = (generation: Generation): number => measure(target, generation, generation.oldest.point);
-  const endOf = (generation: Generation): number => measure(target, generation, generation.end);
-  const format = (value: number): string => (target.unit === 'time' ? formatTime(value) : `position ${value}`);
-  const begun = all.filter((generation) => startOf(generation) <= target.value);
-  const covering = begun.filter((generation) => endOf(generation) >= target.value);
-  const candidates = covering.length > 0 ? covering : begun;
-  const generation = candidates.at(-1);
-  if (generation === undefined) {
-    throw new RangeError(
-      all.length === 0
-        ? 'no backup was found: check the location of the store, and the cluster ID if you gave one'
-        : `${format(target.value)} is before the oldest backup, which is at ${format(Math.min(...all.map(startOf)))}`,
-    );
-  }
-  // The newest cluster may be one that was started empty by mistake, so it is not chosen by default.
-  const clusterIds = new Set(candidates.map(({ clusterId }) => clusterId));
-  if (clusterIds.size > 1) {
-    const ranges = candidates.map((each) => `${each.clusterId} (${format(startOf(each))} to ${format(endOf(each))})`);
-    throw new RangeError(`the store has backups of several clusters; choose one by its ID: ${ranges.join(', ')}`);
-  }
-  const later = all.slice(all.indexOf(generation) + 1).filter(({ clusterId }) => clusterId === generation.clusterId);
-  const [next] = later.sort((left, right) => comparePoints(left.oldest.point, right.oldest.point));
-  // Times cannot show a gap: a segment ends at the time of its last transaction, and a snapshot may have a later one.
-  if (covering.length === 0 && next !== undefined && comparePoints(generation.end, next.oldest.point) < 0) {
-    const gap = `between ${format(endOf(generation))} and ${format(startOf(next))}`;
-    throw new RangeError(`the backup has a gap ${gap}, which contains ${format(target.value)}: choose one of its ends`);
-  }
-  if (covering.length === 0 && target.unit === 'position') {
-    throw new RangeError(`${format(target.value)} is after the end of the backup, ${format(endOf(generation))}`);
-  }
-  return { generation, isLatest: next === undefined && target.value >= endOf(generation) };
-}
-
-function formatTime(timeMs: number): string {
-  return new Date(timeMs).toISOString();
+/** Names the gap that precedes or contains `span`. */
+function throwGap(objects: Objects, { periods }: Chain, span: Span): never {
+  const describe = (within: Span, point: Point): string => {
+    const { time, position } = momentIn(objects, within, point);
+    return `${new Date(time).toISOString()} (position ${position})`;
+  };
+  const before = periods.findLast(({ last }) => last.to.index < span.to.index)?.last;
+  const after = periods.find(({ first }) => first.from.index > (before?.to.index ?? -1))?.first;
+  const from = before === undefined ? 'its beginning' : describe(before, before.to);
+  const to = after === undefined ? `its end, at or after ${describe(span, span.to)}` : describe(after, after.from);
+  const gap = `has a gap from ${from} to ${to}; \`history\` shows what can be restored`;
+  throw span.route === null
+    ? new CorruptionError(`the backup is incomplete: it ${gap}`)
+    : new RangeError(`the backup ${gap}`);
 }

@@ -14,7 +14,7 @@ export interface BackupStore {
   put(key: string, bytes: Uint8Array, signal?: AbortSignal): Promise<void>;
   /** Resolves with an object, or with null if it does not exist. */
   get(key: string, signal?: AbortSignal): Promise<Uint8Array | null>;
-  /** Yields the keys that begin with `prefix`, which ends with `/`, in ascending order. The caller may stop early. */
+  /** Yields the keys that begin with `prefix`, which ends with `/`, in any order. */
   list(prefix: string, signal?: AbortSignal): AsyncIterable<string>;
   /** Deletes up to 1000 objects. Those that do not exist are ignored. */
   delete(keys: readonly string[], signal?: AbortSignal): Promise<void>;
@@ -65,7 +65,7 @@ class DirectoryStore implements BackupStore {
 
   async *list(prefix: string): AsyncIterable<string> {
     const entries = await readdir(join(this.#root, prefix), { withFileTypes: true }).catch(ifMissing<Dirent[]>([]));
-    for (const key of entries.map((entry) => prefix + entry.name + (entry.isDirectory() ? '/' : '')).sort()) {
+    for (const key of entries.map((entry) => prefix + entry.name + (entry.isDirectory() ? '/' : ''))) {
       yield* key.endsWith('/') ? this.list(key) : [key];
     }
   }

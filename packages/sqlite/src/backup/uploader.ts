@@ -1,258 +1,406 @@
 /**
- * Writes the backup during one term. The leader continues the newest generation in the store if its log has the entries
- * that follow it. Otherwise it begins a new one, and the followers store those entries if they still have them. Nothing
- * is queued: after a failure, the entries are read from the log again.
+ * Writes the backup, one step at a time. The leader continues the chain in the store if its log has the entries that
+ * follow it. Otherwise it begins a new period with a snapshot, and the followers store those entries if they still have
+ * them. Nothing is queued: after a failure, the entries are read from the log again.
  */
 import { promisify } from 'node:util';
 import { constants, gzip } from 'node:zlib';
 import { type Logger, StorageError } from 'zlayer-consensus';
-import { readOffset } from '../import/position-offset.ts';
-import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { nowMs, pause } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
-import { deleteBefore, type Generation, readGenerations } from './catalog.ts';
-import { type Point, partKey, putObject, segmentKey, snapshotKey } from './format.ts';
+import { type ClusterScope, deleteExpired, readRecentChain, readSnapshots } from './catalog.ts';
+import type { Chain } from './chain.ts';
+import {
+  forkId,
+  forkNumberOf,
+  type Point,
+  partKey,
+  putObject,
+  type Snapshot,
+  segmentKey,
+  snapshotKey,
+} from './format.ts';
 import type { BackupStatus, Leadership, RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
+import { ReadBack } from './read-back.ts';
 
+export const CHECK_INTERVAL_MS = 60_000;
 const PART_BYTES = 4 * 1024 * 1024;
-/** The pause between attempts to store a snapshot, or to fill a gap, doubles up to this. */
-const RETRY_MAX_MS = 60_000;
+/** A snapshot keeps the old contents of every page that changes, so it cannot wait for the store forever. */
+const PART_ATTEMPTS = 8;
 
 const compress = promisify(gzip);
 
+/** The database of this node. Both methods throw unless its file is valid. */
+export interface BackupSource {
+  point(): Point;
+  snapshot(): Promise<SourceSnapshot>;
+}
+
+export interface SourceSnapshot extends Pick<Snapshot, 'point' | 'positionOffset'> {
+  /** See copy-format.ts. */
+  chunks(): AsyncIterable<Uint8Array>;
+  close(): Promise<void>;
+}
+
 export interface UploaderDeps {
   readonly config: BackupConfig;
-  readonly log: RemoteLogSource;
-  readonly state: SqliteStateMachine;
+  readonly log: Omit<RemoteLogSource, 'report'>;
+  readonly source: BackupSource;
   readonly logger: Logger;
+  readonly clock: {
+    nowMs(): number;
+    pause(durationMs: number, signal: AbortSignal): Promise<void>;
+  };
 }
 
-/** The generation that is being written. */
+/** The chain that is being written. */
 interface Cursor {
-  readonly generation: string;
-  /** Where the next segment begins. Null until the first snapshot has been opened. */
+  readonly clusterId: string;
+  /** Where the next segment begins. Null until the first snapshot of a period has been opened. */
   point: Point | null;
-  /** The log time of the newest complete snapshot; null if there is none. */
-  snapshotTimeMs: number | null;
+  /** The newest complete snapshot that the chain passes. Without one, its segments cannot be restored. */
+  snapshot: Point | null;
+  clockOffsetMs: number;
 }
 
+/** `gap` lasts from a break in the chain until a new snapshot is complete. */
+type Task = 'log' | 'check' | 'snapshot' | 'expire' | 'gap';
+
+/** Serves one term, in one role. */
 export class Uploader {
   readonly #deps: UploaderDeps;
   readonly leadership: Leadership;
   readonly #stopping = new AbortController();
-  readonly #finishing = new AbortController();
-  /** Resolves after `stop` or `finish`, once no call to the store is in progress. Never rejects. */
-  readonly ended: Promise<void>;
+  readonly #readBack = new ReadBack();
   #cursor: Cursor | null = null;
-  /** Null unless a snapshot is being written, or is waiting to be retried. */
-  #snapshotting: Promise<void> | null = null;
-  #completeAtMs = nowMs();
-  readonly #problems = new Map<'log' | 'snapshot', string>();
+  /** Null unless a snapshot is being written, or expired objects are being deleted. Never rejects. */
+  #background: Promise<void> | null = null;
+  #completeAtMs: number;
+  /** On a follower, the index that the store must reach before it can tell whether the leader has left a gap. */
+  #fillIndex: number | null = null;
+  readonly #problems = new Map<Task, string>();
+  readonly #schedule = new Map<Task, { readonly dueMs: number; readonly pauseMs: number }>();
 
-  /** Begins once `previous` has resolved, so that calls to a store that hangs do not accumulate. */
-  constructor(deps: UploaderDeps, leadership: Leadership, previous: Promise<void>) {
+  constructor(deps: UploaderDeps, leadership: Leadership) {
     this.#deps = deps;
     this.leadership = leadership;
-    this.ended = previous.then(() => (leadership.isLeader ? this.#lead() : this.#follow()));
+    this.#completeAtMs = deps.clock.nowMs();
   }
 
   get status(): BackupStatus {
     const [problem = null] = this.#problems.values();
-    return { lagMs: nowMs() - this.#completeAtMs, problem };
+    return { lagMs: this.#deps.clock.nowMs() - this.#completeAtMs, problem };
   }
 
-  /** Makes one more attempt to store what has been applied, and then ends. */
-  finish(): void {
-    this.#finishing.abort();
+  /** The ID under which the backup is being written; null until the store has been read. */
+  get clusterId(): string | null {
+    return this.#cursor?.clusterId ?? null;
   }
 
-  stop(): void {
-    this.#stopping.abort();
-    this.#finishing.abort();
+  /** Resolves once no snapshot is being written. */
+  async whenIdle(): Promise<void> {
+    await this.#background;
   }
 
-  async #lead(): Promise<void> {
-    for (let isLast = false; !isLast && !this.#stopping.signal.aborted; ) {
-      const startMs = nowMs();
-      isLast = this.#finishing.signal.aborted;
-      await this.#attempt('log', () => this.#storeLog());
-      await this.#pause(startMs + this.#deps.config.intervalMs - nowMs());
+  /** Does what is due. Call it once per `intervalMs`, and never concurrently. Failures become part of `status`. */
+  async step(): Promise<void> {
+    if (!this.leadership.isLeader) {
+      return await this.#runIfDue('check', () => this.#fillGap());
     }
-    // Wait for a snapshot only if it is the generation's first, without which its segments cannot be restored.
-    if (this.#cursor?.snapshotTimeMs !== null) {
-      this.stop();
+    if (this.#cursor === null) {
+      await this.#attempt('log', () => this.#check({ readsBack: false }));
+    } else if (this.#cursor.snapshot !== null) {
+      await this.#runIfDue('check', () => this.#check({ readsBack: true }));
     }
-    await this.#snapshotting;
-  }
-
-  async #follow(): Promise<void> {
-    let isDone = false;
-    for (let retryMs = this.#deps.config.intervalMs; !isDone && !this.#finishing.signal.aborted; ) {
-      await this.#pause(retryMs);
-      await this.#attempt('log', async () => {
-        isDone = await this.#fillGaps();
-      });
-      retryMs = Math.min(2 * retryMs, RETRY_MAX_MS);
+    const cursor = this.#cursor;
+    if (cursor !== null) {
+      await this.#attempt('log', () => this.#storeLog(cursor));
+      // After the snapshot has had its turn: a store that refuses to delete must not prevent the next one.
+      if (this.#problems.has('expire') && this.#background === null) {
+        this.#runInBackground(this.#expire(cursor));
+      }
     }
   }
 
   /**
-   * Stores the entries that are missing between generations. A leader lacks them if it has recently copied the database
-   * from another node. Resolves with false if it must be called again.
+   * Makes sure that the store has everything that this node has applied. A follower does so too, because the leader may
+   * have closed before it.
+   * @throws the reason if the store does not
    */
-  async #fillGaps(): Promise<boolean> {
-    const { config, log } = this.#deps;
-    const generations = await this.#readGenerations();
-    // Until the leader has stored something, it may still begin a new generation.
-    let isDone = (generations.at(-1)?.end.term ?? 0) >= this.leadership.term;
-    for (const [at, { name, logEnd }] of generations.entries()) {
-      const untilIndex = generations[at + 1]?.oldest.point.index ?? 0;
-      for (let after = logEnd; after.index < untilIndex; ) {
-        const read = await log.read(after);
-        if (read.type !== 'segment') {
-          isDone &&= read.type === 'unavailable';
-          break;
-        }
-        const key = segmentKey({ generation: name, afterIndex: after.index, point: read.point });
-        await putObject(config.store, key, read.body, this.#stopping.signal);
-        after = read.point;
-      }
-    }
-    return isDone;
-  }
-
-  async #readGenerations(): Promise<readonly Generation[]> {
-    const { signal } = this.#stopping;
-    signal.throwIfAborted();
-    return await readGenerations({ store: this.#deps.config.store, clusterId: this.leadership.clusterId, signal });
-  }
-
-  async #storeLog(): Promise<void> {
-    const { config, log, logger } = this.#deps;
-    this.#cursor ??= await this.#findCursor();
-    const cursor = this.#cursor;
-    for (let hasMore = true; hasMore && cursor.point !== null; ) {
-      const startMs = nowMs();
-      const read = await log.read(cursor.point);
-      if (read.type === 'unavailable') {
-        const time = new Date(cursor.point.timeMs).toISOString();
-        const what = `the log no longer has the entries that follow the backup, which ends at ${time}`;
-        const effect = 'the times from then until the next snapshot cannot be restored';
-        logger.warn({}, `${what}: unless another node has them, ${effect}`);
-        this.#cursor = this.#newCursor();
-        break;
-      }
-      if (read.type === 'segment') {
-        const key = segmentKey({ generation: cursor.generation, afterIndex: cursor.point.index, point: read.point });
-        await putObject(config.store, key, read.body, this.#stopping.signal);
-        cursor.point = read.point;
-      }
-      hasMore = read.type === 'segment' && read.hasMore;
-      if (!hasMore && cursor.snapshotTimeMs !== null) {
-        this.#completeAtMs = startMs;
-      }
-      this.#startSnapshotIfDue(cursor);
-    }
-    this.#startSnapshotIfDue(this.#cursor);
-  }
-
-  async #findCursor(): Promise<Cursor> {
-    const { term } = this.leadership;
-    const last = (await this.#readGenerations()).at(-1);
-    if (last === undefined) {
-      return this.#newCursor();
-    }
-    if (last.end.term > term) {
-      throw new StorageError(`the store has been written by the leader of term ${last.end.term}, and this is ${term}`);
-    }
-    return { generation: last.name, point: last.logEnd, snapshotTimeMs: last.newest.point.timeMs };
-  }
-
-  #newCursor(): Cursor {
-    return { generation: `${this.leadership.clusterId}/${randomId(8)}`, point: null, snapshotTimeMs: null };
-  }
-
-  #isSnapshotDue({ point, snapshotTimeMs }: Cursor): boolean {
-    return snapshotTimeMs === null || (point?.timeMs ?? 0) - snapshotTimeMs >= this.#deps.config.snapshotIntervalMs;
-  }
-
-  /** Runs in the background. Call it only after the store has responded, so that an outage starts no snapshot. */
-  #startSnapshotIfDue(cursor: Cursor): void {
-    if (this.#isSnapshotDue(cursor)) {
-      this.#snapshotting ??= this.#snapshotAndExpire(cursor).finally(() => {
-        this.#snapshotting = null;
-      });
-    }
-  }
-
-  async #snapshotAndExpire(cursor: Cursor): Promise<void> {
-    const { store, intervalMs, retentionMs } = this.#deps.config;
-    let timeMs: number | null = null;
-    const run = async (): Promise<void> => {
-      timeMs ??= await this.#storeSnapshot(cursor);
-      cursor.snapshotTimeMs = timeMs;
-      await deleteBefore({ store, ...this.leadership, signal: this.#stopping.signal }, timeMs - retentionMs);
-    };
-    for (let retryMs = intervalMs; !(await this.#attempt('snapshot', run)); ) {
-      await this.#pause(retryMs);
-      retryMs = Math.min(2 * retryMs, RETRY_MAX_MS);
-      // A store that refuses to delete must not prevent the next snapshot.
-      const isSuperseded = cursor !== this.#cursor || (timeMs !== null && this.#isSnapshotDue(cursor));
-      if (isSuperseded || this.#finishing.signal.aborted) {
+  async finish(): Promise<void> {
+    const { index } = this.#deps.source.point();
+    await this.#waitForFirstSnapshot();
+    await this.#check({ readsBack: false });
+    this.#schedule.delete('snapshot');
+    // The first attempt may find that the log cannot continue the chain. The second one then takes a snapshot.
+    for (let attempt = 1; attempt <= 2 && this.#cursor !== null; attempt += 1) {
+      await this.#storeLog(this.#cursor);
+      await this.#waitForFirstSnapshot();
+      if (this.#cursor.snapshot !== null && (this.#cursor.point?.index ?? -1) >= index) {
         return;
       }
     }
+    throw new StorageError(this.#problems.get('snapshot') ?? 'the store has no snapshot that this node can continue');
   }
 
-  /** Resolves with the snapshot's log time. */
-  async #storeSnapshot(cursor: Cursor): Promise<number> {
-    const { config, state } = this.#deps;
-    const { signal } = this.#stopping;
-    signal.throwIfAborted();
-    if (state.condition !== 'valid') {
-      throw new StorageError(`the database file of this node is ${state.condition}`);
+  stop(): void {
+    this.#stopping.abort();
+  }
+
+  async #waitForFirstSnapshot(): Promise<void> {
+    if (this.#cursor?.snapshot === null) {
+      await this.#background;
     }
-    const offset = readOffset(state.connection);
-    const opened = await state.snapshot();
+  }
+
+  /** Sets the cursor to the last state that the store can restore. */
+  async #check({ readsBack }: { readonly readsBack: boolean }): Promise<void> {
+    const { log, source, logger } = this.#deps;
+    const before = this.#cursor;
+    let clusterId = before?.clusterId ?? (await this.#findClusterId());
+    let chain = await this.#readChain(clusterId, 1);
+    const route = chain.end?.route;
+    const removed = readsBack && route ? await this.#readBack.run(this.#scope(clusterId), route) : [];
+    if (removed.length > 0) {
+      logger.warn({}, `the backup had corrupt objects, which were deleted: ${removed.join(', ')}`);
+      chain = await this.#readChain(clusterId, 1);
+    }
+    while (this.leadership.isLeader && (chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
+      // A later leader may have written these objects. If so, this node now applies their entries.
+      await log.waitUntilFresh();
+      if ((chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
+        clusterId = this.#fork(clusterId);
+        chain = await this.#readChain(clusterId, 1);
+      }
+    }
+    const { end } = chain;
+    if (before?.point && (end?.to.index ?? -1) < before.point.index) {
+      logger.warn({}, 'the store has lost objects of the backup; storing them again, or a new snapshot');
+      this.#problems.set('gap', 'the store has lost objects, and the latest transactions cannot be restored');
+    }
+    const [point, snapshot] = [end?.to ?? null, end?.route?.snapshot.point ?? null];
+    this.#cursor = { clusterId, point, snapshot, clockOffsetMs: end?.clockOffsetMs ?? 0 };
+    if (readsBack) {
+      this.#postpone('check', CHECK_INTERVAL_MS);
+    }
+  }
+
+  /** Returns the ID under which this cluster has last written. */
+  async #findClusterId(): Promise<string> {
+    const { clusterId } = this.leadership;
+    const snapshots = await readSnapshots(this.#scope(clusterId), '');
+    return forkId(clusterId, Math.max(1, ...snapshots.map((each) => forkNumberOf(clusterId, each.clusterId))));
+  }
+
+  /** Returns the ID for a history that does not continue the one in the store. */
+  #fork(previousId: string): string {
+    const { clusterId } = this.leadership;
+    const id = forkId(clusterId, forkNumberOf(clusterId, previousId) + 1);
+    const what = `the backup of cluster ${previousId} has transactions that this cluster lacks`;
+    this.#deps.logger.error({}, `${what}, as after its disks were reverted: keeping it, and continuing as ${id}`);
+    return id;
+  }
+
+  async #storeLog(cursor: Cursor): Promise<void> {
+    const { log, source, clock, logger } = this.#deps;
+    const startMs = clock.nowMs();
+    cursor.clockOffsetMs = (await log.clockOffsetMs()) ?? cursor.clockOffsetMs;
+    // The segments end at a snapshot, so that the next one begins there.
+    let opened = this.#isSnapshotDue(cursor) ? await source.snapshot() : null;
     // An open snapshot keeps the node from replacing its file, so it must not wait for a store that hangs.
+    const close = (): void => void opened?.close();
+    this.#stopping.signal.addEventListener('abort', close);
+    try {
+      const until = opened?.point ?? source.point();
+      const outcome = await this.#storeSegments(cursor, until);
+      if (outcome !== 'stored') {
+        if (outcome === 'unavailable') {
+          const time = new Date((cursor.point?.timeMs ?? 0) + cursor.clockOffsetMs).toISOString();
+          const what = `the log no longer has the entries that follow the backup, which ends at ${time}`;
+          logger.warn(
+            {},
+            `${what}: unless another node has them, the times until the next snapshot cannot be restored`,
+          );
+        }
+        const clusterId =
+          outcome === 'diverged' && this.leadership.isLeader ? this.#fork(cursor.clusterId) : cursor.clusterId;
+        this.#cursor = { ...cursor, clusterId, point: null, snapshot: null };
+        this.#problems.set('gap', 'the latest transactions cannot be restored until a new snapshot is complete');
+        return;
+      }
+      if (opened !== null && (cursor.point?.index ?? 0) <= until.index) {
+        cursor.point = until;
+        this.#runInBackground(this.#snapshotAndExpire(cursor, opened));
+        opened = null;
+      }
+      if (cursor.snapshot !== null) {
+        this.#completeAtMs = startMs;
+        this.#problems.delete('gap');
+      }
+    } finally {
+      this.#stopping.signal.removeEventListener('abort', close);
+      await opened?.close();
+    }
+  }
+
+  /** Advances `cursor` to `until`. */
+  async #storeSegments(cursor: Cursor, until: Point): Promise<'stored' | 'unavailable' | 'diverged'> {
+    const { config, log } = this.#deps;
+    for (let from = cursor.point; from !== null && from.index < until.index; from = cursor.point) {
+      const read = await log.read(from, until);
+      if (read.type !== 'segment') {
+        return read.type;
+      }
+      const key = segmentKey({ clusterId: cursor.clusterId, from, to: read.to, clockOffsetMs: cursor.clockOffsetMs });
+      await putObject(config.store, key, read.body, this.#stopping.signal);
+      cursor.point = read.to;
+    }
+    return cursor.point?.index === until.index && cursor.point.checksum !== until.checksum ? 'diverged' : 'stored';
+  }
+
+  #isSnapshotDue({ snapshot }: Cursor): boolean {
+    if (!this.leadership.isLeader || this.#background !== null || !this.#isDue('snapshot')) {
+      return false;
+    }
+    const { timeMs, checksum } = this.#deps.source.point();
+    return (
+      snapshot === null ||
+      (checksum !== snapshot.checksum && timeMs - snapshot.timeMs >= this.#deps.config.snapshotIntervalMs)
+    );
+  }
+
+  async #snapshotAndExpire(cursor: Cursor, opened: SourceSnapshot): Promise<void> {
+    const { clusterId } = cursor;
+    const isStored = await this.#attempt('snapshot', () => this.#storeSnapshot(cursor, opened));
+    if (!isStored) {
+      return this.#backOff('snapshot');
+    }
+    this.#schedule.delete('snapshot');
+    // A check may have replaced the cursor meanwhile. One without a snapshot does not pass this one.
+    if (this.#cursor?.clusterId === clusterId && (this.#cursor === cursor || this.#cursor.snapshot !== null)) {
+      this.#cursor.snapshot = opened.point;
+    }
+    this.#schedule.delete('expire');
+    await this.#expire(cursor);
+  }
+
+  #expire({ clusterId }: Cursor): Promise<void> {
+    return this.#runIfDue('expire', () => deleteExpired(this.#scope(clusterId), this.#deps.config));
+  }
+
+  #runInBackground(task: Promise<void>): void {
+    this.#background = task.finally(() => {
+      this.#background = null;
+    });
+  }
+
+  async #storeSnapshot({ clusterId, clockOffsetMs }: Cursor, opened: SourceSnapshot): Promise<void> {
+    const { signal } = this.#stopping;
     const close = (): void => void opened.close();
     signal.addEventListener('abort', close);
     try {
-      const point = { ...opened.applied.lastApplied, timeMs: opened.applied.lastTimeMs };
-      const snapshot = { generation: cursor.generation, point, id: randomId(8), offset, partCount: 0, sizeBytes: 0 };
-      cursor.point ??= point;
+      const { point, positionOffset } = opened;
+      const snapshot = { clusterId, point, id: randomId(8), positionOffset, partCount: 0, clockOffsetMs };
       for await (const part of joinChunks(opened.chunks())) {
-        const body = await compress(part, { level: constants.Z_BEST_SPEED });
-        await putObject(config.store, partKey(snapshot, snapshot.partCount), body, signal);
+        await this.#putPart(
+          partKey(snapshot, snapshot.partCount),
+          await compress(part, { level: constants.Z_BEST_SPEED }),
+        );
         snapshot.partCount += 1;
-        snapshot.sizeBytes += part.byteLength;
       }
-      await putObject(config.store, snapshotKey(snapshot), new Uint8Array(0), signal);
-      return point.timeMs;
+      await this.#putPart(snapshotKey(snapshot), new Uint8Array(0));
     } finally {
       signal.removeEventListener('abort', close);
       await opened.close();
     }
   }
 
-  /** Resolves with true if `run` succeeded. A failure is part of `status` until the next success. */
-  async #attempt(kind: 'log' | 'snapshot', run: () => Promise<void>): Promise<boolean> {
-    try {
-      await run();
-      this.#problems.delete(kind);
-      return true;
-    } catch (error) {
-      if (!this.#stopping.signal.aborted) {
-        this.#problems.set(kind, String(error));
+  /** Retries the part alone, because a large snapshot that began again at each failure would never be completed. */
+  async #putPart(key: string, body: Uint8Array): Promise<void> {
+    const { config, clock } = this.#deps;
+    const { signal } = this.#stopping;
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        await putObject(config.store, key, body, signal);
+        this.#problems.delete('snapshot');
+        return;
+      } catch (error) {
+        if (attempt === PART_ATTEMPTS || signal.aborted) {
+          throw error;
+        }
+        this.#problems.set('snapshot', String(error));
+        await clock.pause(Math.min(config.intervalMs, 500) * 2 ** (attempt - 1), signal);
       }
-      return false;
     }
   }
 
-  /** Ends early after `finish` or `stop`, which is the only way in which `pause` rejects. */
-  #pause(durationMs: number): Promise<void> {
-    return pause(Math.max(0, durationMs), this.#finishing.signal).catch(() => undefined);
+  /**
+   * Stores the entries that are missing before the newest snapshot. A leader lacks them if it has recently copied the
+   * database from another node.
+   */
+  async #fillGap(): Promise<void> {
+    this.#fillIndex ??= this.#deps.source.point().index;
+    const clusterId = await this.#findClusterId();
+    const { periods, end } = await this.#readChain(clusterId, 2);
+    const [before, until] = [periods.at(-2)?.last, periods.at(-1)?.first.from];
+    const hasApplied = until !== undefined && until.index <= this.#deps.source.point().index;
+    if (before !== undefined && hasApplied) {
+      await this.#storeSegments(
+        { clusterId, point: before.to, snapshot: null, clockOffsetMs: before.clockOffsetMs },
+        until,
+      );
+    }
+    // Until the leader has stored something, it may still begin a new period.
+    if (hasApplied && (end?.to.index ?? 0) >= this.#fillIndex) {
+      this.#postpone('check', Number.POSITIVE_INFINITY);
+    } else {
+      this.#backOff('check');
+    }
+  }
+
+  #readChain(clusterId: string, snapshotCount: number): Promise<Chain> {
+    return readRecentChain(this.#scope(clusterId), snapshotCount, this.#deps.source.point().timeMs);
+  }
+
+  #scope(clusterId: string): ClusterScope {
+    return { store: this.#deps.config.store, clusterId, signal: this.#stopping.signal };
+  }
+
+  async #runIfDue(task: Task, run: () => Promise<unknown>): Promise<void> {
+    if (this.#isDue(task) && !(await this.#attempt(task, run))) {
+      this.#backOff(task);
+    }
+  }
+
+  #isDue(task: Task): boolean {
+    return this.#deps.clock.nowMs() >= (this.#schedule.get(task)?.dueMs ?? Number.NEGATIVE_INFINITY);
+  }
+
+  /** The pause doubles with each call, from `intervalMs` up to the interval of the checks. */
+  #backOff(task: Task): void {
+    const pauseMs = Math.min(
+      2 * (this.#schedule.get(task)?.pauseMs ?? 0) || this.#deps.config.intervalMs,
+      CHECK_INTERVAL_MS,
+    );
+    this.#schedule.set(task, { dueMs: this.#deps.clock.nowMs() + pauseMs, pauseMs });
+  }
+
+  #postpone(task: Task, delayMs: number): void {
+    this.#schedule.set(task, { dueMs: this.#deps.clock.nowMs() + delayMs, pauseMs: 0 });
+  }
+
+  /** Resolves with true if `run` succeeded. A failure is part of `status` until the next success. */
+  async #attempt(task: Task, run: () => Promise<unknown>): Promise<boolean> {
+    try {
+      await run();
+      this.#problems.delete(task);
+      return true;
+    } catch (error) {
+      if (!this.#stopping.signal.aborted) {
+        this.#problems.set(task, String(error));
+      }
+      return false;
+    }
   }
 }
 

@@ -57,7 +57,7 @@ export function splitBatch(batch: Uint8Array, { pageBytes, pageCount }: PageSour
 
 /** Returns the pages that stage a part, or null if `bytes` is not a part. */
 export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageCommit | null {
-  if (!isPart(bytes)) {
+  if (bytes[0] !== PART) {
     return null;
   }
   const first = viewOf(bytes).getUint32(1);
@@ -71,10 +71,6 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
     pages.push({ number, bytes: page });
   }
   return { pages, pageCount: Math.max(pageCount, pages.at(-1)?.number ?? 0) };
-}
-
-export function isPart(bytes: Uint8Array): boolean {
-  return bytes[0] === PART;
 }
 
 /**

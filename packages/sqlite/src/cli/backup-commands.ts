@@ -24,7 +24,7 @@ const TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:
 export function addBackupCommands(program: Command, print: (line: string) => void): void {
   program
     .command('history')
-    .description('list the periods that a continuous backup covers')
+    .description('list the periods that can be restored from a continuous backup')
     .argument('<store>', STORE_HELP)
     .option('--endpoint <url>', ENDPOINT_HELP)
     .action(async (location: string, options: StoreOptions) => {
@@ -49,7 +49,9 @@ export function addBackupCommands(program: Command, print: (line: string) => voi
       const { to, time, position, clusterId } = flags;
       const options = { to, time, position, clusterId, onProgress: progressPrinter(print) };
       const report = await withStore(location, flags, (store) => recoverDatabase({ ...options, store }));
-      print(`recovered ${to} as of ${describe(report)}${report.isLatest ? ', which is the end of the backup' : ''}`);
+      print(
+        `recovered ${to} from cluster ${report.clusterId} as of ${describe(report)}${report.isLatest ? ', which is the end of the backup' : ''}`,
+      );
     });
 }
 

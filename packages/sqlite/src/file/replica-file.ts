@@ -28,7 +28,14 @@ import { BufferArena } from './buffer-arena.ts';
 import { isBusy, ReadTransaction, SchemaVersion, WriteLock } from './connections.ts';
 import { CHUNK_BYTES, type FileSnapshot, FileSnapshots } from './file-snapshot.ts';
 import { type FileSystemCalls, OpenFiles } from './open-files.ts';
-import { type Checksum, damagedPageError, type HashedState, PageChecksums, pagesOf } from './page-checksums.ts';
+import {
+  type Checksum,
+  checksumsPathOf,
+  damagedPageError,
+  type HashedState,
+  PageChecksums,
+  pagesOf,
+} from './page-checksums.ts';
 import { readUsedPages } from './page-layout.ts';
 import { type Batch, batchOf, findFreedPages, PageReader, readBatch } from './page-reader.ts';
 import {
@@ -436,7 +443,7 @@ export class ReplicaFile {
       if (this.isUsable) {
         this.rollBack();
         this.undo();
-        this.#checksums.save(this.#path);
+        this.#saveChecksumsOrRemove();
       }
     } finally {
       this.#snapshots.end();
@@ -460,6 +467,15 @@ export class ReplicaFile {
     pages.indexWal(0, before.frameCount);
     this.#pending = readBatch(pages, before, this.#end);
     return this.#pending;
+  }
+
+  /** A full disk or a removed directory must not prevent closing. Without the hashes, the next start computes them. */
+  #saveChecksumsOrRemove(): void {
+    try {
+      this.#checksums.save(this.#path);
+    } catch {
+      nodeFs.rmSync(checksumsPathOf(this.#path), { force: true });
+    }
   }
 
   #loadChecksums(): PageChecksums | null {

@@ -8,6 +8,8 @@
  *  40  checksum of the database after it : 8 bytes
  *  48  page changes: see batch-codec.ts and large-batch.ts
  * ```
+ *
+ * A part of a large batch has no ID, and leaves the checksum as it is.
  */
 import type { Checksum } from '../file/page-checksums.ts';
 

@@ -94,6 +94,7 @@ export class TransactionQueue {
   #hasFollowUp = false;
   #isScheduled = false;
   #closedBy: Error | null = null;
+  #onDrained: (() => void) | null = null;
 
   constructor(replica: Replica | null, log: EntryLog, options: TransactionQueueOptions = {}) {
     this.#replica = replica;
@@ -217,6 +218,16 @@ export class TransactionQueue {
     this.#schedule();
   }
 
+  /** Like `close`, but lets the batch in flight be decided, and resolves after that. */
+  drain(error: Error): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#onDrained = resolve;
+    this.#closedBy = error;
+    this.#open?.lose(error);
+    this.#schedule();
+    return this.#replica === null ? Promise.resolve() : promise;
+  }
+
   /** Rejects all queued and future transactions with `error`. Those in flight are rejected as in `detach`. */
   close(error: Error): void {
     this.#open?.lose(error);
@@ -325,6 +336,10 @@ export class TransactionQueue {
   #runNext(replica: Replica): void {
     this.#cancelTokenTimer?.();
     this.#stopRenewing();
+    if (this.#closedBy !== null) {
+      this.#waitQueue.reject(this.#waitQueue.all, this.#closedBy);
+      this.#onDrained?.();
+    }
     // The last transaction was rolled back, so no batch has passed the token on.
     if (this.#token.hasLease && !this.#hasUnusedLease && this.#token.isWantedByOthers) {
       this.#announce(false);
@@ -441,6 +456,9 @@ export class TransactionQueue {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('cannot begin a transaction while the database file is being replaced');
+    }
+    if (this.#closedBy !== null) {
+      throw this.#closedBy;
     }
     this.#useLease(limitMs);
     const commit = (writer: DatabaseSync): TransactionHandle<void> => {

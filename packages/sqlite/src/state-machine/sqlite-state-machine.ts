@@ -243,6 +243,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#changes?.end(null);
   }
 
+  /** Rejects all transactions that are not in flight, now and later. Resolves once none is in flight. */
+  stopWrites(): Promise<void> {
+    return this.#queue.drain(new StoppedError(this.#nodeId ?? 0));
+  }
+
   read<T>(query: (view: View) => T): T {
     this.#flush.now();
     return query(this.view);

@@ -39,7 +39,9 @@ export class TenantState implements FileOwner {
         state.closed.throwIfAborted();
         this.isRepairing = file.needsRepair;
         file.claim(this);
-        return await state.open(identity);
+        const applied = await state.open(identity);
+        this.isRepairing ||= state.condition === 'corrupt';
+        return applied;
       },
       close: () =>
         nextTurn()

@@ -155,7 +155,9 @@ export class DatabaseNode {
   startBackup(state: SqliteStateMachine, config: BackupConfig, logger: Logger, finishTimeoutMs: number): void {
     const log: RemoteLogSource = {
       report: async (status) => (await this.#call('reportBackup', [status])) as Leadership | null,
-      read: async (after) => (await this.#call('readForBackup', [after])) as LogRead,
+      read: async (from, until) => (await this.#call('readForBackup', [from, until])) as LogRead,
+      clockOffsetMs: async () => (await this.#call('clockOffsetForBackup', [])) as number | null,
+      waitUntilFresh: () => this.#change('waitUntilFresh', []),
     };
     const backup = new ContinuousBackup({ config, log, state, logger });
     this.#finishBackup = () => backup.finish(finishTimeoutMs);

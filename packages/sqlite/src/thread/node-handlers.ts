@@ -109,7 +109,8 @@ function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: Leas
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
     reportBackup: (_signal, status: BackupStatus) => backup.report(status),
-    readForBackup: (_signal, after: Point) => backup.read(after),
+    readForBackup: (_signal, from: Point, until: Point) => backup.read(from, until),
+    clockOffsetForBackup: () => backup.clockOffsetMs(),
     health: () => node.health(),
     metrics: () => {
       const metrics = node.metrics();

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
+import { cpSync, readFileSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { parseSnapshotKey } from '../../src/backup/format.ts';
-import { type Database, listBackups, recoverDatabase } from '../../src/index.ts';
+import { type Database, listBackups, recoverDatabase, sql } from '../../src/index.ts';
+import { pause } from '../../src/system/pause.ts';
+import { flipBit } from '../support/damage.ts';
 import { CONFIG, newCluster, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 import { backingUpTo, insert, MemoryStore, recoverIds, until, untilStored } from './support.ts';
@@ -152,6 +156,88 @@ test('close stores the last transactions, a restart continues, and a store that 
   assert.match(warnings.join('\n'), /may lack the latest transactions/);
 });
 
+test('close stores every write that was acknowledged while it ran, also on a follower after the leader', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 3, backingUpTo(store, { intervalMs: 50 }));
+  const [first, second, third] = await Promise.all([open(1), open(2), open(3)]);
+  await lead(first, 1);
+  await untilStored(store, await insert(first, 1));
+  store.before = () => pause(5);
+  let count = 1;
+  const writeUntilClosed = async (database: Database): Promise<void> => {
+    for (;;) {
+      await insert(database, count + 1);
+      count += 1;
+    }
+  };
+  const writing = assert.rejects(writeUntilClosed(first), { code: 'STOPPED' });
+  await until(() => count > 5);
+  await Promise.all([first.close(), writing]);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+  await insert(second, ++count);
+  const [leader, follower] = (await second.node.metrics()).state === 'leader' ? [second, third] : [third, second];
+  const { promise: isClosed, resolve } = Promise.withResolvers<void>();
+  // The leader waits in its next upload, so only the follower can store the last write.
+  store.before = (method) => {
+    store.before = method === 'put' ? () => undefined : store.before;
+    return method === 'put' && isClosed;
+  };
+  const hanging = store.before;
+  await insert(leader, ++count);
+  await until(() => store.before !== hanging);
+  await insert(follower, ++count);
+  await follower.close();
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+  resolve();
+});
+
+test('after the disk is reverted, the backup continues under a new ID, and keeps the abandoned history', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 1, backingUpTo(store));
+  const run = async (...ids: number[]): Promise<void> => {
+    const database = await open(1);
+    for (const id of ids) {
+      await insert(database, id);
+    }
+    await database.close();
+  };
+  await run(1);
+  cpSync(open.directoryOf(1), open.directoryOf(2), { recursive: true });
+  await run(2, 3, 4);
+  rmSync(open.directoryOf(1), { recursive: true });
+  cpSync(open.directoryOf(2), open.directoryOf(1), { recursive: true });
+  await run(5);
+  await run(6);
+  const [old = '', next] = (await listBackups(store)).map(({ clusterId }) => clusterId).sort();
+  assert.equal(next, `${old}.2`);
+  assert.deepEqual(await recoverIds(t, { store, clusterId: old }), [1, 2, 3, 4]);
+  assert.deepEqual(await recoverIds(t, { store, clusterId: next }), [1, 5, 6]);
+});
+
+test('retries a failed part of a snapshot alone', async (t) => {
+  const [store, attempts] = [new MemoryStore(), [] as string[]];
+  store.before = (method, key) =>
+    method === 'put' && key.startsWith('pages/') && attempts.push(key) % 2 === 1 && fail();
+  const migrations = { '001': 'CREATE TABLE item AS SELECT 1 AS id, zeroblob(5e6) AS data' };
+  await (await newCluster(t, 1, backingUpTo(store)))(1, { migrations });
+  await untilStored(store, 1);
+  assert.deepEqual([attempts.length, new Set(attempts).size], [4, 2]);
+});
+
+test('a damaged page of the leader does not reach the backup', async (t) => {
+  const store = new MemoryStore();
+  const open = await newCluster(t, 2, { ...backingUpTo(store), backup: undefined });
+  const [first, second] = await Promise.all([open(1), open(2)]);
+  await first.run(sql`INSERT INTO item VALUES (1, 'in' || 'tact')`);
+  await first.close();
+  flipBit(join(open.directoryOf(1), 'db'), (file) => file.indexOf('intact'));
+  await lead(await open(1, backingUpTo(store)), 1);
+  await untilStored(store, second.position);
+  const to = `${newPath(t)}-recovered`;
+  await recoverDatabase({ store, to });
+  assert.ok(readFileSync(to).includes('intact'));
+});
+
 test('takes snapshots and deletes what has expired, also after a failed snapshot or deletion', async (t) => {
   const store = new MemoryStore();
   const failing = new Set(['put pages', 'put snapshots', 'delete snapshots', 'delete pages']);
@@ -183,7 +269,10 @@ test('a cluster that starts from a backup shares the store, and leaves the earli
   const later = await insert(next, 3);
   await insert(next, 4);
   await next.close();
-  assert.deepEqual(await recoverIds(t, { store, position: later }), [1, 3]);
+  assert.deepEqual(
+    await recoverIds(t, { store, clusterId: (await listBackups(store))[1]?.clusterId, position: later }),
+    [1, 3],
+  );
   assert.deepEqual(await recoverIds(t, { store, clusterId }), [1, 2]);
   await assert.rejects(recoverIds(t, { store }), { name: 'RangeError', message: /several clusters/ });
 });

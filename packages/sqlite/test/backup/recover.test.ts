@@ -4,72 +4,82 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { deleteBefore } from '../../src/backup/catalog.ts';
-import {
-  encodeBatches,
-  type LoggedBatch,
-  partKey,
-  putObject,
-  segmentKey,
-  snapshotKey,
-} from '../../src/backup/format.ts';
-import { createDatabaseFile } from '../../src/file/database-file.ts';
-import { ReplicaFile } from '../../src/file/replica-file.ts';
-import { type RecoveryProgress, recoverDatabase } from '../../src/index.ts';
-import { Replica } from '../../src/replica/replica.ts';
+import { deleteExpired } from '../../src/backup/catalog.ts';
+import { encodeBatches, partKey, putObject, segmentKey, snapshotKey } from '../../src/backup/format.ts';
+import { listBackups, type RecoveryProgress, recoverDatabase } from '../../src/index.ts';
 import { newPath } from '../support/replica.ts';
+import { StateTree, type Successor } from './state-tree.ts';
 import { MemoryStore, recoverIds } from './support.ts';
 
 /** Entry `n` inserts item `n` at `TIMES[n]`. */
 const TIMES = [0, 1000, 2000, 3000, 3000, 5000, 6000, 7000];
-const SNAPSHOTS = [1, 5];
 /** As `[after, last]`. A deposed leader has stored the second. */
 const SEGMENTS = [
   [1, 3],
   [1, 2],
-  [3, 6],
+  [3, 5],
+  [5, 6],
   [6, 7],
 ] as const;
-const generation = 'cluster/0a';
-const pointAt = (index: number) => ({ index, term: 1, timeMs: TIMES[index] ?? 0 });
-const segmentOf = ([afterIndex, last]: readonly [number, number]): string =>
-  segmentKey({ generation, afterIndex, point: pointAt(last) });
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
+const { signal } = new AbortController();
 
-async function newStore(t: TestContext): Promise<MemoryStore> {
-  const [store, path, { signal }] = [new MemoryStore(), `${newPath(t)}-source`, new AbortController()];
-  createDatabaseFile(path);
-  const file = ReplicaFile.open(path);
-  const replica = Replica.open(file);
-  const batches: LoggedBatch[] = [];
-  for (const index of upTo(TIMES.length - 1)) {
-    const text = `CREATE TABLE IF NOT EXISTS item (id); INSERT INTO item VALUES (${index})`;
-    const { entry } = replica.execute([(writer) => writer.exec(text)], new Uint8Array(0));
-    replica.apply(entry);
-    batches.push({ ...pointAt(index), batch: entry });
-    if (SNAPSHOTS.includes(index)) {
-      file.checkpoint();
-      const pages = Buffer.concat([
-        ...upTo(file.pageCount).map((number) => file.readPage(number).bytes),
-        Buffer.from(file.checksum, 'hex'),
-      ]);
-      const snapshot = {
-        generation,
-        point: pointAt(index),
-        id: '0b',
-        offset: 0,
-        partCount: 1,
-        sizeBytes: pages.length,
-      };
-      await putObject(store, partKey(snapshot, 0), gzipSync(pages), signal);
-      await putObject(store, snapshotKey(snapshot), new Uint8Array(0), signal);
+class BuiltStore extends MemoryStore {
+  readonly times: number[] = [...TIMES];
+  readonly #entries: Successor[];
+
+  constructor(t: TestContext) {
+    super();
+    const tree = new StateTree(newPath(t));
+    this.#entries = [{ entry: new Uint8Array(0), state: tree.root }];
+    for (const index of upTo(TIMES.length - 1)) {
+      this.#entries.push(tree.next(this.#at(index - 1).state));
     }
   }
-  file.close();
-  for (const segment of SEGMENTS) {
-    await putObject(store, segmentOf(segment), encodeBatches(batches.slice(...segment)), signal);
+
+  keyOf([after, last]: readonly [number, number], clockOffsetMs = 0): string {
+    return segmentKey({ clusterId: 'cluster', from: this.#pointAt(after), to: this.#pointAt(last), clockOffsetMs });
   }
+
+  async addSegment(range: readonly [number, number], clockOffsetMs = 0, [after, last] = range): Promise<void> {
+    const batches = upTo(last).map((index) => ({ ...this.#pointAt(index), batch: this.#at(index).entry }));
+    await putObject(this, this.keyOf(range, clockOffsetMs), encodeBatches(batches.slice(after)), signal);
+  }
+
+  async addSnapshot(index: number, clusterId = 'cluster', contentsIndex = index): Promise<void> {
+    const snapshot = {
+      clusterId,
+      point: this.#pointAt(index),
+      id: '0b',
+      positionOffset: 0,
+      partCount: 1,
+      clockOffsetMs: 0,
+    };
+    await putObject(this, partKey(snapshot, 0), gzipSync(this.#at(contentsIndex).state.copy), signal);
+    await putObject(this, snapshotKey(snapshot), new Uint8Array(0), signal);
+  }
+
+  #at(index: number): Successor {
+    return this.#entries[index] ?? assert.fail(`no entry ${index}`);
+  }
+
+  #pointAt(index: number) {
+    return { index, timeMs: this.times[index] ?? 0, checksum: this.#at(index).state.checksum };
+  }
+}
+
+async function newStore(t: TestContext): Promise<BuiltStore> {
+  const store = new BuiltStore(t);
+  await Promise.all([store.addSnapshot(1), store.addSnapshot(5), ...SEGMENTS.map((range) => store.addSegment(range))]);
   return store;
+}
+
+async function periodsIn(store: MemoryStore): Promise<string> {
+  return (await listBackups(store)).map(({ from, to }) => `${from.position}-${to.position}`).join(' ');
+}
+
+function expire(store: MemoryStore, retentionMs: number, clusterId = 'cluster'): Promise<void> {
+  return deleteExpired({ store, clusterId }, { retentionMs, snapshotIntervalMs: 4000 });
 }
 
 test('restores exactly the transactions up to a time or a position', async (t) => {
@@ -109,15 +119,15 @@ test('a corrupt, truncated, misplaced or missing object, or an abort, leaves no 
   const to = `${newPath(t)}-recovered`;
   const before = readdirSync(dirname(to));
   const options = { store, to, position: 4 };
-  for (const key of [store.keysIn('pages/')[0] ?? '', segmentOf([3, 6])]) {
+  for (const key of [store.keysIn('pages/')[0] ?? '', store.keyOf([3, 5])]) {
     const bytes = store.objects.get(key) ?? new Uint8Array(0);
     const flipped = Uint8Array.from(bytes, (byte, at) => (at === 30 ? byte ^ 1 : byte));
-    for (const damaged of [flipped, bytes.subarray(0, -1), new Uint8Array(0), store.objects.get(segmentOf([6, 7]))]) {
+    for (const damaged of [flipped, bytes.subarray(0, -1), new Uint8Array(0), store.objects.get(store.keyOf([6, 7]))]) {
       store.objects.set(key, damaged ?? bytes);
       await assert.rejects(recoverDatabase(options), { code: 'CORRUPTION', message: /does not match its checksum/ });
     }
     store.objects.delete(key);
-    await assert.rejects(recoverDatabase(options), { code: 'CORRUPTION', message: /is incomplete/ });
+    await assert.rejects(recoverDatabase(options), /has a gap/);
     store.objects.set(key, bytes);
   }
   const aborting = new AbortController();
@@ -126,51 +136,84 @@ test('a corrupt, truncated, misplaced or missing object, or an abort, leaves no 
   assert.deepEqual(readdirSync(dirname(to)), before);
 });
 
-test('what precedes a missing segment, or needs another snapshot, can still be restored', async (t) => {
+test('an object that is intact, but does not result in the checksum in its name, is rejected', async (t) => {
   const store = await newStore(t);
-  store.objects.delete(store.keysIn('pages/')[1] ?? '');
-  const marker = store.keysIn('snapshots/')[1] ?? '';
-  await assert.rejects(recoverIds(t, { store }), new RegExp(`delete ${marker} to restore from the previous`));
-  store.objects.delete(marker);
+  await store.addSegment([6, 7], 0, [6, 6]);
+  await assert.rejects(recoverIds(t, { store }), { code: 'CORRUPTION', message: /results in the checksum/ });
+  await store.addSnapshot(1, 'cluster', 2);
+  await assert.rejects(recoverIds(t, { store, position: 1 }), {
+    code: 'CORRUPTION',
+    message: /results in the checksum/,
+  });
+});
+
+test('uses an older snapshot in place of a damaged one, and names the gap of a missing segment', async (t) => {
+  const store = await newStore(t);
+  store.objects.set(store.keysIn('pages/')[1] ?? '', new Uint8Array(0));
   assert.deepEqual(await recoverIds(t, { store }), upTo(7));
-  store.objects.delete(segmentOf([3, 6]));
-  await assert.rejects(recoverIds(t, { store, time: new Date(3000) }), /can be restored up to position 3/);
+  store.objects.delete(store.keyOf([3, 5]));
+  assert.equal(await periodsIn(store), '1-3 5-7');
+  const between = /has a gap from \S+:03\.000Z \(position 3\) to \S+:05\.000Z \(position 5\)/;
+  await assert.rejects(recoverIds(t, { store, time: new Date(4000) }), between);
+  await assert.rejects(recoverIds(t, { store, position: 4 }), between);
+  store.objects.delete(store.keysIn('pages/')[1] ?? '');
+  assert.equal(await periodsIn(store), '1-3');
+  await assert.rejects(recoverIds(t, { store }), {
+    code: 'CORRUPTION',
+    message: /\(position 3\) to its end.*position 7/,
+  });
   assert.deepEqual(await recoverIds(t, { store, position: 3 }), upTo(3));
 });
 
-test('a time between two generations can be restored unless entries are missing between them', async (t) => {
-  const [store, { signal }] = [await newStore(t), new AbortController()];
-  const beginGeneration = (name: string, index: number): Promise<void> => {
-    const point = { index, term: 1, timeMs: 9000 };
-    const snapshot = { generation: `cluster/${name}`, point, id: '0c', offset: 0, partCount: 1, sizeBytes: 0 };
-    return putObject(store, snapshotKey(snapshot), new Uint8Array(0), signal);
-  };
-  await beginGeneration('0d', 8);
-  await assert.rejects(recoverIds(t, { store, time: new Date(8000) }), /has a gap/);
-  await beginGeneration('0e', 7);
-  assert.deepEqual(await recoverIds(t, { store, time: new Date(8000) }), upTo(7));
+test('never chooses between clusters, even if only one has written at the time', async (t) => {
+  const store = await newStore(t);
+  await store.addSnapshot(7, 'drill');
+  for (const target of [{}, { time: new Date(2000) }, { position: 2 }]) {
+    await assert.rejects(recoverIds(t, { store, ...target }), /several clusters.*: cluster, drill/);
+  }
+  assert.deepEqual(await recoverIds(t, { store, clusterId: 'cluster', position: 2 }), upTo(2));
 });
 
-test('retention keeps what later times need, the newest snapshot, and foreign objects', async (t) => {
+test('selects by the corrected time after a clock was set forward or back', async (t) => {
+  const expected = [
+    [60_000, { 2500: 2, 30000: 3, 64000: 4, 65500: 5, 67000: 7 }],
+    [-3500, { 1200: 4, 2000: 5, 3000: 6, 3500: 7 }],
+  ] as const;
+  for (const [offsetMs, counts] of expected) {
+    const store = new BuiltStore(t);
+    await Promise.all([store.addSnapshot(1), store.addSegment([1, 3]), store.addSegment([3, 7], offsetMs)]);
+    for (const [timeMs, count] of Object.entries(counts)) {
+      assert.deepEqual(await recoverIds(t, { store, time: new Date(Number(timeMs)) }), upTo(count), timeMs);
+    }
+  }
+});
+
+test('retention keeps what later times need, and foreign objects', async (t) => {
   const store = await newStore(t);
+  await store.addSnapshot(7);
   await store.put('log/cluster/notes.txt', new Uint8Array(0));
   const all = store.keysIn('');
-  await deleteBefore({ store, clusterId: 'cluster' }, 4999);
-  await deleteBefore({ store, clusterId: 'other' }, 9000);
+  await expire(store, 2001);
+  await expire(store, 1, 'other');
   assert.deepEqual(store.keysIn(''), all);
-  await deleteBefore({ store, clusterId: 'cluster' }, 9000);
-  assert.deepEqual(store.keysIn('log/'), [segmentOf([6, 7]), segmentOf([3, 6]), 'log/cluster/notes.txt']);
-  assert.deepEqual([store.keysIn('pages/').length, store.keysIn('snapshots/').length], [1, 1]);
+  await expire(store, 2000);
+  assert.deepEqual(store.keysIn('log/'), [store.keyOf([5, 6]), store.keyOf([6, 7]), 'log/cluster/notes.txt']);
+  assert.deepEqual([store.keysIn('pages/').length, store.keysIn('snapshots/').length], [2, 2]);
   assert.deepEqual(await recoverIds(t, { store, time: new Date(6000) }), upTo(6));
   await assert.rejects(recoverIds(t, { store, time: new Date(4999) }), /before the oldest backup/);
 });
 
-test('retention keeps the snapshot of a generation that outlasts a newer one of a deposed leader', async (t) => {
+test('retention keeps an older snapshot if the segments bypass that of a deposed leader', async (t) => {
   const store = await newStore(t);
-  const stray = { generation: 'cluster/0c', point: pointAt(2), id: '0d', offset: 0, partCount: 0, sizeBytes: 0 };
-  await putObject(store, snapshotKey(stray), new Uint8Array(0), new AbortController().signal);
-  await deleteBefore({ store, clusterId: 'cluster' }, 2500);
-  assert.deepEqual(await recoverIds(t, { store, time: new Date(3000) }), upTo(4));
-  await deleteBefore({ store, clusterId: 'cluster' }, 5000);
-  assert.equal(store.keysIn('snapshots/').length, 1);
+  await store.addSnapshot(2);
+  await expire(store, 3000);
+  assert.equal(await periodsIn(store), '1-7');
+});
+
+test('one wrong reading of the clock expires nothing', async (t) => {
+  const store = await newStore(t);
+  store.times[7] = 1e12;
+  await store.addSnapshot(7);
+  await expire(store, 8000);
+  assert.equal(await periodsIn(store), '1-7');
 });

@@ -18,10 +18,10 @@ async function checkContract(store: BackupStore): Promise<void> {
   for (const key of [...keys.toReversed(), 'ab/1']) {
     await store.put(key, Buffer.from(key));
   }
-  assert.deepEqual(await Readable.from(store.list('a/')).toArray(), keys);
+  assert.deepEqual((await Readable.from(store.list('a/')).toArray()).sort(), keys);
   assert.equal(Buffer.from((await store.get('a/2/x')) ?? []).toString(), 'a/2/x');
   await store.delete(['a/1/x', 'a/2/x', 'a/4/missing']);
-  assert.deepEqual(await Readable.from(store.list('a/')).toArray(), ['a/1/y', 'a/3/x', 'a/3/y']);
+  assert.deepEqual((await Readable.from(store.list('a/')).toArray()).sort(), ['a/1/y', 'a/3/x', 'a/3/y']);
   assert.deepEqual([await store.get('a/2/x'), await Readable.from(store.list('missing/')).toArray()], [null, []]);
 }
 
@@ -43,7 +43,10 @@ async function checkCommands(t: TestContext, store: BackupStore, location: reado
   for (const time of ['2999-01-01T00:00', '2999-02-30T00:00Z', '12']) {
     assert.match(await run('recover', '--to', to, '--time', time), /Expected a time with its zone.*exit 2/s);
   }
-  assert.match(await run('recover', '--to', to, '--position', `${position}`), /^snapshot: 1 of 1 .*exit 0$/s);
+  assert.match(
+    await run('recover', '--to', to, '--position', `${position}`),
+    /^snapshot: 1 of 1 .* from cluster \S+ as of \S+Z \(position .*exit 0$/s,
+  );
   assert.match(await run('recover', '--to', `${to}-2`, '--time', '2999-01-01T00:00+02:00'), /the end of the backup/);
   assert.deepEqual([idsIn(to), idsIn(`${to}-2`)], [[1], [1, 2]]);
 }

@@ -32,7 +32,8 @@ export class MemoryStore implements BackupStore {
 
   async *list(prefix: string): AsyncIterable<string> {
     await this.before('list', prefix);
-    yield* this.keysIn(prefix);
+    // By age, as the S3 server of rclone 1.73 lists them.
+    yield* [...this.objects.keys()].filter((key) => key.startsWith(prefix));
   }
 
   async delete(keys: readonly string[]): Promise<void> {

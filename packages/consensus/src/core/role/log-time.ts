@@ -156,10 +156,23 @@ function report(core: Core, { wrongClocks }: Leader, nodeId: NodeId, aheadMs: nu
   }
 }
 
+/**
+ * Returns how far the log time is behind the median of the voters' clocks: positive while a jump forward is held back,
+ * negative while the log is ahead, and otherwise 0.
+ */
+export function logTimeBehindMs({ lastTimeMs }: CoreState, leader: Leader, nowMs: number): number {
+  const medianMs = nowMs + leader.time.aheadMs + Math.max(0, leader.time.heldJumpMs);
+  return Math.round(medianMs - Math.max(timeAt(leader, nowMs), lastTimeMs));
+}
+
 /** Advances the log time and returns the timestamp for entries that are appended now. */
-export function nextTimeMs({ state, time: { nowMs } }: Core, { time }: Leader): number {
+export function nextTimeMs({ state, time: { nowMs } }: Core, leader: Leader): number {
+  leader.time.timeMs = timeAt(leader, nowMs);
+  leader.time.atMs = nowMs;
+  return Math.max(Math.floor(leader.time.timeMs), state.lastTimeMs);
+}
+
+function timeAt({ time }: Leader, nowMs: number): number {
   const rate = time.heldJumpMs < 0 ? 1 : RATE_WHILE_AHEAD;
-  time.timeMs = Math.max(nowMs + time.aheadMs, time.timeMs + (nowMs - time.atMs) * rate);
-  time.atMs = nowMs;
-  return Math.max(Math.floor(time.timeMs), state.lastTimeMs);
+  return Math.max(nowMs + time.aheadMs, time.timeMs + (nowMs - time.atMs) * rate);
 }

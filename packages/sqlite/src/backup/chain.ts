@@ -1,0 +1,101 @@
+/**
+ * Which states the objects of one cluster can restore, according to their names. A state can be restored if it has a
+ * complete snapshot, or if a segment leads to it from such a state. A segment continues only the exact index and checksum
+ * that it names, so a chain cannot join two histories, and the order in which objects are listed does not matter.
+ */
+import { type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
+
+export interface Objects {
+  readonly snapshots: readonly Snapshot[];
+  readonly segments: readonly Segment[];
+  /** The keys of those of them that lack a part, or were found corrupt. They still show what the backup should have. */
+  readonly unusable: ReadonlySet<string>;
+}
+
+/** The states that one object covers. That of a snapshot ends where it begins. */
+export interface Span {
+  readonly from: Point;
+  readonly to: Point;
+  readonly clockOffsetMs: number;
+  /** Null if its states cannot be restored. */
+  readonly route: Route | null;
+}
+
+/** The way to a state: a snapshot, and the last of the segments that follow it. */
+export interface Route {
+  readonly snapshot: Snapshot;
+  readonly last: { readonly segment: Segment; readonly before: Route } | null;
+}
+
+/** A range of which every state can be restored. */
+export interface Period {
+  readonly first: Span;
+  readonly last: Span;
+}
+
+export class Chain {
+  /** Ordered by their ends. Among equals, those that can be restored come last. */
+  readonly spans: readonly Span[];
+
+  constructor({ snapshots, segments, unusable }: Objects) {
+    const routes = new Map<string, Route>();
+    const spans: Span[] = [];
+    for (const snapshot of snapshots) {
+      const route = unusable.has(snapshotKey(snapshot)) ? null : { snapshot, last: null };
+      spans.push({ from: snapshot.point, to: snapshot.point, clockOffsetMs: snapshot.clockOffsetMs, route });
+      if (route !== null) {
+        routes.set(nameOf(snapshot.point), route);
+      }
+    }
+    for (const segment of segments.toSorted((left, right) => left.from.index - right.from.index)) {
+      const before =
+        unusable.size > 0 && unusable.has(segmentKey(segment)) ? undefined : routes.get(nameOf(segment.from));
+      const route = before === undefined ? null : { snapshot: before.snapshot, last: { segment, before } };
+      spans.push({ from: segment.from, to: segment.to, clockOffsetMs: segment.clockOffsetMs, route });
+      if (route !== null && startOf(route) > startOf(routes.get(nameOf(segment.to)) ?? null)) {
+        routes.set(nameOf(segment.to), route);
+      }
+    }
+    // Of the routes to one state, that from the later snapshot is shorter.
+    this.spans = spans.sort(
+      (left, right) => left.to.index - right.to.index || startOf(left.route) - startOf(right.route),
+    );
+  }
+
+  /** The last span that can be restored. */
+  get end(): Span | undefined {
+    return this.spans.findLast(({ route }) => route !== null);
+  }
+
+  /** Oldest first. */
+  get periods(): readonly Period[] {
+    const periods: Period[] = [];
+    const spans = this.spans.filter(({ route }) => route !== null);
+    for (const span of spans.sort((left, right) => left.from.index - right.from.index)) {
+      const period = periods.at(-1);
+      if (period === undefined || span.from.index > period.last.to.index) {
+        periods.push({ first: span, last: span });
+      } else if (span.to.index > period.last.to.index) {
+        periods[periods.length - 1] = { first: period.first, last: span };
+      }
+    }
+    return periods;
+  }
+}
+
+/** Returns the segments of a route, in log order. */
+export function segmentsOf(route: Route): readonly Segment[] {
+  const segments: Segment[] = [];
+  for (let { last } = route; last !== null; last = last.before.last) {
+    segments.push(last.segment);
+  }
+  return segments.reverse();
+}
+
+function startOf(route: Route | null): number {
+  return route?.snapshot.point.index ?? -1;
+}
+
+function nameOf({ index, checksum }: Point): string {
+  return `${index}-${checksum}`;
+}

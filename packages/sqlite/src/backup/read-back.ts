@@ -1,0 +1,49 @@
+/**
+ * Finds corrupt objects, which a listing does not show. Reading a whole backup at every check would cost too much, so
+ * each check reads a share of the chain, and the next one continues there.
+ */
+import type { Scope } from './catalog.ts';
+import { type Route, segmentsOf } from './chain.ts';
+import { DamagedObjectError, getObject, partKeys, segmentKey, snapshotKey } from './format.ts';
+
+/** Twice the segments that a minute adds by default. */
+const OBJECTS_MAX = 256;
+const BYTES_MAX = 8 * 1024 * 1024;
+/** The number of segments that are read at the same time. */
+const DOWNLOADS_MAX = 8;
+
+export class ReadBack {
+  /** The objects that the current pass has read. */
+  #done = new Set<string>();
+
+  /** Deletes the corrupt objects that it finds, so that a listing shows the gap, and resolves with their keys. */
+  async run({ store, signal }: Scope, route: Route): Promise<readonly string[]> {
+    const keys = [snapshotKey(route.snapshot), ...partKeys(route.snapshot), ...segmentsOf(route).map(segmentKey)];
+    const [done, rest] = [keys.filter((key) => this.#done.has(key)), keys.filter((key) => !this.#done.has(key))];
+    const queue = [...rest, ...done].slice(0, OBJECTS_MAX);
+    const [read, damaged] = [[] as string[], [] as string[]];
+    for (let bytes = 0; queue.length > 0 && bytes < BYTES_MAX; ) {
+      const group = queue.splice(0, queue[0]?.startsWith('log/') ? DOWNLOADS_MAX : 1);
+      const readOne = async (key: string): Promise<void> => {
+        const get = (): Promise<Buffer> => getObject(store, key, signal);
+        try {
+          // The first response may have been damaged on its way.
+          const { byteLength } = await get().catch(get);
+          bytes += byteLength;
+        } catch (error) {
+          if (!(error instanceof DamagedObjectError)) {
+            throw error;
+          }
+          damaged.push(key);
+        }
+      };
+      await Promise.all(group.map(readOne));
+      read.push(...group);
+    }
+    if (damaged.length > 0) {
+      await store.delete(damaged, signal);
+    }
+    this.#done = new Set(read.length > rest.length ? read.slice(rest.length) : [...done, ...read]);
+    return damaged;
+  }
+}
