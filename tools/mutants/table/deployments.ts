@@ -12,7 +12,7 @@ export const DEPLOYMENT_MUTANTS: readonly Mutant[] = [
     origin: 'event sourcing: a replay with changed code rewrites the past',
     patches: [{ file: 'packages/consensus/src/node/handover.ts', search: 'await saveState(runtime);', replace: '' }],
     options,
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'replay-not-compared',
@@ -26,7 +26,7 @@ export const DEPLOYMENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'no-checksum-when-idle',
@@ -40,7 +40,7 @@ export const DEPLOYMENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     options,
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'checksum-depends-on-identity',
