@@ -1,4 +1,4 @@
-import { startNode } from 'zlayer-consensus';
+import { startNode, stopOnSignals } from 'zlayer-consensus';
 
 const id = Number(process.argv[2]);
 const node = await startNode({
@@ -9,5 +9,6 @@ const node = await startNode({
   initialState: () => new Map<string, number>(),
   apply: (visits, page: string) => visits.set(page, (visits.get(page) ?? 0) + 1).get(page),
 });
+stopOnSignals(() => node.shutdown());
 console.log('visits of /home:', await node.propose('/home'));
 console.log('read on node', id, await node.read((visits) => visits.get('/home')));

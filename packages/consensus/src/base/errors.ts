@@ -511,8 +511,8 @@ export class ReplayDiffersError extends ConsensusError {
       'REPLAY_DIFFERS',
       `node ${nodeId} does not start, because the replay of its log differs at entry ${logId.term}:${logId.index}: ` +
         `${details.description}. The application has changed, or apply is not deterministic. The data is unchanged. ` +
-        'Start the previous release and stop it gracefully, or replace this node, or accept the result of this replay ' +
-        `by starting with the environment variable ${ACCEPT_REPLAY_VARIABLE}=${details.override}`,
+        'Start the previous release and stop it gracefully (see stopOnSignals), or replace this node, or accept the ' +
+        `result of this replay by starting with the environment variable ${ACCEPT_REPLAY_VARIABLE}=${details.override}`,
     );
     this.logId = logId;
     this.override = details.override;
