@@ -52,7 +52,7 @@ async function saveState(runtime: Runtime): Promise<void> {
     if (!(await withStorageTimeout(runtime.env, 'build a snapshot', runtime.snapshots.buildLast()))) {
       logger.warn(
         { nodeId },
-        `stopping without a snapshot, because the state has diverged; the next start replays the log`,
+        `stopping without a snapshot, because the state has diverged or is being replaced; ${effect}`,
       );
     }
   } catch (error) {

@@ -227,6 +227,37 @@ describe('a new release', () => {
     }
   });
 
+  test('replays nothing although the leader offered a snapshot during the stop', async (t) => {
+    const bank = new Bank(t);
+    await bank.form([1, 1, 1], (machine) => ({
+      async snapshot(applied) {
+        const view = await machine.snapshot(applied);
+        async function* chunks(): AsyncGenerator<Uint8Array, void> {
+          await new Promise<void>((resolve) => bank.time.setTimer(1000, resolve));
+          yield* view.chunks();
+        }
+        return override(view, { chunks });
+      },
+    }));
+    await bank.pay();
+    await bank.balance(3);
+    const { runtime } = bank.node(3).raft;
+    const stopping = bank.node(3).shutdown();
+    await bank.time.until(() => runtime.snapshots.builder.isBuilding);
+    const { term, membership } = runtime.status;
+    const meta = { id: 'offered', lastLogId: { term, index: 100 }, lastTimeMs: 0, membership };
+    const snapshot = { meta, sizeBytes: 1, checksum: 0, codecId: 'zlayer-mem-state/1' };
+    const offered = runtime.snapshots.receiver.receive(1, {
+      purpose: 'install',
+      offer: { term, epoch: 1, meta },
+      snapshot,
+    });
+    await assert.rejects(bank.run(offered), /stopping/);
+    await bank.run(stopping);
+    await bank.start(3, 5);
+    assert.equal(await bank.balance(3), 999);
+  });
+
   test('is refused if the snapshot did not fit into the stop, which the node has logged', async (t) => {
     const bank = new Bank(t);
     await bank.form([1], (machine) => ({

@@ -97,6 +97,11 @@ export class SnapshotBuilder {
     return this.#barrier;
   }
 
+  /** The last index of the newest usable snapshot; 0 if there is none. */
+  get snapshotIndex(): LogIndex {
+    return this.#snapshotIndex;
+  }
+
   get isBuilding(): boolean {
     return this.#building !== null;
   }

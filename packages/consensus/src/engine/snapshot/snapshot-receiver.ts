@@ -136,6 +136,9 @@ export class SnapshotReceiver {
     header: SnapshotHeader,
     finish: (transfer: Transfer) => Promise<Message>,
   ): Promise<SnapshotSink> {
+    if (this.#isStopped) {
+      throw new SnapshotError('this node is stopping');
+    }
     this.#requireReadable(header);
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {

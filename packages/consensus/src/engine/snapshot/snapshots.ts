@@ -86,13 +86,15 @@ export class Snapshots implements SnapshotBarrier {
   }
 
   /**
-   * Stops applying entries, and builds a snapshot of all that were applied. Resolves with false if the state has
-   * diverged.
+   * Stops applying entries and receiving snapshots, and builds a snapshot of all that was applied. Resolves with false
+   * if there is none, because the state has diverged or is being replaced.
    * @throws the errors of `SnapshotBuilder.build`
    */
   async buildLast(): Promise<boolean> {
     const { applier, group } = this.#deps;
     applier.finish();
+    // An incoming snapshot would preempt the build, and then be aborted by the shutdown.
+    await this.receiver.stop();
     // A build in progress may have captured an earlier state. Its failure is reported to whoever started it.
     if (this.builder.isBuilding) {
       await Promise.allSettled([this.builder.build()]);
@@ -100,7 +102,7 @@ export class Snapshots implements SnapshotBarrier {
     if (!group.applyQueue.isStateWrong) {
       await this.builder.build();
     }
-    return !group.applyQueue.isStateWrong;
+    return this.builder.snapshotIndex >= group.applyQueue.applied.index;
   }
 
   async stop(): Promise<void> {
