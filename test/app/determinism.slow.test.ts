@@ -57,6 +57,6 @@ describe('the test kit', () => {
 });
 
 test('seeded randomness is the same in every release', () => {
-  const { random, uuid } = seededRandom({ logId: { term: 1, index: 2 }, timeMs: 3, version: 1 });
-  assert.deepEqual([random(), uuid()], [0.12410274604751592, 'a9d32675-c6f7-4b93-89f6-44914eb67114']);
+  const { random, uuid } = seededRandom({ logId: { term: 1, index: 2 }, timeMs: 3, version: 1, nonce: 4 });
+  assert.deepEqual([random(), uuid()], [0.052902627475727826, '022f57c8-75ff-4667-8a29-a90118eb7bef']);
 });

@@ -217,7 +217,7 @@ describe('a timer', () => {
 
 test('a snapshot of many timers does not pause commands, and is not changed by them', async () => {
   const applied = { lastApplied: { term: 1, index: 1 }, lastTimeMs: 0, membership: NO_MEMBERSHIP };
-  const context = { logId: applied.lastApplied, timeMs: 0, version: 1 };
+  const context = { logId: applied.lastApplied, timeMs: 0, version: 1, nonce: 0 };
   const ring = command({ run: () => undefined });
   const fill = command({
     run(_firings, [count, atMs]: [number, number], { schedule, cancel }) {

@@ -1,11 +1,11 @@
-/** Bugs in the hibernation, creation and deletion of groups, and in the detection of rollbacks. */
-import { type Mutant, repeatedFaults } from '../mutant.ts';
+/** Bugs in the hibernation, creation, deletion and independence of groups, and in the care of their hosts. */
+import { type AnyMutant, repeatedFaults } from '../mutant.ts';
 
 const HIBERNATE = 'packages/consensus/src/core/handler/hibernate.ts';
 
 const options = { workload: 'groups' } as const;
 
-export const GROUP_MUTANTS: readonly Mutant[] = [
+export const GROUP_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'hibernate-sent-while-leading',
     bug: 'A leader tells its followers to hibernate, which releases them from their promises, and keeps its lease.',
@@ -139,5 +139,18 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
       ],
     },
     pinned: [3],
+  },
+  {
+    name: 'derived-values-repeat-across-groups',
+    bug: 'Effect keys and random values depend only on the position and time of an entry, which groups share.',
+    origin: '§5.3: an index and a term identify an entry only within one log',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/apply/command-cursor.ts',
+        search: 'startIdOf(entry.payload)',
+        replace: '0 * startIdOf(entry.payload)',
+      },
+    ],
+    test: 'packages/groups/test/unique-values.test.ts',
   },
 ];

@@ -11,13 +11,13 @@
  */
 
 import type { NodeId } from '../core/ids.ts';
-import { ByteReader, corruptionErrorIn, type MakeError, putCounter, putU32 } from './bytes.ts';
+import { ByteReader, corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { allocatePayload } from './record.ts';
 
 /** Identifies a batch, so that the node that proposed it recognizes it in the log. */
 export interface BatchTag {
   readonly nodeId: NodeId;
-  /** A random number that differs for each start of the node. */
+  /** A random number that differs for each start of the node. `apply` receives it as `nonce`. */
   readonly startId: number;
   /** Increases with each batch until the node restarts. */
   readonly sequence: number;
@@ -87,6 +87,11 @@ export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]):
 export function tagOf(batch: Uint8Array, makeError: MakeError = corruption): BatchTag {
   const reader = new ByteReader(batch, makeError);
   return { nodeId: reader.counter(), startId: reader.counter(), sequence: reader.counter() };
+}
+
+/** Returns the `startId` of the batch's tag, without allocating a reader. */
+export function startIdOf(batch: Uint8Array): number {
+  return u32At(batch, 8) + u32At(batch, 12) * 2 ** 32;
 }
 
 /**

@@ -9,6 +9,7 @@ import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
 import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
+import type { BatchDeps } from '../../src/backup/batch.ts';
 import { GroupClient, type Host, type HostSettings, type Kinds } from '../../src/index.ts';
 import { openSharedLog } from '../../src/replicas/shared-log.ts';
 import { HostBuilder } from '../../src/start-host.ts';
@@ -116,6 +117,12 @@ export class TestHosts<Of extends Kinds> {
     const { process, transport } = this.#spawn(CLIENT_ID);
     const ports = { network: transport, clock: process, timers: process, random: new SeededRandom(1) };
     return { process, client: new GroupClient<Of>({ ...ports, endpoints: ids.map((id) => this.addressOf(id)) }) };
+  }
+
+  /** Calls `connect`, and returns what `backupGroups` and `restoreGroups` need to use a simulated disk. */
+  connectForBackups(ids: readonly NodeId[] = this.ids): BatchDeps {
+    const { client, process } = this.connect(ids);
+    return { clock: process, fileSystem: this.newDisk().fileSystemOf(process), operate: client.operate.bind(client) };
   }
 
   /** Advances time until the promise has settled. */

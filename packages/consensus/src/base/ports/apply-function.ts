@@ -16,6 +16,11 @@ export interface ApplyContext {
   readonly timeMs: number;
   /** The request version in effect at this entry: see `versions`. Default 1. */
   readonly version: number;
+  /**
+   * A random integer below 2^53, which the proposing node has stored in the entry. Many requests share it. Other
+   * clusters and groups have the same `logId` and `timeMs`, so include it in any ID that you derive from those.
+   */
+  readonly nonce: number;
 }
 
 /**

@@ -20,7 +20,7 @@ import {
 } from '../../base/errors.ts';
 import { type ApplyContext, entryFailure, FailedRequest } from '../../base/ports/apply-function.ts';
 import type { AppliedState, Command, Commands, StateMachine, StateRecord } from '../../base/ports/state-machine.ts';
-import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES } from '../../codec/batch.ts';
+import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, startIdOf } from '../../codec/batch.ts';
 import { u32At } from '../../codec/bytes.ts';
 import {
   acknowledgedUpToIn,
@@ -86,6 +86,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   #term: Term;
   #index: LogIndex;
   #timeMs: number;
+  #nonce = 0;
   #membership: StoredMembership;
   /** The request at that index, if it is a command. */
   #request: unknown;
@@ -166,7 +167,8 @@ export class CommandCursor implements Commands<unknown, unknown> {
   }
 
   #context(): ApplyContext {
-    return { logId: logId(this.#term, this.#index), timeMs: this.#timeMs, version: this.#deps.table.version.value };
+    const version = this.#deps.table.version.value;
+    return { logId: logId(this.#term, this.#index), timeMs: this.#timeMs, version, nonce: this.#nonce };
   }
 
   /** Consumes requests up to and including the next command. Returns false if there is none for now. */
@@ -224,6 +226,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
     if (this.#position === from) {
       this.#term = term;
       this.#timeMs = entry.timeMs;
+      this.#nonce = entry.kind === 'normal' ? startIdOf(entry.payload) : 0;
     }
     if (entry.membership !== null) {
       this.#membership = { logId: entry.logId, membership: entry.membership };

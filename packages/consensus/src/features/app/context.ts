@@ -41,6 +41,7 @@ export class Context implements CommandContext {
   readonly logId: LogId;
   readonly timeMs: number;
   readonly version: number;
+  readonly nonce: number;
   readonly timer: CommandContext['timer'];
   readonly #registry: Registry;
   #writes: Write[] | null = null;
@@ -48,10 +49,11 @@ export class Context implements CommandContext {
   #random: DeterministicRandom | null = null;
   #isClosed = false;
 
-  constructor(registry: Registry, { logId, timeMs, version }: ApplyContext, timer: CommandContext['timer']) {
+  constructor(registry: Registry, { logId, timeMs, version, nonce }: ApplyContext, timer: CommandContext['timer']) {
     this.logId = logId;
     this.timeMs = timeMs;
     this.version = version;
+    this.nonce = nonce;
     this.timer = timer;
     this.#registry = registry;
   }

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 
-/** Deterministic randomness. Anyone who knows a request's log position can predict it, so never use it for secrets. */
+/** Deterministic randomness. Anyone who knows a request's context can predict it, so never use it for secrets. */
 export interface DeterministicRandom {
   /** Returns a number in [0, 1), like `Math.random`. */
   random(): number;
@@ -12,16 +12,18 @@ export interface DeterministicRandom {
 }
 
 /**
- * Returns a generator that is seeded with the position and time of a request, for a plain `apply`. A command has the
- * same methods on its context. Call it once per request: each generator starts with the same values.
+ * Returns a generator that is seeded with the context of a request, for a plain `apply`. A command has the same methods
+ * on its context. Call it once per request: each generator starts with the same values.
  *
  * @param context - The third argument of `apply`.
  */
-export function seededRandom({ logId, timeMs }: ApplyContext): DeterministicRandom {
+export function seededRandom({ logId, timeMs, version, nonce }: ApplyContext): DeterministicRandom {
+  // The migrations of several versions may run at the same position.
+  const seed = `${logId.term}:${logId.index}:${timeMs}:${version}:${nonce}`;
   let count = 0;
   const next = (): Buffer => {
     count += 1;
-    return createHash('sha256').update(`${logId.term}:${logId.index}:${timeMs}:${count}`).digest();
+    return createHash('sha256').update(`${seed}:${count}`).digest();
   };
   return {
     random: () => next().readUIntBE(0, 6) / 2 ** 48,

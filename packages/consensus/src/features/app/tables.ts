@@ -154,9 +154,10 @@ export function emittedEffects(tables: ReadTables): string[] {
   return [...new Set([...tables.names()].flatMap((name) => name.split('/')[1] ?? []))];
 }
 
-/** The time distinguishes clusters. The padding makes effects with the same time start in the order of emission. */
-export function effectKey({ logId, timeMs }: ApplyContext, position: number): string {
-  return `${timeMs.toString(16)}-${logId.index.toString(16).padStart(14, '0')}-${position.toString(16).padStart(6, '0')}`;
+/** The nonce distinguishes clusters and groups. The padding makes effects with the same time start in emission order. */
+export function effectKey({ logId, timeMs, nonce }: ApplyContext, position: number): string {
+  const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
+  return `${timeMs.toString(16)}-${hex(logId.index, 14)}-${hex(position, 6)}-${nonce.toString(36)}`;
 }
 
 /** Returns the entry that emitted an effect, and the effect's position among those of that entry. */

@@ -123,7 +123,7 @@ describe('MemStateMachine', () => {
       blankEntry(logId(3, 1), 5),
       normalEntry(logId(3, 2), 17, codec.encodeRequest({ key: '', value: 0 })),
     ]);
-    assert.deepEqual(seen, [{ logId: logId(3, 2), timeMs: 17, version: 1 }]);
+    assert.deepEqual(seen, [{ logId: logId(3, 2), timeMs: 17, version: 1, nonce: 0 }]);
   });
 
   test('does not call apply for blank and membership entries, and returns no response for them', async () => {
