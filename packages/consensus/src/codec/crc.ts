@@ -33,6 +33,11 @@ export function crcOf(chunks: readonly Uint8Array[], previous = 0): number {
   return crc;
 }
 
+/** Returns the checksum of a string's UTF-8 encoding, without allocating a buffer for it. */
+export function crcOfText(text: string): number {
+  return crc32(text);
+}
+
 /**
  * Returns a checksum over the leading checksum of each record. It covers the sequence of records without reading their
  * contents again. A reader must also verify each record.

@@ -11,7 +11,7 @@
  */
 
 import { types } from 'node:util';
-import { crcOf } from '../../../codec/crc.ts';
+import { crcOf, crcOfText } from '../../../codec/crc.ts';
 import { bytesOf, containerTypeOf, hasHoles, nameOfClass } from '../../../codec/value/value-format.ts';
 import { ObjectMap } from '../../../codec/value/value-writer.ts';
 import type { StateCopy } from './copy-on-write.ts';
@@ -106,7 +106,10 @@ export class ValueHasher {
       }
     }
     this.#stack.pop();
-    Object.assign(visit, { depth: -1, hash: mix(visit.hash, visit.count), members: NO_MEMBERS, names: null });
+    visit.depth = -1;
+    visit.hash = mix(visit.hash, visit.count);
+    visit.members = NO_MEMBERS;
+    visit.names = null;
     const parent = this.#stack.at(-1);
     if (parent !== undefined) {
       this.#add(parent, visit.hash);
@@ -164,7 +167,8 @@ export class ValueHasher {
       return mix(SEED.date, this.#primitive(value.getTime()));
     }
     if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
-      return mix(SEED.binary, this.#bytes(bytesOf(value)));
+      this.#count(value.byteLength);
+      return mix(SEED.binary, crcOf([bytesOf(value)]));
     }
     throw new TypeError(`the state contains an instance of ${nameOfClass(value)}, which is not plain data`);
   }
@@ -189,17 +193,13 @@ export class ValueHasher {
   }
 
   #string(text: string): number {
-    if (text.length > SHORT_STRING_LENGTH_MAX) {
-      return mix(SEED.string, this.#bytes(Buffer.from(text)));
-    }
-    this.sizeBytes += text.length;
-    return hashOfText(text);
+    this.#count(text.length);
+    return text.length > SHORT_STRING_LENGTH_MAX ? mix(SEED.string, crcOfText(text)) : hashOfText(text);
   }
 
-  #bytes(bytes: Uint8Array): number {
-    this.sizeBytes += bytes.byteLength;
-    this.#stepsLeft -= bytes.byteLength / BYTES_PER_STEP;
-    return crcOf([bytes]);
+  #count(bytes: number): void {
+    this.sizeBytes += bytes;
+    this.#stepsLeft -= Math.floor(bytes / BYTES_PER_STEP);
   }
 }
 
