@@ -79,6 +79,8 @@ function summarizeGroups(status: GroupsStatus | string): Summary {
     down.length > 0 && `No response from host ${down.join(', ')}: restart or drain it.`,
     hosts.some(({ load }) => load !== null && load.failedCount > 0) && "Replicas have failed: see their host's log.",
     !hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
+    status.needsCatalogueVoters && 'The catalogue has too few working voters to survive the failure of one.',
+    hosts.some(({ hasSpace }) => !hasSpace) && 'A host is low on disk space.',
   ].filter((finding) => finding !== false);
   const level = ({ healthy: 'good', degraded: 'risk', unavailable: 'bad' } as const)[health];
   return { level, title: `Groups: ${health}`, advice: findings.join(' ') || 'Every host responds.' };
@@ -122,12 +124,15 @@ function Hosts({ hosts }: Pick<GroupsStatus, 'hosts'>) {
   );
 }
 
-function stateOf({ address, isDraining, replicaCount, load }: HostStatus): readonly [Level, string] {
+function stateOf({ address, hasSpace, isDraining, replicaCount, load }: HostStatus): readonly [Level, string] {
   if (load === null) {
     return ['bad', `${address === null ? 'Removed' : 'Unreachable'}${isDraining ? ', draining' : ''}`];
   }
   if (load.failedCount > 0) {
     return ['bad', `${plural(load.failedCount, 'replica')} failed`];
+  }
+  if (!hasSpace) {
+    return ['bad', 'Disk full'];
   }
   return isDraining ? ['risk', replicaCount === 0 ? 'Drained' : 'Draining'] : ['good', 'Healthy'];
 }

@@ -112,6 +112,8 @@ export interface CatalogueState {
   gaps: readonly Gap[];
   /** The cluster in which hosts have registered. A recovery changes the ID, and resets this if it leaves a gap. */
   clusterId: string | null;
+  /** The number of voters with which the cluster was formed; 0 until a host has registered. */
+  founderCount: number;
 }
 
 interface NewGroup extends GroupName {
@@ -126,6 +128,7 @@ export type CatalogueRequest =
       readonly host: HostInfo;
       readonly replaces: LogIndex | null;
       readonly clusterId: string | null;
+      readonly voterCount: number;
     }
   | (NewGroup & { readonly type: 'create' })
   | (NewGroup & { readonly type: 'begin-restore'; readonly snapshotId: string })
@@ -173,6 +176,7 @@ export function initialCatalogue(): CatalogueState {
     restores: new Map(),
     gaps: [],
     clusterId: null,
+    founderCount: 0,
   };
 }
 
@@ -187,6 +191,7 @@ export function applyToCatalogue(
   switch (request.type) {
     case 'register':
       state.clusterId ??= request.clusterId;
+      state.founderCount ||= request.voterCount;
       return register(state, request.host, request.replaces);
     case 'create':
       return create(state, request);

@@ -232,7 +232,7 @@ export class Catalogue {
       this.checkStore();
       const replaces = this.state.hosts.get(own.id)?.since ?? null;
       try {
-        isDone = (await this.write({ type: 'register', host: own, replaces, clusterId: this.#clusterId })) === 'done';
+        isDone = (await this.write(this.#registration(replaces))) === 'done';
       } catch (error) {
         // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
         if (error instanceof PeerRefusedError && error.reason === 'node') {
@@ -254,7 +254,7 @@ export class Catalogue {
     const { own } = this.#deps;
     const member = this.#handle.status.membership.membership.nodes.get(own.id);
     if (this.#isRegistered && !this.state.hosts.has(own.id) && member?.instanceId === own.instanceId) {
-      await this.write({ type: 'register', host: own, replaces: null, clusterId: this.#clusterId });
+      await this.write(this.#registration(null));
     }
   }
 
@@ -328,6 +328,11 @@ export class Catalogue {
 
   get #clusterId(): string | null {
     return this.#handle.identity.clusterId;
+  }
+
+  #registration(replaces: LogIndex | null): CatalogueRequest {
+    const voterCount = this.#handle.status.membership.membership.configs.at(-1)?.length ?? 0;
+    return { type: 'register', host: this.#deps.own, replaces, clusterId: this.#clusterId, voterCount };
   }
 
   #checkDrain(host: NodeId): void {

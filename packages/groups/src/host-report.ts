@@ -33,6 +33,8 @@ export interface Measured {
 
 export interface HostReport {
   readonly load: HostLoad;
+  /** True if the host has registered, follows a leader of the catalogue, and has lost none of its entries. */
+  readonly hasCatalogue: boolean;
   readonly largest: readonly Measured[];
   readonly busiest: readonly Measured[];
   readonly failed: readonly { readonly id: number; readonly message: string }[];
@@ -52,6 +54,7 @@ export const hostReport: Schema<HostReport> = is.object<HostReport>({
     callsPerSecond: is.number,
     bytes: is.nullable(is.counter),
   }),
+  hasCatalogue: is.boolean,
   largest: measured,
   busiest: measured,
   failed: is.array(is.object({ id: is.counter, message: is.string })),
@@ -87,15 +90,16 @@ export class HostReporter {
   }
 
   async report(): Promise<HostReport> {
-    const { replicas, repair } = this.#deps;
+    const { node, catalogue, replicas, repair } = this.#deps;
     const waiting = new AbortController();
-    await Promise.race([this.#sizes.refresh(), sleep(this.#deps.node.env.timers, SIZES_WAIT_MS, waiting.signal)]);
+    await Promise.race([this.#sizes.refresh(), sleep(node.env.timers, SIZES_WAIT_MS, waiting.signal)]);
     waiting.abort();
     const rates = [...replicas.awake].map(([id, replica]) => ({ id, value: replica.callsPerSecond }));
     const callsPerSecond = rates.reduce((sum, { value }) => sum + value, 0);
     const unrepaired = repair.unrepaired();
     return {
       load: { ...this.#countReplicas(), callsPerSecond, bytes: this.#sizes.value?.bytes ?? null },
+      hasCatalogue: catalogue.isRegistered && node.leaderId !== null && node.status.lostUpTo === null,
       largest: this.#sizes.value?.largest ?? [],
       busiest: topGroups(rates.filter(({ value }) => value > 0)),
       failed: [...replicas.failures]

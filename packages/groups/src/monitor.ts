@@ -65,12 +65,14 @@ export class Monitor {
     const unrepairedCounts = [...reports.values()].map(({ unrepaired }) => unrepaired.count);
     const underReplicatedCount = Math.max(found.underReplicatedCount, ...unrepairedCounts);
     const hasCatalogueLeader = node.status.leaderId !== null;
-    const areHostsWorking = hosts.every(({ load }) => load?.failedCount === 0);
-    const isHealthy = areHostsWorking && hasCatalogueLeader && underReplicatedCount === 0;
+    const areHostsWorking = hosts.every(({ load, hasSpace }) => load?.failedCount === 0 && hasSpace);
+    const needsCatalogueVoters = this.#needsVoters(reports);
+    const isHealthy = areHostsWorking && hasCatalogueLeader && !needsCatalogueVoters && underReplicatedCount === 0;
     return {
       health: unavailableCount > 0 ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
       hostId: node.env.nodeId,
       hasCatalogueLeader,
+      needsCatalogueVoters,
       groupCount: catalogue.state.groups.size,
       underReplicatedCount,
       unavailableCount,
@@ -78,6 +80,16 @@ export class Monitor {
       hosts,
       groups: maySeeKeys ? { ...(await this.#rankGroups(reports, caller)), unhealthy: examples } : null,
     };
+  }
+
+  /** See `GroupsStatus.needsCatalogueVoters`. */
+  #needsVoters(reports: Reports): boolean {
+    const { node, catalogue } = this.#deps;
+    const { configs, nodes } = node.status.membership.membership;
+    const survivesFailure = (voters: readonly NodeId[]): boolean =>
+      2 * (voters.filter((id) => reports.get(id)?.hasCatalogue).length - 1) > voters.length;
+    const isSingleHost = nodes.size === 1 && catalogue.state.founderCount === 1;
+    return !isSingleHost && !configs.every(survivesFailure);
   }
 
   /** Returns the members, and the former members that still have replicas. */
@@ -100,8 +112,10 @@ export class Monitor {
       id,
       address: this.#deps.node.addressOf(id),
       zone: hosts.get(id)?.zone ?? null,
+      isVoter: this.#deps.node.status.membership.membership.configs.flat().includes(id),
       isReachable: error === null,
       error,
+      hasSpace: hosts.get(id)?.hasSpace !== false,
       isDraining: hosts.get(id)?.isDraining === true,
       replicaCount: replicaCounts.get(id) ?? 0,
       load: reports.get(id)?.load ?? null,

@@ -1,11 +1,28 @@
 /** `startHost`: starts the node of the catalogue, opens the shared log beside it, and registers the host. */
 
 import { join } from 'node:path';
-import { type CommonNodeOptions, type ConsensusNode, createNode, NotLeaderError, StoppedError } from 'zlayer-consensus';
+import {
+  type AutopilotOptions,
+  type CommonNodeOptions,
+  type ConsensusNode,
+  createNode,
+  NotLeaderError,
+  StoppedError,
+  startAutopilot,
+} from 'zlayer-consensus';
 import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
 import { COMMON_NODE_OPTIONS, handleOf } from 'zlayer-consensus/extension';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { abortable, checkOptions, type OptionRules, POSITIVE, required, rule, STRING } from 'zlayer-consensus/toolkit';
+import {
+  abortable,
+  checkOptions,
+  gracePeriodMs,
+  type OptionRules,
+  POSITIVE,
+  required,
+  rule,
+  STRING,
+} from 'zlayer-consensus/toolkit';
 import {
   applyToCatalogue,
   type CatalogueRequest,
@@ -22,7 +39,16 @@ import { memorySharedLogStores, openSharedLog, SharedLog } from './replicas/shar
 import { HostService, isHostMethod } from './service.ts';
 
 /** The options of `startHost`: those of `startNode`, with `kinds` in place of the state. `config` applies to all groups. */
-export interface HostOptions<Of extends Kinds = Kinds> extends CommonNodeOptions, HostSettings<Of> {}
+export interface HostOptions<Of extends Kinds = Kinds> extends CommonNodeOptions, HostSettings<Of> {
+  /**
+   * Promotes hosts to voters of the catalogue. Default: it keeps three voters, or five if the cluster was formed with at
+   * least five. Unlike on a node, `replaceAfterMs` has no default, so a host that is down is never removed.
+   */
+  readonly autopilot?: AutopilotOptions | undefined;
+}
+
+/** Replacing a voter removes its host, whose replicas then no longer count. That is left to the operator. */
+const NEVER_MS = Number.MAX_SAFE_INTEGER;
 
 const SETTINGS: OptionRules<HostSettings> = {
   kinds: required(
@@ -82,12 +108,16 @@ export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Pro
 }
 
 async function startHere(options: HostOptions): Promise<Host> {
-  const { directory, signal } = options;
+  const { directory, signal, autopilot } = options;
   const nodeOptions = Object.entries(options).filter(([name]) => !Object.hasOwn(SETTINGS, name));
   const builder = new HostBuilder(options, directory && join(directory, 'groups', 'state'));
   // Safe: these are the options of a node, which `startHost` has checked.
   const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
-  const node = await createNode({ ...given, app: builder });
+  const node = await createNode({
+    ...given,
+    autopilot: autopilot && { ...autopilot, replaceAfterMs: autopilot.replaceAfterMs ?? NEVER_MS },
+    app: builder,
+  });
   const host = await builder.open(node, (logOptions) =>
     directory === undefined
       ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
@@ -105,7 +135,7 @@ async function startHere(options: HostOptions): Promise<Host> {
 
 /** Assembles a host from any ports: build a node with `instantiate`, then call `open` and `register`. @internal */
 export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> {
-  readonly #settings: HostSettings<Of>;
+  readonly #settings: HostSettings<Of> & Pick<HostOptions, 'autopilot'>;
   readonly #stateDirectory: string | undefined;
   #state: () => CatalogueState = initialCatalogue;
   #service: HostService | null = null;
@@ -186,7 +216,10 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     }
   }
 
-  /** Registers the host. Waits for that only if the catalogue does not list it yet, since it needs a quorum. */
+  /**
+   * Registers the host, and starts the default autopilot. Waits for the registration only if the catalogue does not list
+   * the host yet, since it needs a quorum.
+   */
   async register({ parts }: Host<Of>): Promise<void> {
     const { catalogue, logLoss, node } = parts;
     const registering = catalogue.register(() => logLoss.check());
@@ -194,6 +227,10 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     registering.catch((error: unknown) => error instanceof StoppedError || handleOf(node).env.fail(error));
     if (!catalogue.hasOwnRecord) {
       await registering;
+    }
+    if (this.#settings.autopilot === undefined) {
+      const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
+      startAutopilot(node, { voters, stableMs: gracePeriodMs(handleOf(node).env.config), replaceAfterMs: NEVER_MS });
     }
   }
 }

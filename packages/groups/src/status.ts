@@ -22,10 +22,14 @@ export interface HostStatus {
   /** `null` for a host that was removed from the membership, and whose replicas have not all been replaced. */
   readonly address: string | null;
   readonly zone: string | null;
+  /** True if it votes in the catalogue. */
+  readonly isVoter: boolean;
   /** True if the host has responded to this request. */
   readonly isReachable: boolean;
   /** Why it has not responded; otherwise `null`. */
   readonly error: string | null;
+  /** False while it has less than `minFreeDiskBytes`. */
+  readonly hasSpace: boolean;
   /** True if its replicas are being moved to other hosts, or have been. */
   readonly isDraining: boolean;
   /** The number of replicas that the catalogue has assigned to it. */
@@ -66,14 +70,18 @@ export interface NotableGroups {
 /** The result of `status`. It is the view of one host, so a host that this one cannot reach counts as failed. */
 export interface GroupsStatus {
   /**
-   * `healthy` only if every host has responded, the catalogue has a leader, and every group has all its replicas.
-   * `unavailable` if a group has no quorum.
+   * `healthy` means that any one host can fail now: every host has responded and has disk space, the catalogue has a
+   * leader and enough voters, and every group has all its replicas. A cluster that was formed with one host and still has
+   * one, or whose `replicationFactor` is below 3, can be `healthy` without surviving that. `unavailable` if a group has no
+   * quorum.
    */
   readonly health: 'healthy' | 'degraded' | 'unavailable';
   /** The host whose view this is. */
   readonly hostId: NodeId;
   /** If false, groups cannot be created, deleted or moved, and this host's list of groups may be out of date. */
   readonly hasCatalogueLeader: boolean;
+  /** True if too few voters of the catalogue work for it to keep a quorum without one of them. It needs at least three. */
+  readonly needsCatalogueVoters: boolean;
   readonly groupCount: number;
   /** At least this many groups have fewer working, up-to-date replicas than the `replicationFactor`. */
   readonly underReplicatedCount: number;

@@ -43,6 +43,7 @@ describe('status', () => {
       health: 'healthy',
       hostId: 4,
       hasCatalogueLeader: true,
+      needsCatalogueVoters: false,
       groupCount: 3,
       underReplicatedCount: 0,
       unavailableCount: 0,

@@ -153,4 +153,24 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/groups/test/unique-values.test.ts',
   },
+  {
+    name: 'catalogue-loses-voters',
+    bug: 'New hosts stay learners, so every replacement of a host costs the catalogue a voter.',
+    origin: 'thesis §4.4: a failed server must be replaced to restore the tolerance of failures',
+    patches: [
+      {
+        file: 'packages/groups/src/start-host.ts',
+        search: 'if (this.#settings.autopilot === undefined) {',
+        replace: 'if (this.#settings.autopilot !== undefined) {',
+      },
+    ],
+    test: 'packages/groups/test/voters.test.ts',
+  },
+  {
+    name: 'healthy-with-too-few-voters',
+    bug: 'The status is healthy although the failure of one host would leave the catalogue without a quorum.',
+    origin: '§5.1: a cluster tolerates the failure of a minority of its voters',
+    patches: [{ file: 'packages/groups/src/monitor.ts', search: ' && !needsCatalogueVoters', replace: '' }],
+    test: 'packages/groups/test/voters.test.ts',
+  },
 ];

@@ -3,7 +3,18 @@
 import type { GroupName, GroupsStatus, HostStatus, NotableGroups } from 'zlayer-groups';
 import { formatCount, formatNumber, formatSize, formatTable, type Row } from '../format.ts';
 
-const HOST_HEADINGS = ['host', 'address', 'zone', 'state', 'replicas', 'awake', 'leaders', 'calls/s', 'size'];
+const HOST_HEADINGS = [
+  'host',
+  'address',
+  'zone',
+  'catalogue',
+  'state',
+  'replicas',
+  'awake',
+  'leaders',
+  'calls/s',
+  'size',
+];
 
 /** Returns `kind/key`. Keys come from the application's users, so a terminal must not interpret them. */
 export function formatName({ kind, key }: GroupName): string {
@@ -26,6 +37,7 @@ function formatSummary(status: GroupsStatus): string {
   const findings = [
     `${health}: ${formatCount(groupCount, 'group')} on ${formatCount(hosts.length, 'host')}, as seen by host ${hostId}`,
     !status.hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
+    status.needsCatalogueVoters && 'The catalogue has too few working voters to survive the failure of one.',
     unavailableCount > 0 && `Groups without a quorum: ${formatNumber(unavailableCount)}`,
     underReplicatedCount > 0 && `Under-replicated groups: at least ${formatNumber(underReplicatedCount)}`,
     moveCount > 0 && `Replicas being moved: ${formatNumber(moveCount)}`,
@@ -34,17 +46,19 @@ function formatSummary(status: GroupsStatus): string {
 }
 
 function hostRow(host: HostStatus): Row {
-  const { id, address, zone, replicaCount, load } = host;
+  const { id, address, zone, isVoter, replicaCount, load } = host;
   const counts = load && [load.awakeCount, load.leaderCount, Math.round(load.callsPerSecond)].map(formatNumber);
   const measured =
     load && counts ? [...counts, load.bytes === null ? '?' : formatSize(load.bytes)] : ['?', '?', '?', '?'];
-  return [String(id), address ?? '-', zone ?? '-', formatState(host), formatNumber(replicaCount), ...measured];
+  const role = isVoter ? 'voter' : address === null ? '-' : 'learner';
+  return [String(id), address ?? '-', zone ?? '-', role, formatState(host), formatNumber(replicaCount), ...measured];
 }
 
-function formatState({ address, isReachable, isDraining, replicaCount, load }: HostStatus): string {
+function formatState({ address, isReachable, hasSpace, isDraining, replicaCount, load }: HostStatus): string {
   const failedCount = load?.failedCount ?? 0;
   const states = [
     !isReachable && (address === null ? 'removed' : 'unreachable'),
+    !hasSpace && 'disk full',
     isDraining && (replicaCount === 0 ? 'drained' : 'draining'),
     failedCount > 0 && `${formatNumber(failedCount)} failed`,
   ];

@@ -26,10 +26,9 @@ export function addHostCommands(program: Command, context: Context): void {
     .summary('add a host')
     .description('The host must be running with an empty directory. Its share of the replicas then moves to it.')
     .requiredOption('--address <host:port>', 'the address at which other hosts reach it', parseAddress)
-    .option('--voter', 'let it vote in the catalogue, which should have three or five voters')
-    .action(async (options: HostOptions & { address: string; voter?: boolean }) => {
-      const { id, address, voter: isVoter = false } = options;
-      await runAction(context, options, isVoter ? 'addVoter' : 'addLearner', { id, address });
+    .action(async (options: HostOptions & { address: string }) => {
+      const { id, address } = options;
+      await runAction(context, options, 'addLearner', { id, address });
       finish(context, `host ${id} was added`);
     });
   withId(groupsCommand(program, 'drain', 'none'))
