@@ -11,6 +11,8 @@ type AnyStateMachine = StateMachine<unknown, unknown>;
 interface Applied {
   readonly position: AppliedState;
   readonly version: number;
+  /** Set when a state machine takes the request. */
+  nonce: number;
   /** Returns a new copy of the request, as this state machine receives it; `null` if it would get none. */
   readonly requestFor: (machine: AnyStateMachine) => { readonly request: unknown } | null;
 }
@@ -49,9 +51,9 @@ export class AppliedRequests {
   /** Applies the recorded requests up to `lastIndex` to a new state machine. */
   async replay(machine: AnyStateMachine, lastIndex: number): Promise<void> {
     const recorded = [...this.#applied.values()].filter(({ position }) => position.lastApplied.index <= lastIndex);
-    for (const { position, version, requestFor } of recorded) {
+    for (const { position, version, nonce, requestFor } of recorded) {
       const given = requestFor(machine);
-      const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version };
+      const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version, nonce };
       const queue = given === null ? [] : [{ ...given, context }];
       await machine.apply({
         applied: position,
@@ -65,7 +67,7 @@ export class AppliedRequests {
 
   #add(position: AppliedState | undefined, version: number, requestFor: Applied['requestFor']): void {
     if (position !== undefined && !this.#applied.has(position.lastApplied.index)) {
-      this.#applied.set(position.lastApplied.index, { position, version, requestFor });
+      this.#applied.set(position.lastApplied.index, { position, version, nonce: 0, requestFor });
     }
   }
 
@@ -81,6 +83,10 @@ export class AppliedRequests {
           const request = copyOfData(command.request);
           unanswered.push({ ...command, request });
           this.#add(commands.applied, command.context.version, () => ({ request: copyOfData(request) }));
+          const applied = this.#applied.get(command.context.logId.index);
+          if (applied !== undefined) {
+            applied.nonce = command.context.nonce;
+          }
         }
         return command;
       },
