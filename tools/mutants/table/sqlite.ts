@@ -178,8 +178,8 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/sqlite/src/backup/uploader.ts',
-        search: 'readsBack && route ?',
-        replace: 'readsBack && route && before === null ?',
+        search: 'readsBack ? this.#readVerifiedChain',
+        replace: 'false ? this.#readVerifiedChain',
       },
     ],
     test: 'packages/sqlite/test/backup/model.test.ts',

@@ -1,6 +1,7 @@
 /** Finds out what a store contains, from the names of its objects, and deletes what has expired. */
 import { Chain, type Objects } from './chain.ts';
 import {
+  DAMAGED,
   hourOf,
   lastIndexInKey,
   parseSegmentKey,
@@ -28,16 +29,20 @@ export interface ClusterScope extends Scope {
   readonly clusterId: string;
 }
 
-/** Returns the objects of one cluster or of all, by cluster ID. */
+/**
+ * Returns the objects of one cluster or of all, by cluster ID. With `ignoresMarks`, those that a leader has found corrupt
+ * count as usable, because the fault may have been in its way to the store.
+ */
 export async function readObjects(
   scope: Scope & { readonly clusterId?: string | undefined },
+  { ignoresMarks = false }: { readonly ignoresMarks?: boolean } = {},
 ): Promise<Map<string, Objects>> {
   const folder = scope.clusterId === undefined ? '' : `${scope.clusterId}/`;
   const snapshots = await readSnapshots(scope, folder);
   const parts = new Set(await list(scope, `pages/${folder}`));
   const segments = await readSegments(scope, [`log/${folder}`]);
   const incomplete = snapshots.filter((snapshot) => !partKeys(snapshot).every((key) => parts.has(key)));
-  const unusable = new Set(incomplete.map(snapshotKey));
+  const unusable = new Set([...incomplete.map(snapshotKey), ...(ignoresMarks ? [] : await readMarks(scope, folder))]);
   const clusterIds = new Set([...snapshots, ...segments].map(({ clusterId }) => clusterId));
   return new Map(
     [...clusterIds].sort().map((id) => {
@@ -53,17 +58,20 @@ export async function readObjects(
  */
 export async function readRecentChain(scope: ClusterScope, snapshotCount: number, untilTimeMs: number): Promise<Chain> {
   const { clusterId } = scope;
-  const [snapshots, unusable] = [[] as Snapshot[], new Set<string>()];
+  const unusable = new Set(await readMarks(scope, `${clusterId}/`));
+  const snapshots: Snapshot[] = [];
+  let completeCount = 0;
   for (const snapshot of (await readSnapshots(scope, `${clusterId}/`)).toReversed()) {
-    if (snapshots.length - unusable.size < snapshotCount) {
+    if (completeCount < snapshotCount) {
       const parts = new Set(await list(scope, partsPrefix(snapshot)));
       snapshots.unshift(snapshot);
       if (!partKeys(snapshot).every((key) => parts.has(key))) {
         unusable.add(snapshotKey(snapshot));
       }
+      completeCount += unusable.has(snapshotKey(snapshot)) ? 0 : 1;
     }
   }
-  const firstHour = snapshots.length > unusable.size ? hourOf(snapshots[0]?.point.timeMs ?? 0) : 0;
+  const firstHour = completeCount > 0 ? hourOf(snapshots[0]?.point.timeMs ?? 0) : 0;
   const length = Math.max(1, hourOf(untilTimeMs) - firstHour + 1);
   const hours = length > HOURS_MAX ? [''] : Array.from({ length }, (_, at) => `${firstHour + at}/`);
   const segments = await readSegments(
@@ -96,8 +104,8 @@ export async function deleteExpired(scope: ClusterScope, retention: Retention): 
     return;
   }
   // Snapshots go first, so that an interruption leaves none that lacks its parts or segments.
-  for (const kind of ['snapshots', 'pages', 'log']) {
-    const lastExpired = kind === 'log' ? kept : kept - 1;
+  for (const kind of ['snapshots', 'pages', 'log', `${DAMAGED}snapshots`, `${DAMAGED}log`]) {
+    const lastExpired = kind.endsWith('log') ? kept : kept - 1;
     const expired = (await list(scope, `${kind}/${clusterId}/`)).filter(
       (key) => (lastIndexInKey(key) ?? kept + 1) <= lastExpired,
     );
@@ -140,6 +148,15 @@ function canBeginAt(objects: Objects, index: number): boolean {
         (each) => each.first.from.index <= Math.max(index, first.from.index) && each.last.to.index >= last.to.index,
       ),
   );
+}
+
+/** Returns the keys of the objects that are marked as corrupt. */
+async function readMarks(scope: Scope, folder: string): Promise<readonly string[]> {
+  const marks = [
+    ...(await list(scope, `${DAMAGED}snapshots/${folder}`)),
+    ...(await list(scope, `${DAMAGED}log/${folder}`)),
+  ];
+  return marks.map((key) => key.slice(DAMAGED.length));
 }
 
 async function readSegments(scope: Scope, prefixes: readonly string[]): Promise<readonly Segment[]> {

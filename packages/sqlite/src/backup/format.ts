@@ -5,17 +5,18 @@
  * times in an object to get those of the wall clock.
  *
  * ```text
- *   log/CLUSTER/HOUR/POINT_POINT_CLOCK              a segment: the batches that lead from one point to the other
+ *   log/CLUSTER/HOUR/POINT_POINT_ID_CLOCK           a segment: the batches that lead from one point to the other
  *   pages/CLUSTER/POINT_ID/NUMBER                   a part of a snapshot: gzipped bytes of a copy (see copy-format.ts)
  *   snapshots/CLUSTER/POINT_ID_OFFSET_PARTS_CLOCK   marks a snapshot as complete; its body is empty
+ *   damaged/KEY                                     marks a segment or snapshot as corrupt; its body is empty
  *
  *   object    format version: 1 : u8 | body | CRC-32 of the key and the preceding bytes : u32
  *   segment   for each batch:   log index : f64 | time : f64 | length : u32 | the batch (see batch-entry.ts)
  * ```
  *
- * A name determines its contents: committed entries are the same on all nodes, and each snapshot has a random ID. So a
- * deposed leader can only add correct objects, and the store needs neither locks nor conditional writes. `HOUR` is that
- * of the first point, so that the recent segments can be listed without the older ones.
+ * Committed entries are the same on all nodes, and each segment and snapshot has a random ID. So a deposed leader can
+ * only add correct objects, and the store needs neither locks nor conditional writes. `HOUR` is that of the first point,
+ * so that the recent segments can be listed without the older ones.
  */
 import { crc32 } from 'node:zlib';
 import { CorruptionError, type LogIndex } from 'zlayer-consensus';
@@ -34,13 +35,13 @@ export interface Segment {
   readonly clusterId: string;
   readonly from: Point;
   readonly to: Point;
+  readonly id: string;
   /** How far the wall clock was ahead of the log time. It is 0 unless a clock has been set. */
   readonly clockOffsetMs: number;
 }
 
-export interface Snapshot extends Pick<Segment, 'clusterId' | 'clockOffsetMs'> {
+export interface Snapshot extends Pick<Segment, 'clusterId' | 'id' | 'clockOffsetMs'> {
   readonly point: Point;
-  readonly id: string;
   /** See position-offset.ts. */
   readonly positionOffset: number;
   readonly partCount: number;
@@ -56,13 +57,15 @@ const FORMAT_VERSION = 1;
 const CHECKSUM_BYTES = 4;
 const BATCH_HEAD_BYTES = 20;
 
+export const DAMAGED = 'damaged/';
+
 const HOUR_MS = 3_600_000;
 
 const POINT = String.raw`(\d+-\d+-[\da-f]{16})`;
-const SEGMENT_KEY = new RegExp(String.raw`^log/([^/]+)/\d+/${POINT}_${POINT}_(-?\d+)$`);
+const SEGMENT_KEY = new RegExp(String.raw`^log/([^/]+)/\d+/${POINT}_${POINT}_([\da-f]+)_(-?\d+)$`);
 const SNAPSHOT_KEY = new RegExp(String.raw`^snapshots/([^/]+)/${POINT}_([\da-f]+)_(\d+)_(\d+)_(-?\d+)$`);
 /** Also matches the temporary files that a killed process leaves in a directory. */
-const ANY_KEY = new RegExp(String.raw`^(?:log/[^/]+/\d+/${POINT}_|\w+/[^/]+/)${POINT}_`);
+const ANY_KEY = new RegExp(String.raw`^(?:damaged/)?(?:log/[^/]+/\d+/${POINT}_|\w+/[^/]+/)${POINT}_`);
 
 /** An object is missing, or does not match its checksum. */
 export class DamagedObjectError extends CorruptionError {
@@ -93,8 +96,8 @@ export function hourOf(timeMs: number): number {
   return Math.floor(timeMs / HOUR_MS);
 }
 
-export function segmentKey({ clusterId, from, to, clockOffsetMs }: Segment): string {
-  return `log/${clusterId}/${hourOf(from.timeMs)}/${formatPoint(from)}_${formatPoint(to)}_${clockOffsetMs}`;
+export function segmentKey({ clusterId, from, to, id, clockOffsetMs }: Segment): string {
+  return `log/${clusterId}/${hourOf(from.timeMs)}/${formatPoint(from)}_${formatPoint(to)}_${id}_${clockOffsetMs}`;
 }
 
 export function snapshotKey({ clusterId, point, id, positionOffset, partCount, clockOffsetMs }: Snapshot): string {
@@ -114,10 +117,10 @@ export function partKeys(snapshot: Snapshot): readonly string[] {
 }
 
 export function parseSegmentKey(key: string): Segment | null {
-  const [, clusterId, from = '', to = '', offset] = SEGMENT_KEY.exec(key) ?? [];
+  const [, clusterId, from = '', to = '', id = '', offset] = SEGMENT_KEY.exec(key) ?? [];
   return clusterId === undefined
     ? null
-    : { clusterId, from: parsePoint(from), to: parsePoint(to), clockOffsetMs: Number(offset) };
+    : { clusterId, from: parsePoint(from), to: parsePoint(to), id, clockOffsetMs: Number(offset) };
 }
 
 export function parseSnapshotKey(key: string): Snapshot | null {
@@ -143,8 +146,13 @@ function parsePoint(text: string): Point {
   return { index: Number(index), timeMs: Number(timeMs), checksum };
 }
 
-export function putObject(store: BackupStore, key: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
-  signal.throwIfAborted();
+export function putObject(
+  store: BackupStore,
+  key: string,
+  body: Uint8Array,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  signal?.throwIfAborted();
   const bytes = Buffer.concat([Uint8Array.of(FORMAT_VERSION), body, new Uint8Array(CHECKSUM_BYTES)]);
   bytes.writeUInt32BE(checksumOf(key, bytes), bytes.byteLength - CHECKSUM_BYTES);
   return store.put(key, bytes, signal);

@@ -4,7 +4,7 @@
  */
 import type { Scope } from './catalog.ts';
 import { type Route, segmentsOf } from './chain.ts';
-import { DamagedObjectError, getObject, partKeys, segmentKey, snapshotKey } from './format.ts';
+import { DAMAGED, DamagedObjectError, getObject, partKeys, putObject, segmentKey, snapshotKey } from './format.ts';
 
 /** Twice the segments that a minute adds by default. */
 const OBJECTS_MAX = 256;
@@ -16,7 +16,10 @@ export class ReadBack {
   /** The objects that the current pass has read. */
   #done = new Set<string>();
 
-  /** Deletes the corrupt objects that it finds, so that a listing shows the gap, and resolves with their keys. */
+  /**
+   * Marks the corrupt objects that it finds, so that a listing shows the gap, and resolves with their keys. It deletes
+   * none, because a fault on the way to the store would then destroy the backup.
+   */
   async run({ store, signal }: Scope, route: Route): Promise<readonly string[]> {
     const keys = [snapshotKey(route.snapshot), ...partKeys(route.snapshot), ...segmentsOf(route).map(segmentKey)];
     const [done, rest] = [keys.filter((key) => this.#done.has(key)), keys.filter((key) => !this.#done.has(key))];
@@ -40,8 +43,8 @@ export class ReadBack {
       await Promise.all(group.map(readOne));
       read.push(...group);
     }
-    if (damaged.length > 0) {
-      await store.delete(damaged, signal);
+    for (const key of new Set(damaged.map((each) => (each.startsWith('log/') ? each : snapshotKey(route.snapshot))))) {
+      await putObject(store, DAMAGED + key, new Uint8Array(0), signal);
     }
     this.#done = new Set(read.length > rest.length ? read.slice(rest.length) : [...done, ...read]);
     return damaged;

@@ -144,7 +144,9 @@ export async function recoverDatabase(options: RecoverOptions): Promise<Recovery
   if (existing !== undefined) {
     throw new TypeError(`${existing} already exists: remove it, or choose another path`);
   }
-  const [id, objects] = onlyCluster(await readObjects({ store, clusterId, signal: options.signal }));
+  const [id, objects] = onlyCluster(
+    await readObjects({ store, clusterId, signal: options.signal }, { ignoresMarks: true }),
+  );
   const unusable = new Set(objects.unusable);
   const problems: string[] = [];
   // Another route, such as that from an older snapshot, may avoid a damaged object.

@@ -158,13 +158,7 @@ export class Uploader {
     const { log, source, logger } = this.#deps;
     const before = this.#cursor;
     let clusterId = before?.clusterId ?? (await this.#findClusterId());
-    let chain = await this.#readChain(clusterId, 1);
-    const route = chain.end?.route;
-    const removed = readsBack && route ? await this.#readBack.run(this.#scope(clusterId), route) : [];
-    if (removed.length > 0) {
-      logger.warn({}, `the backup had corrupt objects, which were deleted: ${removed.join(', ')}`);
-      chain = await this.#readChain(clusterId, 1);
-    }
+    let chain = await (readsBack ? this.#readVerifiedChain(clusterId) : this.#readChain(clusterId, 1));
     while (this.leadership.isLeader && (chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
       // A later leader may have written these objects. If so, this node now applies their entries.
       await log.waitUntilFresh();
@@ -251,7 +245,8 @@ export class Uploader {
       if (read.type !== 'segment') {
         return read.type;
       }
-      const key = segmentKey({ clusterId: cursor.clusterId, from, to: read.to, clockOffsetMs: cursor.clockOffsetMs });
+      const { clusterId, clockOffsetMs } = cursor;
+      const key = segmentKey({ clusterId, from, to: read.to, id: randomId(4), clockOffsetMs });
       await putObject(config.store, key, read.body, this.#stopping.signal);
       cursor.point = read.to;
     }
@@ -355,6 +350,26 @@ export class Uploader {
       this.#postpone('check', Number.POSITIVE_INFINITY);
     } else {
       this.#backOff('check');
+    }
+  }
+
+  /** Repeats the read-back after it has found a corrupt object, because the chain then takes another route. */
+  async #readVerifiedChain(clusterId: string): Promise<Chain> {
+    const known = new Set<string>();
+    for (;;) {
+      const chain = await this.#readChain(clusterId, 1);
+      const route = chain.end?.route;
+      const damaged = route ? await this.#readBack.run(this.#scope(clusterId), route) : [];
+      if (damaged.length === 0) {
+        return chain;
+      }
+      for (const key of damaged) {
+        if (known.has(key)) {
+          throw new StorageError(`${key} is corrupt, and the store does not list the mark that says so`);
+        }
+        known.add(key);
+        this.#deps.logger.warn({}, `the backup is corrupt: ${key} is missing or does not match its checksum`);
+      }
     }
   }
 

@@ -326,7 +326,8 @@ export class BackupModel {
   }
 
   get #hasCorruptObject(): boolean {
-    return [...this.#store.objects.values()].some((bytes) => this.#store.corrupted.has(bytes));
+    const { objects, corrupted } = this.#store;
+    return [...objects].some(([key, bytes]) => corrupted.has(bytes) && !objects.has(`damaged/${key}`));
   }
 
   get #clusterId(): string | undefined {

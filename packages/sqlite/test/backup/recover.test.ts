@@ -38,7 +38,13 @@ class BuiltStore extends MemoryStore {
   }
 
   keyOf([after, last]: readonly [number, number], clockOffsetMs = 0): string {
-    return segmentKey({ clusterId: 'cluster', from: this.#pointAt(after), to: this.#pointAt(last), clockOffsetMs });
+    return segmentKey({
+      clusterId: 'cluster',
+      from: this.#pointAt(after),
+      to: this.#pointAt(last),
+      id: '0a',
+      clockOffsetMs,
+    });
   }
 
   async addSegment(range: readonly [number, number], clockOffsetMs = 0, [after, last] = range): Promise<void> {
@@ -163,6 +169,13 @@ test('uses an older snapshot in place of a damaged one, and names the gap of a m
     message: /\(position 3\) to its end.*position 7/,
   });
   assert.deepEqual(await recoverIds(t, { store, position: 3 }), upTo(3));
+});
+
+test('history leaves out an object that is marked as corrupt, but a restore still tries it', async (t) => {
+  const store = await newStore(t);
+  await store.put(`damaged/${store.keyOf([6, 7])}`, new Uint8Array(0));
+  assert.equal(await periodsIn(store), '1-6');
+  assert.deepEqual(await recoverIds(t, { store }), upTo(7));
 });
 
 test('never chooses between clusters, even if only one has written at the time', async (t) => {
