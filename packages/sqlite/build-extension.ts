@@ -35,14 +35,20 @@ export function buildForThisMachine(): boolean {
 
 function compile(platform: string, program: string, args: readonly string[]): void {
   const path = extensionPath(platform);
-  // The file then names no particular C library, and uses that of the process, be it glibc or musl.
-  const linking = platform.startsWith('linux') ? ['-nostdlib', '-fno-stack-protector'] : [];
-  // A running process may have the old file mapped.
-  const temporary = `${path}.${process.pid}`;
-  const flags = ['-O2', '-s', '-shared', '-fPIC', ...linking, '-I', HEADERS, '-o', temporary];
+  // A running process may have the old file mapped, so the new one replaces it by a rename.
+  const [object, linked] = [`${path}.${process.pid}.o`, `${path}.${process.pid}`];
+  const run = (...flags: string[]): unknown =>
+    execFileSync(program, [...args, ...flags], { encoding: 'utf8', stdio: 'pipe' });
   mkdirSync(dirname(path), { recursive: true });
-  execFileSync(program, [...args, ...flags, SOURCE], { stdio: 'pipe' });
-  renameSync(temporary, path);
+  try {
+    run('-c', '-O2', '-fPIC', '-fno-stack-protector', '-I', HEADERS, '-o', object, SOURCE);
+    // With -nostdlib, the file uses the C library of the process, be it glibc or musl. It is a step of its own, because
+    // that flag makes zig omit the library's headers too.
+    run('-shared', '-s', ...(platform.startsWith('linux') ? ['-nostdlib'] : []), '-o', linked, object);
+    renameSync(linked, path);
+  } finally {
+    rmSync(object, { force: true });
+  }
 }
 
 if (process.argv[1] === import.meta.filename) {
