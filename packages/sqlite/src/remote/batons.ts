@@ -6,23 +6,25 @@
  * a baton, by opening a new stream, on which the rest of their transaction would be committed statement by statement.
  * So a node that does not have the stream of such a baton continues it as an aborted transaction, which only ROLLBACK or
  * COMMIT can end. That needs no memory, and therefore works on every node, and after a restart.
+ *
+ * Other clients never open a new stream. So without a transaction, a node that lacks the stream fails the statements of
+ * one request, and returns the baton of a new stream.
  */
 import { BusyError } from 'zlayer-consensus';
 import type { Identity } from 'zlayer-consensus/toolkit';
 import { after } from '../system/pause.ts';
 import { randomId } from '../system/random-id.ts';
-import { RemoteError } from './protocol.ts';
 import { Stream } from './stream.ts';
 import type { Backend } from './transaction.ts';
 
 /** How long a stream without a transaction is kept. It blocks nobody, and connection pools keep such streams. */
 const IDLE_STREAM_MS = 300_000;
-/** The prefixes of a baton whose stream has a transaction. */
+/** The words with which a baton describes its stream. */
 const TRANSACTION = 'transaction-';
-const WITHOUT_FOREIGN_KEYS = `${TRANSACTION}without-foreign-keys-`;
+const WITHOUT_FOREIGN_KEYS = 'without-foreign-keys-';
 
 /** True if the client that holds `baton` is in a transaction. */
-export function isInTransaction(baton: string | null): baton is string {
+export function isInTransaction(baton: string | null): boolean {
   return baton?.startsWith(TRANSACTION) === true;
 }
 
@@ -46,7 +48,7 @@ export class Batons {
 
   /**
    * Returns the stream of a baton, or a new one for null. The caller must pass it to `keep`.
-   * @throws RemoteError (`STREAM_EXPIRED`) or BusyError, but never for the baton of a transaction
+   * @throws BusyError if no stream can be opened, but never for the baton of a transaction
    */
   take(baton: string | null, caller: Identity): Stream {
     const stream = baton === null ? this.#open() : this.#resume(baton, caller);
@@ -61,8 +63,12 @@ export class Batons {
       return null;
     }
     const { session } = stream;
-    const prefix = session.transaction === null ? '' : session.enforcesForeignKeys ? TRANSACTION : WITHOUT_FOREIGN_KEYS;
-    const baton = prefix + randomId(16);
+    const words = [
+      session.transaction === null ? '' : TRANSACTION,
+      session.enforcesForeignKeys ? '' : WITHOUT_FOREIGN_KEYS,
+    ];
+    const baton = words.join('') + randomId(16);
+    stream.isExpired = false;
     // A missing transaction is not kept, since its baton says everything about it.
     if (
       this.#isClosed ||
@@ -107,15 +113,11 @@ export class Batons {
     if (stream !== undefined) {
       return stream;
     }
-    if (!isInTransaction(baton)) {
-      throw new RemoteError(
-        'STREAM_EXPIRED',
-        'the stream has expired, or belongs to another node or caller; the request was not run',
-      );
-    }
-    const aborted = new Stream(this.#backend);
-    aborted.session.continueAborted({ enforcesForeignKeys: !baton.startsWith(WITHOUT_FOREIGN_KEYS) });
-    return aborted;
+    const hasTransaction = isInTransaction(baton);
+    const successor = hasTransaction ? new Stream(this.#backend) : this.#open();
+    successor.session.continueMissing({ hasTransaction, enforcesForeignKeys: !baton.includes(WITHOUT_FOREIGN_KEYS) });
+    successor.isExpired = !hasTransaction;
+    return successor;
   }
 
   #removeOwn(baton: string, { name, role }: Identity): Stream | undefined {

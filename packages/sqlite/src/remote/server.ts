@@ -153,7 +153,7 @@ class RemoteService {
       return await this.#respondTo(endpoint, body, exchange);
     } catch (thrown) {
       const { baton, requestCount } = outline;
-      if (!isInTransaction(baton)) {
+      if (baton === null || !isInTransaction(baton)) {
         throw thrown;
       }
       // After an HTTP error, a client might continue without its transaction: see batons.ts. The refused request may

@@ -61,10 +61,10 @@ export class RemoteSession {
     return this.#enforcesForeignKeys;
   }
 
-  /** Makes a new session stand for one whose transaction this node does not have. */
-  continueAborted({ enforcesForeignKeys }: { readonly enforcesForeignKeys: boolean }): void {
-    this.#transaction = RemoteTransaction.missing(this.#backend);
-    this.#enforcesForeignKeys = enforcesForeignKeys;
+  /** Makes a new session stand for one that this node does not have. */
+  continueMissing(missing: { readonly hasTransaction: boolean; readonly enforcesForeignKeys: boolean }): void {
+    this.#transaction = missing.hasTransaction ? RemoteTransaction.missing(this.#backend) : null;
+    this.#enforcesForeignKeys = missing.enforcesForeignKeys;
   }
 
   async execute(statement: Statement, { text, isAlone }: ExecuteOptions, exchange: Exchange): Promise<WireResult> {

@@ -27,6 +27,8 @@ type StreamResult = { readonly type: 'ok'; readonly response: object } | { reado
 
 export class Stream {
   readonly session: RemoteSession;
+  /** True during a request whose baton belongs to a stream that this node does not have. */
+  isExpired = false;
   readonly #turns: Turns;
   readonly #stored = new Map<number, string>();
   #storedLength = 0;
@@ -110,6 +112,10 @@ export class Stream {
   }
 
   #execute(statement: Statement, exchange: Exchange, isAlone: boolean): Promise<WireResult> {
+    if (this.isExpired) {
+      const message = 'the stream had expired, or belongs to another node or caller; the statement was not run';
+      throw new RemoteError('STREAM_EXPIRED', message);
+    }
     return this.session.execute(statement, { text: this.#textOf(statement.source), isAlone }, exchange);
   }
 

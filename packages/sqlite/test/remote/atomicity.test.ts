@@ -96,7 +96,7 @@ test('behind a round-robin balancer, a stream that reaches the wrong node commit
   await assert.rejects(transaction.execute({ sql: INSERT, args: ['credit'] }), { code: 'TRANSACTION_ABORTED' });
   await assert.rejects(transaction.commit(), { code: 'TRANSACTION_ABORTED' });
   const outside = await pipeline(url, ["INSERT INTO item (text) VALUES ('lost')"], await pipeline(url, []));
-  assert.equal(outside.code, 'STREAM_EXPIRED');
+  assert.deepEqual(codesOf(outside), ['STREAM_EXPIRED']);
   await client.batch([{ sql: INSERT, args: ['batch'] }], 'write');
   assert.deepEqual(await textsIn(database), ['batch']);
 });

@@ -222,12 +222,21 @@ describe('the protocol', () => {
     const first = await pipeline(url, ['BEGIN']);
     const second = await pipeline(url, [insert('a')], first);
     assert.deepEqual(codesOf(await pipeline(url, [insert('a')], first)), ['TRANSACTION_ABORTED']);
-    assert.equal((await pipeline(url, [insert('a')], { baton: '0'.repeat(32) })).code, 'STREAM_EXPIRED');
     assert.deepEqual(codesOf(await pipeline(url, ['BEGIN TRANSACTION READONLY'])), ['OK']);
-    assert.equal((await pipeline(url, [], idle)).code, 'STREAM_EXPIRED');
-    const { status, code } = await pipeline(url, []);
+    const { status, code } = await pipeline(url, [], idle);
     assert.deepEqual([status, code], [503, 'BUSY']);
     await pipeline(url, ['COMMIT'], second);
+    assert.deepEqual(await textsIn(database), ['a']);
+  });
+
+  test('runs nothing for the baton of an unknown stream, and continues on a new one', async (t) => {
+    const { url, database } = await serveAlone(t);
+    const used = await pipeline(url, ['PRAGMA foreign_keys = off']);
+    await pipeline(url, [CLOSE], used);
+    const expired = await pipeline(url, [insert('lost'), 'BEGIN'], used);
+    assert.deepEqual(codesOf(expired), ['STREAM_EXPIRED', 'STREAM_EXPIRED']);
+    const { results } = await pipeline(url, [insert('a'), 'PRAGMA foreign_keys'], expired);
+    assert.deepEqual(results?.[1]?.response?.result?.rows, [[{ type: 'integer', value: '0' }]]);
     assert.deepEqual(await textsIn(database), ['a']);
   });
 
@@ -350,6 +359,19 @@ describe('limits', () => {
     assert.deepEqual(codesOf(reply), ['RESPONSE_TOO_LARGE', 'OK', 'RESPONSE_TOO_LARGE', 'TRANSACTION_ABORTED']);
     assert.deepEqual(await textsIn(database), []);
     assert.equal(database.prepare('SELECT length(randomblob(20000))').pluck().get(), 20_000);
+  });
+
+  test('without the extension, a node starts only if the statement limit is off', async (t) => {
+    const { mock } = t.mock.method(process.getBuiltinModule('node:module'), 'createRequire', () => ({
+      resolve: () => '/absent/package.json',
+    }));
+    await assert.rejects(
+      serveAlone(t, { statementLimitMs: 1000 }),
+      /\/absent\/native\/limits-.* does not exist.*Infinity/,
+    );
+    const { client } = await serveAlone(t, { statementLimitMs: Number.POSITIVE_INFINITY });
+    mock.restore();
+    assert.equal((await client.execute('SELECT 1')).rows.length, 1);
   });
 
   test('rejects a statement limit that could cause an election, and other invalid options', async (t) => {
