@@ -1,10 +1,11 @@
 /**
  * Decides which test files share a process. Loading and warming up the library takes longer than the tests of most
- * files, so files that run in virtual time and leave the process alone are loaded together, one process per folder.
+ * files, so the fast files that leave the process alone are loaded together, one process per folder. Their tests still
+ * run one after the other.
  */
 
-/** The folders whose fast tests run in virtual time. */
-const SHARED_FOLDER = /^packages\/consensus\/test\/(apply|base|cluster|codec|core|engine|node|paper|rpc|snapshot)\//;
+/** The tests of one package, or one folder of the tests of the library, the tools or the repository. */
+const SHARED_FOLDER = /^((packages\/consensus\/|tools\/)?test\/[^/]+|packages\/[^/]+\/test)\//;
 
 /** Signs that a file could affect another one, or be affected by it. */
 const NEEDS_OWN_PROCESS: readonly RegExp[] = [
@@ -13,7 +14,8 @@ const NEEDS_OWN_PROCESS: readonly RegExp[] = [
   // After a top-level `await`, tests would be declared while those of other files run.
   /^(\S.* = )?await /m,
   /\b(process|globalThis)\.|\bgc\(|\bmock\.timers\b/,
-  /REAL_TIME|\bstart-node\.ts'|from 'node:(?!assert|test|util|buffer)/,
+  // These tests mostly wait, so they overlap with others if they have their own process.
+  /REAL_TIME|\bstart-node\.ts'|from 'node:(?!assert|buffer|crypto|events|fs|os|path|stream|test|url|util|zlib)/,
 ];
 
 /**

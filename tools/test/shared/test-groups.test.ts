@@ -5,13 +5,13 @@ import { groupTestFiles } from '../../shared/test-groups.ts';
 const CORE = 'packages/consensus/test/core';
 const PLAIN = "import { test } from 'node:test';\ndescribe('a', () => {\n  before(start);\n});";
 
-test('groups the fast files of each folder that runs in virtual time, and keeps every other file', () => {
+test('groups the fast files of each folder, and keeps every other file', () => {
   const together = [`${CORE}/a.test.ts`, `${CORE}/handler/b.test.ts`];
   const alone = [
     `${CORE}/c.slow.test.ts`,
     'packages/consensus/test/engine/d.test.ts',
     'packages/sqlite/test/e.test.ts',
-    'packages/sqlite/test/f.test.ts',
+    'packages/lmdb/test/f.test.ts',
   ];
   assert.deepEqual(
     groupTestFiles([...together, ...alone], () => PLAIN),
