@@ -42,6 +42,12 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
         search: 'group.applyQueue.applied.term === core.term',
         replace: 'true',
       },
+      // Recording an attempt also shows that an inherited effect has completed.
+      {
+        file: 'packages/consensus/src/features/app/effect-runner.ts',
+        search: 'row.id <= (this.#inheritedUpTo ?? 0)',
+        replace: 'row.id < 0 && this.#inheritedUpTo !== null',
+      },
     ],
     options,
     pinned: [3],
