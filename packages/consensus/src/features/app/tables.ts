@@ -162,10 +162,7 @@ export function effectKey({ logId, timeMs, nonce }: ApplyContext, position: numb
 
 /** Returns the entry that emitted an effect, and the effect's position among those of that entry. */
 export function emissionOf(key: string): { readonly index: LogIndex; readonly position: number } {
-  const [index = 0, position = 0] = key
-    .split('-')
-    .slice(-2)
-    .map((digits) => Number.parseInt(digits, 16));
+  const [, index = 0, position = 0] = key.split('-').map((digits) => Number.parseInt(digits, 16));
   return { index, position };
 }
 
