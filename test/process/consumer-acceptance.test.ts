@@ -47,7 +47,7 @@ async function stopAll(members: readonly Member[]): Promise<void> {
   await Promise.all(members.map((member) => member.stop()));
 }
 
-test('K-01 three nodes over HTTP replicate 100 writes to everyone', { timeout: 30_000 }, async () => {
+test('three nodes over HTTP replicate 100 writes to everyone', { timeout: 30_000 }, async () => {
   const members = await Promise.all([1, 2, 3].map(startMember));
   const [one, two, three] = members.map(({ node }) => node);
   assert.ok(one !== undefined && two !== undefined && three !== undefined);
@@ -72,7 +72,7 @@ test('K-01 three nodes over HTTP replicate 100 writes to everyone', { timeout: 3
   }
 });
 
-test('K-03 when the leader dies the survivors agree on another one, and writes continue', {
+test('when the leader dies the survivors agree on another one, and writes continue', {
   timeout: 30_000,
 }, async () => {
   const members = await Promise.all([1, 2, 3].map(startMember));
@@ -102,7 +102,7 @@ test('K-03 when the leader dies the survivors agree on another one, and writes c
   }
 });
 
-test('K-04 a second node over HTTP joins as a learner and applies everything', { timeout: 30_000 }, async () => {
+test('a second node over HTTP joins as a learner and applies everything', { timeout: 30_000 }, async () => {
   const members = await Promise.all([1, 2].map(startMember));
   const [one, two] = members.map(({ node }) => node);
   assert.ok(one !== undefined && two !== undefined);

@@ -21,14 +21,14 @@ function testKills(name: string, { acknowledgedMin, ...options }: Killed): void 
   });
 }
 
-testKills('D-30 a log store recovers a prefix of its writes, including all acknowledged ones, after SIGKILL', {
+testKills('a log store recovers a prefix of its writes, including all acknowledged ones, after SIGKILL', {
   workload: logCrashes,
   points: 25,
   reach: 0.2,
   acknowledgedMin: 1000,
 });
 
-testKills('D-30 a snapshot store recovers its last published snapshot, or a newer one, after SIGKILL', {
+testKills('a snapshot store recovers its last published snapshot, or a newer one, after SIGKILL', {
   workload: snapshotCrashes,
   points: 25,
   reach: 0.3,
@@ -39,7 +39,7 @@ for (const [kind, where] of [
   ['memory', 'with its state in memory'],
   ['disk', 'with its state on disk'],
 ] as const) {
-  testKills(`D-30 a node ${where} recovers every acknowledged proposal after SIGKILL`, {
+  testKills(`a node ${where} recovers every acknowledged proposal after SIGKILL`, {
     workload: nodeCrashes(kind),
     points: 10,
     reach: 0.5,

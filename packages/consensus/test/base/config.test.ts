@@ -94,7 +94,7 @@ test('reports the field, value and rule of each problem', () => {
 });
 
 describe('configuration', () => {
-  test('Y-16 has the same defaults as the Rust crate', () => {
+  test('has the same defaults as the Rust crate', () => {
     const { electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatIntervalMs, ...rest } = resolveConfig();
     assert.deepEqual([electionTimeoutMinMs, electionTimeoutMaxMs, heartbeatIntervalMs], [1500, 3000, 200]);
     assert.deepEqual(
@@ -105,7 +105,7 @@ describe('configuration', () => {
     assert.deepEqual(resolveConfig({}), DEFAULT_CONFIG);
   });
 
-  test('Y-16 rejects contradictory timeouts', () => {
+  test('rejects contradictory timeouts', () => {
     assert.deepEqual(problemsOf({ electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 700 }), ['electionTimeoutMinMs']);
     assert.deepEqual(problemsOf({ electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 1000 }), ['electionTimeoutMinMs']);
     const slowHeartbeat = { electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 2000, heartbeatIntervalMs: 1500 };

@@ -18,7 +18,7 @@ function runSeed(seed: number): void {
 
 for (let from = 1; from <= SEEDS; from += SEEDS_PER_TEST) {
   const to = from + SEEDS_PER_TEST - 1;
-  test(`I-01 I-02 I-04 stays safe under random faults and converges when they end: seeds ${from} to ${to}`, () => {
+  test(`stays safe under random faults and converges when they end: seeds ${from} to ${to}`, () => {
     for (let seed = from; seed <= to; seed += 1) {
       runSeed(seed);
     }

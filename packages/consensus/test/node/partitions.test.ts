@@ -44,7 +44,7 @@ async function cutOff(cluster: Cluster, random: () => number): Promise<readonly 
   return majority;
 }
 
-test(`I-03 acknowledged writes survive partitions of the leader, each exactly once (seed ${SEED})`, async (t) => {
+test(`acknowledged writes survive partitions of the leader, each exactly once (seed ${SEED})`, async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3, 4, 5], config: { snapshotLogsSinceLast: 0 } });
   const random = seededRandom(SEED);
   const ledger = new Ledger();

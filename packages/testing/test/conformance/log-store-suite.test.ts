@@ -67,10 +67,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         await super.purge(upTo.index > last.index ? last : upTo);
       }
     },
-    caughtBy: [
-      'D-22 continues from the purged LogId after a purge beyond the end',
-      'appends after a purge beyond the end',
-    ],
+    caughtBy: ['continues from the purged LogId after a purge beyond the end', 'appends after a purge beyond the end'],
   },
   'has no last LogId once everything is purged': {
     Store: class extends PlainLogStore {
@@ -79,8 +76,8 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-19 reports the last purged LogId as the last LogId when all entries are purged, when reopened',
-      'D-22 continues from the purged LogId after a purge beyond the end, when reopened',
+      'reports the last purged LogId as the last LogId when all entries are purged, when reopened',
+      'continues from the purged LogId after a purge beyond the end, when reopened',
     ],
   },
   'moves the purge point backwards': {
@@ -101,7 +98,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.purge({ term, index: index - 1 });
       }
     },
-    caughtBy: ['D-21 purges up to and including the given LogId', 'D-21 purges the first entry'],
+    caughtBy: ['purges up to and including the given LogId', 'purges the first entry'],
   },
   'truncates one entry too few': {
     Store: class extends PlainLogStore {
@@ -110,7 +107,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-24 empties the log when truncating from the first entry',
+      'empties the log when truncating from the first entry',
       'truncates the given index and all later entries',
     ],
   },
@@ -120,7 +117,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.truncate(fromIndex - 1);
       }
     },
-    caughtBy: ['D-23 removes nothing when truncating past the end', 'truncates the given index and all later entries'],
+    caughtBy: ['removes nothing when truncating past the end', 'truncates the given index and all later entries'],
   },
   'returns nothing when the first entry exceeds the limit': {
     Store: class extends PlainLogStore {
@@ -130,7 +127,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
       }
     },
     caughtBy: [
-      'D-15 returns a prefix of at least one entry when a read has a byte limit',
+      'returns a prefix of at least one entry when a read has a byte limit',
       'returns a complete 16 MiB entry regardless of the byte limit',
     ],
   },
@@ -148,7 +145,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.read(fromIndex, toIndex + 1, maxBytes);
       }
     },
-    caughtBy: ['D-15 returns no entries for an empty range', 'D-15 includes the start of a range and excludes its end'],
+    caughtBy: ['returns no entries for an empty range', 'includes the start of a range and excludes its end'],
   },
   'mixes old and new entries in a read': {
     Store: class extends PlainLogStore {
@@ -159,7 +156,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return [...head, ...(await super.read(Math.max(middle, fromIndex), toIndex, maxBytes))];
       }
     },
-    caughtBy: ['D-33 returns no gap and no mix of old and new entries during truncate and append'],
+    caughtBy: ['returns no gap and no mix of old and new entries during truncate and append'],
   },
   'reorders writes': {
     Store: class extends PlainLogStore {
@@ -179,7 +176,7 @@ const MUTANTS: Readonly<Record<string, Mutant>> = {
         return super.saveHardState({ term, votedFor: null, promiseMs: 0, lostUpTo: null });
       }
     },
-    caughtBy: ['D-14 returns the last saved hard state when reopened'],
+    caughtBy: ['returns the last saved hard state when reopened'],
   },
   'loses the payload of large entries': {
     Store: class extends PlainLogStore {

@@ -1,4 +1,4 @@
-// The codec's part of scenario N-01: log IDs up to `COUNTER_MAX`, and fields that are empty or absent.
+// Covers log IDs up to `COUNTER_MAX`, and fields that are empty or absent.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';

@@ -18,7 +18,7 @@ const [c1, c2, c3] = [
 ];
 
 describe('nextConfigs', () => {
-  test('G-01 each step towards a target shares a voter set with the previous step', () => {
+  test('each step towards a target shares a voter set with the previous step', () => {
     assert.deepEqual(nextConfigs([c1], c1), [c1]);
     assert.deepEqual(nextConfigs([c1], c2), [c1, c2]);
     assert.deepEqual(nextConfigs([c1, c2], c1), [c1]);
@@ -34,14 +34,14 @@ describe('nextConfigs', () => {
 });
 
 describe('entering and leaving joint configs', () => {
-  test('G-04 rejects invalid transitions', () => {
+  test('rejects invalid transitions', () => {
     assert.throws(() => leaveJoint(membership([[1, 2]])), RangeError);
     assert.throws(() => leaveJoint(membership([])), RangeError);
     const add: MembershipChange = { type: 'add-voters', nodes: nodesOf(1) };
     assert.deepEqual(rejectionOf(membership([]), add), { code: 'empty-membership' });
   });
 
-  test('G-04 never has more than two voter sets: a change of a joint config starts from the newer set', () => {
+  test('never has more than two voter sets: a change of a joint config starts from the newer set', () => {
     const joint = planned(membership([[1]]), { type: 'add-voters', nodes: nodesOf(2) });
     for (const change of [
       { type: 'add-voters', nodes: nodesOf(3) },
@@ -53,13 +53,13 @@ describe('entering and leaving joint configs', () => {
     }
   });
 
-  test('G-04 a change to the current voters needs no joint config and changes nothing', () => {
+  test('a change to the current voters needs no joint config and changes nothing', () => {
     const current = membership([[1, 2]], [3]);
     assert.deepEqual(planned(current, { type: 'batch', changes: [] }), current);
     assert.deepEqual(planned(current, { type: 'replace-all-voters', ids: [1, 2] }), current);
   });
 
-  test('G-06 a demoted voter keeps its vote until the joint config is left, then it is a learner', () => {
+  test('a demoted voter keeps its vote until the joint config is left, then it is a learner', () => {
     const swap: MembershipChange = {
       type: 'batch',
       changes: [
@@ -76,7 +76,7 @@ describe('entering and leaving joint configs', () => {
     assert.deepEqual(roles(left), { voters: [2], learners: [1] });
   });
 
-  test('G-11 one request adds a voter, demotes another and adds a learner', () => {
+  test('one request adds a voter, demotes another and adds a learner', () => {
     const request: MembershipChange = {
       type: 'batch',
       changes: [
@@ -124,7 +124,7 @@ describe('single-step changes', () => {
     });
   }
 
-  test('G-07 are idempotent', () => {
+  test('are idempotent', () => {
     const steps = ['v1', 'v1', 'v2', 'l1', 'l1', 'r1', 'r1', 'v3', 'r3', 'r3', 'r4'];
     assert.deepEqual(history(membership([[1]]), steps), [
       '{1}',
@@ -141,14 +141,14 @@ describe('single-step changes', () => {
     ]);
   });
 
-  test('G-07 promote and demote, also both at once', () => {
+  test('promote and demote, also both at once', () => {
     const steps = ['l1 v1', 'l2', 'v2 l2', 'v2'];
     assert.deepEqual(history(membership([[1, 2, 3]]), steps), ['{1,2,3}', '{1,3}+l2', '{1,3}+l2', '{1,2,3}']);
   });
 });
 
 describe('checkMembership', () => {
-  test('G-09 rejects a membership without voters', () => {
+  test('rejects a membership without voters', () => {
     const empty = { code: 'empty-membership' };
     assert.deepEqual(checkMembership(membership([])), empty);
     assert.deepEqual(checkMembership(membership([[]])), empty);
@@ -156,19 +156,19 @@ describe('checkMembership', () => {
     assert.deepEqual(checkMembership(membership([[1], []])), empty);
   });
 
-  test('G-09 accepts a voter and a learner', () => {
+  test('accepts a voter and a learner', () => {
     assert.equal(checkMembership(membership([[1]], [2])), null);
     assert.equal(checkMembership(membership([[1], [2, 3]], [4])), null);
   });
 
-  test('G-09 rejects a duplicate ID in a voter set, although a change deduplicates it', () => {
+  test('rejects a duplicate ID in a voter set, although a change deduplicates it', () => {
     const rejection = checkMembership(membership([[1, 2, 1]]));
     assert.equal(rejection?.code, 'invalid-node');
     const next = planned(membership([[1]], [2]), { type: 'replace-all-voters', ids: [2, 1, 2] });
     assert.deepEqual(next.configs, [[1], [1, 2]]);
   });
 
-  test('G-09 rejects a voter that is not a member or has no address', () => {
+  test('rejects a voter that is not a member or has no address', () => {
     const unknown = { ...membership([[1, 2]]), nodes: nodesOf(1) };
     assert.deepEqual(checkMembership(unknown), { code: 'learner-not-found', nodeId: 2 });
     const unknownInOldHalf = { ...membership([[1, 2], [1]]), nodes: nodesOf(1) };
@@ -190,7 +190,7 @@ describe('checkMembership', () => {
 describe('voters and learners of a membership', () => {
   const joint = membership([c1, [5, 6, 7]], [3, 4, 5]);
 
-  test('G-12 no node is both a voter and a learner', () => {
+  test('no node is both a voter and a learner', () => {
     assert.deepEqual(roles(joint), { voters: [1, 2, 3, 5, 6, 7], learners: [4] });
     const all = [1, 2, 3, 4, 5, 6, 7, 8];
     assert.deepEqual(
@@ -203,7 +203,7 @@ describe('voters and learners of a membership', () => {
     );
   });
 
-  test('G-12 adding an existing member as a learner changes nothing', () => {
+  test('adding an existing member as a learner changes nothing', () => {
     const plan = planChange(
       joint,
       { type: 'add-nodes', nodes: new Map([...nodesOf(4), [1, node('other')] as const]) },

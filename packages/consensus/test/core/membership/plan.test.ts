@@ -5,7 +5,7 @@ import { leaveJoint } from '../../../src/core/membership/plan.ts';
 import { addresses, changed, membership, node, nodesOf, planned, rejectionOf, roles } from './memberships.ts';
 
 describe('planChange', () => {
-  test('M-04 rejects a voter that is not a member, also when repeated', () => {
+  test('rejects a voter that is not a member, also when repeated', () => {
     const current = membership([[1]]);
     for (let attempt = 0; attempt < 2; attempt += 1) {
       const notFound = { code: 'learner-not-found', nodeId: 2 };
@@ -15,7 +15,7 @@ describe('planChange', () => {
     assert.deepEqual(roles(current), { voters: [1], learners: [] });
   });
 
-  test('M-11 rejects a change that leaves no voters', () => {
+  test('rejects a change that leaves no voters', () => {
     const current = membership([[1]], [2]);
     const empty = { code: 'empty-membership' };
     assert.deepEqual(rejectionOf(current, { type: 'remove-voters', ids: [1] }), empty);
@@ -24,7 +24,7 @@ describe('planChange', () => {
     assert.deepEqual(rejectionOf(current, batch, true), empty);
   });
 
-  test('M-29 removes a learner, but not a voter', () => {
+  test('removes a learner, but not a voter', () => {
     const current = membership([[1, 2]], [3]);
     const next = planned(current, { type: 'remove-nodes', ids: [3] });
     assert.deepEqual(next.configs, [[1, 2]]);
@@ -33,7 +33,7 @@ describe('planChange', () => {
     assert.deepEqual(rejectionOf(next, { type: 'remove-nodes', ids: [3] }), { code: 'learner-not-found', nodeId: 3 });
   });
 
-  test('M-29 removes none of several nodes when one of them is a voter', () => {
+  test('removes none of several nodes when one of them is a voter', () => {
     const current = membership([[1, 2]], [3]);
     assert.deepEqual(rejectionOf(current, { type: 'remove-nodes', ids: [3, 2] }), {
       code: 'learner-not-found',
@@ -42,7 +42,7 @@ describe('planChange', () => {
     assert.deepEqual(roles(current), { voters: [1, 2], learners: [3] });
   });
 
-  test('M-30 add-nodes keeps known addresses, set-nodes overwrites them, and neither changes the voters', () => {
+  test('add-nodes keeps known addresses, set-nodes overwrites them, and neither changes the voters', () => {
     let current = membership([[1], [2]]);
     current = planned(current, { type: 'add-nodes', nodes: new Map([[1, node('other')]]) });
     assert.deepEqual(addresses(current), { 1: 'n1', 2: 'n2' });

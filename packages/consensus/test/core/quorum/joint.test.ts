@@ -28,7 +28,7 @@ const votes = fc
   .map((all): ReadonlyMap<number, boolean> => new Map(all));
 
 describe('quorumValue', () => {
-  test("Q-03 is the lower of the two majorities' values", () => {
+  test("is the lower of the two majorities' values", () => {
     assert.equal(commitOf([[1], [2]], { 1: 100 }), 0);
     assert.equal(commitOf([[1], [2]], { 1: 13, 2: 100 }), 13);
     assert.equal(commitOf([[1, 3], [2]], { 1: 100, 3: 45, 2: 50 }), 45);
@@ -55,7 +55,7 @@ describe('quorumValue', () => {
     );
   });
 
-  test('C-14 ignores non-voters, and commits nothing without voters', () => {
+  test('ignores non-voters, and commits nothing without voters', () => {
     const acked = { 1: 8, 2: 8, 3: 8, 4: 4, 5: 4, 90: 10, 91: 10, 92: 10 };
     assert.equal(commitOf([[1, 2, 3, 4, 5]], acked), 8);
     assert.equal(commitOf([[1, 2, 3, 4, 5]], { ...acked, 90: 99, 91: 99, 92: 99 }), 8);
@@ -98,7 +98,7 @@ describe('quorumValue', () => {
 });
 
 describe('quorumVote', () => {
-  test('Q-05 needs both majorities of a joint config, and is lost if either is lost', () => {
+  test('needs both majorities of a joint config, and is lost if either is lost', () => {
     const answers = (...all: boolean[]): Map<number, boolean> =>
       new Map(all.map((vote, position) => [position + 1, vote]));
     assert.equal(quorumVote([[1], [2]], answers(true)), 'pending');
@@ -112,7 +112,7 @@ describe('quorumVote', () => {
     assert.equal(quorumVote(pairs, answers(true, true, true, true)), 'won');
   });
 
-  test('M-36 elects a candidate that is in both halves of a joint config only with a majority of each', () => {
+  test('elects a candidate that is in both halves of a joint config only with a majority of each', () => {
     const joint = [
       [1, 2, 3],
       [3, 4, 5],
@@ -144,7 +144,7 @@ describe('quorumVote', () => {
 });
 
 describe('isQuorum', () => {
-  test('Q-07 is true for a majority of every voter set, regardless of other nodes', () => {
+  test('is true for a majority of every voter set, regardless of other nodes', () => {
     const uniform = [[1, 2, 3, 4, 5]];
     assert.equal(holdsQuorum(uniform, [0]), false);
     assert.equal(holdsQuorum(uniform, [0, 1, 2]), false);
@@ -182,7 +182,7 @@ describe('isQuorum', () => {
 });
 
 describe('configurations with empty voter sets', () => {
-  test('Q-10 an empty half of a joint config never blocks', () => {
+  test('an empty half of a joint config never blocks', () => {
     for (const sets of [
       [[1, 2, 3], []],
       [[], [1, 2, 3]],
@@ -195,7 +195,7 @@ describe('configurations with empty voter sets', () => {
     }
   });
 
-  test('Q-10 a configuration without voters decides nothing', () => {
+  test('a configuration without voters decides nothing', () => {
     for (const sets of [[], [[]], [[], []]]) {
       assert.equal(commitOf(sets, { 1: 7 }), 0);
       assert.equal(quorumVote(sets, grants(1, 2, 3)), 'pending');

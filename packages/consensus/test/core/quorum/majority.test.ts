@@ -27,7 +27,7 @@ const someVotes = fc
   .map((votes): ReadonlyMap<number, boolean> => new Map(votes));
 
 describe('majorityValue', () => {
-  test('Q-01 is the highest index that a majority has acknowledged', () => {
+  test('is the highest index that a majority has acknowledged', () => {
     assert.equal(valueOfAll([1], [0]), 0);
     assert.equal(valueOfAll([1], [12]), 12);
     assert.equal(valueOfAll([1, 2], [12, 0]), 0);
@@ -62,7 +62,7 @@ describe('majorityValue', () => {
 });
 
 describe('majorityVote', () => {
-  test('Q-05 is won with a majority, lost when a majority is impossible, and pending otherwise', () => {
+  test('is won with a majority, lost when a majority is impossible, and pending otherwise', () => {
     assert.equal(voteOf([1], '-'), 'pending');
     assert.equal(voteOf([1], 'n'), 'lost');
     assert.equal(voteOf([4, 8], 'n-'), 'lost');
@@ -109,7 +109,7 @@ describe('isMajority', () => {
 });
 
 describe('the empty voter set', () => {
-  test('Q-10 satisfies every quorum check, so that it never blocks the other half of a joint config', () => {
+  test('satisfies every quorum check, so that it never blocks the other half of a joint config', () => {
     assert.equal(
       majorityValue([], () => 7),
       Number.POSITIVE_INFINITY,

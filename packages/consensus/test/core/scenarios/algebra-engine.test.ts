@@ -27,7 +27,7 @@ function leaderWithLearner(): SoloCore {
   return node;
 }
 
-test('G-06 a voter that becomes a learner votes until the joint config is left, and keeps its progress', () => {
+test('a voter that becomes a learner votes until the joint config is left, and keeps its progress', () => {
   const node = leaderWithLearner();
   const before = node.progressOf(2);
   change(node, 1, { type: 'replace-all-voters', ids: [2] });
@@ -44,7 +44,7 @@ test('G-06 a voter that becomes a learner votes until the joint config is left, 
   assert.equal(node.progressOf(2), before);
 });
 
-test('G-06 the progress of a demoted follower is not reset', () => {
+test('the progress of a demoted follower is not reset', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   const before = node.progressOf(3);
@@ -61,7 +61,7 @@ test('G-06 the progress of a demoted follower is not reset', () => {
   assert.equal(before.state, 'replicate');
 });
 
-test('G-11 one request adds a voter, demotes another and adds a learner', () => {
+test('one request adds a voter, demotes another and adds a learner', () => {
   const node = leaderWithLearner();
   const request: MembershipChange = {
     type: 'batch',

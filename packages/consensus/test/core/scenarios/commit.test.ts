@@ -22,7 +22,7 @@ function votersOf(size: number): NodeId[] {
 }
 
 describe('a leader commits', () => {
-  test('C-01 only entries of its own term directly, and earlier entries with them', () => {
+  test('only entries of its own term directly, and earlier entries with them', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 2] });
     node.becomeLeader();
     assert.deepEqual(node.core.state.log.lastLogId(), logId(3, 3));
@@ -34,7 +34,7 @@ describe('a leader commits', () => {
     assert.deepEqual(committed, [0, 0, 3]);
   });
 
-  test('C-05 the entries of earlier terms through its blank entry, without new proposals', () => {
+  test('the entries of earlier terms through its blank entry, without new proposals', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
     const old = cluster.elect(1);
     for (const id of [3, 4, 5]) {
@@ -54,7 +54,7 @@ describe('a leader commits', () => {
     assert.deepEqual(cluster.node(2).appliedTexts, ['a', 'b']);
   });
 
-  test('C-06 as soon as a majority has the entry', () => {
+  test('as soon as a majority has the entry', () => {
     const cases: [size: number, acknowledging: NodeId[], isCommitted: boolean][] = [
       [1, [], true],
       [3, [], false],
@@ -78,7 +78,7 @@ describe('a leader commits', () => {
     }
   });
 
-  test('C-07 all entries before a committed entry, in order', () => {
+  test('all entries before a committed entry, in order', () => {
     const logs: Term[][] = [[], [2], [1, 2], [1]];
     for (const logTerms of logs) {
       const node = new TestNode({ voters: [1, 2, 3], logTerms, hardState: { term: 2, votedFor: null } });
@@ -93,7 +93,7 @@ describe('a leader commits', () => {
     }
   });
 
-  test('C-14 without counting learners, and nothing if there are no voters', () => {
+  test('without counting learners, and nothing if there are no voters', () => {
     const node = new SoloCore({ voters: [1, 2, 3, 4, 5], learners: [90, 91, 92], logTerms: [1, 1, 1] });
     node.becomeLeader();
     node.propose('a', 'b', 'c', 'd', 'e', 'f');
@@ -112,7 +112,7 @@ describe('a leader commits', () => {
     );
   });
 
-  test('C-15 only durable entries if it is the sole voter', () => {
+  test('only durable entries if it is the sole voter', () => {
     const node = new SoloCore({ voters: [1] });
     node.becomeSettledLeader();
     node.isDiskSlow = true;
@@ -148,7 +148,7 @@ function leadAndPropose(node: TestNode, text: string): void {
 }
 
 describe('a follower commits', () => {
-  test('C-08 the received entries that the leader has committed, in order', () => {
+  test('the received entries that the leader has committed, in order', () => {
     const cases: [texts: string[], commitIndex: LogIndex][] = [
       [['a'], 1],
       [['a', 'b'], 2],
@@ -167,7 +167,7 @@ describe('a follower commits', () => {
     }
   });
 
-  test('C-10 only entries that it has verified against the leader, and a membership with its entry', () => {
+  test('only entries that it has verified against the leader, and a membership with its entry', () => {
     const before = { logId: logId(1, 2), membership: membershipOf([1, 2]) };
     const after = { logId: logId(2, 4), membership: membershipOf([3, 4]) };
     const follower = (): SoloCore =>
@@ -198,7 +198,7 @@ describe('a follower commits', () => {
     ]);
   });
 
-  test('C-12 on heartbeats, but never backwards or beyond the verified index', () => {
+  test('on heartbeats, but never backwards or beyond the verified index', () => {
     const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 2, 3], committed: 2 });
     node.receive(2, heartbeatRequest(3, { commitIndex: 3 }));
     assert.equal(node.core.state.commitIndex, 2, 'nothing is verified yet');

@@ -20,7 +20,7 @@ import {
 
 const NO_PRE_VOTE = { preVote: false };
 
-test('E-02 a follower campaigns once per timeout, each time in a new term', () => {
+test('a follower campaigns once per timeout, each time in a new term', () => {
   const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } }, NO_PRE_VOTE);
   const effects = core.step({ type: 'tick' }, at(core.deadlineMs));
   assert.deepEqual(effects, [
@@ -54,7 +54,7 @@ test('E-02 a follower campaigns once per timeout, each time in a new term', () =
   assert.equal(roleOf(core), 'candidate');
 });
 
-describe('E-03 a majority decides an election', () => {
+describe('a majority decides an election', () => {
   const cases: { size: number; yes: number[]; no: number[]; role: 'leader' | 'candidate' | 'follower' }[] = [
     { size: 1, yes: [], no: [], role: 'leader' },
     { size: 3, yes: [2], no: [], role: 'leader' },
@@ -71,7 +71,7 @@ describe('E-03 a majority decides an election', () => {
   ];
   for (const { size, yes, no, role } of cases) {
     // As in textbook Raft, a candidate that loses the election becomes a follower.
-    test(`E-03 of ${size} voters [${yes}] grant and [${no}] deny: ${role}`, () => {
+    test(`of ${size} voters [${yes}] grant and [${no}] deny: ${role}`, () => {
       const voters = [1, 2, 3, 4, 5].slice(0, size);
       const core = makeCore({ voters }, NO_PRE_VOTE);
       core.step({ type: 'elect' }, at(0));
@@ -87,7 +87,7 @@ describe('E-03 a majority decides an election', () => {
     });
   }
 
-  test('E-03 counts each voter once, and ignores non-voters', () => {
+  test('counts each voter once, and ignores non-voters', () => {
     const core = makeCore({ voters: [1, 2, 3, 4, 5], learners: [6] }, NO_PRE_VOTE);
     core.step({ type: 'elect' }, at(0));
     core.step({ type: 'persisted', seq: 1 }, at(0));
@@ -97,7 +97,7 @@ describe('E-03 a majority decides an election', () => {
     assert.equal(roleOf(core), 'candidate');
   });
 
-  test("E-03 counts the candidate's own vote only once it is durable", () => {
+  test("counts the candidate's own vote only once it is durable", () => {
     const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
     core.step({ type: 'elect' }, at(0));
     core.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
@@ -107,7 +107,7 @@ describe('E-03 a majority decides an election', () => {
   });
 });
 
-test('E-09 becomes leader on the deciding vote, and immediately replicates one blank entry', () => {
+test('becomes leader on the deciding vote, and immediately replicates one blank entry', () => {
   const core = makeCore(
     { voters: [1, 2], logTerms: [0], hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } },
     NO_PRE_VOTE,
@@ -135,7 +135,7 @@ test('E-09 becomes leader on the deciding vote, and immediately replicates one b
   assert.deepEqual(late, []);
 });
 
-describe('E-21 votes are requested from the voters of both configs', () => {
+describe('votes are requested from the voters of both configs', () => {
   const joint = {
     voters: [
       [1, 2, 3],
@@ -144,7 +144,7 @@ describe('E-21 votes are requested from the voters of both configs', () => {
     learners: [6],
   };
 
-  test('E-21 a candidate sends one request to each other voter, and none to learners', () => {
+  test('a candidate sends one request to each other voter, and none to learners', () => {
     const core = makeCore(joint, { ...NO_PRE_VOTE, nodeId: 3 });
     const effects = core.step({ type: 'elect' }, at(0));
     assert.deepEqual(
@@ -154,7 +154,7 @@ describe('E-21 votes are requested from the voters of both configs', () => {
     assert.deepEqual(sentMessages(effects), []);
   });
 
-  test('E-21 a pre-candidate does the same', () => {
+  test('a pre-candidate does the same', () => {
     const core = makeCore(joint, { nodeId: 3 });
     const effects = core.step({ type: 'elect' }, at(0));
     assert.deepEqual(
@@ -165,12 +165,12 @@ describe('E-21 votes are requested from the voters of both configs', () => {
   });
 });
 
-describe('E-25 a candidate concedes to a leader', () => {
+describe('a candidate concedes to a leader', () => {
   for (const { name, term } of [
     { name: 'a) of its own term', term: 1 },
     { name: 'b) of a newer term', term: 2 },
   ]) {
-    test(`E-25 ${name}`, () => {
+    test(`${name}`, () => {
       const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
       core.step({ type: 'elect' }, at(0));
       core.step({ type: 'persisted', seq: 1 }, at(0));
@@ -185,13 +185,13 @@ describe('E-25 a candidate concedes to a leader', () => {
   }
 });
 
-describe('E-28 without a quorum there is no leader', () => {
+describe('without a quorum there is no leader', () => {
   for (const voters of [
     [1, 2, 3],
     [1, 2, 3, 4],
   ]) {
     for (const preVote of [true, false]) {
-      test(`E-28 one reachable voter of ${voters.length} ${preVote ? 'with' : 'without'} pre-vote`, () => {
+      test(`one reachable voter of ${voters.length} ${preVote ? 'with' : 'without'} pre-vote`, () => {
         const cluster = new CoreCluster({ voters, options: { preVote } });
         cluster.isolate(1);
         for (const id of voters.slice(1)) {

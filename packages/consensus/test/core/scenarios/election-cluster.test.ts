@@ -5,9 +5,9 @@ import { logId } from '../../../src/core/ids.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, entryOf, membershipOf } from '../../support/core-kit.ts';
 
-describe('E-07 the newer last term wins over the longer log', () => {
+describe('the newer last term wins over the longer log', () => {
   for (const seed of [1, 2, 3, 4, 5, 6, 7, 8]) {
-    test(`E-07 only the node with the newer log can become leader (seed ${seed})`, () => {
+    test(`only the node with the newer log can become leader (seed ${seed})`, () => {
       const voters = membershipOf([1, 2]);
       const hardState = { term: 10, votedFor: 1 };
       const first = membershipEntry(logId(0, 1), 0, voters);
@@ -31,7 +31,7 @@ describe('E-07 the newer last term wins over the longer log', () => {
   }
 });
 
-test('E-14 an isolated candidate follows the leader that was elected in the meantime', () => {
+test('an isolated candidate follows the leader that was elected in the meantime', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote: false } });
   cluster.isolate(1);
   cluster.node(1).campaign();
@@ -52,7 +52,7 @@ test('E-14 an isolated candidate follows the leader that was elected in the mean
   }
 });
 
-test('E-15 a) a sole voter becomes leader immediately, without sending messages', () => {
+test('a sole voter becomes leader immediately, without sending messages', () => {
   const cluster = new CoreCluster({ voters: [1] });
   cluster.node(1).campaign();
   assert.equal(cluster.node(1).role, 'leader');
@@ -60,7 +60,7 @@ test('E-15 a) a sole voter becomes leader immediately, without sending messages'
   assert.deepEqual(cluster.node(1).outbox, []);
 });
 
-test('E-15 b) successive candidates win terms 1, 2 and 3', () => {
+test('successive candidates win terms 1, 2 and 3', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   for (const id of [1, 2, 3]) {
     cluster.elect(id);
@@ -70,7 +70,7 @@ test('E-15 b) successive candidates win terms 1, 2 and 3', () => {
   }
 });
 
-test('E-19 a leader ignores a request for an election', () => {
+test('a leader ignores a request for an election', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   assert.deepEqual(leader.campaign(), []);
@@ -86,7 +86,7 @@ test('E-19 a leader ignores a request for an election', () => {
   }
 });
 
-test("E-20 a follower becomes leader once the isolated leader's lease has expired", () => {
+test("a follower becomes leader once the isolated leader's lease has expired", () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
   const off = { type: 'switch', tick: true, heartbeat: true, elect: false } as const;
   for (const node of cluster.nodes.values()) {

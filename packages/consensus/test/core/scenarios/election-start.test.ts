@@ -5,7 +5,7 @@ import { CoreCluster } from '../../support/core-cluster.ts';
 import { at, coreOptions, initialState, makeCore } from '../../support/core-kit.ts';
 import { OpenCore } from '../../support/open-core.ts';
 
-describe('E-01 a node starts passively', () => {
+describe('a node starts passively', () => {
   const cases = [
     {
       name: 'a) a voter without a vote',
@@ -37,7 +37,7 @@ describe('E-01 a node starts passively', () => {
     },
   ] as const;
   for (const { name, nodeId, voters, hardState, role } of cases) {
-    test(`E-01 ${name} starts as ${role}`, () => {
+    test(`${name} starts as ${role}`, () => {
       const core = makeCore({ voters, hardState }, { nodeId });
       assert.equal(core.state.role.name, role);
       assert.equal(core.state.leaderId, null);
@@ -47,14 +47,14 @@ describe('E-01 a node starts passively', () => {
   }
 });
 
-describe('E-17 a non-voter never campaigns', () => {
+describe('a non-voter never campaigns', () => {
   const cases = [
     { name: 'a) a learner', init: { voters: [2, 3], learners: [1], logTerms: [1, 1] } },
     { name: 'b) a node that is not in its stored membership', init: { voters: [2, 3], logTerms: [1, 1] } },
     { name: 'c) an uninitialized node', init: {} },
   ];
   for (const { name, init } of cases) {
-    test(`E-17 ${name} does not campaign after a timeout or on request`, () => {
+    test(`${name} does not campaign after a timeout or on request`, () => {
       const core = makeCore(init);
       const { hardState } = core.state;
       assert.equal(core.deadlineMs, Number.POSITIVE_INFINITY);
@@ -67,7 +67,7 @@ describe('E-17 a non-voter never campaigns', () => {
     });
   }
 
-  test('E-17 d) a learner that was promoted campaigns after a timeout, and can win', () => {
+  test('a learner that was promoted campaigns after a timeout, and can win', () => {
     const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
     const leader = cluster.elect(1);
     const promoted = cluster.node(3);
@@ -84,11 +84,11 @@ describe('E-17 a non-voter never campaigns', () => {
   });
 });
 
-describe('E-18 election timeouts are random', () => {
+describe('election timeouts are random', () => {
   const options = { electionTimeoutMinMs: 10, electionTimeoutMaxMs: 20, preVote: false };
   const wholeRange = [10, 11, 12, 13, 14, 15, 16, 17, 18, 19];
 
-  test('E-18 every value of [min, max) occurs over many starts, and no other', () => {
+  test('every value of [min, max) occurs over many starts, and no other', () => {
     const seen = new Set<number>();
     for (let seed = 1; seed <= 200; seed += 1) {
       seen.add(makeCore({ voters: [1, 2, 3] }, { ...options, random: seededRandom(seed) }).deadlineMs);
@@ -99,7 +99,7 @@ describe('E-18 election timeouts are random', () => {
     );
   });
 
-  test('E-18 a new timeout is drawn for each campaign, as in textbook Raft', () => {
+  test('a new timeout is drawn for each campaign, as in textbook Raft', () => {
     const core = makeCore({ voters: [1, 2, 3] }, options);
     const seen = new Set<number>();
     let nowMs = 0;
@@ -115,7 +115,7 @@ describe('E-18 election timeouts are random', () => {
     assert.equal(core.state.hardState.term, 200);
   });
 
-  test('E-18 two nodes with the same configuration have different timeouts', () => {
+  test('two nodes with the same configuration have different timeouts', () => {
     const timeoutsOf = (seed: number): number[] => {
       const init = initialState({ voters: [1, 2, 3] });
       const core = new OpenCore(coreOptions({ ...options, random: seededRandom(seed) }), init, at(0));
@@ -129,7 +129,7 @@ describe('E-18 election timeouts are random', () => {
     assert.notDeepEqual(timeoutsOf(1), timeoutsOf(2));
   });
 
-  test('E-18 a node starts exactly one campaign at the timeout, and none before', () => {
+  test('a node starts exactly one campaign at the timeout, and none before', () => {
     const core = makeCore({ voters: [1, 2, 3] }, options);
     const { deadlineMs } = core;
     assert.deepEqual(core.step({ type: 'tick' }, at(deadlineMs - 1)), []);

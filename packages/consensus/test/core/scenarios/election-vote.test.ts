@@ -26,7 +26,7 @@ function ask(core: OpenCore, from: number, message: VoteRequest): Effect[] {
   return core.step({ type: 'message', from, message, replyId: 0 }, NO_LEASE);
 }
 
-describe('E-04 one vote per term', () => {
+describe('one vote per term', () => {
   const cases = [
     { votedFor: null, candidate: 2, granted: true },
     { votedFor: null, candidate: 3, granted: true },
@@ -38,7 +38,7 @@ describe('E-04 one vote per term', () => {
   ];
   for (const { votedFor, candidate, granted } of cases) {
     const verb = granted ? 'grants' : 'denies';
-    test(`E-04 a voter that voted for ${votedFor ?? 'nobody'} ${verb} candidate ${candidate}`, () => {
+    test(`a voter that voted for ${votedFor ?? 'nobody'} ${verb} candidate ${candidate}`, () => {
       const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor } });
       const effects = ask(core, candidate, voteRequest(1, NO_LOG_ID));
       const answer = { to: candidate, message: voteResponse(1, granted) };
@@ -54,7 +54,7 @@ describe('E-04 one vote per term', () => {
   }
 });
 
-describe('E-05 only a log that is at least as up to date gets the vote', () => {
+describe('only a log that is at least as up to date gets the vote', () => {
   const cases = [
     { log: [1], last: logId(1, 1), granted: true },
     { log: [1], last: logId(1, 2), granted: true },
@@ -68,7 +68,7 @@ describe('E-05 only a log that is at least as up to date gets the vote', () => {
   ];
   for (const { log, last, granted } of cases) {
     const verb = granted ? 'grants' : 'denies';
-    test(`E-05 a voter with log [${log}] ${verb} a candidate whose last entry is ${last.term}:${last.index}`, () => {
+    test(`a voter with log [${log}] ${verb} a candidate whose last entry is ${last.term}:${last.index}`, () => {
       const core = makeCore({ voters: [1, 2, 3], logTerms: log, hardState: { term: 2, votedFor: null } });
       const effects = ask(core, 2, voteRequest(3, last));
       const own = logId(log.at(-1) ?? 0, log.length);
@@ -84,11 +84,11 @@ describe('E-05 only a log that is at least as up to date gets the vote', () => {
   }
 });
 
-describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', () => {
+describe('a voter that voted for node 1 in term 2, with a log up to 2:3', () => {
   const voter = (): OpenCore =>
     makeCore({ voters: [1, 2, 3], logTerms: [1, 2, 2], hardState: { term: 2, votedFor: 1 } }, { nodeId: 3 });
 
-  test('E-10 a) denies a newer term with an older log, and adopts the term without a vote (textbook)', () => {
+  test('denies a newer term with an older log, and adopts the term without a vote (textbook)', () => {
     const core = voter();
     const effects = ask(core, 2, voteRequest(3, logId(1, 3)));
     // The response is held until the new term is durable.
@@ -97,7 +97,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     assert.deepEqual(core.state.hardState, { term: 3, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
-  test('E-10 b) denies an older term, and nothing changes', () => {
+  test('denies an older term, and nothing changes', () => {
     const core = voter();
     const effects = ask(core, 2, voteRequest(1, NO_LOG_ID));
     const message = { ...voteResponse(2, false, logId(2, 3)), clockMs: 1_001_000 };
@@ -105,7 +105,7 @@ describe('E-10 a voter that voted for node 1 in term 2, with a log up to 2:3', (
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
-  test('E-10 c) grants a newer term with an equal log, and persists the vote before it responds', () => {
+  test('grants a newer term with an equal log, and persists the vote before it responds', () => {
     const core = voter();
     const effects = ask(core, 1, voteRequest(3, logId(2, 3)));
     const { hardState, afterDurable } = onlyEffect(effects, 'persist');
@@ -139,9 +139,9 @@ function inEveryRole(): { role: string; term: number; core: OpenCore; nowMs: num
   ];
 }
 
-describe('E-12 a vote is granted from any role', () => {
+describe('a vote is granted from any role', () => {
   for (const { role, term, core, nowMs } of inEveryRole()) {
-    test(`E-12 a ${role} without a lease grants its vote to a newer term with a better log`, () => {
+    test(`a ${role} without a lease grants its vote to a newer term with a better log`, () => {
       assert.equal(core.state.role.name, role);
       const message = voteRequest(term + 1, logId(term + 1, 42));
       const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
@@ -156,9 +156,9 @@ describe('E-12 a vote is granted from any role', () => {
   }
 });
 
-describe('E-24 a newer term turns every role into a follower', () => {
+describe('a newer term turns every role into a follower', () => {
   for (const { role, core, nowMs } of inEveryRole()) {
-    test(`E-24 i) a ${role} that receives a vote request becomes a follower without a leader`, () => {
+    test(`a ${role} that receives a vote request becomes a follower without a leader`, () => {
       const length = core.state.log.lastIndex;
       const message = voteRequest(3, logId(3, 0));
       const effects = core.step({ type: 'message', from: 2, message, replyId: 0 }, at(nowMs));
@@ -176,7 +176,7 @@ describe('E-24 a newer term turns every role into a follower', () => {
     });
   }
   for (const { role, core, nowMs } of inEveryRole()) {
-    test(`E-24 ii) a ${role} that receives an append follows its sender`, () => {
+    test(`ii) a ${role} that receives an append follows its sender`, () => {
       const length = core.state.log.lastIndex;
       core.step({ type: 'message', from: 2, message: appendRequest(3), replyId: 0 }, at(nowMs));
       assert.equal(core.state.role.name, 'follower');
@@ -187,7 +187,7 @@ describe('E-24 a newer term turns every role into a follower', () => {
   }
 });
 
-describe('E-26 a vote is durable before it is sent', () => {
+describe('a vote is durable before it is sent', () => {
   const askNode = (node: TestNode): void => {
     node.clock.nowMs = ELECTION_MIN_MS;
     node.holdDisk();
@@ -196,7 +196,7 @@ describe('E-26 a vote is durable before it is sent', () => {
   const storedNode = (): TestNode =>
     new TestNode({ id: 1, voters: [1, 2, 3], logTerms: [1, 2, 2], hardState: { term: 2, votedFor: null } });
 
-  test('E-26 the grant is sent only after the write', () => {
+  test('the grant is sent only after the write', () => {
     const node = storedNode();
     askNode(node);
     assert.deepEqual(node.outbox, []);
@@ -207,7 +207,7 @@ describe('E-26 a vote is durable before it is sent', () => {
     assert.deepEqual(node.outbox, [{ from: 1, to: 2, cargo: { type: 'message', message } }]);
   });
 
-  test('E-26 a repeated request does not get its grant earlier', () => {
+  test('a repeated request does not get its grant earlier', () => {
     const node = storedNode();
     askNode(node);
     node.receive(2, voteRequest(3, logId(2, 3)));
@@ -216,7 +216,7 @@ describe('E-26 a vote is durable before it is sent', () => {
     assert.equal(node.outbox.length, 2);
   });
 
-  test('E-26 no grant is sent if the write never completes, and the vote stays available', () => {
+  test('no grant is sent if the write never completes, and the vote stays available', () => {
     const node = storedNode();
     askNode(node);
     node.restart();

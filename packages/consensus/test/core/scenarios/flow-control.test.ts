@@ -21,7 +21,7 @@ function typesTo(effects: readonly Effect[], peer: number): Message['type'][] {
     .map(({ message }) => message.type);
 }
 
-test('F-01 appends are split at the entry limit, without gaps or overlap', () => {
+test('appends are split at the entry limit, without gaps or overlap', () => {
   const node = new SoloCore({ voters: [1, 2] }, { maxPayloadEntries: 5, maxInflightAppends: 2 });
   node.becomeSettledLeader();
   node.propose(...Array.from({ length: 20 }, (_, position) => `${position}`));
@@ -32,7 +32,7 @@ test('F-01 appends are split at the entry limit, without gaps or overlap', () =>
   ]);
 });
 
-test('F-01 a follower that lacks twenty entries gets them in order', () => {
+test('a follower that lacks twenty entries gets them in order', () => {
   const cluster = new CoreCluster({ voters: [1], learners: [2], options: { maxPayloadEntries: 5 } });
   const leader = cluster.elect(1);
   cluster.isolate(2);
@@ -58,7 +58,7 @@ test('F-01 a follower that lacks twenty entries gets them in order', () => {
   }
 });
 
-test('F-02 heartbeats are separate small messages, regardless of the appends in flight', () => {
+test('heartbeats are separate small messages, regardless of the appends in flight', () => {
   const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] });
   const elected = node.becomeLeader();
   assert.deepEqual(
@@ -81,7 +81,7 @@ test('F-02 heartbeats are separate small messages, regardless of the appends in 
   }
 });
 
-test('F-03 writes continue without an unreachable follower, which is not retried on every write', () => {
+test('writes continue without an unreachable follower, which is not retried on every write', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   let sent = 0;
@@ -97,7 +97,7 @@ test('F-03 writes continue without an unreachable follower, which is not retried
   assert.deepEqual(appendsTo(node.beat(3, 1), 3), [{ prev: 1, toIndex: 12 }]);
 });
 
-test('F-03 an unreachable follower is still sent every heartbeat', () => {
+test('an unreachable follower is still sent every heartbeat', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   for (let nowMs = HEARTBEAT_MS; nowMs <= 10 * ELECTION_MAX_MS; nowMs += HEARTBEAT_MS) {
@@ -111,7 +111,7 @@ test('F-03 an unreachable follower is still sent every heartbeat', () => {
   assert.equal(node.core.state.role.name, 'leader');
 });
 
-test('F-04 the first response from an unreachable follower resumes replication', () => {
+test('the first response from an unreachable follower resumes replication', () => {
   const cluster = new CoreCluster({ voters: [1, 2] });
   const leader = cluster.elect(1);
   cluster.isolate(2);
@@ -132,7 +132,7 @@ test('F-04 the first response from an unreachable follower resumes replication',
   assert.deepEqual(cluster.node(2).appliedTexts, leader.appliedTexts);
 });
 
-describe('F-06 the window', () => {
+describe('the window', () => {
   test('limits unacknowledged appends', () => {
     const node = new SoloCore({ voters: [1, 2] }, { maxInflightAppends: 4 });
     node.becomeSettledLeader();
@@ -166,7 +166,7 @@ describe('F-06 the window', () => {
   });
 });
 
-describe('F-08 while a follower is being probed', () => {
+describe('while a follower is being probed', () => {
   const probing = (): SoloCore => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeLeader();

@@ -20,7 +20,7 @@ import {
 import type { OpenCore } from '../../support/open-core.ts';
 import { SoloCore } from '../../support/solo-core.ts';
 
-test('P-01 heartbeats renew the promise to the leader, and it expires without them', () => {
+test('heartbeats renew the promise to the leader, and it expires without them', () => {
   const options = { heartbeatIntervalMs: 200, electionTimeoutMinMs: 1000, electionTimeoutMaxMs: 1001 };
   const cluster = new CoreCluster({ voters: [1, 2, 3], learners: [4], options });
   const leader = cluster.elect(1);
@@ -52,7 +52,7 @@ function followerOfOne(): OpenCore {
   return core;
 }
 
-test('P-02 a voter with a live leader denies its vote, and its state is unchanged', () => {
+test('a voter with a live leader denies its vote, and its state is unchanged', () => {
   const core = followerOfOne();
   const before = { ...core.state };
   const request = voteRequest(3, logId(2, 3));
@@ -62,8 +62,8 @@ test('P-02 a voter with a live leader denies its vote, and its state is unchange
   assert.deepEqual({ ...core.state }, before);
 });
 
-describe('P-15 a voter whose leader is alive', () => {
-  test('P-15 a) denies the other follower its vote, however high the term', () => {
+describe('a voter whose leader is alive', () => {
+  test('denies the other follower its vote, however high the term', () => {
     const core = followerOfOne();
     const request = voteRequest(12, logId(2, 3));
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
@@ -71,7 +71,7 @@ describe('P-15 a voter whose leader is alive', () => {
     assert.deepEqual(core.state.hardState, { term: 2, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   });
 
-  test('P-15 b) grants its vote if the leader started the election', () => {
+  test('grants its vote if the leader started the election', () => {
     const core = followerOfOne();
     const request = voteRequest(3, logId(2, 3), true);
     const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(5001));
@@ -80,7 +80,7 @@ describe('P-15 a voter whose leader is alive', () => {
   });
 });
 
-test('P-15 a voter with a live leader does not campaign, even on request', () => {
+test('a voter with a live leader does not campaign, even on request', () => {
   const core = followerOfOne();
   assert.deepEqual(core.step({ type: 'elect' }, at(5000 + ELECTION_MIN_MS - 1)), []);
   core.step({ type: 'elect' }, at(5000 + ELECTION_MIN_MS));
@@ -138,8 +138,8 @@ describe('nodes with different election timeouts', () => {
   });
 });
 
-describe('P-04 a leader needs responses from a quorum', () => {
-  test('P-04 a) it stays leader while one of two followers responds', () => {
+describe('a leader needs responses from a quorum', () => {
+  test('it stays leader while one of two followers responds', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(3);
@@ -147,7 +147,7 @@ describe('P-04 a leader needs responses from a quorum', () => {
     assert.deepEqual([leader.role, leader.term], ['leader', 1]);
   });
 
-  test('P-04 b) with check-quorum it steps down, in the same term', () => {
+  test('with check-quorum it steps down, in the same term', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
     cluster.isolate(1);
@@ -159,7 +159,7 @@ describe('P-04 a leader needs responses from a quorum', () => {
     assert.equal(leader.term, 1);
   });
 
-  test('P-04 b) without check-quorum it stays leader, but reads fail and nothing commits', () => {
+  test('without check-quorum it stays leader, but reads fail and nothing commits', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { checkQuorum: false } });
     const leader = cluster.elect(1);
     cluster.isolate(1);
@@ -178,7 +178,7 @@ describe('P-04 a leader needs responses from a quorum', () => {
   });
 });
 
-test('P-05 a candidate loses while the voters are in contact with the leader, and wins afterwards', () => {
+test('a candidate loses while the voters are in contact with the leader, and wins afterwards', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote: false } });
   cluster.elect(1);
   cluster.cut(1, 3);
@@ -204,7 +204,7 @@ test('P-05 a candidate loses while the voters are in contact with the leader, an
   assert.equal(cluster.node(2).core.state.leaderId, 3);
 });
 
-test('P-05 a leader that is in contact with a quorum denies votes', () => {
+test('a leader that is in contact with a quorum denies votes', () => {
   const core = makeCore({ voters: [1, 2, 3] }, { preVote: false });
   core.step({ type: 'elect' }, at(0));
   core.step({ type: 'persisted', seq: 1 }, at(0));

@@ -14,17 +14,17 @@ const configsOf = (node: SoloCore | TestNode): readonly (readonly NodeId[])[] =>
 describe('an invalid change', () => {
   for (const { name, change, rejection } of [
     {
-      name: 'M-04 a voter that is not a member',
+      name: 'a voter that is not a member',
       change: { type: 'replace-all-voters', ids: [1, 2] },
       rejection: { code: 'learner-not-found', nodeId: 2 },
     },
     {
-      name: 'M-11 removal of the last voter',
+      name: 'removal of the last voter',
       change: { type: 'remove-voters', ids: [1] },
       rejection: { code: 'empty-membership' },
     },
     {
-      name: 'M-11 no voters at all',
+      name: 'no voters at all',
       change: { type: 'replace-all-voters', ids: [] },
       rejection: { code: 'empty-membership' },
     },
@@ -41,7 +41,7 @@ describe('an invalid change', () => {
     });
   }
 
-  test('M-29 removes a learner and stops replicating to it, but rejects the removal of a voter', () => {
+  test('removes a learner and stops replicating to it, but rejects the removal of a voter', () => {
     const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
     const leader = cluster.elect(1);
     leader.change(1, { type: 'remove-nodes', ids: [3] });
@@ -61,7 +61,7 @@ describe('an invalid change', () => {
 });
 
 describe('an uncommitted change', () => {
-  test('M-05 completes only when the final config is committed, not the joint config', () => {
+  test('completes only when the final config is committed, not the joint config', () => {
     const leader = new SoloCore({ voters: [1], learners: [2] });
     leader.becomeSettledLeader();
     leader.step({ type: 'change-membership', id: 1, change: { type: 'add-voter-ids', ids: [2] }, retain: false });
@@ -74,7 +74,7 @@ describe('an uncommitted change', () => {
     assert.deepEqual([result.logId, result.membership.configs], [logId(1, 3), [[1, 2]]]);
   });
 
-  test('M-12 completes when the new voters return, even if the leader had to step down', () => {
+  test('completes when the new voters return, even if the leader had to step down', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2, 3] });
     const leader = cluster.elect(1);
     cluster.deliver();
@@ -93,7 +93,7 @@ describe('an uncommitted change', () => {
     }
   });
 
-  test('M-35 is not committed without a majority of the old voters, and completes when they return', () => {
+  test('is not committed without a majority of the old voters, and completes when they return', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3, 4] });
     const leader = cluster.elect(1);
     cluster.partition([1, 4], [2], [3]);
@@ -114,7 +114,7 @@ describe('an uncommitted change', () => {
   });
 });
 
-test('M-17 a removed follower receives no entry after its removal, even while the leader still replicates to it', () => {
+test('a removed follower receives no entry after its removal, even while the leader still replicates to it', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   leader.change(1, { type: 'remove-voters', ids: [3] });
@@ -126,7 +126,7 @@ test('M-17 a removed follower receives no entry after its removal, even while th
   assert.deepEqual(cluster.node(3).lastLogId, result.logId);
 });
 
-describe('M-24 a change while another one is not committed', () => {
+describe('a change while another one is not committed', () => {
   const changes: MembershipChange[] = [
     { type: 'add-voter-ids', ids: [3] },
     { type: 'add-voters', nodes: nodesOf([4]) },
@@ -180,7 +180,7 @@ describe('M-24 a change while another one is not committed', () => {
     // A new leader learns only from its first commit whether the pending change is committed.
     { name: 'is queued if the leader inherited the pending change', make: inheritedChange, reaction: [] },
   ]) {
-    test(`M-24 ${name}`, () => {
+    test(`${name}`, () => {
       const leader = make();
       const { lastIndex } = leader.core.state.log;
       for (const change of changes) {
@@ -195,7 +195,7 @@ describe('M-24 a change while another one is not committed', () => {
     { name: "the leader's own change", make: ownChange },
     { name: 'an inherited change', make: inheritedChange },
   ]) {
-    test(`M-24 is accepted as soon as ${name} is committed`, () => {
+    test(`is accepted as soon as ${name} is committed`, () => {
       const leader = make();
       leader.acknowledge(2);
       const change: MembershipChange = { type: 'add-nodes', nodes: nodesOf([4]) };
@@ -220,7 +220,7 @@ describe('a leader in a joint config', () => {
     { name: 'rejects another change of the voters', change: { type: 'remove-voters', ids: [2] } },
     { name: 'also rejects a change of the learners', change: { type: 'add-nodes', nodes: nodesOf([4]) } },
   ] satisfies { name: string; change: MembershipChange }[]) {
-    test(`G-04 ${name}`, () => {
+    test(`${name}`, () => {
       const leader = jointLeader();
       const { effective } = leader.core.state.membership;
       const effects = leader.step({ type: 'change-membership', id: 2, change, retain: false });
@@ -229,7 +229,7 @@ describe('a leader in a joint config', () => {
     });
   }
 
-  test('G-04 leaves it automatically, exactly once', () => {
+  test('leaves it automatically, exactly once', () => {
     const leader = jointLeader();
     leader.acknowledge(2);
     assert.deepEqual(configsOf(leader), [[1, 2, 3]]);
@@ -239,7 +239,7 @@ describe('a leader in a joint config', () => {
     assert.equal(leader.core.state.log.lastIndex, lastIndex);
   });
 
-  test('G-11 transfers leadership and becomes a learner once its own demotion is committed', () => {
+  test('transfers leadership and becomes a learner once its own demotion is committed', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2] });
     const leader = cluster.elect(1);
     const changes: MembershipChange[] = [

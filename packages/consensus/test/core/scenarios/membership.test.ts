@@ -77,7 +77,7 @@ function membershipEntriesOf(node: TestNode): number {
 }
 
 describe('a membership change', () => {
-  test('M-03 M-24 is rejected while another change is uncommitted', () => {
+  test('is rejected while another change is uncommitted', () => {
     const cluster = foundCluster([1], [2]);
     const leader = leaderOf(cluster);
     addLearners(cluster, 1, [2]);
@@ -94,7 +94,7 @@ describe('a membership change', () => {
     assert.equal(outcomeOf(leader, 2), null);
   });
 
-  test('M-05 passes through a joint config, and completes when the uniform config is committed', () => {
+  test('passes through a joint config, and completes when the uniform config is committed', () => {
     const cluster = foundCluster([1], [2]);
     write(cluster, 100);
     addLearners(cluster, 1, [2]);
@@ -113,7 +113,7 @@ describe('a membership change', () => {
     }
   });
 
-  test('M-06 keeps removed voters as learners with retain', () => {
+  test('keeps removed voters as learners with retain', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -142,7 +142,7 @@ describe('a membership change', () => {
     [[1], [1, 2]],
   ];
   for (const [from, to] of cases) {
-    test(`M-08 from {${from}} to {${to}} loses no write`, () => {
+    test(`from {${from}} to {${to}} loses no write`, () => {
       const added = to.filter((id) => !from.includes(id));
       const cluster = foundCluster(from, added);
       const first = leaderOf(cluster);
@@ -175,7 +175,7 @@ describe('a membership change', () => {
     });
   }
 
-  test('M-12 needs a majority of the new voters, too', () => {
+  test('needs a majority of the new voters, too', () => {
     const cluster = foundCluster([1], [2, 3]);
     addLearners(cluster, 1, [2, 3]);
     for (const id of [2, 3]) {
@@ -190,7 +190,7 @@ describe('a membership change', () => {
     assert.deepEqual(leader.core.state.membership.committed.membership.configs, [[1]]);
   });
 
-  test('M-35 needs a majority of the old voters, too', () => {
+  test('needs a majority of the old voters, too', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3, 4] });
     const leader = cluster.elect(1);
     for (const id of [2, 3]) {
@@ -205,7 +205,7 @@ describe('a membership change', () => {
     }
   });
 
-  test('M-38 is rejected by an uninitialized node', () => {
+  test('is rejected by an uninitialized node', () => {
     const node = new TestNode();
     node.change(1, toVoters(1));
     node.change(2, { type: 'add-nodes', nodes: nodesOf([2]) });
@@ -223,7 +223,7 @@ describe('a membership change', () => {
 });
 
 describe('removed nodes', () => {
-  test('M-17 receive no further messages, and never become leader', () => {
+  test('receive no further messages, and never become leader', () => {
     const cluster = foundCluster([1, 2, 3], [4, 5]);
     addLearners(cluster, 1, [4, 5]);
     if (leaderOf(cluster).id !== 1) {
@@ -242,7 +242,7 @@ describe('removed nodes', () => {
     assert.equal(cluster.leader?.id, 1, 'the leader was not disrupted');
   });
 
-  test('M-17 do not receive later entries', () => {
+  test('do not receive later entries', () => {
     const cluster = foundCluster([1, 2, 3, 4, 5]);
     const leader = leaderOf(cluster);
     const removed = leader.id === 5 ? 4 : 5;
@@ -256,7 +256,7 @@ describe('removed nodes', () => {
     assert.equal(cluster.leader, leader);
   });
 
-  test('M-17 receive the log up to the entry that removed them', () => {
+  test('receive the log up to the entry that removed them', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -265,7 +265,7 @@ describe('removed nodes', () => {
     assert.equal(cluster.node(removed).role, 'learner');
   });
 
-  test('M-17 are dropped after an election timeout if they are unreachable', () => {
+  test('are dropped after an election timeout if they are unreachable', () => {
     const cluster = foundCluster([1, 2, 3]);
     const leader = leaderOf(cluster);
     const removed = cluster.ids.find((id) => id !== leader.id) ?? 0;
@@ -279,7 +279,7 @@ describe('removed nodes', () => {
 });
 
 describe('a membership in the log', () => {
-  test('M-19 takes effect when appended, and is rolled back when truncated', () => {
+  test('takes effect when appended, and is rolled back when truncated', () => {
     const node = new TestNode();
     const term: Term = 1;
     const first = membershipEntry(logId(term, 3), 0, membershipOf([1, 2]));
@@ -296,7 +296,7 @@ describe('a membership in the log', () => {
     assert.equal(node.role, 'learner');
   });
 
-  test('M-26 keeps a learner a learner when it restarts alone', () => {
+  test('keeps a learner a learner when it restarts alone', () => {
     const cluster = foundCluster([1], [2]);
     addLearners(cluster, 1, [2]);
     write(cluster, 1);
@@ -313,7 +313,7 @@ describe('a membership in the log', () => {
 });
 
 describe('quorums', () => {
-  test('M-25 never include learners, whether reachable or not', () => {
+  test('never include learners, whether reachable or not', () => {
     const alone = new CoreCluster({ voters: [1], learners: [2] });
     const leader = alone.elect(1);
     alone.isolate(2);
@@ -331,7 +331,7 @@ describe('quorums', () => {
     assert.deepEqual(cutOff.appliedTexts, []);
   });
 
-  test('M-36 a joint config elects with a majority of both voter sets', () => {
+  test('a joint config elects with a majority of both voter sets', () => {
     const grants: [from: NodeId[], isElected: boolean][] = [
       [[1], false],
       [[1, 2], false],

@@ -4,7 +4,7 @@ import { seededRandom } from '../../../../../test/support/random.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS } from '../../support/core-kit.ts';
 
-describe('P-08 an isolated node', () => {
+describe('an isolated node', () => {
   const isolateFollower = (preVote: boolean): { cluster: CoreCluster; termBefore: number } => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote } });
     cluster.elect(1);
@@ -14,7 +14,7 @@ describe('P-08 an isolated node', () => {
     return { cluster, termBefore };
   };
 
-  test('P-08 a) keeps its term with pre-vote, and follows the same leader when it returns', () => {
+  test('keeps its term with pre-vote, and follows the same leader when it returns', () => {
     const { cluster, termBefore } = isolateFollower(true);
     assert.equal(cluster.node(2).term, termBefore);
     assert.equal(cluster.node(2).role, 'pre-candidate');
@@ -24,7 +24,7 @@ describe('P-08 an isolated node', () => {
     assert.equal(cluster.node(2).core.state.leaderId, 1);
   });
 
-  test('P-08 b) returns with a higher term without pre-vote', () => {
+  test('returns with a higher term without pre-vote', () => {
     const { cluster, termBefore } = isolateFollower(false);
     assert.ok(cluster.node(2).term >= termBefore + 7);
     cluster.heal();
@@ -34,7 +34,7 @@ describe('P-08 an isolated node', () => {
   });
 
   for (const seed of [1, 2, 3, 4, 5]) {
-    test(`P-08 c) is replaced despite pre-vote if it was the leader (seed ${seed})`, () => {
+    test(`is replaced despite pre-vote if it was the leader (seed ${seed})`, () => {
       const cluster = new CoreCluster({ voters: [1, 2, 3], seed });
       cluster.elect(1);
       cluster.isolate(1);
@@ -45,7 +45,7 @@ describe('P-08 an isolated node', () => {
   }
 });
 
-test('P-10 pre-votes are decided by the logs, and change no term', () => {
+test('pre-votes are decided by the logs, and change no term', () => {
   const terms = (length: number): number[] => new Array<number>(length).fill(1);
   const hardState = { term: 1, votedFor: 1 };
   const cluster = new CoreCluster({
@@ -80,7 +80,7 @@ test('P-10 pre-votes are decided by the logs, and change no term', () => {
   assert.deepEqual([cluster.node(2).role, cluster.node(2).term], ['leader', 2]);
 });
 
-test('P-12 a pre-candidate behind a broken link does not depose the leader', () => {
+test('a pre-candidate behind a broken link does not depose the leader', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.cutBoth(1, 3);
   cluster.node(1).campaign();
@@ -105,7 +105,7 @@ test('P-12 a pre-candidate behind a broken link does not depose the leader', () 
   );
 });
 
-test('P-13 inbound heartbeats keep a node from campaigning, even if all its outbound messages are lost', () => {
+test('inbound heartbeats keep a node from campaigning, even if all its outbound messages are lost', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.elect(1);
   const mute = cluster.node(2);
@@ -120,9 +120,9 @@ test('P-13 inbound heartbeats keep a node from campaigning, even if all its outb
   assert.ok(mute.core.state.promisedUntilMs - cluster.clock.nowMs >= ELECTION_MIN_MS - HEARTBEAT_MS);
 });
 
-describe('P-17 a restart counts as contact with the leader', () => {
+describe('a restart counts as contact with the leader', () => {
   for (const seed of [1, 2, 3, 4, 5]) {
-    test(`P-17 two of three restarted nodes wait before they elect a leader (seed ${seed})`, () => {
+    test(`two of three restarted nodes wait before they elect a leader (seed ${seed})`, () => {
       const options = { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 4000, random: seededRandom(seed) };
       const cluster = new CoreCluster({ voters: [1, 2, 3], options });
       cluster.elect(1);

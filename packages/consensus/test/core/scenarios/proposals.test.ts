@@ -41,7 +41,7 @@ function submitAll(node: SoloCore): unknown[] {
   ];
 }
 
-test('A-03 a follower rejects requests with a leader hint', () => {
+test('a follower rejects requests with a leader hint', () => {
   const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: 3 } });
   node.receive(3, heartbeatRequest(1));
   const pointer: NotLeader = { code: 'not-leader', leaderId: 3, leaderNode: basicNode(3) };
@@ -49,7 +49,7 @@ test('A-03 a follower rejects requests with a leader hint', () => {
   assert.equal(node.core.state.log.lastIndex, 0);
 });
 
-test('A-04 a node without a leader rejects requests immediately, without a hint', () => {
+test('a node without a leader rejects requests immediately, without a hint', () => {
   const voted = new SoloCore({ voters: [1, 2, 3] });
   voted.receive(2, voteRequest(1, logId(0, 0)));
   for (const node of [voted, new SoloCore({ voters: [1, 2, 3] }), new SoloCore()]) {
@@ -58,14 +58,14 @@ test('A-04 a node without a leader rejects requests immediately, without a hint'
   }
 });
 
-test('A-05 a leader that is not a member is not given as a hint', () => {
+test('a leader that is not a member is not given as a hint', () => {
   const node = new SoloCore({ voters: [1, 2] });
   node.receive(3, heartbeatRequest(1));
   assert.equal(node.core.state.leaderId, 3);
   assert.deepEqual(submitAll(node), [NO_LEADER, NO_LEADER, NO_LEADER, NO_LEADER]);
 });
 
-test('A-06 a write that a new leader overwrites is reported as lost, with a leader hint', () => {
+test('a write that a new leader overwrites is reported as lost, with a leader hint', () => {
   const cluster = new CoreCluster({ voters: [1, 2] });
   const node = cluster.elect(1);
   cluster.isolate(2);
@@ -81,7 +81,7 @@ test('A-06 a write that a new leader overwrites is reported as lost, with a lead
   assert.ok(!node.appliedTexts.includes('lost'));
 });
 
-describe('A-09 a write is committed by a majority', () => {
+describe('a write is committed by a majority', () => {
   const cases: [size: number, reachable: number, isCommitted: boolean][] = [
     [3, 1, false],
     [4, 2, false],
@@ -102,7 +102,7 @@ describe('A-09 a write is committed by a majority', () => {
   }
 });
 
-test('A-11 a write during an election fails immediately, leaves no entry, and succeeds later', () => {
+test('a write during an election fails immediately, leaves no entry, and succeeds later', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const old = cluster.elect(1);
   cluster.crash(1);

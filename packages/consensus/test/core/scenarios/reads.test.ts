@@ -39,7 +39,7 @@ function read(node: SoloCore, id: number, policy: ReadPolicy = 'read-index'): Ef
   return node.step({ type: 'read', id, policy });
 }
 
-test('L-01 a read needs the leader and a quorum that confirms it', () => {
+test('a read needs the leader and a quorum that confirms it', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3] });
   const leader = cluster.elect(1);
   leader.step({ type: 'switch', tick: true, heartbeat: false, elect: true });
@@ -88,7 +88,7 @@ test('a voter that read rounds skip still receives its regular heartbeats', () =
   assert.ok(sent.length >= 4 && sent.length <= 9, `${sent.length} heartbeats`);
 });
 
-test('L-04 a sole voter reads immediately, without any message', () => {
+test('a sole voter reads immediately, without any message', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();
   for (let count = 0; count < 1000; count += 1) {
@@ -104,7 +104,7 @@ test('L-04 a sole voter reads immediately, without any message', () => {
   assert.deepEqual(sentMessages(effects), []);
 });
 
-test("L-08 any response in the leader's term confirms its leadership, even a rejected append", () => {
+test("any response in the leader's term confirms its leadership, even a rejected append", () => {
   const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1, 1] });
   node.becomeLeader();
   node.acknowledge(2);
@@ -125,7 +125,7 @@ test("L-08 any response in the leader's term confirms its leadership, even a rej
   assert.equal(outcomeOf(effects, 1).type, 'read-granted');
 });
 
-test('L-09 a higher term in a response rejects the read and ends the leadership', () => {
+test('a higher term in a response rejects the read and ends the leadership', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -139,7 +139,7 @@ test('L-09 a higher term in a response rejects the read and ends the leadership'
   assert.deepEqual(node.core.state.hardState, { term: 9, votedFor: null, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
 });
 
-test('L-09 a read is rejected as not-leader if a new leader interrupts it', () => {
+test('a read is rejected as not-leader if a new leader interrupts it', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -168,7 +168,7 @@ test('L-09 a read is rejected as not-leader if a new leader interrupts it', () =
   });
 });
 
-test('L-14 a read fails after one heartbeat interval without responses', () => {
+test('a read fails after one heartbeat interval without responses', () => {
   const node = new SoloCore({ voters: [1, 2, 3] });
   node.becomeSettledLeader();
   read(node, 1);
@@ -192,7 +192,7 @@ test("the read timeout is extended by the peers' measured round-trip time", () =
   assert.equal(outcomeOf(node.tickAt(node.nowMs + roundTripMs + HEARTBEAT_MS), 2).type, 'read-rejected');
 });
 
-test('L-15 a lease read needs no message while the lease lasts', () => {
+test('a lease read needs no message while the lease lasts', () => {
   const node = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   node.becomeSettledLeader();
   node.beat(2);
@@ -221,7 +221,7 @@ test('L-15 a lease read needs no message while the lease lasts', () => {
   assert.equal(outcome.type === 'read-rejected' && outcome.rejection.code, 'not-leader');
 });
 
-test('L-15 the lease starts when the round was sent, not when the response arrived', () => {
+test('the lease starts when the round was sent, not when the response arrived', () => {
   const node = new SoloCore({ voters: [1, 2, 3] }, { leaseReads: true });
   node.becomeSettledLeader();
   node.nowMs = 100;
@@ -233,7 +233,7 @@ test('L-15 the lease starts when the round was sent, not when the response arriv
   assert.equal(outcome.type === 'read-granted' && outcome.leaseUntilMs, 1000);
 });
 
-test('L-15 lease reads are rejected unless enabled', () => {
+test('lease reads are rejected unless enabled', () => {
   const node = new SoloCore({ voters: [1] });
   node.becomeSettledLeader();
   const outcome = outcomeOf(read(node, 1, 'lease'), 1);

@@ -34,7 +34,7 @@ function append(node: TestNode, term: Term, request: Partial<AppendRequest> = {}
 }
 
 describe('a follower that receives appends', () => {
-  test('R-01 a missing previous entry is a conflict, also without entries to append', () => {
+  test('a missing previous entry is a conflict, also without entries to append', () => {
     const node = new TestNode();
     const asked = { commitIndex: 6 };
     assert.equal(append(node, 1, { ...asked, prevLogId: logId(1, 6) }).success, false);
@@ -44,7 +44,7 @@ describe('a follower that receives appends', () => {
     assert.equal(node.commitIndex, 3);
   });
 
-  test('R-02 a conflict removes exactly the entries that differ', () => {
+  test('a conflict removes exactly the entries that differ', () => {
     const node = new TestNode();
     const step = (prevLogId: LogId, terms: readonly Term[]): boolean =>
       append(node, 3, { prevLogId, entries: entriesOf(terms, prevLogId.index + 1), commitIndex: 3 }).success;
@@ -68,7 +68,7 @@ describe('a follower that receives appends', () => {
     }
   });
 
-  test('R-04 entries are replaced from the first one that differs', () => {
+  test('entries are replaced from the first one that differs', () => {
     const cases: [prev: LogId, terms: Term[], log: Term[]][] = [
       [logId(2, 2), [3], [1, 2, 3]],
       [logId(1, 1), [3, 4], [1, 3, 4]],
@@ -85,7 +85,7 @@ describe('a follower that receives appends', () => {
     }
   });
 
-  test('R-06 the previous entry must exist with the same term', () => {
+  test('the previous entry must exist with the same term', () => {
     const cases: [prev: LogId, success: boolean][] = [
       [NO_LOG_ID, true],
       [logId(1, 1), true],
@@ -99,7 +99,7 @@ describe('a follower that receives appends', () => {
     }
   });
 
-  test('R-11 a committed previous entry always matches, even if it is purged', () => {
+  test('a committed previous entry always matches, even if it is purged', () => {
     const node = new TestNode({ voters: [1, 2, 3], logTerms: [0, 2, 2, 2], committed: 1 });
     assert.equal(append(node, 3, { prevLogId: logId(0, 1) }).success, true);
     assert.deepEqual(node.logTerms, [0, 2, 2, 2]);
@@ -110,7 +110,7 @@ describe('a follower that receives appends', () => {
     assert.deepEqual(purged.logTerms, [2]);
   });
 
-  test('R-14 a delayed, shorter append removes nothing', () => {
+  test('a delayed, shorter append removes nothing', () => {
     const node = new TestNode({ voters: [1, 2, 3], logTerms: [0, 1, 1, 2], committed: 4 });
     const prevLogId = logId(2, 4);
     assert.equal(append(node, 3, { prevLogId, entries: entriesOf([3, 3], 5) }).matchIndex, 6);
@@ -124,7 +124,7 @@ describe('a follower that receives appends', () => {
     );
   });
 
-  test('R-17 a leader of an earlier term is rejected with the current term', () => {
+  test('a leader of an earlier term is rejected with the current term', () => {
     const node = new TestNode({ voters: [1, 2, 3], logTerms: [0, 1, 1, 2], clock: { nowMs: 5000 } });
     const { promisedUntilMs } = node.core.state;
     node.clock.nowMs += 500;
@@ -138,7 +138,7 @@ describe('a follower that receives appends', () => {
     assert.equal(node.role, 'follower');
   });
 
-  test('R-29 entries that a snapshot covers count as matching', () => {
+  test('entries that a snapshot covers count as matching', () => {
     const node = new TestNode({ voters: [1, 2, 3], purged: logId(5, 9) });
     assert.equal(append(node, 5, { prevLogId: logId(5, 9), entries: [entryOf(5, 10)] }).success, true);
     assert.equal(node.core.state.log.firstIndex, 10);
@@ -148,7 +148,7 @@ describe('a follower that receives appends', () => {
 });
 
 describe('a leader replicates', () => {
-  test('R-09 a hundred conflicting entries do not stall replication', () => {
+  test('a hundred conflicting entries do not stall replication', () => {
     const extended = (term: Term): Term[] => [1, 1, ...new Array<Term>(98).fill(term)];
     const cluster = new CoreCluster({
       voters: [1, 2, 3],
@@ -166,7 +166,7 @@ describe('a leader replicates', () => {
     assert.equal(cluster.node(1).entries[60]?.logId.term, 3);
   });
 
-  test('R-15 a higher term in a response ends the leadership, and the write does not succeed', () => {
+  test('a higher term in a response ends the leadership, and the write does not succeed', () => {
     const cluster = new CoreCluster({ voters: [1, 2] });
     const leader = cluster.elect(1);
     cluster.skip(leader.options.electionTimeoutMinMs);
@@ -178,7 +178,7 @@ describe('a leader replicates', () => {
     assert.ok(leader.commitIndex < leader.lastLogId.index);
   });
 
-  test('R-16 a leader of a higher term is followed', () => {
+  test('a leader of a higher term is followed', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2] });
     const node = cluster.elect(1);
     const before = node.entries.slice();
@@ -189,7 +189,7 @@ describe('a leader replicates', () => {
     assert.deepEqual(node.entries, before);
   });
 
-  test('R-18 a stray append of an earlier term is ignored', () => {
+  test('a stray append of an earlier term is ignored', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     for (const id of [1, 2, 1]) {
       cluster.elect(id);
@@ -203,7 +203,7 @@ describe('a leader replicates', () => {
     }
   });
 
-  test('R-20 proposals and responses drive replication without waiting for heartbeats', () => {
+  test('proposals and responses drive replication without waiting for heartbeats', () => {
     const options = { heartbeatIntervalMs: 10_000, electionTimeoutMinMs: 20_000, electionTimeoutMaxMs: 30_000 };
     const cluster = new CoreCluster({ voters: [1], learners: [2], options: { ...options, maxPayloadEntries: 2 } });
     const leader = cluster.elect(1);
@@ -216,7 +216,7 @@ describe('a leader replicates', () => {
     assert.equal(cluster.clock.nowMs, nowMs, 'no time passed');
   });
 
-  test('R-21 an unreachable learner delays nothing and catches up later', () => {
+  test('an unreachable learner delays nothing and catches up later', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2] });
     const leader = cluster.elect(1);
     cluster.isolate(2);
@@ -231,7 +231,7 @@ describe('a leader replicates', () => {
     assert.deepEqual(cluster.node(2).appliedTexts, leader.appliedTexts);
   });
 
-  test('R-23 a former leader catches up when it returns', () => {
+  test('a former leader catches up when it returns', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
     cluster.crash(1);
@@ -248,7 +248,7 @@ describe('a leader replicates', () => {
     assert.equal(cluster.node(1).appliedTexts.length, 10);
   });
 
-  test('R-32 a proposal goes to disk and to every follower in the same step', () => {
+  test('a proposal goes to disk and to every follower in the same step', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.becomeSettledLeader();
     node.isDiskSlow = true;

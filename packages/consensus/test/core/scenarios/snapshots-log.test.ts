@@ -24,7 +24,7 @@ function install(node: TestNode, from: NodeId, offer: SnapshotOffer): void {
 }
 
 describe('a local snapshot', () => {
-  test('S-09 does not purge committed entries that it does not cover', () => {
+  test('does not purge committed entries that it does not cover', () => {
     const leader = new CoreCluster({ voters: [1] }).elect(1);
     for (const text of ['a', 'b', 'c']) {
       leader.propose(text);
@@ -39,7 +39,7 @@ describe('a local snapshot', () => {
     assert.deepEqual(leader.disk.log.entries, leader.entries);
   });
 
-  test('S-11 allows purging in steps, but never backwards', () => {
+  test('allows purging in steps, but never backwards', () => {
     const leader = new CoreCluster({ voters: [1], options: { maxInSnapshotLogToKeep: 1000 } }).elect(1);
     for (let number = 0; number < 10; number += 1) {
       leader.propose(`${number}`);
@@ -67,7 +67,7 @@ describe('the log before a local snapshot', () => {
 });
 
 describe('an installed snapshot', () => {
-  test('S-18 discards a conflicting log, also on disk and after a restart', () => {
+  test('discards a conflicting log, also on disk and after a restart', () => {
     const entries: Entry[] = entriesOf([0, ...new Array<number>(11).fill(1)]);
     entries[2] = membershipEntry(logId(1, 3), 0, membershipOf([3, 4]));
     entries[11] = membershipEntry(logId(1, 12), 0, membershipOf([5, 6]));
@@ -82,7 +82,7 @@ describe('an installed snapshot', () => {
     assert.deepEqual(node.core.state.membership.effective.membership.configs, [[1]]);
   });
 
-  test('S-20 keeps a later membership of a matching log in effect', () => {
+  test('keeps a later membership of a matching log in effect', () => {
     const entries = entriesOf([2, 2, 2, 3, 4, 4, 4], 2);
     entries[6] = membershipEntry(logId(4, 8), 0, membershipOf([1, 2, 3, 4]));
     const node = new TestNode({ voters: [1, 2, 3], purged: logId(2, 1), entries, committed: 5 });
@@ -93,7 +93,7 @@ describe('an installed snapshot', () => {
     assert.deepEqual(effective.membership.configs, [[1, 2, 3, 4]]);
   });
 
-  test('S-31 prevents a campaign until the installation is durable', () => {
+  test('prevents a campaign until the installation is durable', () => {
     const node = new SoloCore({ voters: [1, 2, 3] });
     node.isDiskSlow = true;
     node.receiveSnapshot(2, offerOf(logId(11, 11), [1, 2, 3]));

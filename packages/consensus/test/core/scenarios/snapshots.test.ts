@@ -42,7 +42,7 @@ function install(node: SoloCore, from: NodeId, meta: SnapshotMeta): ReturnType<S
 }
 
 describe('compaction', () => {
-  test('S-01 a learner whose next entry is purged receives the snapshot', () => {
+  test('a learner whose next entry is purged receives the snapshot', () => {
     const stored: Entry[] = [entryOf(0, 1), membershipEntry(logId(1, 2), 0, membershipOf([1]))];
     const cluster = new CoreCluster({
       voters: [1],
@@ -65,7 +65,7 @@ describe('compaction', () => {
     );
   });
 
-  test('S-09 retains exactly the configured number of entries before the snapshot', () => {
+  test('retains exactly the configured number of entries before the snapshot', () => {
     const kept: [keep: number, indexes: LogIndex[]][] = [
       [2, [10, 11]],
       [0, []],
@@ -82,7 +82,7 @@ describe('compaction', () => {
     }
   });
 
-  test('S-11 a purge goes no further than the snapshot', () => {
+  test('a purge goes no further than the snapshot', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3], options: { maxInSnapshotLogToKeep: 1000 } });
     const leader = cluster.elect(1);
     write(cluster, 10);
@@ -156,7 +156,7 @@ describe('compaction', () => {
     });
   }
 
-  test('S-15 a learner that was down installs the latest snapshot', () => {
+  test('a learner that was down installs the latest snapshot', () => {
     const cluster = new CoreCluster({ voters: [1], learners: [2], options: { maxInSnapshotLogToKeep: 2 } });
     const leader = cluster.elect(1);
     write(cluster, 10);
@@ -176,7 +176,7 @@ describe('compaction', () => {
 });
 
 describe('installing a snapshot', () => {
-  test('S-16 replaces an uncommitted membership', () => {
+  test('replaces an uncommitted membership', () => {
     const stored: Entry[] = [entryOf(0, 1), membershipEntry(logId(1, 2), 0, membershipOf([3, 4]))];
     const cluster = new CoreCluster({
       voters: [1],
@@ -193,7 +193,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual([voterIds(committed.membership), learnerIds(committed.membership)], [[1], [2]]);
   });
 
-  test('S-18 discards a conflicting log, including the entries after the snapshot', () => {
+  test('discards a conflicting log, including the entries after the snapshot', () => {
     const memberships = [
       { logId: logId(1, 3), membership: membershipOf([3, 4]) },
       { logId: logId(1, 12), membership: membershipOf([5, 6]) },
@@ -219,7 +219,7 @@ describe('installing a snapshot', () => {
     assert.equal(state.durableIndex, 10);
   });
 
-  test('S-20 retains the entries after the snapshot if the log matches', () => {
+  test('retains the entries after the snapshot if the log matches', () => {
     const node = new SoloCore({
       voters: [1, 2, 3],
       purged: logId(2, 1),
@@ -234,7 +234,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual(voterIds(state.membership.effective.membership), [1, 2, 3, 4]);
   });
 
-  test('S-21 acknowledges an obsolete snapshot immediately, and changes nothing', () => {
+  test('acknowledges an obsolete snapshot immediately, and changes nothing', () => {
     const node = new SoloCore({ voters: [1, 2, 3], purged: logId(2, 2), logTerms: [3, 3, 4], committed: 5 });
     for (const [term, index] of [
       [2, 2],
@@ -261,7 +261,7 @@ describe('installing a snapshot', () => {
     assert.deepEqual(voterIds(node.core.state.membership.effective.membership), [1, 2, 3]);
   });
 
-  test('S-24 rejects a leader of an earlier term, before and after the stream', () => {
+  test('rejects a leader of an earlier term, before and after the stream', () => {
     const node = new SoloCore({ voters: [1, 2, 3], hardState: { term: 2, votedFor: null } });
     const offer = { term: 1, epoch: 1, meta: metaWith(1, 9, membershipOf([1])) };
     const answer = { type: 'snapshot-response', term: 2, epoch: 1, matchIndex: 0 } as const;
@@ -291,7 +291,7 @@ describe('installing a snapshot', () => {
     ],
   ];
   for (const [name, self, [voters, learners], after, role] of memberships) {
-    test(`S-31 adopts its membership: ${name}`, () => {
+    test(`adopts its membership: ${name}`, () => {
       const node = new SoloCore({ voters, learners }, { nodeId: self });
       node.isDiskSlow = true;
       const meta = metaWith(11, 11, after);
@@ -314,7 +314,7 @@ describe('installing a snapshot', () => {
   }
 });
 
-test('S-29 an undeliverable snapshot does not block a membership change', () => {
+test('an undeliverable snapshot does not block a membership change', () => {
   const cluster = new CoreCluster({ voters: [1, 2], learners: [3] });
   const leader = cluster.elect(1);
   cluster.isolate(3);
@@ -329,7 +329,7 @@ test('S-29 an undeliverable snapshot does not block a membership change', () => 
   assert.deepEqual([voterIds(result.membership), learnerIds(result.membership)], [[1], [2, 3]]);
 });
 
-describe('S-35 the next message to a follower', () => {
+describe('the next message to a follower', () => {
   /** Purged to 6, snapshot at 10, last 20. */
   const leader = (maxPayloadEntries = 300): SoloCore => {
     const node = new SoloCore(

@@ -18,7 +18,7 @@ function transfer(node: TestNode, id: number, to: NodeId | null): Outcome[] {
   return outcomesOf(node.step({ type: 'transfer', id, to }));
 }
 
-describe('T-01 a transfer', () => {
+describe('a transfer', () => {
   test('takes about one round trip, and can be reversed', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const first = cluster.elect(1);
@@ -38,7 +38,7 @@ describe('T-01 a transfer', () => {
   });
 });
 
-describe('T-02 the target', () => {
+describe('the target', () => {
   test('is brought up to date first', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
@@ -82,7 +82,7 @@ describe('T-02 the target', () => {
   });
 });
 
-describe('T-03 a transfer is', () => {
+describe('a transfer is', () => {
   test('complete immediately if the target is already the leader', () => {
     const leader = new CoreCluster({ voters: [1, 2, 3] }).elect(1);
     assert.deepEqual(transfer(leader, 1, 1), [{ type: 'transfer-done', id: 1 }]);
@@ -112,7 +112,7 @@ describe('T-03 a transfer is', () => {
   });
 });
 
-describe('T-04 during a transfer', () => {
+describe('during a transfer', () => {
   test('an unreachable target aborts it immediately', () => {
     const cluster = new CoreCluster({ voters: [1, 2, 3] });
     const leader = cluster.elect(1);
@@ -212,7 +212,7 @@ describe('T-04 during a transfer', () => {
   });
 });
 
-test('T-08 the vote requests of a transfer override the lease of the voters', () => {
+test('the vote requests of a transfer override the lease of the voters', () => {
   const options = { electionTimeoutMinMs: 10_000, electionTimeoutMaxMs: 20_000 };
   const cluster = new CoreCluster({ voters: [1, 2, 3], options });
   const leader = cluster.elect(1);

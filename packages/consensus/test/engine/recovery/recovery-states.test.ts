@@ -109,14 +109,14 @@ function votersOf({ membership }: CoreState): { committed: unknown; effective: u
 const APPLIED = [blankAt(1, 1), membersAt(1, 2, [3, 4, 5])];
 
 describe('memberships', () => {
-  test('D-01 finds no membership in empty stores', async () => {
+  test('finds no membership in empty stores', async () => {
     const { initial, state, logStore } = await load({});
     assert.deepEqual(initial.logMemberships, []);
     assert.deepEqual(votersOf(state), { committed: null, effective: null });
     assert.deepEqual(await logStore.read(1, 2, 100), []);
   });
 
-  test('D-02 finds the memberships after the applied entry, oldest first', async () => {
+  test('finds the memberships after the applied entry, oldest first', async () => {
     const find = async (stored: Stored): Promise<unknown> => {
       const { initial } = await load({
         hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
@@ -142,7 +142,7 @@ describe('memberships', () => {
     ]);
   });
 
-  test('D-04 treats a membership that is only in the log as effective, but not committed', async () => {
+  test('treats a membership that is only in the log as effective, but not committed', async () => {
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
       log: [membersAt(1, 1, [1, 2, 3])],
@@ -150,7 +150,7 @@ describe('memberships', () => {
     assert.deepEqual(votersOf(state), { committed: null, effective: [1, 2, 3] });
   });
 
-  test('D-05 treats a membership that is only in the state machine as committed and effective', async () => {
+  test('treats a membership that is only in the state machine as committed and effective', async () => {
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
       applied: APPLIED,
@@ -158,7 +158,7 @@ describe('memberships', () => {
     assert.deepEqual(votersOf(state), { committed: [3, 4, 5], effective: [3, 4, 5] });
   });
 
-  test("D-07 treats the log's newer membership as effective, and the state machine's as committed", async () => {
+  test("treats the log's newer membership as effective, and the state machine's as committed", async () => {
     const log = [membersAt(1, 1, [1, 2, 3]), entryOf(1, 2), membersAt(1, 3, [7, 8, 9])];
     const { state } = await load({
       hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
@@ -170,7 +170,7 @@ describe('memberships', () => {
 });
 
 describe('positions', () => {
-  test('D-09 returns the state of a new node for empty stores', async () => {
+  test('returns the state of a new node for empty stores', async () => {
     const { initial } = await load({});
     assert.deepEqual(initial.hardState, { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });
     for (const position of [initial.last, initial.purged, initial.committed, initial.applied, initial.snapshot]) {
@@ -178,7 +178,7 @@ describe('positions', () => {
     }
   });
 
-  test('D-09 returns the stored vote, log bounds and applied entry', async () => {
+  test('returns the stored vote, log bounds and applied entry', async () => {
     const log = [entryOf(1, 1), entryOf(1, 2), entryOf(3, 3)];
     const applied = [blankAt(1, 1), blankAt(1, 2)];
     const { initial, state } = await load({

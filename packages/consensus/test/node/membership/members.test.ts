@@ -47,7 +47,7 @@ function membersOf(node: KvNode): unknown {
 }
 
 describe('adding members', () => {
-  test('K-04 replicates writes from a single voter to a new learner', async (t) => {
+  test('replicates writes from a single voter to a new learner', async (t) => {
     const cluster = await startCluster(t, { ids: [], spares: [1, 2] });
     const node = cluster.node(1);
     await node.bootstrap({ timeoutMs: 5000 });

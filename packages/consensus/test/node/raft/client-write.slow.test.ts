@@ -20,7 +20,7 @@ const requestsOf = ({ journal }: Member): readonly KvRequest[] => journal.map(({
 const indexesOf = ({ journal }: Member): readonly number[] => journal.map(({ context }) => context.logId.index);
 
 describe('client writes', () => {
-  test('A-01 concurrent clients all succeed, and every node applies the same sequence', async (t) => {
+  test('concurrent clients all succeed, and every node applies the same sequence', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { snapshotLogsSinceLast: 500 } });
     const leader = await cluster.leader();
     const { term } = leader.raft.runtime.status;
@@ -38,7 +38,7 @@ describe('client writes', () => {
     assert.ok(snapshot.index >= 499 && snapshot.index < 600, `snapshot at ${snapshot.index}`);
   });
 
-  test('A-02 pipelined writes each get their own response and LogId', async (t) => {
+  test('pipelined writes each get their own response and LogId', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = await cluster.leader();
     const first = raft.clientWrite({ key: 'foo', value: 2 });
@@ -59,7 +59,7 @@ describe('client writes', () => {
     assert.deepEqual(outcomes.toSorted(), ['fulfilled', 'rejected', 'rejected']);
   });
 
-  test('A-12 a learner applies every entry exactly once, in order', async (t) => {
+  test('a learner applies every entry exactly once, in order', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     const learner = cluster.node(2);
     let lastSeen = 0;
@@ -85,7 +85,7 @@ describe('client writes', () => {
     assert.deepEqual(requestsOf(cluster.member(2)), requestsOf(cluster.member(1)));
   });
 
-  test('A-14 the application sees only its own requests, and each entry has one result', async (t) => {
+  test('the application sees only its own requests, and each entry has one result', async (t) => {
     const positions: AppliedState[] = [];
     const cluster = await startCluster(t, {
       ids: [1],
@@ -115,7 +115,7 @@ describe('client writes', () => {
     assert.equal(positions.at(-1)?.membership.logId.index, 3);
   });
 
-  test('A-15 writes and membership changes succeed on a slow network', async (t) => {
+  test('writes and membership changes succeed on a slow network', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       learners: [2, 3],
@@ -137,7 +137,7 @@ describe('client writes', () => {
     );
   });
 
-  test('C-16 the committed LogId is stored before the entries are applied', async (t) => {
+  test('the committed LogId is stored before the entries are applied', async (t) => {
     const saved = new Map<number, LogId>();
     const tooEarly: string[] = [];
     const cluster = await startCluster(t, {

@@ -83,7 +83,7 @@ function assertPassive(cluster: Cluster): void {
 }
 
 describe('first start', () => {
-  test('Y-01 nodes are passive until one of them is initialized', async (t) => {
+  test('nodes are passive until one of them is initialized', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], isFormed: false });
     for (const id of cluster.ids) {
       await cluster.node(id).raft.trigger().elect();
@@ -109,7 +109,7 @@ describe('first start', () => {
     assert.ok(!clusterIds.has(null));
   });
 
-  test('Y-02 initialize rejects a membership that does not include this node', async (t) => {
+  test('initialize rejects a membership that does not include this node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], isFormed: false });
     for (const id of cluster.ids) {
       const call = cluster.node(id).raft.initialize(new Map([[9, { addr: addressOf(9) }]]));
@@ -124,7 +124,7 @@ describe('first start', () => {
     assertPassive(cluster);
   });
 
-  test('Y-03 a second initialize fails with its own error and changes nothing', async (t) => {
+  test('a second initialize fails with its own error and changes nothing', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     await cluster.applied(2);
@@ -163,7 +163,7 @@ describe('first start', () => {
 });
 
 describe('stopping a node', () => {
-  test('Y-06 after a shutdown every call fails promptly, and a second one is harmless', async (t) => {
+  test('after a shutdown every call fails promptly, and a second one is harmless', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     for (const id of cluster.ids) {
       const { raft } = cluster.node(id);
@@ -180,7 +180,7 @@ describe('stopping a node', () => {
     }
   });
 
-  test('Y-06 a stopped node does not keep the process alive', async (t) => {
+  test('a stopped node does not keep the process alive', async (t) => {
     const child = new NodeProcess(t, [new URL('exit-after-shutdown.ts', import.meta.url)]);
     assert.deepEqual(await child.exit, [0, null]);
   });
@@ -200,7 +200,7 @@ describe('stopping a node', () => {
     assert.equal(raft.metrics().lastLogIndex, lastLogIndex);
   });
 
-  test('Y-07 an internal exception fails the call in flight and all later calls with FATAL', async (t) => {
+  test('an internal exception fails the call in flight and all later calls with FATAL', async (t) => {
     let isBroken = false;
     const time = virtualPorts(t).clock;
     const clock = override(time, {
@@ -262,7 +262,7 @@ describe('stopping a node', () => {
 });
 
 describe('restarts', () => {
-  test('Y-09 a single voter reapplies its whole log when no applied index is stored', async (t) => {
+  test('a single voter reapplies its whole log when no applied index is stored', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       adapt: (parts) => ({ ...parts, logStore: override(parts.logStore, { saveCommitted: async () => undefined }) }),
@@ -276,7 +276,7 @@ describe('restarts', () => {
     assert.equal(cluster.member(1).journal.length, 1);
   });
 
-  test('Y-10 a single voter becomes leader immediately after a restart, even with an unused vote', async (t) => {
+  test('a single voter becomes leader immediately after a restart, even with an unused vote', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       config: { electionTimeoutMinMs: 3000, electionTimeoutMaxMs: 4000 },
@@ -297,7 +297,7 @@ describe('restarts', () => {
     assert.equal(await node.propose({ key: 'a', value: 2 }), 1);
   });
 
-  test('Y-12 a stored vote for itself does not make a node without a membership a candidate', async (t) => {
+  test('a stored vote for itself does not make a node without a membership a candidate', async (t) => {
     const cluster = await startCluster(t, { ids: [1], isFormed: false });
     await cluster.stop(1);
     const { logStore } = cluster.member(1);
@@ -311,7 +311,7 @@ describe('restarts', () => {
     assert.deepEqual([state, currentTerm, votedFor, currentLeader], ['learner', 1, 1, null]);
   });
 
-  test('Y-18 a whole cluster restarts with its membership and data', async (t) => {
+  test('a whole cluster restarts with its membership and data', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       spares: [3, 4],

@@ -19,7 +19,7 @@ function appliedMembership(cluster: Cluster, id: number): readonly unknown[] {
 }
 
 describe('learners', () => {
-  test('M-01 a blocking addLearner resolves when the learner has the whole log', async (t) => {
+  test('a blocking addLearner resolves when the learner has the whole log', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     await raft.addLearner(1, infoOf(1));
@@ -38,7 +38,7 @@ describe('learners', () => {
     assert.deepEqual([...raft.metrics().membership.membership.nodes.keys()], [1, 2]);
   });
 
-  test('M-01 a learner catches up over a slow connection, one entry at a time', async (t) => {
+  test('a learner catches up over a slow connection, one entry at a time', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
@@ -50,7 +50,7 @@ describe('learners', () => {
     assert.equal(cluster.node(2).metrics().lastLogIndex, cluster.node(1).metrics().lastLogIndex);
   });
 
-  test('M-02 a non-blocking addLearner resolves when the membership is committed', async (t) => {
+  test('a non-blocking addLearner resolves when the membership is committed', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2] });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 100);
@@ -75,7 +75,7 @@ describe('learners', () => {
     assert.deepEqual(cluster.node(1).learnerIds(), [2]);
   });
 
-  test('M-26 a learner that restarts without a leader remains a learner', async (t) => {
+  test('a learner that restarts without a leader remains a learner', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     await cluster.node(1).propose({ key: 'a', value: 1 });
     const { lastLogIndex } = cluster.node(1).metrics();
@@ -93,7 +93,7 @@ describe('learners', () => {
 });
 
 describe('membership changes', () => {
-  test('M-28 a peer that hangs delays neither changes nor writes', async (t) => {
+  test('a peer that hangs delays neither changes nor writes', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2], spares: [3] });
     const { raft } = cluster.node(1);
     cluster.hang(2);
@@ -103,7 +103,7 @@ describe('membership changes', () => {
     assert.deepEqual([...raft.metrics().membership.membership.nodes.keys()], [1, 3]);
   });
 
-  test('M-28 a voter that hangs can be removed', async (t) => {
+  test('a voter that hangs can be removed', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = cluster.node(1);
     cluster.hang(3);
@@ -112,7 +112,7 @@ describe('membership changes', () => {
     assert.deepEqual(raft.metrics().membership.membership.configs, [[1, 2]]);
   });
 
-  test('M-39 the state machine always knows the last membership that it applied', async (t) => {
+  test('the state machine always knows the last membership that it applied', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2, 3, 4, 5] });
     assert.deepEqual(appliedMembership(cluster, 1), [1, [[1]], [1]]);
     const { raft } = cluster.node(1);

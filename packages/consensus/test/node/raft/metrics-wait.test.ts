@@ -9,7 +9,7 @@ import { virtualPorts } from '../../support/fake-ports.ts';
 import { override } from '../../support/override.ts';
 
 describe('metrics', () => {
-  test('X-01 every node knows the leader', async (t) => {
+  test('every node knows the leader', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     assert.deepEqual(
       cluster.ids.map((id) => cluster.node(id).raft.currentLeader()),
@@ -21,7 +21,7 @@ describe('metrics', () => {
     );
   });
 
-  test('X-02 the time since the last quorum acknowledgement grows until a quorum responds', async (t) => {
+  test('the time since the last quorum acknowledgement grows until a quorum responds', async (t) => {
     // The test advances all clocks manually. Elections are disabled, so nothing else happens.
     let offsetMs = 0;
     const time = virtualPorts(t).clock;
@@ -54,7 +54,7 @@ describe('metrics', () => {
     assert.equal(single.node(2).metrics().millisSinceQuorumAck, null);
   });
 
-  test('X-03 the purged position matches the log store', async (t) => {
+  test('the purged position matches the log store', async (t) => {
     const config = { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 };
     const cluster = await startCluster(t, { ids: [1, 2, 3], config });
     const { raft } = cluster.node(1);
@@ -70,7 +70,7 @@ describe('metrics', () => {
     await logStore.close();
   });
 
-  test('X-03 the applied position is never ahead of the state machine', async (t) => {
+  test('the applied position is never ahead of the state machine', async (t) => {
     const cluster = await startCluster(t, { ids: [1], learners: [2] });
     const { lastLogIndex } = cluster.node(1).metrics();
     const seen = [1, 2].map(async (id) => {
@@ -84,7 +84,7 @@ describe('metrics', () => {
     assert.deepEqual(await Promise.all(seen), [1, 1]);
   });
 
-  test('X-08 withRaftState reads the state of the core until the node stops', async (t) => {
+  test('withRaftState reads the state of the core until the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 3);
@@ -136,7 +136,7 @@ describe('metrics', () => {
 });
 
 describe('waiting', () => {
-  test('X-06 a wait ends when its condition holds, its deadline passes or the node stops', async (t) => {
+  test('a wait ends when its condition holds, its deadline passes or the node stops', async (t) => {
     const cluster = await startCluster(t, { ids: [1] });
     const { raft } = cluster.node(1);
     await raft.wait().state('leader');

@@ -9,7 +9,7 @@ import { Gate } from '../../support/gate.ts';
 import { override } from '../../support/override.ts';
 
 describe('linearizable reads', () => {
-  test('L-01 are served only by a leader that a quorum confirms', async (t) => {
+  test('are served only by a leader that a quorum confirms', async (t) => {
     // Heartbeats are disabled here, so on a busy machine the leader would conclude that it has lost its quorum.
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { checkQuorum: false } });
     for (const id of cluster.ids) {
@@ -35,7 +35,7 @@ describe('linearizable reads', () => {
     assert.deepEqual([error.voters, error.confirmed], [[1, 2, 3], [1]]);
   });
 
-  test('L-10 wait until previously acknowledged writes are applied locally', async (t) => {
+  test('wait until previously acknowledged writes are applied locally', async (t) => {
     const gate = new Gate();
     let isSlow = false;
     const order: string[] = [];
@@ -71,7 +71,7 @@ describe('linearizable reads', () => {
     await writing;
   });
 
-  test('L-14 fail after a heartbeat interval, not an RPC timeout, when peers do not respond', async (t) => {
+  test('fail after a heartbeat interval, not an RPC timeout, when peers do not respond', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2, 3],
       config: { heartbeatIntervalMs: 100, electionTimeoutMinMs: 2000, electionTimeoutMaxMs: 4000, rpcTimeoutMs: 5000 },

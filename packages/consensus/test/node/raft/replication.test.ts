@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { addressOf, startCluster, writeMany } from '../../support/cluster.ts';
 
 describe('replication', () => {
-  test('R-19 a write concurrent with adding a learner reaches every node', async (t) => {
+  test('a write concurrent with adding a learner reaches every node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], spares: [4] });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 50);
@@ -21,7 +21,7 @@ describe('replication', () => {
     }
   });
 
-  test('R-20 replication does not wait for a heartbeat', async (t) => {
+  test('replication does not wait for a heartbeat', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       learners: [2],

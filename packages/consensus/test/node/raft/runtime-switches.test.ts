@@ -17,7 +17,7 @@ describe('runtime switches', () => {
     await raft.wait().state('leader');
   });
 
-  test('Y-20 no node campaigns while elections are off, and the node that enables them wins', async (t) => {
+  test('no node campaigns while elections are off, and the node that enables them wins', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     const { currentTerm } = cluster.node(1).metrics();
     for (const id of cluster.ids) {
@@ -36,7 +36,7 @@ describe('runtime switches', () => {
     await cluster.node(3).wait().currentLeader(2);
   });
 
-  test('Y-20 no heartbeats are sent while ticks are off, but proposals are replicated', async (t) => {
+  test('no heartbeats are sent while ticks are off, but proposals are replicated', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3], config: { heartbeatIntervalMs: 10 } });
     const leader = cluster.node(1);
     for (const id of cluster.ids) {

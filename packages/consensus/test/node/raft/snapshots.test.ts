@@ -21,7 +21,7 @@ function stateOf(cluster: Cluster, id: number): readonly unknown[] {
 }
 
 describe('building snapshots', () => {
-  test('S-03 builds none without a policy, except on demand', async (t) => {
+  test('builds none without a policy, except on demand', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: NO_SNAPSHOTS });
     const { raft } = cluster.node(1);
     await writeConcurrently(cluster.node(1), 60, 100);
@@ -32,7 +32,7 @@ describe('building snapshots', () => {
     await raft.wait().snapshot({ term: 1, index: 6002 });
   });
 
-  test('S-04 builds a snapshot on demand on every node', async (t) => {
+  test('builds a snapshot on demand on every node', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2], config: NO_SNAPSHOTS });
     for (const id of [2, 1]) {
       const { raft } = cluster.node(id);
@@ -48,7 +48,7 @@ describe('building snapshots', () => {
     assert.equal(cluster.node(1).metrics().snapshot.index, 12);
   });
 
-  test('S-05 skips a second snapshot if no entry was applied since the first', async (t) => {
+  test('skips a second snapshot if no entry was applied since the first', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: NO_SNAPSHOTS });
     const { raft } = cluster.node(1);
     const first = await raft.trigger().snapshot();
@@ -76,7 +76,7 @@ describe('building snapshots', () => {
     assert.deepEqual([(await earlier)?.meta.lastLogId.index, (await later)?.meta.lastLogId.index], [2, index]);
   });
 
-  test('S-07 accepts entries while a snapshot is being built', async (t) => {
+  test('accepts entries while a snapshot is being built', async (t) => {
     const gate = new Gate();
     const cluster = await startCluster(t, {
       ids: [1, 2],
@@ -128,7 +128,7 @@ describe('building snapshots', () => {
       .metrics(({ snapshot }) => snapshot.index > 0, 'a snapshot');
   });
 
-  test('S-17 stores the membership in the snapshot, even if its entry was purged', async (t) => {
+  test('stores the membership in the snapshot, even if its entry was purged', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1, 2],
       config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 3 },
@@ -151,7 +151,7 @@ describe('building snapshots', () => {
 });
 
 describe('sending snapshots', () => {
-  test('S-13 sends a snapshot, and then entries, to a follower that needs purged entries', async (t) => {
+  test('sends a snapshot, and then entries, to a follower that needs purged entries', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
@@ -175,7 +175,7 @@ describe('sending snapshots', () => {
     assert.equal(received.at(-1), lastLogIndex + 1);
   });
 
-  test('S-27 sends a large snapshot in several chunks', async (t) => {
+  test('sends a large snapshot in several chunks', async (t) => {
     const sizes: number[] = [];
     const cluster = await startCluster(t, {
       ids: [1],
@@ -238,7 +238,7 @@ describe('receiving a whole snapshot through the API', () => {
     }
   }
 
-  test('S-25 resumes an interrupted stream at its offset, and starts a different snapshot from the beginning', async (t) => {
+  test('resumes an interrupted stream at its offset, and starts a different snapshot from the beginning', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);
@@ -264,7 +264,7 @@ describe('receiving a whole snapshot through the API', () => {
     assert.equal(asked.length, 4);
   });
 
-  test('S-25 detects gaps and corruption, and installs nothing', async (t) => {
+  test('detects gaps and corruption, and installs nothing', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);
@@ -302,7 +302,7 @@ describe('receiving a whole snapshot through the API', () => {
     await stopped;
   });
 
-  test('S-25 rejects a stale leader before it streams any data', async (t) => {
+  test('rejects a stale leader before it streams any data', async (t) => {
     const cluster = await startCluster(t, { ids: [1], spares: [2], config: NO_SNAPSHOTS });
     const { bytes, header } = await start(cluster);
     const { raft } = cluster.node(2);

@@ -11,19 +11,19 @@ import { idsOf, type LogStoreContext, NO_BYTE_LIMIT, readAll } from './context.t
 const LOG = sampleLog();
 
 export const readChecks: Checks<LogStoreContext> = {
-  'D-15 returns no entries for an empty range': async ({ store }) => {
+  'returns no entries for an empty range': async ({ store }) => {
     await store.append(LOG);
     assert.deepEqual(await store.read(4, 4, NO_BYTE_LIMIT), []);
     assert.deepEqual(await store.read(4, 4, 1), []);
     assert.deepEqual(await store.read(12, 100, NO_BYTE_LIMIT), []);
   },
 
-  'D-15 includes the start of a range and excludes its end': async ({ store }) => {
+  'includes the start of a range and excludes its end': async ({ store }) => {
     await store.append(LOG);
     expectEntries(await readAll(store, 6, 8), LOG.slice(5, 7));
   },
 
-  'D-15 returns a prefix of at least one entry when a read has a byte limit': async ({ store }) => {
+  'returns a prefix of at least one entry when a read has a byte limit': async ({ store }) => {
     await store.append(LOG);
     for (const maxBytes of [0, 1, 200, NO_BYTE_LIMIT]) {
       const page = await store.read(6, 8, maxBytes);
@@ -32,7 +32,7 @@ export const readChecks: Checks<LogStoreContext> = {
     }
   },
 
-  'D-16 omits entries that are purged or not yet appended': async ({ store }) => {
+  'omits entries that are purged or not yet appended': async ({ store }) => {
     await store.append(LOG);
     await store.purge(logId(1, 1));
     assert.deepEqual(idsOf(await store.read(4, 5, NO_BYTE_LIMIT)), ['2:4']);
@@ -96,7 +96,7 @@ export const readChecks: Checks<LogStoreContext> = {
     }
   },
 
-  'D-33 reflects every resolved write in later reads': async ({ store }) => {
+  'reflects every resolved write in later reads': async ({ store }) => {
     await store.append(sampleEntries(1, 1, 21));
     assert.equal((await readAll(store)).length, 20);
     await store.truncate(11);
@@ -107,8 +107,8 @@ export const readChecks: Checks<LogStoreContext> = {
     assert.deepEqual(idsOf(await readAll(store)), ['1:10', '2:11', '2:12', '2:13', '2:14', '2:15']);
   },
 
-  'D-33 returns no gap and no mix of old and new entries during truncate and append': readDuringTruncate,
-  'D-33 returns no gap during a purge': readDuringPurge,
+  'returns no gap and no mix of old and new entries during truncate and append': readDuringTruncate,
+  'returns no gap during a purge': readDuringPurge,
 };
 
 /** Cases for persistent stores. */

@@ -38,7 +38,7 @@ function fromSampleLog(write: (store: LogStore) => Promise<void>, expected: Omit
 }
 
 const SHAPES: Readonly<Record<string, LogShape>> = {
-  'D-01 starts with an empty log': {
+  'starts with an empty log': {
     write: async () => {},
     lastPurged: NO_LOG_ID,
     lastLogId: NO_LOG_ID,
@@ -60,7 +60,7 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     lastLogId: logId(1, 1),
     entries: [sampleEntry(1, 1)],
   },
-  'D-19 reports the last entry as the last LogId': {
+  'reports the last entry as the last LogId': {
     write: async (store) => {
       await store.append([sampleEntry(1, 1)]);
       await store.append(sampleEntries(2, 2, 4));
@@ -69,24 +69,25 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     lastLogId: logId(2, 3),
     entries: [sampleEntry(1, 1), ...sampleEntries(2, 2, 4)],
   },
-  'D-19 reports the last purged LogId as the last LogId when all entries are purged': fromSampleLog(
+  'reports the last purged LogId as the last LogId when all entries are purged': fromSampleLog(
     (store) => store.purge(logId(2, 11)),
     { lastPurged: logId(2, 11), lastLogId: logId(2, 11), entries: [] },
   ),
-  'D-21 purges the first entry': fromSampleLog((store) => store.purge(logId(1, 1)), {
+  'purges the first entry': fromSampleLog((store) => store.purge(logId(1, 1)), {
     lastPurged: logId(1, 1),
     lastLogId: logId(2, 11),
     entries: logWithout(1),
   }),
-  'D-21 purges up to and including the given LogId': fromSampleLog((store) => store.purge(logId(2, 6)), {
+  'purges up to and including the given LogId': fromSampleLog((store) => store.purge(logId(2, 6)), {
     lastPurged: logId(2, 6),
     lastLogId: logId(2, 11),
     entries: logWithout(6),
   }),
-  'D-22 continues from the purged LogId after a purge beyond the end': fromSampleLog(
-    (store) => store.purge(logId(2, 21)),
-    { lastPurged: logId(2, 21), lastLogId: logId(2, 21), entries: [] },
-  ),
+  'continues from the purged LogId after a purge beyond the end': fromSampleLog((store) => store.purge(logId(2, 21)), {
+    lastPurged: logId(2, 21),
+    lastLogId: logId(2, 21),
+    entries: [],
+  }),
   'continues from the purged LogId after a purge of an empty log': {
     write: (store) => store.purge(logId(4, 30)),
     lastPurged: logId(4, 30),
@@ -109,12 +110,12 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
     },
     { lastPurged: logId(2, 21), lastLogId: logId(2, 21), entries: [] },
   ),
-  'D-23 removes nothing when truncating past the end': fromSampleLog((store) => store.truncate(12), {
+  'removes nothing when truncating past the end': fromSampleLog((store) => store.truncate(12), {
     lastPurged: NO_LOG_ID,
     lastLogId: logId(2, 11),
     entries: LOG,
   }),
-  'D-24 empties the log when truncating from the first entry': fromSampleLog((store) => store.truncate(1), {
+  'empties the log when truncating from the first entry': fromSampleLog((store) => store.truncate(1), {
     lastPurged: NO_LOG_ID,
     lastLogId: NO_LOG_ID,
     entries: [],
@@ -151,7 +152,7 @@ const SHAPES: Readonly<Record<string, LogShape>> = {
       entries: [...LOG.slice(0, 5), ...sampleEntries(3, 6, 8), ...sampleEntries(4, 8, 10)],
     },
   ),
-  'D-25 appends after a purge': fromSampleLog(
+  'appends after a purge': fromSampleLog(
     async (store) => {
       await store.purge(logId(1, 1));
       await store.append([sampleEntry(3, 12)]);

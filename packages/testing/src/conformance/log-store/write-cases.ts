@@ -10,7 +10,7 @@ import { idsOf, type LogStoreContext, NO_BYTE_LIMIT, OPEN_OPTIONS, PRISTINE_STAT
 const LOG = sampleLog();
 
 export const writeChecks: Checks<LogStoreContext> = {
-  'D-01 starts empty, with the identity passed to open': async ({ state }) => {
+  'starts empty, with the identity passed to open': async ({ state }) => {
     assert.deepEqual(structuredClone(state), structuredClone(PRISTINE_STATE));
   },
 
@@ -113,7 +113,7 @@ export const reopenedWriteChecks: Checks<LogStoreContext> = {
     }
   },
 
-  'D-14 returns the last saved hard state when reopened': async (context) => {
+  'returns the last saved hard state when reopened': async (context) => {
     await context.store.saveHardState({ term: 100, votedFor: 1, promiseMs: 1500, lostUpTo: null });
     assert.deepEqual(
       { ...(await context.reopen()).hardState },

@@ -13,7 +13,7 @@ import { appliedOf, checksumOf, expectApplied, inChunks, type StateMachineContex
 type Context = StateMachineContext<unknown, unknown>;
 
 export const applyChecks: Checks<Context> = {
-  'D-20 starts with nothing applied': async ({ subject }) => {
+  'starts with nothing applied': async ({ subject }) => {
     expectApplied(subject.machine.applied(), { lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP });
   },
 
@@ -21,7 +21,7 @@ export const applyChecks: Checks<Context> = {
     assert.equal(subject.machine.replicated.isDurable, isPersistent, 'isDurable');
   },
 
-  'D-20 retains the membership when blank entries follow it': async (context) => {
+  'retains the membership when blank entries follow it': async (context) => {
     const entries = [
       context.blank(1, 1),
       context.blank(1, 2),
@@ -46,7 +46,7 @@ export const applyChecks: Checks<Context> = {
     expectApplied(context.subject.machine.applied(), appliedOf([...entries, next]));
   },
 
-  'D-27 returns one undefined result for each blank or membership entry': async (context) => {
+  'returns one undefined result for each blank or membership entry': async (context) => {
     const [blank, membership] = [context.blank(1, 1), context.membership(2, 2, [1, 2])];
     assert.deepEqual(await context.subject.apply([blank]), [undefined]);
     assert.deepEqual({ ...context.subject.machine.applied().lastApplied }, { ...blank.logId });

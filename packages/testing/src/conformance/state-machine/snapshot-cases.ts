@@ -21,7 +21,7 @@ type Context = StateMachineContext<unknown, unknown>;
 type Subject = Context['subject'];
 
 export const snapshotViewChecks: Checks<Context> = {
-  'D-26 reports the last applied entry and the membership in a snapshot': async (context) => {
+  'reports the last applied entry and the membership in a snapshot': async (context) => {
     const { subject } = context;
     const entries = [context.membership(1, 1, [1, 2]), context.request(2, 2), context.membership(3, 3, [3, 4])];
     await subject.apply(entries.slice(0, 1));
@@ -103,7 +103,7 @@ export const snapshotViewChecks: Checks<Context> = {
 };
 
 export const restoreChecks: Checks<Context> = {
-  'D-29 builds a snapshot that can be stored, transferred and restored by another state machine': async (context) => {
+  'builds a snapshot that can be stored, transferred and restored by another state machine': async (context) => {
     const entries = [
       context.blank(1, 1),
       context.request(1, 2),

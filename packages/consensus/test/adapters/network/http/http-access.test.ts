@@ -34,7 +34,7 @@ const UPGRADE_LINE =
   'GET /raft/stream HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\nupgrade: zlayer-consensus\r\n';
 
 describe('admission of peers', () => {
-  test("N-02 validates all of a request's claims about its sender before it reaches the node", async (t) => {
+  test("validates all of a request's claims about its sender before it reaches the node", async (t) => {
     const { addr, handler, service, server } = await start(t, { authToken: 'the-cluster-secret' });
     service.attach(server);
     const good = bearer('the-cluster-secret');
@@ -67,7 +67,7 @@ describe('admission of peers', () => {
     assert.deepEqual([rejected.unauthenticated, rejected.version, rejected.cluster, rejected.node], [10, 6, 1, 1]);
   });
 
-  test('N-02 opens a stream only for an HTTP/1.1 GET', async (t) => {
+  test('opens a stream only for an HTTP/1.1 GET', async (t) => {
     const { addr, handler, service, server } = await start(t);
     service.attach(server);
     for (const line of [UPGRADE_LINE.replace('GET', 'POST'), UPGRADE_LINE.replace('HTTP/1.1', 'HTTP/1.0')]) {
@@ -77,7 +77,7 @@ describe('admission of peers', () => {
     assert.equal(service.stats().openStreams, 0);
   });
 
-  test('N-02 reports a version mismatch on both sides, with the supported range', async (t) => {
+  test('reports a version mismatch on both sides, with the supported range', async (t) => {
     const { addr } = await start(t);
     const { body } = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
     const { code, message } = JSON.parse(body.toString());

@@ -107,7 +107,7 @@ async function start(t: TestContext): Promise<Started> {
 }
 
 describe('remote calls', () => {
-  test('N-01 give the same results as direct ones', async (t) => {
+  test('give the same results as direct ones', async (t) => {
     const { connection, events } = await start(t);
     for (const [index, request] of REQUESTS.entries()) {
       connection.send(request);

@@ -105,7 +105,7 @@ describe('openDurableStorage', () => {
   });
 });
 
-describe('D-30 acknowledged data is recovered byte for byte', () => {
+describe('acknowledged data is recovered byte for byte', () => {
   test('after a close', async (t) => {
     const directory = temporary(t);
     const storage = await openDurableStorage({ directory });
