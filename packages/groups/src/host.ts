@@ -26,7 +26,8 @@ import type { GroupsStatus } from './status.ts';
 export interface DeleteOptions extends CallOptions {
   /**
    * Deletes the group without its own agreement, if it has lost its quorum. Replicas that still work may then
-   * acknowledge calls until their hosts learn of the deletion. A client needs the role `admin`. Default false.
+   * acknowledge calls until their hosts learn of the deletion. To keep their data, first make a backup with `force`. A
+   * client needs the role `admin`. Default false.
    */
   readonly force?: boolean | undefined;
 }

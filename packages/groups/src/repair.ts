@@ -131,6 +131,13 @@ export class Repair {
     return is.encodeBody(positions, found);
   }
 
+  /** Returns the end of a replica's log, without waking it; `null` if its host does not respond or lacks it. */
+  async lastLogIdOf(group: number, { host, generation }: ReplicaRecord): Promise<LogId | null> {
+    const id = { group, generation };
+    const found = host === this.#deps.node.env.nodeId ? this.#positionOf(id) : (await this.#ask(host, [id]))?.[0];
+    return found?.last ?? null;
+  }
+
   /** Schedules every replica of this host. Returns the suspect ones of which the shared log has no record. */
   #addAll(): number[] {
     const { node, log, catalogue } = this.#deps;

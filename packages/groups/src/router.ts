@@ -41,13 +41,16 @@ import type { ReplicaId } from './replicas/shared-network.ts';
  * - `write`: creates the group, and is never repeated if it may have had an effect.
  * - `read`, `maintenance`: need a leader, and may be repeated.
  * - `stale-read`: wakes only one replica.
+ * - `salvage`: like `maintenance`, but runs on any replica, and needs no quorum.
  */
-export type Access = 'write' | 'read' | 'stale-read' | 'maintenance';
+export type Access = 'write' | 'read' | 'stale-read' | 'maintenance' | 'salvage';
 
 export interface GroupCall<T> {
   readonly name: GroupName;
   /** If set, the call is only for the group with this ID, and not for a later one with the same name. */
   readonly id?: number | null;
+  /** If set, the call is only for the replica on this host. */
+  readonly host?: NodeId | null;
   readonly access: Access;
   readonly local: (replica: Replica, limit: TimeLimit) => Promise<T>;
   /** Omitted for a call that cannot be sent, such as a function. */
@@ -58,7 +61,7 @@ export interface GroupCall<T> {
   };
 }
 
-/** Runs on the leader of a group, for another part of the same cluster. It must be idempotent. */
+/** Runs on the leader of a group, unless it is a `salvage`, for another part of the same cluster. It must be idempotent. */
 export type Maintenance = (leader: Replica, body: Uint8Array, limit: TimeLimit) => Promise<Uint8Array>;
 
 export interface RouterDeps {
@@ -85,7 +88,7 @@ interface Relayed extends ReplicaId {
 const relayed = is.object<Relayed>({
   group: is.counter,
   generation: is.counter,
-  access: is.oneOf('write', 'read', 'stale-read', 'maintenance'),
+  access: is.oneOf('write', 'read', 'stale-read', 'maintenance', 'salvage'),
   identity: is.object<Identity>({ name: is.string, role: is.oneOf(...ROLES), address: is.string }),
   request: peerRequest,
 });
@@ -140,15 +143,23 @@ export class Router {
     }
   }
 
-  /** Runs one of the `maintenance` methods on the leader of a group. */
-  maintain(record: GroupRecord, method: string, body: Uint8Array, deadline: Deadline): Promise<Uint8Array> {
+  /** Runs one of the `maintenance` methods on the leader of a group or, as a `salvage`, on its replica on `host`. */
+  maintain(
+    record: GroupRecord & { readonly host?: NodeId | null },
+    method: string,
+    body: Uint8Array,
+    deadline: Deadline,
+  ): Promise<Uint8Array> {
+    const { host = null } = record;
     const request = { method, body };
+    const access = host === null ? 'maintenance' : 'salvage';
     return this.route(
       {
         name: record,
         id: record.id,
-        access: 'maintenance',
-        local: (replica, limit) => this.#runMaintenance(replica, request, limit),
+        host,
+        access,
+        local: (replica, limit) => this.#runMaintenance(replica, access, request, limit),
         remote: { request: () => request, decode: (response) => response },
       },
       deadline,
@@ -160,8 +171,8 @@ export class Router {
     const { access, identity, request, ...id } = is.decodeBody(relayed, body);
     const deadline = new Deadline(this.#deps.node.env.clock, { signal }, Math.max(1, timeoutMs));
     const local = (replica: Replica, limit: TimeLimit): Promise<Uint8Array> =>
-      access === 'maintenance'
-        ? this.#runMaintenance(replica, request, limit)
+      isMaintenance(access)
+        ? this.#runMaintenance(replica, access, request, limit)
         : replica.handleCall(request, identity, limit);
     try {
       return await this.#runHere({ access, local }, id, deadline);
@@ -189,10 +200,13 @@ export class Router {
   }
 
   /** Returns the replicas that could take the call. */
-  #targets({ remote }: GroupCall<unknown>, record: GroupRecord): readonly ReplicaRecord[] {
+  #targets({ remote, host }: GroupCall<unknown>, record: GroupRecord): readonly ReplicaRecord[] {
     const { node, catalogue } = this.#deps;
     return record.replicas.filter(
-      (replica) => !isLost(catalogue.state, replica) && (remote !== undefined || replica.host === node.env.nodeId),
+      (replica) =>
+        !isLost(catalogue.state, replica) &&
+        (host ?? replica.host) === replica.host &&
+        (remote !== undefined || replica.host === node.env.nodeId),
     );
   }
 
@@ -251,7 +265,7 @@ export class Router {
     }
     if (error.code === 'NO_REPLICA' || error.code === 'NO_SPACE') {
       attempts.failed.set(host, error);
-    } else if (!isAboutReplica(error) && !(access === 'maintenance' && isTransient(error))) {
+    } else if (!isAboutReplica(error) && !(isMaintenance(access) && isTransient(error))) {
       throw error;
     }
     attempts.tried.add(host);
@@ -302,12 +316,12 @@ export class Router {
       this.#checkDiskSpace(id.group);
     }
     const replica = replicas.get(id) ?? (await this.#wake(id, deadline));
-    if (!replica.isVoter) {
+    if (!replica.isVoter && call.access !== 'salvage') {
       throw new NotLeaderError(nodeId, null, null, 'its replica is being moved');
     }
     replica.retain();
     try {
-      if (call.access !== 'stale-read') {
+      if (call.access !== 'stale-read' && call.access !== 'salvage') {
         replica.campaign();
         if (!replica.hasLeader) {
           await replica.waitForLeader(deadline.rest);
@@ -315,7 +329,7 @@ export class Router {
       }
       return await call.local(replica, deadline.rest);
     } finally {
-      replica.release(call.access === 'maintenance');
+      replica.release(isMaintenance(call.access));
     }
   }
 
@@ -373,6 +387,7 @@ export class Router {
 
   async #runMaintenance(
     replica: Replica,
+    access: Access,
     { method, body }: Pick<PeerRequest, 'method' | 'body'>,
     limit: TimeLimit,
   ): Promise<Uint8Array> {
@@ -383,9 +398,15 @@ export class Router {
         `unknown method "${method.slice(0, 100)}"; the caller may run a newer release`,
       );
     }
-    await replica.requireLeader(limit);
+    if (access !== 'salvage') {
+      await replica.requireLeader(limit);
+    }
     return await run(replica, body, limit);
   }
+}
+
+function isMaintenance(access: Access): boolean {
+  return access === 'maintenance' || access === 'salvage';
 }
 
 /** True if the call had no effect, and another replica, or the same one a moment later, may succeed. */

@@ -262,7 +262,7 @@ test('a group without a quorum fails alone in a backup, and is replaced only wit
   await assert.rejects(site.backup({ timeoutMs: 5000 }), /1 of 2 groups could not be backed up.*list\/"lost"/);
   await assert.rejects(site.restore({ replace: true }), /1 of 2 groups could not be restored.*is incomplete/);
   const earlier = { directory: '/earlier', kind: 'list', key: 'lost', replace: true, timeoutMs: 5000 };
-  await assert.rejects(site.restore(earlier), { code: 'INDETERMINATE', message: /use force/ });
+  await assert.rejects(site.restore(earlier), { code: 'INDETERMINATE', message: /back it up with force/ });
   await site.restore({ ...earlier, force: true });
   assert.deepEqual([await itemsOf(site, 'lost'), await itemsOf(site, 'intact')], [['saved'], ['saved']]);
 });

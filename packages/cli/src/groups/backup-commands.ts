@@ -10,12 +10,12 @@ import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
 
 interface BatchFlags extends GroupsOptions {
   readonly concurrency?: number;
+  readonly force?: boolean;
 }
 
 interface RestoreFlags extends BatchFlags {
   readonly toKey?: string;
   readonly replace?: boolean;
-  readonly force?: boolean;
 }
 
 type Selection = Pick<BackupOptions, 'directory' | 'kind' | 'key'>;
@@ -27,9 +27,10 @@ export function addBackupCommands(program: Command, context: Context): void {
   batchCommand(program, 'backup')
     .summary('copy one group or all into a directory')
     .description('Copies groups into an empty directory, a few at a time. Writes continue meanwhile.')
+    .option('--force', 'without a quorum: copy the most recent replica, which may lack writes')
     .action((directory: string, kind: string | undefined, key: string | undefined, flags: BatchFlags) =>
       run(context, { directory, kind, key }, flags, async (client, options) => {
-        const report = await client.backup(options);
+        const report = await client.backup({ ...options, force: flags.force });
         const contents = `${formatCount(report.groupCount, 'group', 'groups')}, ${formatSize(report.sizeBytes)}`;
         context.finish(report, () => `backed up ${contents}, to ${directory}`);
       }),
@@ -39,7 +40,7 @@ export function addBackupCommands(program: Command, context: Context): void {
     .description('Creates groups from a backup. If it is interrupted, run it again.')
     .option('--to-key <key>', 'restore the group under another key', parseText)
     .option('--replace', 'delete a group of the same name, and its data')
-    .option('--force', 'with --replace: also if that group has lost its quorum')
+    .option('--force', 'with --replace: also without its quorum; first run backup --force')
     .action((directory: string, kind: string | undefined, key: string | undefined, flags: RestoreFlags) =>
       restore(context, { directory, kind, key }, flags),
     );

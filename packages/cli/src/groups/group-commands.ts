@@ -39,7 +39,7 @@ export function addGroupCommands(program: Command, context: Context): void {
     .summary('delete a group and its data')
     .description('Asks for confirmation. A later write creates a new, empty group. Fails if the group does not exist.')
     .option('--yes', 'do not ask for confirmation')
-    .option('--force', 'delete a group that has lost its quorum; needs the role admin')
+    .option('--force', 'delete a group without a quorum, and its last replica; needs the role admin')
     .action((kind: string, key: string, options: DeleteOptions) => deleteGroup(context, { kind, key }, options));
 }
 

@@ -50,7 +50,7 @@ export function addHostCommands(program: Command, context: Context): void {
   withId(groupsCommand(program, 'remove', 'none'))
     .summary('drain a host, and remove it from the cluster')
     .description('The host may be running or not. Stop it afterwards. To replace a host, add the new one first.')
-    .option('--no-drain', 'remove it at once; a group that then has no quorum never recovers')
+    .option('--no-drain', 'remove it at once; a group that then has no quorum must be restored')
     .action(async (options: HostOptions & { drain: boolean }) => {
       if (options.drain) {
         await drain(context, options);

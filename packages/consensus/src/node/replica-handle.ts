@@ -2,6 +2,9 @@
 
 import type { InboundHandler } from '../base/ports/network.ts';
 import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
+import { encodeRecord } from '../codec/record.ts';
+import { canFollow, lastLogIdOf } from '../core/entry.ts';
+import type { LogId } from '../core/ids.ts';
 import type { HibernationHooks } from '../engine/hibernation.ts';
 import { ConsensusNode } from './consensus-node.ts';
 import { NodeHandle } from './node-handle.ts';
@@ -75,6 +78,24 @@ export class ReplicaHandle extends NodeHandle {
   /** Opens the newest snapshot, which the caller must close. Resolves with `null` if there is none. */
   openSnapshot(): Promise<SnapshotReader | null> {
     return this.#runtime.snapshotStore.latest();
+  }
+
+  /**
+   * Encodes the entries after a position, whether or not they are committed, for `writeRestoredReplica`. Resolves with
+   * `null` if the log no longer continues from there.
+   */
+  async readTail(after: LogId): Promise<Uint8Array | null> {
+    const { logStore, status } = this.#runtime;
+    const records: Uint8Array[] = [];
+    let last = after;
+    for (const entry of await logStore.read(after.index + 1, status.durableIndex + 1, Number.MAX_SAFE_INTEGER)) {
+      if (!canFollow(entry, last, last === after)) {
+        return null;
+      }
+      records.push(encodeRecord(entry));
+      last = lastLogIdOf(entry);
+    }
+    return last.index >= status.durableIndex ? Buffer.concat(records) : null;
   }
 
   /** Stops the replica without transferring its leadership, unlike `node.shutdown`. Idempotent. */

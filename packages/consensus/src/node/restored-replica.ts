@@ -5,57 +5,101 @@ import { CorruptionError } from '../base/errors.ts';
 import type { NodeStorage } from '../base/ports/node-storage.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../base/ports/snapshot-store.ts';
 import { encodeBatch, NO_TAG } from '../codec/batch.ts';
+import { crcOf } from '../codec/crc.ts';
+import { decodeRecord } from '../codec/record.ts';
 import { encodeRecovery } from '../codec/session-bytes.ts';
-import { normalEntry } from '../core/entry.ts';
+import { type Entry, lastLogIdOf, membershipEntry, normalEntry } from '../core/entry.ts';
 import { firstMembership } from '../core/handler/change-membership.ts';
 import { INITIAL_HARD_STATE } from '../core/hard-state.ts';
 import { logId, type NodeId } from '../core/ids.ts';
-import type { BasicNode } from '../core/membership/membership.ts';
+import type { BasicNode, Membership } from '../core/membership/membership.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 
 /** The snapshot from which a replica is restored. */
 export interface ReplicaSource extends Omit<SnapshotMeta, 'membership'>, Omit<StoredSnapshot, 'meta'> {
   readonly voters: ReadonlyMap<NodeId, BasicNode>;
-  /** Writes the bytes of the snapshot. */
+  /** The length of the result of `ReplicaHandle.readTail`, if that follows the snapshot. Size and checksum include it. */
+  readonly tailBytes: number;
+  /** Writes the bytes of the snapshot and the tail. */
   readonly fill: (writer: Pick<SnapshotWriter, 'write' | 'offsetBytes'>) => Promise<void>;
 }
 
 const MICROSECONDS_PER_MS = 1000;
 
 /**
- * Writes the snapshot, and a recovery entry after it. At its first start, the replica then moves its log to the time in
- * microseconds, so that no index or term of the group that was backed up is used again. See `BumpOptions`.
+ * Writes the snapshot, the tail and a recovery entry. At its first start, the replica then applies the tail, and moves its
+ * log to the time in microseconds, so that no index or term of the group that was backed up is used again. See
+ * `BumpOptions`.
  * @throws CorruptionError if the bytes do not match the snapshot's size and checksum
  */
 export async function writeRestoredReplica(
   { logStore, snapshotStore }: NodeStorage,
   { nodeId, config, clock, random }: Environment,
-  { id, lastLogId, lastTimeMs, codecId, sizeBytes, checksum, voters, fill }: ReplicaSource,
+  source: ReplicaSource,
 ): Promise<void> {
+  const { id, lastLogId, lastTimeMs, codecId, voters } = source;
   const { clusterName, storageTimeoutMs } = config;
   const { identity } = await logStore.open({ nodeId, clusterName, newInstanceId: random.uniqueId(), storageTimeoutMs });
   try {
     await snapshotStore.open(identity, { storageTimeoutMs });
     const membership = { logId: lastLogId, membership: firstMembership(voters) };
     const writer = await snapshotStore.create({ id, lastLogId, lastTimeMs, membership }, codecId);
+    let tail: Entry[];
     try {
-      await fill(writer);
-      if (writer.offsetBytes !== sizeBytes || writer.checksum !== checksum) {
-        throw new CorruptionError('the snapshot that was received does not match its size and checksum');
+      tail = entriesOfTail(await receive(writer, source), membership.membership);
+      // Otherwise the tail is the whole log.
+      if (lastLogId.index > 0) {
+        await writer.publish();
       }
-      await writer.publish();
     } finally {
       await writer.close({ keep: false });
     }
-    const timeMs = Math.floor(Math.max(clock.wallMs(), lastTimeMs));
-    const recoveryId = logId(Math.max(lastLogId.term, timeMs) + 1, lastLogId.index + 1);
+    const lastEntry = tail.at(-1);
+    const last = lastEntry === undefined ? lastLogId : lastLogIdOf(lastEntry);
+    const timeMs = Math.floor(Math.max(clock.wallMs(), lastEntry?.timeMs ?? lastTimeMs));
+    const recoveryId = logId(Math.max(last.term, timeMs) + 1, last.index + 1);
     const bumpIndex = Math.max(timeMs * MICROSECONDS_PER_MS, recoveryId.index + 1);
     await logStore.saveHardState({ ...INITIAL_HARD_STATE, term: recoveryId.term });
     await logStore.purge(lastLogId);
     const payload = encodeBatch(NO_TAG, [encodeRecovery(bumpIndex)]);
-    await logStore.append([normalEntry(recoveryId, Math.max(timeMs, lastTimeMs), payload)]);
+    await logStore.append([...tail, normalEntry(recoveryId, timeMs, payload)]);
   } finally {
     // This closes the snapshot store too.
     await logStore.close();
   }
+}
+
+/** Passes the snapshot to the writer, and returns the tail. */
+async function receive(writer: SnapshotWriter, source: ReplicaSource): Promise<Uint8Array> {
+  const { sizeBytes, tailBytes, checksum, fill } = source;
+  const tail: Uint8Array[] = [];
+  let offsetBytes = 0;
+  await fill({
+    get offsetBytes(): number {
+      return offsetBytes;
+    },
+    async write(bytes) {
+      const snapshotBytes = Math.max(0, sizeBytes - tailBytes - offsetBytes);
+      if (snapshotBytes > 0) {
+        await writer.write(bytes.subarray(0, snapshotBytes));
+      }
+      tail.push(new Uint8Array(bytes.subarray(snapshotBytes)));
+      offsetBytes += bytes.byteLength;
+    },
+  });
+  if (offsetBytes !== sizeBytes || crcOf(tail, writer.checksum) !== checksum) {
+    throw new CorruptionError('the snapshot that was received does not match its size and checksum');
+  }
+  return Buffer.concat(tail);
+}
+
+/** Replaces the memberships of the group that was backed up with the new one. */
+function entriesOfTail(tail: Uint8Array, membership: Membership): Entry[] {
+  const entries: Entry[] = [];
+  for (let offset = 0; offset < tail.byteLength; ) {
+    const { entry, nextOffset } = decodeRecord(tail, offset);
+    entries.push(entry.kind === 'membership' ? membershipEntry(entry.logId, entry.timeMs, membership) : entry);
+    offset = nextOffset;
+  }
+  return entries;
 }

@@ -1,6 +1,6 @@
 /** The client's side of a backup. */
 
-import { ConsensusError, CorruptionError } from 'zlayer-consensus';
+import { ConsensusError, CorruptionError, type NodeId } from 'zlayer-consensus';
 import type { OpenFile } from 'zlayer-consensus/ports';
 import { checkOptions, crcOf } from 'zlayer-consensus/toolkit';
 import { type GroupName, nameText } from '../names.ts';
@@ -29,7 +29,7 @@ export async function backupGroups(deps: BatchDeps, options: BackupOptions): Pro
   await batch.forEach([...entries.values()], async (entry) => {
     try {
       const snapshot = await batch.files.writeSnapshot(entry.number, (file) =>
-        transfer(entry, () => download(batch, entry, file)),
+        transfer(entry, () => (options.force === true ? salvage : download)(batch, entry, file)),
       );
       entries.set(entry.number, { ...entry, snapshot });
       sizeBytes += snapshot.sizeBytes;
@@ -50,7 +50,10 @@ async function listNames(batch: Batch): Promise<GroupName[]> {
   // A group that is replaced meanwhile may be listed twice.
   const names = new Map<string, GroupName>();
   for (let after: number | null = 0; after !== null; ) {
-    const page: Awaited<ResultOf<'read-names'>> = await batch.call('read-names', { after });
+    const page: Awaited<ResultOf<'read-names'>> = await batch.call('read-names', {
+      after,
+      force: batch.options.force === true,
+    });
     for (const name of page.names.filter(({ kind }) => kind === (batch.options.kind ?? kind))) {
       names.set(nameText(name), name);
     }
@@ -62,9 +65,32 @@ async function listNames(batch: Batch): Promise<GroupName[]> {
   return [...names.values()];
 }
 
+/** The errors of a replica that is not intact. */
+const DAMAGED: readonly string[] = ['NO_REPLICA', 'CORRUPTION'];
+
+/** Like `download`, but from the most recent replica that is intact. */
+async function salvage(batch: Batch, { kind, key }: GroupName, file: OpenFile): Promise<SnapshotInfo | null> {
+  const hosts = await batch.call('rank-replicas', { kind, key });
+  for (const host of hosts.slice(0, -1)) {
+    try {
+      return await download(batch, { kind, key }, file, host);
+    } catch (error) {
+      if (!(ConsensusError.is(error) && DAMAGED.includes(error.code))) {
+        throw error;
+      }
+    }
+  }
+  return await download(batch, { kind, key }, file, hosts.at(-1));
+}
+
 /** Resolves with `null` if the transfer was interrupted, as by a change of the group's leader. */
-async function download(batch: Batch, { kind, key }: GroupName, file: OpenFile): Promise<SnapshotInfo | null> {
-  let cursor: SnapshotCursor = { snapshotId: null, offset: 0 };
+async function download(
+  batch: Batch,
+  { kind, key }: GroupName,
+  file: OpenFile,
+  host: NodeId | null = null,
+): Promise<SnapshotInfo | null> {
+  let cursor: SnapshotCursor = { snapshotId: null, offset: 0, host };
   let checksum = 0;
   await file.truncate(0);
   for (;;) {
@@ -81,6 +107,6 @@ async function download(batch: Batch, { kind, key }: GroupName, file: OpenFile):
     if (bytes.byteLength < PART_BYTES) {
       return snapshot;
     }
-    cursor = { snapshotId: snapshot.id, offset: snapshot.sizeBytes };
+    cursor = { snapshotId: snapshot.id, offset: snapshot.sizeBytes, host };
   }
 }

@@ -3,6 +3,7 @@
 import { ConsensusError, SnapshotError } from 'zlayer-consensus';
 import type { Clock, FileSystem } from 'zlayer-consensus/ports';
 import {
+  BOOLEAN,
   checkedFileSystem,
   Deadline,
   isError,
@@ -26,6 +27,11 @@ export interface BackupOptions {
   readonly kind?: string | undefined;
   /** Only the group with this key. It requires `kind`. Default: all. */
   readonly key?: string | undefined;
+  /**
+   * Reads each group from its most recent replica that responds, and needs no quorum of the group or the catalogue. The
+   * copy may have writes that were never acknowledged, and lacks those that only lost replicas had. Default false.
+   */
+  readonly force?: boolean | undefined;
   /** The number of groups that are transferred at the same time. Default 4. */
   readonly concurrency?: number | undefined;
   /** The time limit of each call to a host, in ms. One call builds or loads a whole snapshot. Default 60,000. */
@@ -41,6 +47,7 @@ export const BACKUP_OPTIONS: OptionRules<BackupOptions> = {
   directory: required(STRING),
   kind: STRING,
   key: STRING,
+  force: BOOLEAN,
   concurrency: POSITIVE,
   timeoutMs: POSITIVE,
   signal: SIGNAL,
@@ -165,7 +172,7 @@ export class Batch {
       this.#failures.push({ kind: group.kind, key: group.key, error });
       if (isTransient(error)) {
         // If this fails too, every other group would wait for its timeout in vain.
-        await this.call('read-names', { after: 0 });
+        await this.call('read-names', { after: 0, force: this.options.force === true });
       }
     }
   }

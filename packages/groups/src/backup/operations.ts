@@ -3,7 +3,7 @@
 import type { Deadline } from 'zlayer-consensus/toolkit';
 import type { HostParts } from '../host-parts.ts';
 import { type ArgumentsOf, type BackupOperations, checkArguments, type ResultOf } from './protocol.ts';
-import { readNames, readSnapshot } from './snapshot-source.ts';
+import { rankReplicas, readNames, readSnapshot } from './snapshot-source.ts';
 
 interface AdminOperation<Name extends keyof BackupOperations> {
   readonly role: 'admin';
@@ -25,9 +25,9 @@ function forGroup<Name extends Exclude<keyof BackupOperations, 'read-names'>>(
 export const BACKUP_OPERATIONS: { readonly [Name in keyof BackupOperations]: AdminOperation<Name> } = {
   'read-names': {
     role: 'admin',
-    run: async ({ catalogue }, given, deadline) =>
-      await readNames(catalogue, checkArguments('read-names', given), deadline),
+    run: async (parts, given, deadline) => await readNames(parts, checkArguments('read-names', given), deadline),
   },
+  'rank-replicas': forGroup('rank-replicas', rankReplicas),
   'read-snapshot': forGroup('read-snapshot', readSnapshot),
   'begin-restore': forGroup('begin-restore', ({ restores }, args, deadline) => restores.begin(args, deadline)),
   'write-restore': forGroup('write-restore', ({ restores }, args, deadline) => restores.write(args, deadline)),

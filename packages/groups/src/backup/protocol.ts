@@ -1,7 +1,7 @@
 /** The operations by which a client backs up and restores a group. All can be repeated. */
 
 import { types } from 'node:util';
-import type { LogId } from 'zlayer-consensus';
+import type { LogId, NodeId } from 'zlayer-consensus';
 import { schema as is, type Schema } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../names.ts';
 
@@ -21,6 +21,8 @@ export interface SnapshotInfo {
   /** The size and the CRC-32 of the bytes; in a `ReadPart`, of those up to its end. */
   readonly sizeBytes: number;
   readonly checksum: number;
+  /** The bytes end with this many bytes of log entries, which follow the state. Only a forced backup has any. */
+  readonly tailBytes: number;
 }
 
 export interface ReadPart {
@@ -32,6 +34,8 @@ export interface SnapshotCursor {
   /** `null` asks for a new snapshot, with every write that was acknowledged before the call. */
   readonly snapshotId: string | null;
   readonly offset: number;
+  /** Reads the replica on this host, with the writes that it has, in place of the leader. */
+  readonly host: NodeId | null;
 }
 
 /** A restore in progress. `id` is the ID that the group will have. */
@@ -46,7 +50,12 @@ export interface WritePart extends ReadPart {
 /** See `Operations`. A result of `null` means that the transfer was interrupted, and must begin again. */
 export interface BackupOperations {
   /** A page of names. It hides none from the caller, so a backup is never incomplete without an error. */
-  'read-names': [{ readonly after: number }, { readonly names: readonly GroupName[]; readonly next: number | null }];
+  'read-names': [
+    { readonly after: number; readonly force: boolean },
+    { readonly names: readonly GroupName[]; readonly next: number | null },
+  ];
+  /** Returns the hosts whose replica has data, the most recent first; none if the group has never had a leader. */
+  'rank-replicas': [GroupName, readonly NodeId[]];
   'read-snapshot': [GroupName & SnapshotCursor, ReadPart | null];
   /** Returns the ID; or `restored` if the group exists, and was restored from this snapshot. */
   'begin-restore': [GroupName & { readonly snapshotId: string; readonly replace: boolean }, number | 'restored'];
@@ -65,6 +74,7 @@ export const snapshotInfo: Schema<SnapshotInfo> = is.object({
   lastTimeMs: is.number,
   sizeBytes: is.counter,
   checksum: is.counter,
+  tailBytes: is.counter,
 });
 
 /** The arguments of an operation are not JSON, so they contain bytes as they are. */
@@ -72,8 +82,14 @@ const bytes = is.matching<Uint8Array>('bytes', types.isUint8Array);
 const name = { kind: is.string, key: is.string };
 
 const SCHEMAS: { readonly [Name in keyof BackupOperations]: Schema<ArgumentsOf<Name>> } = {
-  'read-names': is.object({ after: is.counter }),
-  'read-snapshot': is.object({ ...name, snapshotId: is.nullable(is.string), offset: is.counter }),
+  'read-names': is.object({ after: is.counter, force: is.boolean }),
+  'rank-replicas': is.object(name),
+  'read-snapshot': is.object({
+    ...name,
+    snapshotId: is.nullable(is.string),
+    offset: is.counter,
+    host: is.nullable(is.nodeId),
+  }),
   'begin-restore': is.object({ ...name, snapshotId: is.string, replace: is.boolean }),
   'write-restore': is.object({ ...name, id: is.counter, snapshot: snapshotInfo, offset: is.counter, bytes }),
   'finish-restore': is.object({ ...name, id: is.counter, replace: is.boolean, force: is.boolean }),

@@ -12,7 +12,10 @@ export interface RestoreOptions extends BackupOptions {
   readonly toKey?: string | undefined;
   /** Deletes an existing group of the same name, once its replacement is complete. Default false. */
   readonly replace?: boolean | undefined;
-  /** With `replace`, for a group that has lost its quorum. See `DeleteOptions.force`. Default false. */
+  /**
+   * With `replace`, for a group that has lost its quorum. It erases the remaining replicas, so first back them up with
+   * `force`. See `DeleteOptions.force`. Default false.
+   */
   readonly force?: boolean | undefined;
 }
 
@@ -28,14 +31,13 @@ const RESTORE_OPTIONS: OptionRules<RestoreOptions> = {
   ...BACKUP_OPTIONS,
   toKey: STRING,
   replace: BOOLEAN,
-  force: BOOLEAN,
 };
 
 /** See `GroupClient.restore`. @internal */
 export async function restoreGroups(deps: BatchDeps, options: RestoreOptions): Promise<RestoreReport> {
   checkOptions('restore', options, RESTORE_OPTIONS);
   const { directory, kind, key, toKey, replace = false, force = false } = options;
-  const batch = new Batch(deps, options);
+  const batch = new Batch(deps, { ...options, force: false });
   if ((toKey !== undefined && key === undefined) || (force && !replace)) {
     throw new TypeError('the option toKey requires the option key, and force requires replace');
   }
@@ -84,7 +86,10 @@ async function upload(
     if (ConsensusError.is(cause) && cause.retry === 'never') {
       throw cause;
     }
-    const advice = replace && !force ? '; if the existing group has lost its quorum, use force' : '';
+    const advice =
+      replace && !force
+        ? '; if the existing group has lost its quorum, back it up with force, and restore that with force'
+        : '';
     const reason = isError(cause) ? cause.message : String(cause);
     const message = `the restore of ${labelOf({ kind, key })} may still complete (${reason})${advice}`;
     throw new IndeterminateError(message, { cause });

@@ -1,13 +1,21 @@
-/** Serves the snapshots of groups to a backup. The leader of a group opens one, and keeps it open between two parts. */
+/**
+ * Serves the snapshots of groups to a backup. The leader of a group opens one, and keeps it open between two parts.
+ *
+ * A forced backup needs no quorum. It reads the replica with the most recent log, and adds the entries that this replica
+ * has not applied, because they may have been acknowledged.
+ */
 
-import { ConsensusError, CorruptionError, SnapshotError } from 'zlayer-consensus';
+import { ConsensusError, CorruptionError, NoReplicaError, SnapshotError } from 'zlayer-consensus';
+import { compareLogIds } from 'zlayer-consensus/core';
+import { handleOf } from 'zlayer-consensus/extension';
 import { type Clock, IN_PLACE_FORMAT, type SnapshotReader } from 'zlayer-consensus/ports';
-import { abortable, crcOf, type Deadline, schema as is, type TimeLimit } from 'zlayer-consensus/toolkit';
-import type { Catalogue } from '../catalogue.ts';
-import { listedIndex } from '../catalogue-state.ts';
-import { type GroupName, noGroupError } from '../names.ts';
+import { abortable, crcOf, Deadline, schema as is, isTransient, type TimeLimit } from 'zlayer-consensus/toolkit';
+import { isLost, listedIndex } from '../catalogue-state.ts';
+import type { LocalReplicaDeps } from '../local-replica.ts';
+import { type GroupName, labelOf, noGroupError } from '../names.ts';
+import type { Repair } from '../repair.ts';
 import type { Replica, StateCopy } from '../replicas/replica.ts';
-import type { Maintenance, Router } from '../router.ts';
+import type { Maintenance } from '../router.ts';
 import {
   type ArgumentsOf,
   PART_BYTES,
@@ -24,18 +32,42 @@ export const READ_SNAPSHOT = 'read-snapshot';
 /** A build in progress may have begun before the read, and a snapshot from a leader may take precedence over the next. */
 const BUILDS_MAX = 3;
 
-const cursorBody = is.object<SnapshotCursor>({ snapshotId: is.nullable(is.string), offset: is.counter });
+const cursorBody = is.object<SnapshotCursor>({
+  snapshotId: is.nullable(is.string),
+  offset: is.counter,
+  host: is.nullable(is.nodeId),
+});
 const partBody = is.nullable(is.object<ReadPart>({ snapshot: snapshotInfo, bytes: is.bytes }));
 
 const PAGE_NAMES = 1000;
 
+interface SourceDeps extends LocalReplicaDeps {
+  readonly repair: Repair;
+}
+
+/** Updates the local copy of the catalogue if that has a quorum. */
+async function syncIfPossible({ node, catalogue }: SourceDeps, { signal, remainingMs }: Deadline): Promise<void> {
+  const { env, leaderId } = handleOf(node);
+  const timeoutMs = Math.max(1, Math.min(env.config.electionTimeoutMinMs, Math.floor(remainingMs / 2)));
+  try {
+    if (leaderId !== null) {
+      await catalogue.sync(new Deadline(env.clock, { signal }, timeoutMs));
+    }
+  } catch (error) {
+    if (!isTransient(error)) {
+      throw error;
+    }
+  }
+}
+
 /** Reads the names of the groups that were listed after an index of the catalogue. */
 export async function readNames(
-  catalogue: Catalogue,
-  { after }: ArgumentsOf<'read-names'>,
+  deps: SourceDeps,
+  { after, force }: ArgumentsOf<'read-names'>,
   deadline: Deadline,
 ): ResultOf<'read-names'> {
-  await catalogue.sync(deadline);
+  const { catalogue } = deps;
+  await (force ? syncIfPossible(deps, deadline) : catalogue.sync(deadline));
   const names: GroupName[] = [];
   for (const record of catalogue.state.groups.values()) {
     const index = listedIndex(record);
@@ -46,20 +78,46 @@ export async function readNames(
   return { names, next: null };
 }
 
-/** Reads a part of a group's snapshot from its leader. */
+/**
+ * If a majority responds, the first replica has every acknowledged write (§5.4.1).
+ * @throws NoReplicaError if the group may have data, but no replica that responds does
+ */
+export async function rankReplicas(deps: SourceDeps, name: GroupName, deadline: Deadline): ResultOf<'rank-replicas'> {
+  const { catalogue, replicas, repair } = deps;
+  await syncIfPossible(deps, deadline);
+  const { state } = catalogue;
+  const record = catalogue.find(name);
+  if (record === undefined) {
+    throw noGroupError(name);
+  }
+  // Otherwise every group would wait for the same timeout.
+  const isDown = (host: number): boolean =>
+    state.hosts.get(host)?.isDown === true && !replicas.network.seemsReachable(host);
+  const asked = record.replicas.filter((replica) => !isLost(state, replica) && !isDown(replica.host));
+  const ends = await Promise.all(asked.map((replica) => repair.lastLogIdOf(record.id, replica)));
+  const found = asked.flatMap(({ host }, position) => (ends[position] ? { host, last: ends[position] } : []));
+  const withData = found.filter(({ last }) => last.term > 0);
+  if (withData.length === 0 && found.length < record.replicas.length) {
+    throw new NoReplicaError(`no replica of ${labelOf(name)} that has data responds`, []);
+  }
+  return withData.sort((a, b) => compareLogIds(b.last, a.last)).map(({ host }) => host);
+}
+
+/** Reads a part of a group's snapshot from its leader, or from the replica on `host`. */
 export async function readSnapshot(
-  { catalogue, router }: { readonly catalogue: Catalogue; readonly router: Router },
-  { snapshotId, offset, ...name }: ArgumentsOf<'read-snapshot'>,
+  deps: SourceDeps,
+  { snapshotId, offset, host, ...name }: ArgumentsOf<'read-snapshot'>,
   deadline: Deadline,
 ): ResultOf<'read-snapshot'> {
-  await catalogue.sync(deadline);
+  const { catalogue, router } = deps;
+  await (host === null ? catalogue.sync(deadline) : syncIfPossible(deps, deadline));
   const record = catalogue.find(name);
   if (record === undefined) {
     throw noGroupError(name);
   }
   try {
-    const body = is.encodeBody(cursorBody, { snapshotId, offset });
-    return is.decodeBody(partBody, await router.maintain(record, READ_SNAPSHOT, body, deadline));
+    const body = is.encodeBody(cursorBody, { snapshotId, offset, host });
+    return is.decodeBody(partBody, await router.maintain({ ...record, host }, READ_SNAPSHOT, body, deadline));
   } catch (error) {
     // Another group may have taken the name.
     if (ConsensusError.is(error) && error.code === 'NO_GROUP') {
@@ -82,13 +140,16 @@ export class SnapshotSource {
   }
 
   /** The maintenance method `READ_SNAPSHOT`. A part can be read only once. */
-  readonly serve: Maintenance = async (leader, body, limit) => {
-    const { snapshotId, offset } = is.decodeBody(cursorBody, body);
-    const parts = snapshotId === null ? partsOf(leader, limit) : await this.#resume(snapshotId, offset);
+  readonly serve: Maintenance = async (replica, body, limit) => {
+    const { snapshotId, offset, host } = is.decodeBody(cursorBody, body);
+    const parts = snapshotId === null ? partsOf(replica, host !== null, limit) : await this.#resume(snapshotId, offset);
     if (parts === null) {
       return is.encodeBody(partBody, null);
     }
-    const { done, value: part } = await parts.next();
+    const { done, value: part } = await parts.next().catch((error: unknown) => {
+      // A `SnapshotError` is retried, which would keep a forced backup from trying the next replica.
+      throw host !== null && error instanceof SnapshotError ? new NoReplicaError(error.message, [], error) : error;
+    });
     if (done !== true) {
       this.#waiting.set(part.snapshot.id, { parts, offset: part.snapshot.sizeBytes, sinceMs: this.#clock.nowMs() });
     }
@@ -116,37 +177,61 @@ export class SnapshotSource {
   }
 }
 
-/** Yields the full parts of a snapshot with every write that was acknowledged before the call, and returns the last. */
-async function* partsOf(leader: Replica, limit: TimeLimit): Parts {
-  await leader.node.ensureLinearizable(limit);
-  leader.assertNotSealed();
-  const { random } = leader.handle.env;
-  const { applied, codecId, chunks, close } = await (leader.copyState?.() ?? openStored(leader, limit));
-  const { lastApplied: lastLogId, lastTimeMs } = applied;
-  let snapshot: SnapshotInfo = { id: random.uniqueId(), codecId, lastLogId, lastTimeMs, sizeBytes: 0, checksum: 0 };
-  const toPart = (bytes: Uint8Array): ReadPart => {
-    const { sizeBytes, checksum } = snapshot;
-    snapshot = { ...snapshot, sizeBytes: sizeBytes + bytes.byteLength, checksum: crcOf([bytes], checksum) };
-    return { snapshot, bytes };
-  };
-  leader.retain();
+/**
+ * Yields the full parts of a snapshot, and returns the last. Unless it is forced, the snapshot has every write that was
+ * acknowledged before the call.
+ */
+async function* partsOf(replica: Replica, isForced: boolean, limit: TimeLimit): Parts {
+  const { node, handle } = replica;
+  if (!isForced) {
+    await node.ensureLinearizable(limit);
+    replica.assertNotSealed();
+  }
+  const { applied, codecId, chunks, close } = await (replica.copyState?.() ?? openStored(replica, limit));
+  replica.retain();
   try {
+    const { lastApplied: lastLogId, lastTimeMs } = applied;
+    const tail = isForced ? await handle.readTail(lastLogId) : new Uint8Array(0);
+    if (tail === null) {
+      return null;
+    }
+    const id = handle.env.random.uniqueId();
+    let snapshot: SnapshotInfo = {
+      id,
+      codecId,
+      lastLogId,
+      lastTimeMs,
+      sizeBytes: 0,
+      checksum: 0,
+      tailBytes: tail.length,
+    };
+    const toPart = (bytes: Uint8Array): ReadPart => {
+      const { sizeBytes, checksum } = snapshot;
+      snapshot = { ...snapshot, sizeBytes: sizeBytes + bytes.byteLength, checksum: crcOf([bytes], checksum) };
+      return { snapshot, bytes };
+    };
     let rest = Buffer.alloc(0);
-    for await (const chunk of chunks()) {
-      for (rest = Buffer.concat([rest, chunk]); rest.byteLength >= PART_BYTES; rest = rest.subarray(PART_BYTES)) {
-        yield toPart(rest.subarray(0, PART_BYTES));
+    for (const source of [chunks(), [tail]]) {
+      for await (const chunk of source) {
+        for (rest = Buffer.concat([rest, chunk]); rest.byteLength >= PART_BYTES; rest = rest.subarray(PART_BYTES)) {
+          yield toPart(rest.subarray(0, PART_BYTES));
+        }
       }
     }
     return toPart(rest);
   } finally {
-    leader.release(true);
+    replica.release(true);
     await close();
   }
 }
 
-/** Opens a stored snapshot of at least the applied state, and builds one if necessary. */
+/** Opens a stored snapshot of at least the applied state, and builds one if necessary. The initial state needs none. */
 async function openStored({ handle }: Replica, { signal }: TimeLimit): Promise<StateCopy> {
   const { index } = handle.appliedLogId;
+  if (index === 0) {
+    const applied = { lastApplied: handle.appliedLogId, lastTimeMs: 0, membership: handle.status.committedMembership };
+    return { applied, codecId: 'none', chunks: async function* () {}, close: () => Promise.resolve() };
+  }
   for (let buildCount = 0; ; buildCount += 1) {
     handle.assertRunning();
     const reader = await handle.openSnapshot();

@@ -40,3 +40,33 @@ test("a tenant's backup is a SQLite file, from which every replica is restored",
     assert.ok(database.position > position);
   }
 });
+
+test('a forced backup of the last replica has the entries that it has not applied', async (t) => {
+  const shops = await Shops.start(3, { hibernateAfterMs: 60_000 });
+  t.after(() => shops.close());
+  await insert(await shops.open(1, 'a'), 'committed');
+  const replicaOn = (id: number) => shops.host(id).parts.replicas.awake.get(shops.groupOf('a'))?.handle;
+  const survivor = replicaOn(1)?.leaderId ?? assert.fail();
+  const database = await shops.open(survivor, 'a');
+  const others = shops.running.filter(({ id }) => id !== survivor);
+  for (const { id } of others) {
+    t.mock.method(replicaOn(id)?.inbound ?? assert.fail(), 'receive', () => undefined);
+  }
+  const lastIndex = replicaOn(survivor)?.status.last.index ?? 0;
+  const writing = insert(database, 'in the log').catch(() => undefined);
+  await until(() => (replicaOn(survivor)?.status.durableIndex ?? 0) > lastIndex, 'the entry');
+  await Promise.all(others.map((host) => host.shutdown()));
+  const client = new GroupClient({ endpoints: [shops.peers[survivor - 1] ?? ''] });
+  t.after(() => client.close());
+  const directory = join(shops.root, 'backup');
+  await client.backup({ directory, force: true });
+  await shops.host(survivor).shutdown();
+  await writing;
+
+  const restored = await Shops.start(1);
+  t.after(() => restored.close());
+  const restorer = new GroupClient({ endpoints: restored.peers });
+  t.after(() => restorer.close());
+  await restorer.restore({ directory });
+  assert.deepEqual(await (await restored.open(1, 'a')).read(textsOf), ['committed', 'in the log']);
+});

@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { backupGroups } from '../src/backup/backup-groups.ts';
+import { PART_BYTES } from '../src/backup/protocol.ts';
+import { restoreGroups } from '../src/backup/restore-groups.ts';
+import { addHost, hostsOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
+
+const directory = '/backup';
+
+async function write(hosts: ListHosts, id: number, item: string): Promise<void> {
+  await hosts.run(hosts.host(id).group('list', '0').propose(item));
+}
+
+/** Makes a forced backup through one host, restores it into a new cluster, and returns the items of the group `0`. */
+async function salvage(hosts: ListHosts, id: number): Promise<string[]> {
+  const deps = hosts.connectForBackups([id]);
+  await hosts.run(backupGroups(deps, { directory, force: true }));
+  const other = await startWithGroups(0);
+  const otherDeps = other.connectForBackups();
+  await other.run(otherDeps.fileSystem.makeDirectory(directory));
+  for (const name of await hosts.run(deps.fileSystem.list(directory))) {
+    const file = await hosts.run(deps.fileSystem.openForReading(`${directory}/${name}`));
+    const bytes = await hosts.run(file.sizeBytes().then((sizeBytes) => file.read(0, sizeBytes)));
+    await other.run(otherDeps.fileSystem.openForWriting(`${directory}/${name}`).then((copy) => copy.write(0, bytes)));
+  }
+  await other.run(restoreGroups(otherDeps, { directory }));
+  return await other.run(other.host(1).group('list', '0').query(null));
+}
+
+test('a group that has lost two replicas is restored in place from the third', async () => {
+  const hosts = await startWithGroups(0);
+  await addHost(hosts, 4);
+  await addHost(hosts, 5);
+  const isExposed = (key: string): boolean => hostsOf(hosts, key).filter((id) => id > 3).length === 2;
+  let key = '';
+  do {
+    key += 'x';
+    await hosts.run(hosts.host(1).group('list', key).propose('kept'));
+  } while (!isExposed(key));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  hosts.crash(4);
+  hosts.crash(5);
+  await hosts.advance(10_000);
+  const [survivor] = hostsOf(hosts, key);
+  const deps = hosts.connectForBackups([1, 2, 3].filter((id) => id !== survivor));
+  const options = { directory, kind: 'list', key, force: true };
+  await hosts.run(backupGroups(deps, options));
+  await hosts.run(restoreGroups(deps, { ...options, replace: true }));
+  assert.equal(await hosts.run(hosts.host(1).group('list', key).propose('new')), 2);
+});
+
+for (const groupCount of [0, 1]) {
+  const which = groupCount === 0 ? 'first' : 'last';
+  test(`the only host left saves an acknowledged ${which} write that it did not know to be committed`, async () => {
+    const hosts = await startWithGroups(groupCount);
+    const { catalogue } = hosts.host(1).parts;
+    await hosts.run(catalogue.create({ kind: 'list', key: '0' }, catalogue.newDeadline()));
+    // A later entry makes all copies of the catalogue store that the creation is committed.
+    await hosts.advance(1000);
+    await hosts.run(hosts.host(1).undrain(1));
+    await hosts.advance(1000);
+    const item = 'x'.repeat(PART_BYTES);
+    await write(hosts, 1, item);
+    const { id } = recordOf(hosts, '0');
+    const lastIndexOn = (host: number) => hosts.host(host).parts.log.summary(id)?.lastLogId.index;
+    const survivor = [2, 3].find((host) => lastIndexOn(host) === lastIndexOn(1)) ?? assert.fail();
+    for (const host of hosts.ids) {
+      hosts.crash(host);
+    }
+    await hosts.restart(survivor);
+    await hosts.advance(10_000);
+    const stale = await hosts.run(hosts.host(survivor).group('list', '0').query(null, { consistency: 'stale' }));
+    assert.equal(stale.length, groupCount);
+    assert.ok((await salvage(hosts, survivor)).slice(groupCount).join() === item);
+  });
+}
+
+test('a forced backup prefers the most recent replica, unless that cannot start', async () => {
+  for (const isBroken of [false, true]) {
+    const hosts = await startWithGroups(1, { replicationFactor: 5, hostCount: 5 });
+    hosts.crash(1);
+    await write(hosts, 2, 'recent');
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+    for (const id of [2, 3, 4, 5]) {
+      hosts.crash(id);
+    }
+    await hosts.restart(1);
+    await hosts.restart(2, isBroken ? { kinds: { list: { instantiate: () => assert.fail('broken') } } } : {});
+    await hosts.advance(10_000);
+    assert.deepEqual(await salvage(hosts, 1), isBroken ? ['0'] : ['0', 'recent']);
+  }
+});
+
+test('a forced backup fails if the remaining replica has never received anything', async () => {
+  const hosts = await startWithGroups(0);
+  const { catalogue } = hosts.host(3).parts;
+  await hosts.run(catalogue.create({ kind: 'list', key: '0' }, catalogue.newDeadline()));
+  hosts.crash(1);
+  hosts.crash(2);
+  await hosts.advance(10_000);
+  const options = { directory, kind: 'list', key: '0', force: true };
+  await assert.rejects(hosts.run(backupGroups(hosts.connectForBackups([3]), options)), { code: 'NO_REPLICA' });
+});
