@@ -232,10 +232,16 @@ export class BackupModel {
     if (this.#histories.length <= REVERTS_MAX) {
       this.#count('reverted disks');
       this.#store.deliverLate();
+      const { length } = this.#log;
       this.#log = this.#log.slice(0, 1 + this.#random.below(this.#log.length));
       this.#histories.push(this.#log);
       this.#nodes = [];
       this.#elect();
+      // If the log passes its former end before the store is read, only the checksums show the other history.
+      for (const outruns = this.#random.once(2); outruns && this.#log.length <= length; ) {
+        this.#write();
+        this.#append(null, this.#last.state);
+      }
     }
   }
 
