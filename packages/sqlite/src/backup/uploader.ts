@@ -109,8 +109,6 @@ export class Uploader {
     }
     if (this.#cursor === null) {
       await this.#attempt('log', () => this.#check({ readsBack: false }));
-    } else if (this.#cursor.snapshot !== null) {
-      await this.#runIfDue('check', () => this.#check({ readsBack: true }));
     }
     const cursor = this.#cursor;
     if (cursor !== null) {
@@ -119,6 +117,10 @@ export class Uploader {
       if (this.#problems.has('expire') && this.#background === null) {
         this.#runInBackground(this.#expire(cursor));
       }
+    }
+    // Last, so that it does not delay the first segment of a new leader.
+    if (this.#cursor?.snapshot) {
+      await this.#runIfDue('check', () => this.#check({ readsBack: true }));
     }
   }
 
@@ -158,13 +160,14 @@ export class Uploader {
     const { log, source, logger } = this.#deps;
     const before = this.#cursor;
     let clusterId = before?.clusterId ?? (await this.#findClusterId());
-    let chain = await (readsBack ? this.#readVerifiedChain(clusterId) : this.#readChain(clusterId, 1));
+    const read = (): Promise<Chain> => (readsBack ? this.#readVerifiedChain(clusterId) : this.#readChain(clusterId, 1));
+    let chain = await read();
     while (this.leadership.isLeader && (chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
       // A later leader may have written these objects. If so, this node now applies their entries.
       await log.waitUntilFresh();
       if ((chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
         clusterId = this.#fork(clusterId);
-        chain = await this.#readChain(clusterId, 1);
+        chain = await read();
       }
     }
     const { end } = chain;

@@ -306,8 +306,8 @@ export class BackupModel {
   async #check(): Promise<void> {
     this.#store.deliverLate();
     this.#advance(CHECK_INTERVAL_MS);
-    // A new leader finds the end of the chain in one step, and checks it in the next.
-    await this.#step(this.#leader, 2);
+    // The second step repairs what the first has found.
+    await this.#step(this.#leader, 1 + this.#random.below(2));
     const isClean = this.#leader.uploader.status.problem === null;
     this.#count(isClean ? 'clean checks' : 'checks that report a failure');
     if (isClean) {
