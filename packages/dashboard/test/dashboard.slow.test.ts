@@ -78,6 +78,7 @@ function manyMembers(node: Node): string {
   const app = {
     pendingTimers: 1234,
     nextTimerMs: null,
+    nextEffectMs: null,
     effects: [{ name: 'webhook', pending: 1, failing: 2, dead: 3 }],
   };
   const status = { ...own, members, faultTolerance: 4, app };

@@ -60,7 +60,7 @@ const STALLED = { ready: false, reasons: [{ code: 'LOG_STALLED', message: '' }] 
 
 const withApp = (nextTimerMs: number, failing: number, dead: number): StatusUpdate =>
   updateOf([{}, {}, {}], {
-    app: { pendingTimers: 1, nextTimerMs, effects: [{ name: 'mail', pending: 5, failing, dead }] },
+    app: { pendingTimers: 1, nextTimerMs, nextEffectMs: null, effects: [{ name: 'mail', pending: 5, failing, dead }] },
   });
 
 const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [

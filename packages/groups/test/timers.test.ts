@@ -6,12 +6,15 @@ import { TestHosts } from './support/test-hosts.ts';
 
 /** Starts hosts of an application whose timer emits an effect. `outside` is what that effect sees and does. */
 async function start(hostCount = 3, settings: Omit<HostSettings, 'kinds'> = {}) {
-  const outside = { isDown: false, rungAtMs: [] as number[], nowMs: (): number => 0 };
+  const outside = { isDown: false, response: Promise.resolve(), rungAtMs: [] as number[], nowMs: (): number => 0 };
   const { command, query, effect, define } = appBuilder(() => ({ count: 0 }));
   const notify = effect({
     maxAttempts: 1000,
-    maxBackoffMs: 1000,
-    run() {
+    backoffMs: 60_000,
+    maxBackoffMs: 60_000,
+    timeoutMs: 3_600_000,
+    async run() {
+      await outside.response;
       assert.equal(outside.isDown, false);
       outside.rungAtMs.push(outside.nowMs());
     },
@@ -75,15 +78,29 @@ for (const state of ['awake', 'hibernating']) {
   });
 }
 
-test('a group stays awake until its effects have succeeded', async () => {
-  const { hosts, outside } = await start();
+test('groups whose effects wait for a retry hibernate, leave room for others, and wake for the retry', async () => {
+  const { hosts, outside } = await start(3, { maxAwakeGroups: 4 });
   outside.isDown = true;
-  await hosts.run(hosts.host(1).group('clock', 'a').commands.ring(null));
-  await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
-  assert.equal(await hosts.time.wait(30_000, () => hosts.awakeCount < 3), false);
+  for (const key of 'abcdef') {
+    await hosts.run(hosts.host(1).group('clock', key).commands.ring(null));
+  }
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 15_000);
   outside.isDown = false;
-  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-  assert.equal(outside.rungAtMs.length, 1);
+  await hosts.until(() => outside.rungAtMs.length === 6, 'the retries', 60_000);
+});
+
+test('a group stays awake while an effect runs, even if its next attempt is already scheduled', async () => {
+  const { hosts, outside } = await start(1);
+  outside.response = new Promise(() => undefined);
+  await hosts.run(hosts.host(1).group('clock', 'a').commands.ring(null));
+  // The second leader that inherits an unfinished attempt records a backoff before it runs the effect.
+  for (let count = 0; count < 2; count += 1) {
+    await hosts.advance(1000);
+    hosts.crash(1);
+    await hosts.restart(1);
+    await hosts.until(() => hosts.awakeCount === 1, 'the wake');
+    assert.equal(await hosts.time.wait(20_000, () => hosts.awakeCount === 0), false);
+  }
 });
 
 test('a timer fires after all replicas of its group have moved', async () => {
@@ -109,11 +126,12 @@ test('a host warns while too many busy groups delay a timer', async () => {
   const { hosts, outside } = await start(1, { maxAwakeGroups: 4 });
   await hosts.run(hosts.host(1).group('clock', 'late').commands.setAlarm(20_000));
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
-  outside.isDown = true;
+  const response = Promise.withResolvers<void>();
+  outside.response = response.promise;
   await hosts.run(Promise.all([...'abc'].map((key) => hosts.host(1).group('clock', key).commands.ring(null))));
   const countWarnings = () => hosts.logLines.filter((line) => line.includes('maxAwakeGroups')).length;
   await hosts.until(() => countWarnings() === 2, 'a repeated warning');
-  outside.isDown = false;
+  response.resolve();
   await hosts.advance(30_000);
   assert.deepEqual([outside.rungAtMs.length, countWarnings()], [4, 2]);
 });

@@ -58,6 +58,11 @@ export class LeaderWork {
     return this.#handovers > 0;
   }
 
+  /** True while a job has work in progress. */
+  get isBusy(): boolean {
+    return [...this.#jobs].some(({ isBusy }) => isBusy);
+  }
+
   /** Returns a function that removes the job. */
   add(job: LeaderJob): () => void {
     this.#jobs.add(job);
@@ -94,7 +99,7 @@ export class LeaderWork {
   async #finishThen<T>(transfer: () => Promise<T>, maxWaitMs: number): Promise<T> {
     const { nodeId, config, logger } = this.#env;
     const { waiters } = this.#deps;
-    const isIdle = (): boolean => this.phase === 'following' || ![...this.#jobs].some(({ isBusy }) => isBusy);
+    const isIdle = (): boolean => this.phase === 'following' || !this.isBusy;
     const waitMs = Math.min(config.handoverTimeoutMs, maxWaitMs);
     this.#handovers += 1;
     try {

@@ -55,9 +55,9 @@ export class ReplicaHandle extends NodeHandle {
     return this.#runtime.hasHibernated;
   }
 
-  /** Starts the hibernation of the group, if this replica is its leader and is idle. Returns true if it has. */
+  /** Starts the hibernation of the group, if this replica is its leader, is idle and runs no effect. Returns true if it has. */
   hibernate(): boolean {
-    return this.#runtime.hibernate();
+    return !this.#runtime.leaderWork.isBusy && this.#runtime.hibernate();
   }
 
   /** Starts an election at once if the group has just woken. It may be called for every request. */

@@ -294,7 +294,7 @@ export class Replicas {
     if (clock.nowMs() >= this.#lateTimersWarningDueMs) {
       this.#lateTimersWarningDueMs = null;
       const cause = `${100 * CROWDED_SHARE}% of maxAwakeGroups (${maxAwakeGroups}) are awake`;
-      const advice = 'raise the limit, add hosts, or fix effects that keep failing';
+      const advice = 'raise the limit, add hosts, or shorten effects that run for a long time';
       logger.warn({ nodeId }, `timers of hibernating groups are late, because at least ${cause}; ${advice}`);
     }
   }
@@ -569,11 +569,11 @@ export class Replicas {
   }
 }
 
-/** Returns the time of the group's next timer, or `WAKE_AT_ONCE` while it has effects to run. */
+/** Returns the time of the group's next timer, or of the next attempt of an effect. */
 function wakeTimeOf(handle: NodeHandle): number | null {
   const status = handle.appStatus();
-  const hasEffects = status?.effects.some(({ pending, failing }) => pending + failing > 0) === true;
-  return hasEffects ? WAKE_AT_ONCE : (status?.nextTimerMs ?? null);
+  const times = [status?.nextTimerMs, status?.nextEffectMs].flatMap((timeMs) => timeMs ?? []);
+  return times.length === 0 ? null : Math.min(...times);
 }
 
 /**

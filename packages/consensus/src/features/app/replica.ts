@@ -31,7 +31,7 @@ export class Replica {
   readonly registry: Registry;
   readonly executor: Executor;
   readonly store: AppStore<unknown>;
-  #status: AppStatus = { pendingTimers: 0, nextTimerMs: null, effects: [] };
+  #status: AppStatus = { pendingTimers: 0, nextTimerMs: null, nextEffectMs: null, effects: [] };
   #statusIndex: LogIndex | null = null;
   #handlersCheckedIndex: LogIndex | null = null;
 
@@ -136,5 +136,14 @@ function statusOf(tables: ReadTables, registry: Registry): AppStatus {
     }),
   );
   const nextTimerMs = firstRow(tables, TIMERS)?.dueMs ?? null;
-  return Object.freeze({ pendingTimers: tables.size(TIMERS), nextTimerMs, effects: Object.freeze(effects) });
+  const dueTimes = [...names]
+    .flatMap((name) => [effectTable('pending', name), effectTable('failing', name)])
+    .flatMap((table) => firstRow(tables, table)?.dueMs ?? []);
+  const nextEffectMs = dueTimes.length === 0 ? null : Math.min(...dueTimes);
+  return Object.freeze({
+    pendingTimers: tables.size(TIMERS),
+    nextTimerMs,
+    nextEffectMs,
+    effects: Object.freeze(effects),
+  });
 }
