@@ -29,6 +29,8 @@ export interface HostRecord extends HostInfo {
   readonly isDown: boolean;
   /** False while it reports less than `minFreeDiskBytes` to the catalogue's leader. */
   readonly hasSpace: boolean;
+  /** True while it reports less than half of that. Its groups then take no writes, which would soon stop it. */
+  readonly isFull: boolean;
   /** A stamp that is durable in its shared log. A log with a lower one is an older copy. */
   readonly logStamp: number;
 }
@@ -139,7 +141,7 @@ export type CatalogueRequest =
   /** `hostsIndex` is that of the state in which the sender has checked that enough hosts remain. */
   | { readonly type: 'drain'; readonly host: NodeId; readonly isDraining: boolean; readonly hostsIndex: LogIndex }
   | { readonly type: 'contact'; readonly host: NodeId; readonly isDown: boolean }
-  | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean }
+  | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean; readonly isFull: boolean }
   | { readonly type: 'log-stamp'; readonly host: NodeId; readonly storeId: string; readonly logStamp: number }
   /** Removes the record of a host that has no replicas. */
   | { readonly type: 'forget'; readonly host: NodeId }
@@ -217,7 +219,7 @@ export function applyToCatalogue(
     case 'contact':
       return updateHost(state, request.host, { isDown: request.isDown });
     case 'space':
-      return updateHost(state, request.host, { hasSpace: request.hasSpace });
+      return updateHost(state, request.host, { hasSpace: request.hasSpace, isFull: request.isFull });
     case 'log-stamp':
       return recordLogStamp(state, request);
     case 'forget':
@@ -274,6 +276,7 @@ function register(state: CatalogueState, host: HostInfo, replaces: LogIndex | nu
     isDraining: false,
     isDown: false,
     hasSpace: true,
+    isFull: false,
     logStamp: 0,
   });
   state.hostsIndex = state.index;

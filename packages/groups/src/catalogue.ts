@@ -123,7 +123,8 @@ export class Catalogue {
 
   /**
    * Returns the hosts whose lack of disk space leaves a group without a quorum for writes, as a leader would if it had the
-   * reports of its replicas. Returns none while the catalogue has no leader to record that they have space again.
+   * reports of its replicas, or would soon stop one of them. Returns none while the catalogue has no leader to record
+   * that they have space again.
    */
   hostsBlockingWrites(group: number): NodeId[] {
     const { groups, hosts } = this.state;
@@ -134,7 +135,8 @@ export class Catalogue {
     const up = replicas.filter(({ host }) => hosts.get(host)?.isDown === false);
     const full = up.filter(({ host }) => hosts.get(host)?.hasSpace === false).map(({ host }) => host);
     const isQuorum = (count: number): boolean => 2 * count > replicas.length;
-    return isQuorum(up.length) && !isQuorum(up.length - full.length) ? full.sort((a, b) => a - b) : [];
+    const lacksQuorum = isQuorum(up.length) && !isQuorum(up.length - full.length);
+    return lacksQuorum || full.some((host) => hosts.get(host)?.isFull) ? full.sort((a, b) => a - b) : [];
   }
 
   /** Resolves when the local copy has every change that was complete at the time of the call. */
@@ -371,7 +373,9 @@ export class Catalogue {
     }
     const chosen = place(candidates, this.replicationFactor, handle.env.random);
     const full = chosen.filter((id) => this.state.hosts.get(id)?.hasSpace === false).sort((a, b) => a - b);
-    if (2 * full.length >= chosen.length) {
+    const blocksWrites = (id: NodeId): boolean =>
+      this.state.hosts.get(id)?.isFull === true && !this.state.hosts.get(id)?.isDown;
+    if (2 * full.length >= chosen.length || full.some(blocksWrites)) {
       throw new NoSpaceError(full, handle.env.config.minFreeDiskBytes);
     }
     return chosen;

@@ -64,7 +64,7 @@ export class Mover {
   async updateHosts(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { config } = node.env;
-    for (const { id, isDown, hasSpace } of [...catalogue.state.hosts.values()]) {
+    for (const { id, isDown, hasSpace, isFull } of [...catalogue.state.hosts.values()]) {
       const view = node.view();
       if (view === null || view.isChanging) {
         return;
@@ -76,8 +76,13 @@ export class Mover {
         }
       } else if (isDown ? hasContact(member) : member.contactAgeMs >= config.electionTimeoutMaxMs) {
         await catalogue.write({ type: 'contact', host: id, isDown: !isDown });
-      } else if (member.report?.hasDiskSpace === !hasSpace) {
-        await catalogue.write({ type: 'space', host: id, hasSpace: !hasSpace });
+      } else if (member.report !== null) {
+        const { hasDiskSpace, details } = member.report;
+        const freeBytes = id === view.leaderId ? node.freeDiskBytes : details?.freeDiskBytes;
+        const isFullNow = !hasDiskSpace && (freeBytes ?? Number.POSITIVE_INFINITY) < config.minFreeDiskBytes / 2;
+        if (hasDiskSpace !== hasSpace || isFullNow !== isFull) {
+          await catalogue.write({ type: 'space', host: id, hasSpace: hasDiskSpace, isFull: isFullNow });
+        }
       }
     }
   }

@@ -106,6 +106,11 @@ export class NodeHandle {
     return this.#runtime.diskSpace.hasSpace;
   }
 
+  /** The result of that measurement; `null` while unknown. */
+  get freeDiskBytes(): number | null {
+    return this.#runtime.diskSpace.freeBytes;
+  }
+
   /** Estimates the `timeMs` of an entry that is appended now. It errs on the early side, since the clocks are rounded. */
   logTimeMs(): number {
     const { clock } = this.env;

@@ -75,6 +75,11 @@ export class ReplicaHandle extends NodeHandle {
     await this.#runtime.snapshots.builder.rebuild();
   }
 
+  /** Schedules the removal of all entries that the newest snapshot covers. */
+  purgeLog(): void {
+    this.#runtime.group.post({ type: 'purge', upToIndex: this.appliedLogId.index });
+  }
+
   /** Opens the newest snapshot, which the caller must close. Resolves with `null` if there is none. */
   openSnapshot(): Promise<SnapshotReader | null> {
     return this.#runtime.snapshotStore.latest();

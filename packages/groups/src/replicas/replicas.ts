@@ -86,6 +86,9 @@ const WAKING_MESSAGES: ReadonlySet<Message['type']> = new Set([
 /** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
 const HIBERNATED_ENTRIES_MAX = 64;
 
+/** A group whose log is larger replaces all of it with a snapshot when it hibernates. */
+const HIBERNATED_LOG_BYTES_MAX = 32 * 1024;
+
 /** From this share of `maxAwakeGroups`, groups hibernate as soon as they are idle, and timers wake no more. */
 const CROWDED_SHARE = 0.75;
 
@@ -456,8 +459,12 @@ export class Replicas {
     replica.wakeAtMs = wakeTimeOf(handle);
     const storing = this.#deps.log.setWakeTime(id.group, replica.wakeAtMs);
     const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
+    const isLarge = (this.#deps.log.summary(id.group)?.logBytes ?? 0) > HIBERNATED_LOG_BYTES_MAX;
     // A failure is reported as an event. Without a snapshot, the next wake only takes longer.
-    await Promise.all([storing, isLong && handle.buildSnapshot().catch(() => undefined)]);
+    await Promise.all([storing, (isLong || isLarge) && handle.buildSnapshot().catch(() => undefined)]);
+    if (isLarge) {
+      handle.purgeLog();
+    }
   }
 
   #watch(replica: Replica, spec: ReplicaSpec): void {

@@ -55,6 +55,8 @@ export interface GroupSummary {
   readonly lastLogId: LogId;
   /** The size of the entries and the snapshot. */
   readonly bytes: number;
+  /** The size of the entries alone. */
+  readonly logBytes: number;
   readonly wakeAtMs: number | null;
   /** See `SharedLog.isSuspect`. */
   readonly isSuspect: boolean;
@@ -163,6 +165,7 @@ export class SharedLog {
       term: hardState.term,
       lastLogId: image.lastLogId,
       bytes: image.sizeBytes,
+      logBytes: image.logBytes,
       wakeAtMs,
       isSuspect: this.#parts.loss.isSuspect(group, image.head),
       hasLossMark: hardState.lostUpTo !== null,

@@ -7,7 +7,8 @@ import { insert, SHORT_LOG, Shops, textsOf, until } from './support.ts';
 const TEXTS = Array.from({ length: 8 }, (_, index) => String(index).repeat(5000));
 
 for (const [how, options] of [
-  ['its log', {}],
+  // Hibernation would purge the log.
+  ['its log', { hibernateAfterMs: 60_000 }],
   ['a copy of its file', SHORT_LOG],
 ] as const) {
   test(`the only replica of a database moves to another host through ${how}, while it is written to`, async (t) => {
@@ -19,7 +20,9 @@ for (const [how, options] of [
       await insert(database, text);
     }
     const directory = shops.directoryOf(from, 'a');
-    await shops.untilHibernated('a');
+    if (options === SHORT_LOG) {
+      await shops.untilHibernated('a');
+    }
 
     const acknowledged = [...TEXTS];
     const writing = (async () => {

@@ -49,7 +49,7 @@ export interface NodeReport {
   readonly details?: NodeDetails | undefined;
 }
 
-/** The facts about a member that only the status and the dashboard use. No policy depends on them. */
+/** The facts about a member for the status and the dashboard. None of the leader's policies depends on them. */
 export interface NodeDetails {
   readonly libraryVersion: string;
   /** The reasons of `health()`. A newer release may send codes that this one does not know. */

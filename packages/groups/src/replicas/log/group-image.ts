@@ -92,10 +92,14 @@ export class GroupImage {
 
   /** The size of the entries and the snapshot. */
   get sizeBytes(): number {
-    const { snapshot, extents } = this.head;
-    const snapshotBytes = snapshot?.type === 'journal' ? snapshot.bytes.byteLength : (snapshot?.sizeBytes ?? 0);
+    const { snapshot } = this.head;
+    return this.logBytes + (snapshot?.type === 'journal' ? snapshot.bytes.byteLength : (snapshot?.sizeBytes ?? 0));
+  }
+
+  /** The size of the entries, including purged ones that share an extent with others. */
+  get logBytes(): number {
     const tailBytes = this.tailEntries().reduce((sum, entry) => sum + entryBytes(entry), 0);
-    return extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, snapshotBytes + tailBytes);
+    return this.head.extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, tailBytes);
   }
 
   tailEntries(): Entry[] {
