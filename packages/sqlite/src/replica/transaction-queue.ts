@@ -16,6 +16,7 @@ import { after, nowMs } from '../system/pause.ts';
 import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
+import { limitGrowth } from './size-limit.ts';
 import {
   awaitTransaction,
   type Kind,
@@ -47,6 +48,8 @@ export interface TransactionQueueOptions extends WaitQueueOptions {
    * then takes one that outlasts it. Default: false.
    */
   readonly blocksRenewals?: boolean;
+  /** See `limitGrowth`. It does not apply to migrations. Default: no limit. */
+  readonly maxBytes?: number;
 }
 
 export interface StartOptions {
@@ -65,6 +68,7 @@ export class TransactionQueue {
   /** A batch that runs for longer than this, and loses, has probably lost because the token timed out. */
   readonly #slowMs: number;
   readonly #blocksRenewals: boolean;
+  readonly #maxBytes: number;
   /** How long the latest batch of transactions ran. */
   #runMs = 0;
   /** True if the next batch is too slow or too large to win against other writers without the lease. */
@@ -100,7 +104,8 @@ export class TransactionQueue {
     this.#replica = replica;
     this.#log = log;
     this.#waitQueue = new WaitQueue(options);
-    const { tokenTimeoutMs = 100, blocksRenewals = false } = options;
+    const { tokenTimeoutMs = 100, blocksRenewals = false, maxBytes = Number.POSITIVE_INFINITY } = options;
+    this.#maxBytes = maxBytes;
     this.#blocksRenewals = blocksRenewals;
     this.#token = new WriteToken(tokenTimeoutMs);
     this.#slowMs = tokenTimeoutMs > 0 ? tokenTimeoutMs / 2 : Number.POSITIVE_INFINITY;
@@ -114,7 +119,9 @@ export class TransactionQueue {
     const { isMigration = false, timeoutMs = LIMIT_MAX_MS } = options;
     let last: { readonly value: T } | null = null;
     const keepResult: Run = (writer) => {
+      const checkSize = limitGrowth(writer, isMigration ? Number.POSITIVE_INFINITY : this.#maxBytes);
       last = { value: run(writer) };
+      checkSize();
     };
     const kind = { ...ORDINARY, isMigration, limitMs: Math.min(timeoutMs, LIMIT_MAX_MS) };
     // Safe: the result is read only after `run` has succeeded.
@@ -461,7 +468,10 @@ export class TransactionQueue {
       throw this.#closedBy;
     }
     this.#useLease(limitMs);
-    const commit = (writer: DatabaseSync): TransactionHandle<void> => {
+    const writer = replica.begin(options);
+    const checkSize = limitGrowth(writer, this.#maxBytes);
+    const commit = (): TransactionHandle<void> => {
+      checkSize();
       const entry = replica.commit(writer, this.#log.appliedState());
       const { started, waiting } = this.#make(nothing, ORDINARY, nothing);
       // Keeping the lease saves the next open transaction the entry that would take it.
@@ -474,7 +484,7 @@ export class TransactionQueue {
       this.#schedule();
     };
     const ending = { commit, rollBack: () => replica.rollBack(), onEnd };
-    this.#open = new OpenTransaction(replica.begin(options), limitMs, ending, this.#isLatestEmpty);
+    this.#open = new OpenTransaction(writer, limitMs, ending, this.#isLatestEmpty);
     return this.#open;
   }
 }

@@ -38,6 +38,8 @@ type Limit = CallOptions & { readonly timeoutMs: number };
 /** The part of a `sqliteKind` that the proxy needs. */
 export interface TenantKind {
   readonly code: UserCode;
+  /** Returns the size limit of a tenant, which may be `Infinity`. */
+  readonly maxBytesOf: (tenant: string) => number;
   open(replica: ReplicaInfo & { readonly local: TenantHost }, limit: Limit): Promise<Database>;
 }
 
@@ -88,7 +90,8 @@ class HostProxy implements ApplicationSide {
   readonly handlers: Handlers = {
     openState: (signal, wakeId: number, replica: ReplicaInfo, identity: never[]) => {
       const call: Call = (name, args, settings) => this.#thread().call('callReplica', [wakeId, name, args], settings);
-      const state = new TenantState(this.#fileOf(replica), this.#hostOf(replica), call);
+      const maxBytes = this.#kindOf(replica).maxBytesOf(replica.key);
+      const state = new TenantState(this.#fileOf(replica), this.#hostOf(replica), call, { maxBytes });
       this.#states.set(wakeId, state);
       return state.handlers['open']?.(signal, ...identity);
     },

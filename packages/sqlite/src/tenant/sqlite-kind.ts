@@ -7,7 +7,7 @@
 // First, because it checks the version of Node.js.
 import '../system/node-sqlite.ts';
 
-import { checkOptions, POSITIVE } from 'zlayer-consensus/toolkit';
+import { checkOptions, describeValue, POSITIVE, rule } from 'zlayer-consensus/toolkit';
 import type { OpenableKind } from 'zlayer-groups';
 import { Database, REMEMBERED_DEFAULT } from '../database/database.ts';
 import { type Migrations, readMigrations } from '../database/migrations.ts';
@@ -28,6 +28,11 @@ export interface SqliteKindOptions extends UserCode {
   readonly migrations?: Migrations | string | undefined;
   /** Number of most recent idempotency keys (`id`) that each database retains. Default: 100,000. */
   readonly rememberedMax?: number | undefined;
+  /**
+   * The size in bytes above which a transaction that grows a database fails with `NO_SPACE`. Free pages do not count. A
+   * function receives the tenant's key whenever its replica wakes, and may return `Infinity`. Default: no limit.
+   */
+  readonly maxBytes?: number | ((tenant: string) => number) | undefined;
 }
 
 /**
@@ -42,7 +47,7 @@ export interface SqliteKindOptions extends UserCode {
  *
  * SQL runs on the thread that called `startHost`. The consensus of all databases runs in one worker thread, unless the
  * host also has other kinds, or the option `listen`. The host needs a `directory`.
- * @param options the migrations, `rememberedMax`, and those of `UserCode`
+ * @param options the migrations, `rememberedMax`, `maxBytes`, and those of `UserCode`
  * @returns a value for the option `kinds` of `startHost`
  * @throws TypeError or RangeError for an invalid option; the file system's error if the migrations cannot be read
  */
@@ -50,16 +55,18 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
   checkOptions('sqliteKind', options, {
     migrations: true,
     rememberedMax: POSITIVE,
+    maxBytes: rule('a positive number, or a function', (value) => typeof value === 'function' || isLimit(value)),
     functions: true,
     aggregates: true,
     extensions: true,
     doubleQuotedStrings: true,
   });
-  const { migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, ...code } = options;
+  const { migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, maxBytes, ...code } = options;
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
   const kind: OpenableKind<Database> & TenantKind = {
     code,
+    maxBytesOf: (tenant) => limitOf(maxBytes, tenant),
     needsDirectory: true,
     startInThread: startHostThread,
     files: {
@@ -70,7 +77,8 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
     instantiate: (_host, replica) =>
       new TenantReplica(replica, (handlers) => {
         const file = new TenantFile(replica, code);
-        return callHere(new TenantState(file, replica.local, callHere(handlers), { blocksRenewals: true }).handlers);
+        const queueOptions = { blocksRenewals: true, maxBytes: kind.maxBytesOf(replica.key) };
+        return callHere(new TenantState(file, replica.local, callHere(handlers), queueOptions).handlers);
       }).instance,
     async open({ local, ...replica }, limit) {
       const file = new TenantFile(replica, code);
@@ -80,4 +88,17 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
     },
   };
   return kind;
+}
+
+function isLimit(value: unknown): value is number {
+  return typeof value === 'number' && value > 0;
+}
+
+/** @throws TypeError, which keeps the replica from starting, if the function returns anything but a limit */
+function limitOf(maxBytes: SqliteKindOptions['maxBytes'], tenant: string): number {
+  const limit = typeof maxBytes === 'function' ? maxBytes(tenant) : (maxBytes ?? Number.POSITIVE_INFINITY);
+  if (!isLimit(limit)) {
+    throw new TypeError(`maxBytes must return a positive number, not ${describeValue(limit)}`);
+  }
+  return limit;
 }

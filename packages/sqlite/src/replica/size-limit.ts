@@ -1,0 +1,27 @@
+/** Limits the size of a tenant's database. The node that executes a transaction checks it, so hosts may differ. */
+
+import type { DatabaseSync } from 'node:sqlite';
+import { ConsensusError } from 'zlayer-consensus';
+import { Connection } from '../sql/connection.ts';
+
+/**
+ * Call it at the start of a transaction, and its result at the end. Free pages do not count, so a database at its limit
+ * can delete rows and then reuse their space.
+ * @returns A function that throws `NO_SPACE` if the transaction has grown the database, and left it above `maxBytes`.
+ */
+export function limitGrowth(writer: DatabaseSync, maxBytes: number): () => void {
+  if (maxBytes === Number.POSITIVE_INFINITY) {
+    return () => undefined;
+  }
+  const connection = Connection.of(writer);
+  const pragma = (name: string): number => Number(connection.prepareOwn(`PRAGMA ${name}`).get()?.[name]);
+  const usedBytes = (): number => (pragma('page_count') - pragma('freelist_count')) * pragma('page_size');
+  const beforeBytes = usedBytes();
+  return () => {
+    const afterBytes = usedBytes();
+    if (afterBytes > Math.max(beforeBytes, maxBytes)) {
+      const problem = `the database would have ${afterBytes} bytes, more than ${maxBytes} (maxBytes)`;
+      throw new ConsensusError('NO_SPACE', `${problem}: delete rows, or raise the limit`);
+    }
+  };
+}
