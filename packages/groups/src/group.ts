@@ -9,6 +9,7 @@ import {
   PayloadTooLargeError,
   type ReadOptions,
 } from 'zlayer-consensus';
+import type { OperatorApi } from 'zlayer-consensus/app';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import type { Codec } from 'zlayer-consensus/ports';
 import {
@@ -40,8 +41,13 @@ export interface GroupReader<View> extends GroupName {
 /** The typed calls of a kind: `propose` and `query` for a `memoryKind`, `commands` and `queries` for an application. */
 export type CallsOf<Of extends Kind> = NonNullable<Of['calls']>;
 
-/** The result of `host.group`. */
-export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> & CallsOf<Of>;
+/**
+ * The result of `host.group`. That of an application also has `timers`, `effects` and `deadLetters`. Like `read`, their
+ * methods work only on a host that has a replica, and never create the group.
+ */
+export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> &
+  CallsOf<Of> &
+  (CallsOf<Of> extends { readonly commands: unknown } ? OperatorApi : unknown);
 
 export interface GroupHandleDeps {
   readonly node: NodeHandle;
@@ -73,6 +79,29 @@ export class GroupHandle implements GroupReader<unknown> {
 
   get queries(): unknown {
     return Reflect.get(remoteCalls(this), 'queries');
+  }
+
+  get timers(): OperatorApi['timers'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.timers.list(limited)),
+      get: (key, options) => this.#operate(options, (api, limited) => api.timers.get(key, limited)),
+      cancel: (key, options) => this.#operate(options, (api, limited) => api.timers.cancel(key, limited)),
+    };
+  }
+
+  get effects(): OperatorApi['effects'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.effects.list(limited)),
+      discard: (key, options) => this.#operate(options, (api, limited) => api.effects.discard(key, limited)),
+    };
+  }
+
+  get deadLetters(): OperatorApi['deadLetters'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.deadLetters.list(limited)),
+      retry: (key, options) => this.#operate(options, (api, limited) => api.deadLetters.retry(key, limited)),
+      discard: (key, options) => this.#operate(options, (api, limited) => api.deadLetters.discard(key, limited)),
+    };
   }
 
   async propose(request: unknown, options: CallOptions = {}): Promise<unknown> {
@@ -140,6 +169,23 @@ export class GroupHandle implements GroupReader<unknown> {
       },
       this.#readDeadline(options),
     );
+  }
+
+  /** Changes are routed like reads, so that they create no group. The router repeats no call that may have had an effect. */
+  async #operate<T>(
+    options: ReadOptions = {},
+    call: (api: OperatorApi, options: CallOptions) => Promise<T>,
+  ): Promise<T> {
+    const { signal, timeoutMs } = options;
+    const local = async (replica: Replica, limit: CallOptions): Promise<T> => {
+      if (replica.handle.appStatus() === null) {
+        throw new TypeError(`the kind '${this.kind}' is not an application, and has no timers or effects`);
+      }
+      // Safe: an application has added these members to its node.
+      return await unlessSealed(replica, call(replica.node as unknown as OperatorApi, { ...options, ...limit }));
+    };
+    const deadline = this.#readDeadline({ signal, timeoutMs });
+    return await this.#deps.router.route({ name: this, access: accessOf(options), local }, deadline);
   }
 
   #readDeadline(options: ReadOptions): Deadline {
