@@ -1,8 +1,11 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
 import { ConsensusError, type ConsensusNode, type LogIndex } from 'zlayer-consensus';
 import { handleOf, type NodeHandle } from 'zlayer-consensus/extension';
+import { isInlineBatch } from '../batch/large-batch.ts';
+import type { Checksum } from '../file/page-checksums.ts';
 import { decodeBatchEntry } from '../replica/batch-entry.ts';
 import { decodeEnvelope } from '../replica/envelope.ts';
+import { NO_BATCH_ID } from '../replica/position.ts';
 import { nowMs } from '../system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';
 
@@ -47,28 +50,87 @@ export type ReadBatches = (
  * checksums, and so leaves out the batches that the nodes rejected.
  */
 export async function readSegment(read: ReadBatches, from: Point, until: Point): Promise<LogRead> {
-  const kept: LoggedBatch[] = [];
-  let [{ checksum }, bytes] = [from, 0];
+  const accepted = new AcceptedBatches(from.checksum);
   for (let index = from.index + 1; index <= until.index; ) {
     const { batches, nextIndex } = await read(index);
-    for (const logged of batches) {
-      const { before, after } = decodeBatchEntry(logged.batch);
-      if (logged.index <= until.index && before.checksum === checksum) {
-        kept.push(logged);
-        checksum = after.checksum;
-        bytes += logged.batch.byteLength;
-        if (bytes >= SEGMENT_BYTES && logged.index < until.index) {
-          return {
-            type: 'segment',
-            to: { index: logged.index, timeMs: logged.timeMs, checksum },
-            body: encodeBatches(kept),
-          };
-        }
+    for (const logged of batches.filter((each) => each.index <= until.index)) {
+      accepted.add(logged);
+      if (accepted.isDecided && accepted.bytes >= SEGMENT_BYTES && logged.index < until.index) {
+        const to = { index: logged.index, timeMs: logged.timeMs, checksum: accepted.checksum };
+        return { type: 'segment', to, body: encodeBatches(accepted.batches) };
       }
     }
     index = nextIndex;
   }
-  return checksum === until.checksum ? { type: 'segment', to: until, body: encodeBatches(kept) } : { type: 'diverged' };
+  accepted.decide(until.checksum);
+  const { checksum, batches } = accepted;
+  return checksum === until.checksum
+    ? { type: 'segment', to: until, body: encodeBatches(batches) }
+    : { type: 'diverged' };
+}
+
+/**
+ * Selects the entries that the nodes accepted. They accept one that begins at their checksum, unless it ends a large
+ * batch whose parts were overwritten (see large-batch.ts). Only the next state in the log shows whether that happened.
+ */
+class AcceptedBatches {
+  readonly batches: LoggedBatch[] = [];
+  bytes = 0;
+  /** The checksum after `batches`. */
+  checksum: Checksum;
+  /** The entries that begin at `checksum`, from the end of a large batch on. At most one of their batches was accepted. */
+  readonly #undecided: LoggedBatch[] = [];
+
+  constructor(checksum: Checksum) {
+    this.checksum = checksum;
+  }
+
+  get isDecided(): boolean {
+    return this.#undecided.length === 0;
+  }
+
+  add(logged: LoggedBatch): void {
+    const { before, after, changes } = decodeBatchEntry(logged.batch);
+    if (this.#undecided.some((each) => isBatchTo(each, before.checksum))) {
+      this.decide(before.checksum);
+    }
+    if (before.checksum !== this.checksum) {
+      return;
+    }
+    if (this.isDecided && (isInlineBatch(changes) || isPart(logged))) {
+      this.#keep(logged);
+      this.checksum = after.checksum;
+    } else {
+      this.#undecided.push(logged);
+    }
+  }
+
+  /** Keeps the undecided batch that results in `checksum`, if there is one, and the parts before it. */
+  decide(checksum: Checksum): void {
+    for (const logged of this.#undecided.splice(0)) {
+      if (isBatchTo(logged, checksum)) {
+        this.#keep(logged);
+        this.checksum = checksum;
+        return;
+      }
+      if (isPart(logged)) {
+        this.#keep(logged);
+      }
+    }
+  }
+
+  #keep(logged: LoggedBatch): void {
+    this.batches.push(logged);
+    this.bytes += logged.batch.byteLength;
+  }
+}
+
+function isPart({ batch }: LoggedBatch): boolean {
+  return decodeBatchEntry(batch).after.batchId === NO_BATCH_ID;
+}
+
+function isBatchTo(logged: LoggedBatch, checksum: Checksum): boolean {
+  return !isPart(logged) && decodeBatchEntry(logged.batch).after.checksum === checksum;
 }
 
 export class LogSource {
