@@ -27,6 +27,7 @@ export const CHECK_INTERVAL_MS = 60_000;
 const PART_BYTES = 4 * 1024 * 1024;
 /** A snapshot keeps the old contents of every page that changes, so it cannot wait for the store forever. */
 const PART_ATTEMPTS = 8;
+const BEHIND = 'it is more than a minute behind, because the store is slow or the first snapshot is not complete';
 
 const compress = promisify(gzip);
 
@@ -88,8 +89,11 @@ export class Uploader {
   }
 
   get status(): BackupStatus {
-    const [problem = null] = this.#problems.values();
-    return { lagMs: this.#deps.clock.nowMs() - this.#completeAtMs, problem };
+    const lagMs = this.#deps.clock.nowMs() - this.#completeAtMs;
+    // A call that never returns is no failure of any task.
+    const isBehind = this.leadership.isLeader && lagMs > CHECK_INTERVAL_MS + this.#deps.config.intervalMs;
+    const [problem = isBehind ? BEHIND : null] = this.#problems.values();
+    return { lagMs, problem };
   }
 
   /** The ID under which the backup is being written; null until the store has been read. */
