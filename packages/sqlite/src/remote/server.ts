@@ -138,7 +138,13 @@ class RemoteService {
     const { streamsMax, requestBytesMax, responseBytesMax } = this.#config;
     const { socket } = request;
     const isAbandoned = (): boolean => !socket.writable;
-    const exchange: Exchange = { caller, isAbandoned, bytesLeft: responseBytesMax, hasFailedBegin: false };
+    const exchange: Exchange = {
+      caller,
+      isAbandoned,
+      bytesLeft: responseBytesMax,
+      errorBytesLeft: responseBytesMax,
+      hasFailedBegin: false,
+    };
     const outline = new BodyOutline();
     const isBusy = this.#requestCount >= streamsMax;
     this.#requestCount += isBusy ? 0 : 1;

@@ -19,6 +19,8 @@ export interface Exchange {
   readonly isAbandoned: () => boolean;
   /** What is left of `responseBytesMax`. */
   bytesLeft: number;
+  /** The same for error messages. They are counted separately, so that they cannot make a later statement fail. */
+  errorBytesLeft: number;
   /** Set by a BEGIN that failed. The statements that were sent with it must not run outside a transaction. */
   hasFailedBegin: boolean;
 }

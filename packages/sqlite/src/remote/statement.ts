@@ -113,7 +113,7 @@ export function runStatement(connection: Connection, query: Sql, options: RunOpt
     return wantsRows;
   };
   const { columns, rows, changes } = limited(connection, config, () => connection.execute(query, keepsRow));
-  count(columns.reduce((sum, { name }) => sum + sizeOf(name), 0));
+  count(columns.reduce((sum, { name, type }) => sum + sizeOf(name + (type ?? '')), 0));
   const counts = isChange ? (changes ?? changesOfReturning(connection)) : null;
   const result = {
     cols: columns.map(({ name, type }) => ({ name, decltype: type })),
@@ -148,7 +148,8 @@ function changesOfReturning(connection: Connection) {
 
 function sizeOf(value: SqlValue): number {
   if (typeof value === 'string') {
-    return OVERHEAD_BYTES + Buffer.byteLength(value);
+    // JSON needs up to six bytes for a control character.
+    return OVERHEAD_BYTES + Buffer.byteLength(JSON.stringify(value));
   }
   return OVERHEAD_BYTES + (typeof value === 'object' && value !== null ? Math.ceil((value.length * 4) / 3) : 0);
 }

@@ -59,7 +59,7 @@ export class Stream {
         }
         results.push({ type: 'ok', response: { type: request.type, ...(await this.#run(request, exchange)) } });
       } catch (error) {
-        results.push({ type: 'error', error: toWireError(error) });
+        results.push({ type: 'error', error: countError(error, exchange) });
       }
     }
     return results;
@@ -73,7 +73,7 @@ export class Stream {
         const isDue = condition === null || this.#holds(condition, batch);
         result = isDue ? await this.#execute(statement, exchange, steps.length === 1) : null;
       } catch (thrown) {
-        error = toWireError(thrown);
+        error = countError(thrown, exchange);
       }
       batch.step_results.push(result);
       batch.step_errors.push(error);
@@ -177,6 +177,14 @@ function rejectIfWithoutEffect(text: string): void {
     const advice = "use the client's transaction, batch or migrate, or the dialect turso of drizzle-kit";
     throw new RemoteError('SQL_REJECTED', `the statement would have no effect, since its stream ends: ${advice}`);
   }
+}
+
+/** Every failed statement needs its code in the response, but its message is sent only while there is room. */
+function countError(thrown: unknown, exchange: Exchange): WireError {
+  const error = toWireError(thrown);
+  const bytes = Buffer.byteLength(JSON.stringify(error.message));
+  exchange.errorBytesLeft -= bytes;
+  return exchange.errorBytesLeft < 0 ? { ...error, message: 'too many errors' } : error;
 }
 
 export function toWireError(error: unknown): WireError {

@@ -361,6 +361,16 @@ describe('limits', () => {
     assert.equal(database.prepare('SELECT length(randomblob(20000))').pluck().get(), 20_000);
   });
 
+  test('escapes, declared types and error messages count towards the size of a response', async (t) => {
+    const { url, client } = await serveAlone(t, { responseBytesMax: 10_000 });
+    await client.execute(`CREATE TABLE wide (value ${'t'.repeat(6000)})`);
+    const selects = ['SELECT value, value FROM wide', "SELECT printf('%.2000c', char(1))"];
+    assert.deepEqual(codesOf(await pipeline(url, selects)), ['RESPONSE_TOO_LARGE', 'RESPONSE_TOO_LARGE']);
+    const { results = [] } = await pipeline(url, new Array(100).fill(`SELECT ${'c'.repeat(400)}`));
+    assert.ok(results.every(({ error }) => error?.code === 'SQLITE_ERROR'));
+    assert.ok(results.map(({ error }) => error?.message).join('').length < 20_000);
+  });
+
   test('without the extension, a node starts only if the statement limit is off', async (t) => {
     const { mock } = t.mock.method(process.getBuiltinModule('node:module'), 'createRequire', () => ({
       resolve: () => '/absent/package.json',
