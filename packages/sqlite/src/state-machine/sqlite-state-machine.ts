@@ -3,7 +3,7 @@
  * is a copy of the database file. It runs on the application thread; copy/in-place-state.ts adapts it for the consensus
  * thread.
  */
-import { existsSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import {
   BusyError,
@@ -27,7 +27,7 @@ import type {
 import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
 import { View } from '../database/view.ts';
 import { isCorruption, ReplicaFileError } from '../errors.ts';
-import { createDatabaseFile, installCopy, SQLITE_CORRUPT, writeCopy } from '../file/database-file.ts';
+import { createDatabaseFile, installCopy, PAGE_BYTES, SQLITE_CORRUPT, writeCopy } from '../file/database-file.ts';
 import { readChunks } from '../file/file-snapshot.ts';
 import { type Checksum, checksumsPathOf, type PageChecksums } from '../file/page-checksums.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
@@ -255,6 +255,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   async open(identity: StoreIdentity): Promise<AppliedState> {
     this.#nodeId = identity.nodeId;
+    this.#undoSetAside();
     this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
     const saved = this.#metadata.position;
     const wasClosed = !existsSync(`${this.#path}-wal`);
@@ -310,6 +311,18 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     this.#replica = Replica.open(this.#reopenFile(), false);
     this.#applied = applied;
     this.#corruption = error;
+  }
+
+  /**
+   * Gives a damaged file its name back, unless a copy has replaced it. Otherwise the empty database would be taken for
+   * the node's data, or be set aside over the damaged file. Call it only while the file is closed.
+   */
+  #undoSetAside(): void {
+    const sizeOf = (end: string): number => statSync(this.#path + end, { throwIfNoEntry: false })?.size ?? 0;
+    if (existsSync(`${this.#path}-damaged`) && sizeOf('') <= PAGE_BYTES && sizeOf('-wal') === 0) {
+      this.#removeSideFiles();
+      renameSync(`${this.#path}-damaged`, this.#path);
+    }
   }
 
   validate(entry: unknown): void {
@@ -432,6 +445,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     } finally {
       this.#file.close();
       this.#file = null;
+      this.#undoSetAside();
     }
   }
 
@@ -463,10 +477,14 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /** Creates an empty database, after removing the files that an older database left behind. */
   #createFile(): void {
+    this.#removeSideFiles();
+    createDatabaseFile(this.#path);
+  }
+
+  #removeSideFiles(): void {
     for (const path of [`${this.#path}-wal`, `${this.#path}-shm`, checksumsPathOf(this.#path)]) {
       rmSync(path, { force: true });
     }
-    createDatabaseFile(this.#path);
   }
 
   #reopenFile(checksums?: PageChecksums): ReplicaFile {

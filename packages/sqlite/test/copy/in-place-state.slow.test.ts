@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { backupStorage, inspectStorage, recoverQuorum } from 'zlayer-consensus/offline';
 import { FileMarkers } from '../../src/copy/file-markers.ts';
 import type { Database } from '../../src/database/database.ts';
+import { createDatabaseFile } from '../../src/file/database-file.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import type { DatabaseOptions } from '../../src/open-database.ts';
 import { Replica } from '../../src/replica/replica.ts';
@@ -213,6 +214,9 @@ describe('the database file', () => {
   });
 
   test('is kept, and stops its node, if it is damaged and is the only copy', async (t) => {
+    t.after(() => {
+      process.exitCode = undefined;
+    });
     const open = await newCluster(t, 1, { ...IN_THIS_THREAD, migrations: MIGRATIONS });
     await (await open(1)).close();
     const path = join(open.directoryOf(1), 'db');
@@ -223,6 +227,28 @@ describe('the database file', () => {
     await database.close();
     await assert.rejects(open(1), { code: 'STORAGE', message: /is corrupt, and no copy/ });
     assert.ok(readFileSync(path).equals(damaged));
+  });
+
+  test('is kept under its name if SQLite cannot open it and no copy is available', async (t) => {
+    const { open, first, second, third, path } = await startThree(t);
+    const expected = await counterOf(third);
+    await Promise.all([first.close(), second.close(), third.close()]);
+    flipBit(path, () => 0);
+    const damaged = readFileSync(path);
+    for (const isKilled of [false, true]) {
+      if (isKilled) {
+        renameSync(path, `${path}-damaged`);
+        createDatabaseFile(path);
+        writeFileSync(`${path}-wal`, '');
+      }
+      await assert.rejects(open(3, { config: { ...CONFIG, rpcTimeoutMs: 100 } }), {
+        code: 'STORAGE',
+        message: /no copy/,
+      });
+      assert.ok(readFileSync(path).equals(damaged));
+    }
+    await Promise.all([open(1), open(2)]);
+    assert.deepEqual(await counterOf(await open(3)), expected);
   });
 
   test('is not replaced by that of the old cluster in a copied directory whose quorum was recovered', async (t) => {
