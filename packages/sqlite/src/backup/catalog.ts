@@ -31,7 +31,7 @@ export interface ClusterScope extends Scope {
 
 /**
  * Returns the objects of one cluster or of all, by cluster ID. With `ignoresMarks`, those that a leader has found corrupt
- * count as usable, because the fault may have been in its way to the store.
+ * count as usable, because the fault may have been in the leader's connection to the store.
  */
 export async function readObjects(
   scope: Scope & { readonly clusterId?: string | undefined },

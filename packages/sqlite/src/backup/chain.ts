@@ -8,11 +8,11 @@ import { type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from
 export interface Objects {
   readonly snapshots: readonly Snapshot[];
   readonly segments: readonly Segment[];
-  /** The keys of those of them that lack a part, or were found corrupt. They still show what the backup should have. */
+  /** The keys of the incomplete snapshots and corrupt objects. They still show what the backup should have. */
   readonly unusable: ReadonlySet<string>;
 }
 
-/** The states that one object covers. That of a snapshot ends where it begins. */
+/** The states that one object covers. For a snapshot, `from` and `to` are equal. */
 export interface Span {
   readonly from: Point;
   readonly to: Point;

@@ -23,7 +23,7 @@ export interface ContinuousBackupDeps {
 
 export class ContinuousBackup {
   readonly #deps: ContinuousBackupDeps;
-  /** That of the latest term in which this node knew a leader. */
+  /** The uploader of the latest term in which this node knew a leader. */
   #uploader: Uploader | null = null;
   /** Ends the steps of that uploader. */
   #stepping = new AbortController();

@@ -342,7 +342,7 @@ export class Replica {
   }
 
   #take({ before, after, changes }: BatchEntry): ApplyOutcome {
-    // Its writer had not yet verified its file after a crash, and that file is damaged.
+    // The batch was executed on a damaged file, which its writer had not yet verified after a crash.
     if (before.checksum !== this.#checksum) {
       return 'rejected';
     }
