@@ -78,7 +78,7 @@ class AcceptedBatches {
   bytes = 0;
   /** The checksum after `batches`. */
   checksum: Checksum;
-  /** The entries that begin at `checksum`, from the end of a large batch on. At most one of their batches was accepted. */
+  /** The last entry of a large batch, and the later ones that also begin at `checksum`. At most one batch has won. */
   readonly #undecided: LoggedBatch[] = [];
 
   constructor(checksum: Checksum) {

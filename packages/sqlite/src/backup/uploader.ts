@@ -278,7 +278,7 @@ export class Uploader {
       return this.#backOff('snapshot');
     }
     this.#schedule.delete('snapshot');
-    // A check may have replaced the cursor meanwhile. If the new one has no snapshot, its chain does not include this one.
+    // A check may have replaced the cursor meanwhile. A new cursor without a snapshot is not on this chain.
     if (this.#cursor?.clusterId === clusterId && (this.#cursor === cursor || this.#cursor.snapshot !== null)) {
       this.#cursor.snapshot = opened.point;
     }
