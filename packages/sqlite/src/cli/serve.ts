@@ -1,11 +1,11 @@
 /** `zlayer-sqlite serve`: translates flags and environment variables into the options of `openDatabase`. */
-import { randomBytes } from 'node:crypto';
 import { isIPv4 } from 'node:net';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { stopOnSignals } from 'zlayer-consensus';
 import { parseAddress } from 'zlayer-consensus/toolkit';
 import { type DatabaseOptions, openDatabase } from '../open-database.ts';
 import { pause } from '../system/pause.ts';
+import { randomId } from '../system/random-id.ts';
 import { openStore } from './backup-commands.ts';
 
 const CLIENT_ROLES = ['monitor', 'read', 'write', 'admin'] as const;
@@ -131,7 +131,7 @@ function accessOptionsOf(flags: Flags): Pick<DatabaseOptions, 'authToken' | 'cre
     throw new TypeError('the nodes must authenticate each other: set --peer-token-file, or the TLS files');
   }
   // The library requires a token for the nodes, although a single node has nobody to share it with.
-  const authToken = clients.length > 0 && !arePeersKnown ? randomBytes(32).toString('hex') : peerToken;
+  const authToken = clients.length > 0 && !arePeersKnown ? randomId(32) : peerToken;
   return {
     tls,
     ...(authToken !== undefined && { authToken }),
