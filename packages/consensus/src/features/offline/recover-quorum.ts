@@ -1,9 +1,11 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
 
+import { removeChecksum } from '../../adapters/storage/snapshots/checksum-file.ts';
 import { amendLog } from '../../adapters/storage/wal/file-log-store.ts';
 import { LogView } from '../../adapters/storage/wal/log-view.ts';
 import type { LogWrite } from '../../adapters/storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../../adapters/system/directory-lock.ts';
+import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import { systemClock } from '../../base/system/system-ports.ts';
@@ -232,6 +234,10 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
         committed,
         lastLogId,
       });
+      if (plan.skipped !== null && (await systemFileSystem.exists?.(paths.snapshots))) {
+        // The node may have applied the request, so a replay without it could not reproduce the saved checksum.
+        await removeChecksum(systemFileSystem, paths.snapshots);
+      }
       await amendLog(paths.log, identity, writes);
     }
     return { plan, isDone: isConfirmed };

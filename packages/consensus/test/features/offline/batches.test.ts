@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
 import { MemLogStore } from '../../../src/adapters/storage/memory/mem-storage.ts';
 import { FileLogStore } from '../../../src/adapters/storage/wal/file-log-store.ts';
 import type { LogStore } from '../../../src/base/ports/log-store.ts';
@@ -81,6 +82,19 @@ test('skipEntry discards one request of a batch, and keeps the others at their i
   assert.deepEqual(msgpackCodec().decodeRequest(entries[0]?.payload ?? assert.fail()), { key: 'd', value: 3 });
   const { state } = await workspace.start(1);
   assert.deepEqual([...state().keys()], ['a', 'b', 'd']);
+});
+
+test('skipEntry removes the saved checksum, which a replay without the request cannot reproduce', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const running = await workspace.single(2);
+  const { index } = running.node.metrics().lastApplied;
+  const { snapshotStore } = running.node.raft.runtime;
+  while ((await snapshotStore.loadChecksum?.())?.at.index !== index) {
+    await setTimeout(10);
+  }
+  await workspace.stop(running);
+  await recoverQuorum({ directory: workspace.directory(1), nodeId: 1, skipEntry: index });
+  assert.equal((await workspace.start(1)).state().get('k'), 1);
 });
 
 test('a start finds the first index of each term in a log that is purged within a batch', async () => {

@@ -27,12 +27,17 @@ export interface ChecksumFile {
   readonly owner: string;
 }
 
-/** With `null`, removes the file durably. */
+/** Removes the file durably, if it exists. */
+export async function removeChecksum(fileSystem: FileSystem, directory: string): Promise<void> {
+  await fileSystem.remove(join(directory, NAME));
+  await fileSystem.syncDirectory(directory);
+}
+
+/** With `null`, removes the file. */
 export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null): Promise<void> {
   const { fileSystem, directory, owner } = target;
   if (checksum === null) {
-    await fileSystem.remove(join(directory, NAME));
-    await fileSystem.syncDirectory(directory);
+    await removeChecksum(fileSystem, directory);
     return;
   }
   const content = beginChecksummed('state checksum');
