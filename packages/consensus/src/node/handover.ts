@@ -23,6 +23,18 @@ export async function prepareShutdown(runtime: Runtime): Promise<void> {
     if (!stateMachine.isDurable) {
       await saveState(runtime);
     }
+    await forgetUnappliedCommits(runtime);
+  }
+}
+
+/**
+ * Entries are still committed while the snapshot is built. The next start would replay them, and could be refused for
+ * entries that this process has never applied. With the saved commit index lowered, it learns of them from the leader.
+ */
+async function forgetUnappliedCommits(runtime: Runtime): Promise<void> {
+  const { appliedLogId, status, stopped, logStore, env } = runtime;
+  if (stopped === null && status.committed.index > appliedLogId.index) {
+    await logStore.saveCommitted(appliedLogId).catch(env.fail);
   }
 }
 

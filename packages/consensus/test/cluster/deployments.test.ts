@@ -209,7 +209,48 @@ describe('checksums', () => {
   });
 });
 
+/** Makes each snapshot take a second. */
+function slowSnapshot(machine: Machine, time: FakeTime): Partial<Machine> {
+  return {
+    async snapshot(applied) {
+      const view = await machine.snapshot(applied);
+      async function* chunks(): AsyncGenerator<Uint8Array, void> {
+        await new Promise<void>((resolve) => time.setTimer(1000, resolve));
+        yield* view.chunks();
+      }
+      return override(view, { chunks });
+    },
+  };
+}
+
+/** Reports a difference for each request. */
+function reporting(machine: Machine): Partial<Machine> {
+  return {
+    apply(commands) {
+      const respond = (): void => {
+        commands.reportDifference('the payment is unknown');
+        commands.respond(undefined);
+      };
+      return machine.apply(override(commands, { respond }));
+    },
+  };
+}
+
 describe('a new release', () => {
+  test('is not refused for entries that were committed during a graceful stop', async (t) => {
+    const bank = new Bank(t);
+    await bank.form([1, 1, 1], (machine) => slowSnapshot(machine, bank.time));
+    await bank.pay();
+    const { runtime } = bank.node(3).raft;
+    const stopping = bank.node(3).shutdown();
+    await bank.time.until(() => runtime.snapshots.builder.isBuilding);
+    await bank.pay();
+    await bank.run(stopping);
+    assert.ok(runtime.status.committed.index > runtime.appliedLogId.index);
+    await bank.start(3, 1, reporting);
+    assert.equal(await bank.balance(3), 998);
+  });
+
   test('keeps a write that the followers have not applied yet when all nodes stop', async (t) => {
     const bank = await new Bank(t).form([1, 1, 1]);
     await bank.run(
@@ -229,16 +270,7 @@ describe('a new release', () => {
 
   test('replays nothing although the leader offered a snapshot during the stop', async (t) => {
     const bank = new Bank(t);
-    await bank.form([1, 1, 1], (machine) => ({
-      async snapshot(applied) {
-        const view = await machine.snapshot(applied);
-        async function* chunks(): AsyncGenerator<Uint8Array, void> {
-          await new Promise<void>((resolve) => bank.time.setTimer(1000, resolve));
-          yield* view.chunks();
-        }
-        return override(view, { chunks });
-      },
-    }));
+    await bank.form([1, 1, 1], (machine) => slowSnapshot(machine, bank.time));
     await bank.pay();
     await bank.balance(3);
     const { runtime } = bank.node(3).raft;
@@ -273,15 +305,6 @@ describe('a new release', () => {
   });
 
   test('is refused if its state machine reports a difference in the replay, and only logged later', async (t) => {
-    const reporting = (machine: Machine): Partial<Machine> => ({
-      apply(commands) {
-        const respond = (): void => {
-          commands.reportDifference('the payment is unknown');
-          commands.respond(undefined);
-        };
-        return machine.apply(override(commands, { respond }));
-      },
-    });
     const bank = await new Bank(t).form([1], reporting);
     await bank.pay();
     await bank.pay();

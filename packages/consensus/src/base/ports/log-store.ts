@@ -79,7 +79,10 @@ export interface LogStore {
   saveIdentity(identity: StoreIdentity): Promise<void>;
   /** Saves all fields of the hard state atomically. */
   saveHardState(hardState: HardState): Promise<void>;
-  /** Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. */
+  /**
+   * Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. At a
+   * graceful stop, it may be lower than the previous one.
+   */
   saveCommitted(committed: LogId): Promise<void>;
   /**
    * Appends entries atomically, directly after the last entry. If the log is empty, `lastPurged` may lie within the
