@@ -31,6 +31,7 @@ interface Service {
 
 type Account = { balance: number; currency: string };
 
+const DAY_MS = 86_400_000;
 const OPENING: Account = Object.freeze({ balance: 1000, currency: 'EUR' });
 
 function charged({ balance, currency }: Account, { fee, isReworded }: Release): Account {
@@ -42,6 +43,10 @@ const stored = (transaction: StateReadTransaction): Account =>
 
 const chargeOnDisk = (transaction: StateTransaction, release: Release): void =>
   void transaction.table('accounts').put('one', charged(stored(transaction), release));
+
+/** The input of a timer, with or without a shared reference, and in either order. */
+const receipt = ({ isReworded }: Release) =>
+  isReworded ? { to: { ...OPENING }, from: OPENING } : { from: OPENING, to: OPENING };
 
 const declined = ({ isReworded }: Release) => ({ code: 'DECLINED', message: isReworded ? 'sorry' : 'no' });
 
@@ -72,13 +77,16 @@ const KINDS: Record<string, (options: CommonNodeOptions, release: Release) => Pr
   },
   async 'commands in memory'(options, release) {
     const { command, define } = appBuilder(() => ({ account: OPENING }));
+    const remind = command({ run: (_state, _receipt: object) => undefined });
     const pay = command({
-      run: (state, isDeclined: boolean) =>
-        isDeclined
+      run(state, isDeclined: boolean, { schedule }) {
+        schedule('reminder', remind, receipt(release), { afterMs: DAY_MS });
+        return isDeclined
           ? reject(declined(release))
-          : void Object.assign(state, { account: charged(state.account, release) }),
+          : void Object.assign(state, { account: charged(state.account, release) });
+      },
     });
-    const node = await startNode({ ...options, app: define({ commands: { pay } }) });
+    const node = await startNode({ ...options, app: define({ commands: { pay, remind } }) });
     return {
       node,
       pay: (is) => node.commands.pay(is, is ? { idempotencyKey: 'key' } : {}),
@@ -87,11 +95,14 @@ const KINDS: Record<string, (options: CommonNodeOptions, release: Release) => Pr
   },
   async 'commands in LMDB'(options, release) {
     const { command, define } = appBuilder<StateTransaction, StateReadTransaction>();
+    const remind = command({ run: (_transaction, _receipt: object) => undefined });
     const pay = command({
-      run: (transaction, isDeclined: boolean) =>
-        isDeclined ? reject(declined(release)) : chargeOnDisk(transaction, release),
+      run(transaction, isDeclined: boolean, { schedule }) {
+        schedule('reminder', remind, receipt(release), { afterMs: DAY_MS });
+        return isDeclined ? reject(declined(release)) : chargeOnDisk(transaction, release);
+      },
     });
-    const app = lmdbApp(define({ commands: { pay } }), { directory: join(options.directory ?? '', 'state') });
+    const app = lmdbApp(define({ commands: { pay, remind } }), { directory: join(options.directory ?? '', 'state') });
     const node = await startNode({ ...options, app });
     return {
       node,

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
+import { startTestCluster } from 'zlayer-consensus-testing';
 import { startReleases } from './support.ts';
 
 const { command, effect, define } = appBuilder(() => ({}));
@@ -80,6 +81,25 @@ test('a duplicate outcome, or one for a discarded effect, is no difference', asy
   }
   await cluster.agreedState();
   assert.equal(attempts.length, 4);
+});
+
+test('the inputs of pending effects and timers are compared by value', async () => {
+  const release = (input: object) => {
+    const mail = effect({ run: (_input: object) => new Promise(() => undefined) });
+    const ring = command({ run: (_state, _input: object) => undefined });
+    const place = command({
+      run(_state, _input, { emit, schedule }) {
+        schedule('once', ring, input, { afterMs: 86_400_000 });
+        emit(mail, input);
+      },
+    });
+    return define({ commands: { place, ring }, effects: { mail } });
+  };
+  const shared = ['ann'];
+  const cluster = await startTestCluster({ app: release({ to: shared, copy: shared }), nodes: 1 });
+  await cluster.run(cluster.node(1).commands.place());
+  await cluster.upgrade({ app: release({ copy: ['ann'], to: ['ann'] }) });
+  await assert.rejects(cluster.upgrade({ app: release({ to: ['ann'], copy: ['bob'] }) }), /checksums differ/);
 });
 
 describe('after a graceful stop', () => {

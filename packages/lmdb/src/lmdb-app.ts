@@ -12,7 +12,7 @@ import type { StateReadTransaction, StateTransaction } from './state-transaction
 export interface LmdbAppOptions
   extends Omit<
     LmdbStateMachineOptions<unknown, unknown>,
-    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors' | 'uncomparedTables'
+    'apply' | 'validate' | 'versions' | 'migrations' | 'fatalApplyErrors'
   > {}
 
 /**
@@ -33,18 +33,16 @@ export function lmdbApp<Commands, Queries>(
     versions: _c,
     migrations: _d,
     fatalApplyErrors: _e,
-    uncomparedTables: _f,
     ...rules
   } = LMDB_STATE_MACHINE_OPTIONS;
   checkOptions('lmdbApp', options, rules);
-  return app.storedIn(({ apply, validate, versions, migrations, uncomparedTables }) => {
+  return app.storedIn(({ apply, validate, versions, migrations }) => {
     const machine = new LmdbStateMachine<unknown, unknown>({
       ...options,
       apply: (transaction, request, context) => apply(new LmdbTransaction(transaction), request, context),
       validate,
       versions,
       migrations,
-      uncomparedTables: uncomparedTables.map(byKey),
     });
     return {
       stateMachine: Object.assign(machine, { isValidateReadOnly: true }),

@@ -35,7 +35,7 @@ import {
 import { ChangeLayer } from './change-layer.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
-import { RECORDS, tablePrefix } from './state-key.ts';
+import { RECORDS } from './state-key.ts';
 import { DISCARD_TARGET, restoreState } from './state-snapshot.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
 import {
@@ -205,8 +205,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   /** Computes a checksum of the keys and the decoded values of all rows, including those that are not written yet. */
   async checksum(): Promise<SizedChecksum> {
-    const { uncomparedTables = [] } = this.#options;
-    return await this.#checkUsable('checksum').store.checksum(uncomparedTables.map(tablePrefix));
+    return await this.#checkUsable('checksum').store.checksum();
   }
 
   /** Keeps up to 64 MiB of changes in memory until the returned function is called. `close` drops them. */
@@ -479,8 +478,6 @@ export interface LmdbStateMachineOptions<Request, Response> extends LockOptions 
   readonly fatalApplyErrors?: boolean;
   /** Called after each LMDB transaction with its duration in milliseconds, for metrics. It must not throw. */
   readonly onWrite?: ((durationMs: number) => void) | undefined;
-  /** The tables that the checksum does not cover. @internal */
-  readonly uncomparedTables?: readonly string[];
 }
 
 export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unknown, unknown>> = {
@@ -492,5 +489,4 @@ export const LMDB_STATE_MACHINE_OPTIONS: OptionRules<LmdbStateMachineOptions<unk
   migrations: true,
   fatalApplyErrors: BOOLEAN,
   onWrite: SYNC_FUNCTION,
-  uncomparedTables: true,
 };

@@ -15,7 +15,7 @@ import {
 } from './snapshot-format.ts';
 import { mergedRows, type Row, type RowChange } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
+import { ALL_ROWS, RECORDS, type RowKey, type RowRange } from './state-key.ts';
 
 /** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;
@@ -74,15 +74,15 @@ export class StateView implements StateSnapshot {
   }
 
   /**
-   * Hashes the decoded rows, so that the order of a value's properties makes no difference.
+   * Hashes the decoded rows, so that the order of a value's properties makes no difference. The node
+   * adds its own records to the checksum, so they are left out.
    * @param changes The changes that override the rows of this view, as sources for `mergedRows`.
-   * @param skipped The key prefixes of the rows to leave out.
    */
-  async hashRows(changes: readonly Iterator<RowChange, unknown>[], skipped: readonly RowKey[]): Promise<SizedChecksum> {
+  async hashRows(changes: readonly Iterator<RowChange, unknown>[]): Promise<SizedChecksum> {
     let [hash, sizeBytes, sliceBytes] = [0, 0, 0];
     for (const row of mergedRows([...changes, this.#rows()], false)) {
       const [key, value] = row;
-      if (!skipped.some((prefix) => key.startsWith(prefix))) {
+      if (!key.startsWith(RECORDS)) {
         hash = hashOfValue([hash, key, values.decode(value)]);
         sizeBytes += value.byteLength;
       }

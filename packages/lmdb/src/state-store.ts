@@ -157,11 +157,11 @@ export class StateStore implements StateRows {
   }
 
   /** Computes the checksum of everything applied so far, without writing it. See `StateView.hashRows`. */
-  async checksum(skipped: readonly RowKey[]): Promise<SizedChecksum> {
+  async checksum(): Promise<SizedChecksum> {
     const changes = [...this.#pending.sources(ALL_ROWS), ...(this.#writing?.sources(ALL_ROWS) ?? [])];
     const view = this.#openView();
     try {
-      return await view.hashRows(changes, [RECORDS, ...skipped]);
+      return await view.hashRows(changes);
     } finally {
       view.invalidate();
     }

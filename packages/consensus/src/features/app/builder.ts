@@ -24,7 +24,7 @@ import type { OperatorApi } from './operator-api.ts';
 import { type AppDefinition, Registry } from './registry.ts';
 import { Replica } from './replica.ts';
 import { SCHEMA } from './schema.ts';
-import { type AppLogic, type AppStore, KEYS } from './tables.ts';
+import type { AppLogic, AppStore } from './tables.ts';
 
 /** The members that `startNode({ app })` adds to the node. */
 export interface AppApi<Commands, Queries> extends AppCalls<Commands, Queries>, OperatorApi {}
@@ -152,7 +152,6 @@ function instantiate(
     validate: (request) => executor.validate(request),
     versions: registry.versions,
     migrations: registry.migrations,
-    uncomparedTables: [KEYS],
   });
   executor.observe(store.stateMachine);
   return {

@@ -1,5 +1,6 @@
 /** The context of a command. It collects timers and effects, which are written only if the command succeeds. */
 
+import { hashOfValue } from '../../adapters/storage/memory/value-hash.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { checkOptions, type OptionRules, POSITIVE, rule } from '../../base/validation.ts';
 import type { LogId } from '../../core/ids.ts';
@@ -12,8 +13,8 @@ import {
   type EffectRow,
   effectKey,
   effectTable,
-  type Packed,
   pack,
+  type StoredInput,
   type TableName,
   type TimerRow,
 } from './tables.ts';
@@ -102,7 +103,7 @@ export class Context implements CommandContext {
       throw new TypeError(`the command '${command}' needs a nextTime function to be scheduled with 'recurring'`);
     }
     const dueMs = atMs ?? this.timeMs;
-    const row = { key, dueMs, id: this.logId.index, command, input: packInput(input), atMs, repeat, error: null };
+    const row = { key, dueMs, id: this.logId.index, command, ...storedInput(input), atMs, repeat, error: null };
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
       this.#add({ key, timer: row });
     }
@@ -112,7 +113,7 @@ export class Context implements CommandContext {
     const table = effectTable('pending', this.#registry.nameOf('effect', handler));
     const key = effectKey(this, this.#emitted);
     const { timeMs: dueMs, logId } = this;
-    const row = { key, dueMs, id: logId.index, input: packInput(input), failures: 0, unfinished: 0, error: null };
+    const row = { key, dueMs, id: logId.index, ...storedInput(input), failures: 0, unfinished: 0, error: null };
     this.#add({ table, row });
     this.#emitted += 1;
     return key;
@@ -144,12 +145,13 @@ function timesOf(when: AnyWhen, nowMs: number): Pick<TimerRow, 'atMs' | 'repeat'
   return { atMs: checkedTime('the time of a timer', firstMs), repeat: everyMs ?? null };
 }
 
-function packInput(input: unknown): Packed {
+function storedInput(input: unknown): StoredInput {
   const packed = pack(input);
   if (packed.length > INPUT_BYTES_MAX) {
     throw new RangeError(
       `the input has ${packed.length} bytes, more than ${INPUT_BYTES_MAX}: keep the data in the state`,
     );
   }
-  return packed;
+  // A signed integer is stored in the row itself, without an allocation.
+  return { $packed: packed, inputHash: hashOfValue(input) | 0 };
 }

@@ -191,7 +191,7 @@ export class EffectRunner {
       controller.abort(error);
     });
     const context = { key: row.key, signal: controller.signal, attempt: row.failures + row.unfinished + 1 };
-    (async () => await effect.run(unpack(row.input), context))().then(resolve, reject);
+    (async () => await effect.run(unpack(row.$packed), context))().then(resolve, reject);
     try {
       return { result: await abortable(promise, stopSignal) };
     } catch (error) {

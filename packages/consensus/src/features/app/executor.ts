@@ -195,10 +195,10 @@ export class Executor {
         error: null,
       });
     }
-    const { command, input, atMs } = timer;
+    const { command, $packed, atMs } = timer;
     return atMs === null
       ? undefined
-      : this.#follow(transaction, { command, input: unpack(input) }, context, { key, atMs });
+      : this.#follow(transaction, { command, input: unpack($packed) }, context, { key, atMs });
   }
 
   #succeed(transaction: AppTransaction, request: System<'succeed'>, context: ApplyContext): Outcome {
@@ -206,7 +206,7 @@ export class Executor {
     const row = this.#outbox.succeed(transaction, request, context);
     return row === undefined || command === null
       ? undefined
-      : this.#follow(transaction, { command, input: { input: unpack(row.input), result } }, context, null);
+      : this.#follow(transaction, { command, input: { input: unpack(row.$packed), result } }, context, null);
   }
 
   #fail(transaction: AppTransaction, request: System<'fail'>, context: ApplyContext): Outcome {
@@ -214,7 +214,7 @@ export class Executor {
     const row = this.#outbox.fail(transaction, request, context);
     return row === undefined || command === null
       ? undefined
-      : this.#follow(transaction, { command, input: { input: unpack(row.input), error, key } }, context, null);
+      : this.#follow(transaction, { command, input: { input: unpack(row.$packed), error, key } }, context, null);
   }
 
   /** Runs the command of a timer or an effect. It has no caller, so only a failure is passed on, to be logged. */

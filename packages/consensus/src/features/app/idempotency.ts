@@ -36,7 +36,7 @@ export class KeyedCall {
   /** Returns a request that responds with the outcome of this call, or `null` if it has not been applied. */
   repetition(tables: ReadTables): SystemRequest | null {
     const known = tables.get(KEYS, this.#key);
-    return known?.fingerprint === this.#fingerprint ? { system: 'repeat', response: known.response } : null;
+    return known?.fingerprint === this.#fingerprint ? { system: 'repeat', response: known.$packed } : null;
   }
 }
 
@@ -50,7 +50,7 @@ export function runOnce(
   const known = tables.get(KEYS, key);
   if (known !== undefined && known.dueMs > timeMs) {
     return known.fingerprint === fingerprint
-      ? unpack(known.response)
+      ? unpack(known.$packed)
       : ({ failure: 'key-reused' } satisfies AppResponse);
   }
   const outcome = run();
@@ -61,7 +61,7 @@ export function runOnce(
     }
     tables.remove(KEYS, oldest.key);
   }
-  tables.put(KEYS, { key, dueMs: timeMs + retentionMs, fingerprint, response: packOutcome(outcome, logId) });
+  tables.put(KEYS, { key, dueMs: timeMs + retentionMs, fingerprint, $packed: packOutcome(outcome, logId) });
   return outcome;
 }
 

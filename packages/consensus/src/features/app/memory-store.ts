@@ -28,10 +28,6 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
   const machine = new MemStateMachine<Root<State>, unknown, unknown>({
     initialState: () => ({ state: initialState(), tables: new Map() }),
     apply: (_root, request, context) => logic.apply(current, request, context),
-    compared: ({ state, tables }) => [
-      state,
-      new Map([...tables].filter(([name]) => !logic.uncomparedTables.includes(name))),
-    ],
     versions: logic.versions,
     migrations: migrationsWithin(logic.migrations, ({ state }: Root<State>) => state),
     clock,

@@ -118,17 +118,17 @@ export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppSto
   };
 }
 
-function pendingTimer({ key, command, input, atMs, error }: TimerRow): PendingTimer {
-  return { key, command, input: unpack(input), atMs, error };
+function pendingTimer({ key, command, $packed, atMs, error }: TimerRow): PendingTimer {
+  return { key, command, input: unpack($packed), atMs, error };
 }
 
 function pendingEffects(tables: ReadTables, limit: number): PendingEffect[] {
   return [...firstEffects(tables, 'failing', limit), ...firstEffects(tables, 'pending', limit)]
     .slice(0, limit)
-    .map(({ key, effect, input, failures, unfinished, dueMs, error }) => ({
+    .map(({ key, effect, $packed, failures, unfinished, dueMs, error }) => ({
       key,
       effect,
-      input: unpack(input),
+      input: unpack($packed),
       attempts: failures + unfinished,
       atMs: dueMs,
       error,
@@ -136,10 +136,10 @@ function pendingEffects(tables: ReadTables, limit: number): PendingEffect[] {
 }
 
 function deadLetters(tables: ReadTables, limit: number): DeadLetter[] {
-  return firstEffects(tables, 'dead', limit).map(({ key, effect, input, failures, error, dueMs }) => ({
+  return firstEffects(tables, 'dead', limit).map(({ key, effect, $packed, failures, error, dueMs }) => ({
     key,
     effect,
-    input: unpack(input),
+    input: unpack($packed),
     attempts: failures,
     error: error ?? '',
     failedAtMs: dueMs,

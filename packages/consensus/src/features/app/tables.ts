@@ -55,8 +55,6 @@ export interface AppLogic {
   readonly versions: RequestVersions | undefined;
   /** They receive the same `state` as the commands. */
   readonly migrations: Migrations<unknown> | undefined;
-  /** The tables that the state's checksum must not cover, because a release may reword the errors in their rows. */
-  readonly uncomparedTables: readonly string[];
 }
 
 /** The storage of one replica of an application. */
@@ -66,12 +64,20 @@ export interface AppStore<View> {
   readTables<T>(read: (tables: ReadTables) => T): T;
 }
 
+/**
+ * The input of a timer or an effect. The checksum of the state skips `$packed`, whose bytes depend on the order of
+ * properties and on which objects are shared, and covers `inputHash` instead.
+ */
+export interface StoredInput {
+  readonly $packed: Packed;
+  readonly inputHash: number;
+}
+
 /** Its `dueMs` is when the leader must act: `atMs`, unless that is unknown or the timer was postponed. */
-export interface TimerRow extends Row {
+export interface TimerRow extends Row, StoredInput {
   /** The index of the request that wrote the row. A request that the leader made for an older row has no effect. */
   readonly id: LogIndex;
   readonly command: string;
-  readonly input: Packed;
   /** The next occurrence; `null` until the leader has called `nextTime` for the first one. */
   readonly atMs: number | null;
   /** An interval in ms, `'next-time'` for the command's `nextTime`, or `null` for a timer that fires once. */
@@ -88,10 +94,9 @@ export interface TimerCountRow extends Row {
 }
 
 /** Its `dueMs` is the time of the next attempt or, for a dead letter, of the last failure. */
-export interface EffectRow extends Row {
+export interface EffectRow extends Row, StoredInput {
   /** See `TimerRow.id`. */
   readonly id: LogIndex;
-  readonly input: Packed;
   readonly failures: number;
   /**
    * The number of consecutive attempts that were recorded before they ran, and whose process has not reported since.
@@ -103,7 +108,8 @@ export interface EffectRow extends Row {
 /** An idempotency key, which expires at `dueMs`. */
 export interface KeyRow extends Row {
   readonly fingerprint: string;
-  readonly response: Packed;
+  /** The response. The checksum of the state skips it, because a release may reword an error. */
+  readonly $packed: Packed;
 }
 
 export const TIMERS: TableName<TimerRow> = 'timers';

@@ -96,7 +96,7 @@ export class TimerRunner {
   }
 
   /** Checks that the timer can fire, and returns its next occurrence if the command's `nextTime` defines that. */
-  #nextTime({ command, input, atMs, dueMs, repeat }: TimerRow, nowMs: number): NextTime {
+  #nextTime({ command, $packed: input, atMs, dueMs, repeat }: TimerRow, nowMs: number): NextTime {
     const handler = this.#replica.registry.allCommands.get(command);
     if (handler === undefined || (repeat === 'next-time' && handler.nextTime === undefined)) {
       throw new TypeError(`the leader has no command '${command}'${handler === undefined ? '' : ' with a nextTime'}`);

@@ -113,8 +113,6 @@ export interface MemStateMachineOptions<State, Request, Response> {
   readonly isSnapshotDetached?: boolean;
   /** Rebuilds a state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
   readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
-  /** Returns the part of the state that the checksum covers. Default: all of it. @internal */
-  readonly compared?: (state: State) => object;
   /**
    * With `timers`, used to yield to the event loop while a snapshot is built or restored. Default: the system clock.
    */
@@ -298,17 +296,17 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
 
   async #checksum(): Promise<SizedChecksum> {
     this.#checkUsable('checksum');
-    const compared = this.#options.compared?.(this.#state) ?? this.#state;
+    const state = this.#state;
     if (!this.#isLarge) {
-      const hasher = new ValueHasher(compared);
+      const hasher = new ValueHasher(state);
       const hash = hasher.run(UNSLICED_STEPS_MAX);
       if (hash !== null) {
         return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
       }
     }
-    const view = plainStateViews('value', this.#copyOnWrite)(compared, this.#applies.hold());
+    const view = plainStateViews('value', this.#copyOnWrite)(state, this.#applies.hold());
     try {
-      return await this.#hashInSlices(new ValueHasher(compared, view.copy));
+      return await this.#hashInSlices(new ValueHasher(state, view.copy));
     } finally {
       view.release();
     }
@@ -396,7 +394,6 @@ const OPTION_NAMES: OptionRules<MemStateMachineOptions<unknown, unknown, unknown
   snapshot: FUNCTION,
   isSnapshotDetached: BOOLEAN,
   restore: FUNCTION,
-  compared: SYNC_FUNCTION,
   clock: true,
   timers: true,
 };

@@ -7,6 +7,9 @@
  * Also ignored are the order of an object's properties, whether an object is frozen, and the class of binary data. The
  * order of a `Map` or `Set` counts. A reference to an enclosing container is hashed as its distance.
  *
+ * The value of a property named `$packed` is skipped. The library's own rows keep encoded data there, whose bytes do
+ * depend on all of the above (see `features/app/tables.ts`).
+ *
  * The mixing function is that of MurmurHash3. It detects accidents, not attacks.
  */
 
@@ -95,7 +98,7 @@ export class ValueHasher {
   /** Hashes members until one of them must be visited first, or the steps are used up. */
   #continue(visit: Visit): void {
     while (visit.count < visit.members.length) {
-      const member = visit.members[visit.count];
+      const member = visit.names?.[visit.count] === '$packed' ? null : visit.members[visit.count];
       const hash = isObject(member) ? this.#object(member) : this.#primitive(member);
       if (hash === null) {
         return;
