@@ -18,8 +18,8 @@ const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 2048, bytes: 2 * 102
 const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
 
 /**
- * While writes are held, one still starts at this size. A crash loses far less, so a replay that reaches it is applying
- * entries for the first time, and there may be more of them than fit in memory.
+ * While writes are held, the pending changes are still written once they reach this size, so that they fit in memory.
+ * A crash loses far fewer changes, so such a replay has already passed the entries that the previous process applied.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 

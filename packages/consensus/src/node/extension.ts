@@ -14,7 +14,7 @@ import type { NodeId } from '../core/ids.ts';
  * `leaderJob`, `metrics` and `healthWarnings` all apply, and for any other member, the extension added last wins.
  */
 export interface Extension {
-  /** Sees every remote call first. Returns `null` to leave the call to the node. */
+  /** Receives every remote call before the node does. Returns the response, or `null` to let the node handle it. */
   readonly intercept?: (
     from: NodeId,
     request: PeerRequest,
@@ -22,22 +22,23 @@ export interface Extension {
   ) => Promise<Uint8Array> | null;
   /** Converts the decoded request of a client into the one that is appended, or rejects with a `ConsensusError`. */
   readonly prepareRequest?: (request: unknown) => Promise<unknown>;
-  /** Answers queries, unless the node has an `onQuery` handler. It validates `options`, which are `ReadOptions`. */
+  /** Answers queries, unless the node has an `onQuery` handler. It must check that `options` are `ReadOptions`. */
   readonly query?: (query: unknown, options: object) => Promise<unknown>;
   /** Handles `acceptLogLoss` if the node itself has lost nothing. Resolves with false if there was nothing to accept. */
   readonly acceptLogLoss?: (options: CallOptions) => Promise<boolean>;
 
   /** Called on the leader before it appends a request. Throws a `ConsensusError` to reject it. */
   readonly checkProposal?: () => void;
-  /** Accepts requests below `minFreeDiskBytes`, for a node whose requests are needed to free up space. */
+  /** Accepts requests even with less than `minFreeDiskBytes` free, because they may be what frees up space. */
   readonly ignoresDiskSpace?: boolean;
   /** Work that runs while the node leads, such as timers, effects and the autopilot. */
   readonly leaderJob?: LeaderJob;
 
   /** Exported with the node's own metrics. A gauge with the name of an earlier one adds its readings to that one. */
   readonly metrics?: readonly MetricSpec[];
-  /** The codes that it reports through `NodeHandle.health` and that leave the node ready. Any other code does not. */
+  /** The extension's health codes that are only warnings. Its other codes make the node not ready. */
   readonly healthWarnings?: readonly string[];
+  /** Creates the spans of proposals. */
   readonly tracing?: Tracing;
   /** Supplies `RaftMetrics.app`. */
   readonly appStatus?: () => AppStatus;

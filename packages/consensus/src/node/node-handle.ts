@@ -21,7 +21,7 @@ import type { Raft } from './raft.ts';
 import type { Runtime } from './runtime/runtime.ts';
 import type { MetricsRegistry } from './telemetry/metrics-registry.ts';
 
-/** Returns a handle for a node, which stays usable after the node has stopped. */
+/** Returns a handle for a node. The handle stays usable after the node has stopped. */
 export function handleOf(node: { readonly raft: Raft<unknown, unknown> }): NodeHandle {
   return new NodeHandle(node.raft.runtime);
 }
@@ -162,7 +162,7 @@ export class NodeHandle {
     return this.#runtime.waiters.add(listener);
   }
 
-  /** Checks the conditions of `waitUntil` again. Call it when one of them depends on something that has changed. */
+  /** Checks the conditions of `waitUntil` again. Call it after changing something outside the node that they read. */
   notifyChange(): void {
     this.#runtime.waiters.onChange();
   }
@@ -172,7 +172,7 @@ export class NodeHandle {
     return retryOnLeader(this.#runtime, deadline, attempt, shouldRetry);
   }
 
-  /** Like `ConsensusNode.propose`, but also during a graceful shutdown, in which leader jobs record their outcomes. */
+  /** Like `ConsensusNode.propose`, but still works during a graceful shutdown, so that jobs can record outcomes. */
   propose<T>(request: unknown, options: ProposeOptions, toResult: ResultMapper<T>): Promise<T> {
     this.#proposer ??= new Proposer(this.#runtime);
     return this.#proposer.propose(request, options, toResult);

@@ -51,7 +51,7 @@ export class ChecksumScheduler {
   readonly #deps: ChecksumSchedulerDeps;
   readonly #isPeriodic: boolean;
   #periodMs = PERIOD_MIN_MS;
-  /** The time at which the cost of past checksums, multiplied by `COST_FACTOR`, will have elapsed. */
+  /** Each checksum moves this time ahead by `COST_FACTOR` times its duration. Further ones wait for it. */
   #paidMs = Number.NEGATIVE_INFINITY;
   /** The timestamp of the last entry with requests. */
   #lastTimeMs = Number.NEGATIVE_INFINITY;

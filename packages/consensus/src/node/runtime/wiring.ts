@@ -1,6 +1,6 @@
 /**
- * Constructs the components of a node, from the lowest to the highest. Each is given the environment and components
- * that exist already.
+ * Constructs the components of a node, from the lowest to the highest. Each receives the environment, and those of the
+ * earlier components that it uses.
  *
  * ```text
  *              effects
@@ -13,7 +13,7 @@
  *
  * Two pairs depend on each other, and are connected once both exist: the group requests steps from the scheduler, which
  * runs them (`scheduler.start`), and snapshots pause the applier, which reports its progress to them
- * (`applier.attach`).
+ * (`applier.attach`). The state check also registers callbacks with the state machine and the checksum scheduler.
  */
 
 import type { ByteBudget } from '../../base/byte-budget.ts';
