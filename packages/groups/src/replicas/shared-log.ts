@@ -37,6 +37,9 @@ const CHECKPOINT_BYTES_MIN = 1024;
 /** A start reads the last segment of both stores, so their segments are smaller than those of a single node. */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 
+/** A store keeps several free segments for reuse. The archive is written in the background, and can use smaller ones. */
+const ARCHIVE_SEGMENT_BYTES_MAX = 1024 * 1024;
+
 /** How long all groups get the same answer from `freeBytes`. */
 const FREE_BYTES_CACHE_MS = 1000;
 
@@ -478,7 +481,7 @@ export interface FileSharedLogOptions extends SharedLogOptions {
   readonly directory: string;
   /** Default: the real file system. With a custom file system, the directory is not locked. */
   readonly fileSystem?: FileSystem | undefined;
-  /** The maximum size of a segment file in bytes, at least 4096. Default 4 MiB. */
+  /** The maximum size of a segment file in bytes, at least 4096. Default 4 MiB; at most 1 MiB in the archive. */
   readonly segmentBytes?: number | undefined;
 }
 
@@ -492,7 +495,11 @@ export async function openSharedLog(options: FileSharedLogOptions): Promise<Shar
   return await SharedLog.open({
     ...options,
     log: new FileLogStore({ directory: join(directory, 'journal'), ...common }),
-    archive: new FileLogStore({ directory: join(directory, 'archive'), ...common }),
+    archive: new FileLogStore({
+      directory: join(directory, 'archive'),
+      ...common,
+      segmentBytes: Math.min(segmentBytes, ARCHIVE_SEGMENT_BYTES_MAX),
+    }),
     largeSnapshots: new FileLargeSnapshots(join(directory, 'snapshots'), fileSystem),
   });
 }
