@@ -155,8 +155,14 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  saveChecksum(checksum: StateChecksum | null): Promise<void> {
-    return this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
+  async saveChecksum(checksum: StateChecksum | null): Promise<void> {
+    try {
+      await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
+    } catch (error) {
+      // If the directory was removed, that is the more useful error.
+      await this.checkFiles();
+      throw error;
+    }
   }
 
   loadChecksum(): Promise<StateChecksum | null> {
