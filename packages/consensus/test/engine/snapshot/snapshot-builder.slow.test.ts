@@ -319,15 +319,12 @@ test('reports no failure when a snapshot from the leader preempts the build', as
 });
 
 test('gives two snapshots at the same index different IDs', async () => {
-  const first = await makeKit();
-  first.store.gate.failNext('publish');
-  first.apply(10);
-  await first.time.runTurns();
-  await drive(first.time, first.builder.build());
-  assert.deepEqual(
-    first.built.map(({ meta }) => meta.id),
-    ['1-10-id-1-2'],
-  );
+  const kit = await makeKit();
+  kit.apply(5);
+  await drive(kit.time, kit.builder.build());
+  await drive(kit.time, kit.builder.rebuild());
+  assert.deepEqual(builtIndexes(kit), [5, 5]);
+  assert.equal(new Set(kit.built.map(({ meta }) => meta.id)).size, 2);
 });
 
 test('rebuilds an unusable snapshot although nothing was applied since', async () => {
