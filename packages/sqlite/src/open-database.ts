@@ -83,18 +83,17 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   if (typeof local.directory !== 'string' || local.directory === '') {
     throw new TypeError('openDatabase requires the option `directory`');
   }
-  if (remote === undefined) {
-    return (await openLocally(thread, local)).database;
-  }
-  const config = resolveRemote(remote, local, thread);
+  const config = remote === undefined ? null : resolveRemote(remote, local, thread);
   checkUserCode(local);
-  const limits = Number.isFinite(config.statementLimitMs)
-    ? [(await import('./remote/extension.ts')).findExtension()]
-    : [];
-  const extensions = [...(local.extensions ?? []), ...limits];
-  const { database, closed } = await openLocally(thread, { ...local, extensions });
+  if (Number.isFinite(config?.statementLimitMs)) {
+    local.extensions = [...(local.extensions ?? []), (await import('./remote/extension.ts')).findExtension()];
+  }
+  const { database, closed } = await openLocally(thread, local);
   try {
-    await serveRemote(database, { config, node: local, signal: closed });
+    if (config !== null) {
+      await serveRemote(database, { config, node: local, signal: closed });
+    }
+    await database.node.markOpen();
   } catch (error) {
     await database.close();
     throw error;
@@ -123,7 +122,6 @@ async function openLocally(
   }
   checkTime('scrubIntervalMs', scrubIntervalMs);
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
-  checkUserCode(code);
   const backupConfig = backup === undefined ? null : resolveBackup(backup);
   if (backupConfig !== null) {
     nodeOptions.config = { ...config, maxInSnapshotLogToKeep: config?.maxInSnapshotLogToKeep ?? BACKUP_LOG_ENTRIES };

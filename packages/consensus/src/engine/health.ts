@@ -8,7 +8,9 @@ import { noClusterError } from './group.ts';
 
 export interface HealthDeps {
   readonly group: Group;
-  readonly extensions: { readonly current: { readonly healthWarnings?: readonly string[] } };
+  readonly extensions: {
+    readonly current: { readonly healthWarnings?: readonly string[]; readonly startupProblem?: () => string | null };
+  };
 }
 
 /**
@@ -19,6 +21,7 @@ export class Health {
   readonly #env: Environment;
   readonly #deps: HealthDeps;
   readonly #stated = new Map<string, HealthReason>();
+  #hasBeenReady = false;
 
   constructor(env: Environment, deps: HealthDeps) {
     this.#env = env;
@@ -50,8 +53,16 @@ export class Health {
     const current = this.#current();
     // Listed last, because a stated reason may explain why the node is behind.
     const behind = current === null && !this.#stated.has('CATCHING_UP') ? this.#notCaughtUp() : null;
-    const reasons = [current, ...this.#stated.values(), behind].filter((reason) => reason !== null);
-    return { ready: reasons.every(({ code }) => this.isWarning(code)), reasons };
+    const starting = current === null && !this.#hasBeenReady ? this.#starting() : null;
+    const reasons = [current, ...this.#stated.values(), behind, starting].filter((reason) => reason !== null);
+    const ready = reasons.every(({ code }) => this.isWarning(code));
+    this.#hasBeenReady ||= ready;
+    return { ready, reasons };
+  }
+
+  #starting(): HealthReason | null {
+    const message = this.#deps.extensions.current.startupProblem?.() ?? null;
+    return message === null ? null : { code: 'STARTING', message };
   }
 
   /** Returns the first reason that follows from the node's status. Each implies the later ones. */

@@ -11,7 +11,8 @@ import type { NodeId } from '../core/ids.ts';
 
 /**
  * What a feature adds to a node. Every member is optional. A node may have several extensions: their `checkProposal`,
- * `leaderJob`, `metrics` and `healthWarnings` all apply, and for any other member, the extension added last wins.
+ * `leaderJob`, `metrics`, `healthWarnings` and `startupProblem` all apply, and for any other member, the extension added
+ * last wins.
  */
 export interface Extension {
   /** Receives every remote call before the node does. Returns the response, or `null` to let the node handle it. */
@@ -38,6 +39,11 @@ export interface Extension {
   readonly metrics?: readonly MetricSpec[];
   /** The extension's health codes that are only warnings. Its other codes make the node not ready. */
   readonly healthWarnings?: readonly string[];
+  /**
+   * Returns what a starting node still waits for, which becomes the message of `STARTING`, or `null`. It is not called
+   * once the node has been ready, so add the extension before the node can find a leader.
+   */
+  readonly startupProblem?: () => string | null;
   /** Creates the spans of proposals. */
   readonly tracing?: Tracing;
   /** Supplies `RaftMetrics.app`. */
@@ -75,6 +81,7 @@ export class Extensions {
       ...(checks.length > 1 && { checkProposal }),
       metrics: added.flatMap(({ metrics = [] }) => metrics),
       healthWarnings: added.flatMap(({ healthWarnings = [] }) => healthWarnings),
+      startupProblem: () => added.flatMap(({ startupProblem }) => startupProblem?.() ?? []).join('; ') || null,
     };
   }
 }

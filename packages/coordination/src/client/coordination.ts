@@ -158,7 +158,9 @@ function trackFreshness(
 ): () => Freshness {
   let currentAtMs = Number.NEGATIVE_INFINITY;
   const read = (): Freshness => {
-    const reason = node.health().reasons.find(({ code }) => code !== 'DRAINING' && !HEALTH_WARNINGS.has(code));
+    const reason = node
+      .health()
+      .reasons.find(({ code }) => code !== 'DRAINING' && code !== 'STARTING' && !HEALTH_WARNINGS.has(code));
     if (reason === undefined) {
       currentAtMs = clock.nowMs();
       return { staleMs: 0, error: null };

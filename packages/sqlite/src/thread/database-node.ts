@@ -139,6 +139,11 @@ export class DatabaseNode {
     return this.#change('acceptClockJump', [], options);
   }
 
+  /** Internal: lets the node become ready. */
+  async markOpen(): Promise<void> {
+    await this.#call('markOpen', []);
+  }
+
   /** Internal: appends a batch of transactions to the log. */
   async propose(entry: Uint8Array): Promise<ApplyOutcome> {
     const sent = new Uint8Array(entry);

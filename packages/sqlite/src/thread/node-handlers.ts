@@ -37,15 +37,28 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
     connect: (membership) => connectToDonors(options, membership),
   });
   options.signal?.addEventListener('abort', stateMachine.stop);
+  let isOpen = false;
+  const startupProblem = (): string | null =>
+    isOpen ? null : `node ${options.id} is opening its database: wait for its import and its migrations`;
+  // Unlike code after `startNode`, this runs before the node answers its first probe.
+  const attach = <Node extends ConsensusNode<unknown, unknown>>(node: Node): Node => {
+    handleOf(node).extend({ startupProblem });
+    return node;
+  };
   try {
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({
       ...options,
       ...withoutRawProposals(options),
-      stateMachine,
+      app: { instantiate: () => ({ stateMachine, attach }) },
     });
     const { handlers, lease, backup } = serveNode(node, { file, stateMachine, onFatal });
     handleOf(node).extend({ metrics: databaseMetrics(lease, backup) });
-    return handlers;
+    return {
+      ...handlers,
+      markOpen() {
+        isOpen = true;
+      },
+    };
   } finally {
     options.signal?.removeEventListener('abort', stateMachine.stop);
   }

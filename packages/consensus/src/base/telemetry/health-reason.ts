@@ -10,6 +10,7 @@ export const HEALTH_CODES = [
   'LEADER_UNREACHABLE',
   'DRAINING',
   'CATCHING_UP',
+  'STARTING',
   'LOG_STALLED',
   'LOG_INCOMPLETE',
   'SUPERSEDED',
@@ -57,7 +58,7 @@ export interface HealthReason {
 
 /** The result of `health()`, for readiness probes and dashboards. */
 export interface NodeHealth {
-  /** True if the node should receive requests: every reason, if any, is only a warning. */
+  /** True if the node should receive requests, and the next one may stop: every reason, if any, is only a warning. */
   readonly ready: boolean;
   readonly reasons: readonly HealthReason[];
 }

@@ -57,7 +57,8 @@ export class ReadinessGuard {
     return this.#raft.health().reasons.find(({ code }) => {
       // No other node is ahead of the leader.
       const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
-      return !runtime.health.isWarning(code) && !isStillBest;
+      // A starting node has a current state, and its peers may need its answers in order to start.
+      return !runtime.health.isWarning(code) && !isStillBest && code !== 'STARTING';
     });
   }
 
