@@ -2,13 +2,13 @@
 
 import { BackgroundTask } from '../base/background-task.ts';
 import { ConfigError } from '../base/errors.ts';
-import { COUNT, checkOptions, type OptionRules } from '../base/validation.ts';
+import { COUNT, checkOptions, type OptionRules, rule } from '../base/validation.ts';
 import type { ClusterView, MemberView } from '../cluster/cluster-view.ts';
 import type { LeaderPhase } from '../cluster/leader-work.ts';
 import type { NodeId } from '../core/ids.ts';
-import { isVoter, type MembershipChange, voterIds } from '../core/membership/membership.ts';
+import { isJoint, isVoter, type Membership, type MembershipChange, voterIds } from '../core/membership/membership.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
-import { handleOf } from '../node/node-handle.ts';
+import { handleOf, type NodeHandle } from '../node/node-handle.ts';
 
 /** The options of `startAutopilot`. Use the same values on all nodes. */
 export interface AutopilotOptions {
@@ -21,13 +21,30 @@ export interface AutopilotOptions {
    * machine enough time to reboot.
    */
   readonly replaceAfterMs?: number | undefined;
+  /**
+   * The addresses of the members that should vote. A healthy learner among them takes the vote of a member that is not,
+   * which stays a learner. Default: the `peers` of `startNode`, and otherwise none.
+   */
+  readonly peers?: readonly string[] | undefined;
 }
 
-const OPTIONS: OptionRules<AutopilotOptions> = { voters: COUNT, stableMs: COUNT, replaceAfterMs: COUNT };
+/** The options with their defaults. */
+interface AutopilotConfig extends Readonly<Record<'voters' | 'stableMs' | 'replaceAfterMs', number>> {
+  readonly peers: readonly string[];
+}
+
+const OPTIONS: OptionRules<AutopilotOptions> = {
+  voters: COUNT,
+  stableMs: COUNT,
+  replaceAfterMs: COUNT,
+  peers: rule('an array of addresses', Array.isArray),
+};
 
 /**
  * Makes the node promote learners and replace failed voters whenever it is the leader. Each change emits a
  * `members-managed` event with its reason. A learner that runs with `autoPromote: false` is never promoted.
+ *
+ * A starting learner that the leader is going to promote is not ready until it votes.
  * @param node - A running node. Start the autopilot on every node that may become the leader.
  * @param options - The desired number of voters, and the delays in ms.
  * @returns A function that stops the autopilot. It also stops with the node.
@@ -35,7 +52,8 @@ const OPTIONS: OptionRules<AutopilotOptions> = { voters: COUNT, stableMs: COUNT,
  */
 export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: AutopilotOptions): () => void {
   checkOptions('the autopilot', options, OPTIONS);
-  const { voters, stableMs = 10_000, replaceAfterMs = 600_000 } = options;
+  const { voters, stableMs = 10_000, replaceAfterMs = 600_000, peers = [] } = options;
+  const resolved = { voters, stableMs, replaceAfterMs, peers };
   if (!(voters >= 1)) {
     throw new ConfigError([{ field: 'autopilot.voters', value: voters, rule: 'must be at least 1' }]);
   }
@@ -50,26 +68,55 @@ export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: A
     }
     lastWarning = message;
   });
-  const execute = async ({ change, promoted, replaced, reason }: AutopilotPlan): Promise<void> => {
-    await handle.changeMembership(change, { timeoutMs: config.proposeTimeoutMs });
+  const execute = async ({ change, retain, promoted, replaced, reason }: AutopilotPlan): Promise<void> => {
+    await handle.changeMembership(change, { timeoutMs: config.proposeTimeoutMs }, { retain });
     lastWarning = null;
     events.emit({ type: 'members-managed', promoted, replaced, reason });
   };
   const update = (phase: LeaderPhase): void => {
     const view = phase === 'leading' ? handle.view() : null;
-    const plan = view && planAutopilot(view, { voters, stableMs, replaceAfterMs });
+    const plan = view && planAutopilot(view, resolved);
     if (plan !== null) {
       task.run(() => execute(plan), config.electionTimeoutMaxMs);
     }
   };
-  return handle.extend({ leaderJob: { update, isBusy: false } });
+  return handle.extend({
+    leaderJob: { update, isBusy: false },
+    needsVoteOf: (id) => needsVoteOf(handle.status.membership.membership, id, resolved),
+    startupProblem: () => promotionProblem(handle),
+  });
+}
+
+/**
+ * An orchestrator stops the next node when this one is ready, which is too early while the cluster lacks its vote. The
+ * leader decides whether a learner is a standby: this node's own options may be newer, and it would wait forever.
+ */
+function promotionProblem({ env, status, isStandby }: NodeHandle): string | null {
+  const { membership } = status.committedMembership;
+  if (isStandby || (isVoter(membership, env.nodeId) && !isJoint(membership))) {
+    return null;
+  }
+  return `node ${env.nodeId} does not vote yet: wait until the leader promotes it, or keeps it as a standby`;
+}
+
+/** True if the cluster has too few voters, or if the learner is in `peers` and some voter is not. */
+function needsVoteOf(membership: Membership, learner: NodeId, { voters, peers }: AutopilotConfig): boolean {
+  const ids = voterIds(membership);
+  const isPeer = peerTest(membership, peers);
+  return ids.length < voters || (isPeer(learner) && !ids.every(isPeer));
+}
+
+function peerTest({ nodes }: Membership, peers: readonly string[]): (id: NodeId) => boolean {
+  return (id) => peers.includes(nodes.get(id)?.addr ?? '');
 }
 
 export interface AutopilotPlan {
   /** The learner that becomes a voter. */
   readonly promoted: NodeId;
-  /** The voter that is removed; `null` if the cluster had too few voters. */
+  /** The voter that loses its vote; `null` if the cluster had too few voters. */
   readonly replaced: NodeId | null;
+  /** True if that voter stays a learner. Otherwise it is removed. */
+  readonly retain: boolean;
   readonly reason: string;
   readonly change: MembershipChange;
 }
@@ -80,11 +127,12 @@ export interface AutopilotPlan {
  */
 export function planAutopilot(
   view: ClusterView,
-  { voters, stableMs, replaceAfterMs }: Readonly<Record<keyof AutopilotOptions, number>>,
+  { voters, stableMs, replaceAfterMs, peers }: AutopilotConfig,
 ): AutopilotPlan | null {
   const { logId, membership } = view.membership;
   const members = view.members.toSorted((a, b) => b.healthAgeMs - a.healthAgeMs || a.id - b.id);
-  const learner = members.find(
+  const isPeer = peerTest(membership, peers);
+  const learners = members.filter(
     ({ id, health, healthAgeMs, isDrained, matchIndex, report }) =>
       !isVoter(membership, id) &&
       report?.autoPromote === true &&
@@ -94,25 +142,37 @@ export function planAutopilot(
       // A voter must hold the entry that made it a member.
       matchIndex >= logId.index,
   );
+  const learner = learners.find(({ id }) => isPeer(id)) ?? learners[0];
   if (view.isChanging || learner === undefined) {
     return null;
   }
   const promote = { type: 'add-voter-ids', ids: [learner.id] } as const;
+  const replace = ({ id }: MemberView, retain: boolean, reason: string): AutopilotPlan => {
+    const change = { type: 'batch', changes: [promote, { type: 'remove-voters', ids: [id] }] } as const;
+    return { promoted: learner.id, replaced: id, retain, reason, change };
+  };
   const failed = members.find(
     ({ id, health, healthAgeMs }) =>
       isVoter(membership, id) && health === 'unreachable' && healthAgeMs >= replaceAfterMs,
   );
   if (failed !== undefined) {
-    const reason = `voter ${describe(failed)}, and learner ${describe(learner)}`;
-    const change = { type: 'batch', changes: [promote, { type: 'remove-voters', ids: [failed.id] }] } as const;
-    return { promoted: learner.id, replaced: failed.id, reason, change };
+    return replace(failed, false, `voter ${describe(failed)}, and learner ${describe(learner)}`);
   }
   const count = voterIds(membership).length;
-  if (count >= voters) {
+  if (count < voters) {
+    const reason = `learner ${describe(learner)}, and the cluster has ${count} of ${voters} voters`;
+    return { promoted: learner.id, replaced: null, retain: false, reason, change: promote };
+  }
+  // Scaling down stops the members that are not in `peers`, so they must not keep a vote that a peer can hold.
+  const substitutes = members.filter(({ id }) => isVoter(membership, id) && !isPeer(id));
+  const substitute =
+    substitutes.find(({ health, isDrained }) => health !== 'healthy' || isDrained) ??
+    substitutes.find(({ id }) => id !== view.leaderId) ??
+    substitutes[0];
+  if (substitute === undefined || !isPeer(learner.id)) {
     return null;
   }
-  const reason = `learner ${describe(learner)}, and the cluster has ${count} of ${voters} voters`;
-  return { promoted: learner.id, replaced: null, reason, change: promote };
+  return replace(substitute, true, `learner ${describe(learner)} and is in peers, unlike voter ${substitute.id}`);
 }
 
 function describe({ id, health, healthAgeMs }: MemberView): string {

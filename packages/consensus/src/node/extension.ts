@@ -34,6 +34,8 @@ export interface Extension {
   readonly ignoresDiskSpace?: boolean;
   /** Work that runs while the node leads, such as timers, effects and the autopilot. */
   readonly leaderJob?: LeaderJob;
+  /** Called on the leader. True if it is going to promote this learner, which is then not a standby. */
+  readonly needsVoteOf?: (learner: NodeId) => boolean;
 
   /** Exported with the node's own metrics. A gauge with the name of an earlier one adds its readings to that one. */
   readonly metrics?: readonly MetricSpec[];

@@ -92,6 +92,11 @@ export class NodeHandle {
     return this.#runtime.leaderWork.isHandingOver;
   }
 
+  /** True if the leader's last response said that this node is a learner whose vote it does not need. */
+  get isStandby(): boolean {
+    return this.#runtime.reporter.isStandby;
+  }
+
   get appliedLogId(): LogId {
     return this.#runtime.appliedLogId;
   }
@@ -187,8 +192,12 @@ export class NodeHandle {
    * Changes the membership on the leader. Unlike the methods of `ConsensusNode`, it contacts no new member first.
    * @throws the errors of `ConsensusNode.changeMembership`
    */
-  async changeMembership(change: MembershipChange, limit: TimeLimit): Promise<void> {
-    await this.#runtime.group.changes.changeMembership(change, {}, limit);
+  async changeMembership(
+    change: MembershipChange,
+    limit: TimeLimit,
+    manner: { readonly retain?: boolean } = {},
+  ): Promise<void> {
+    await this.#runtime.group.changes.changeMembership(change, manner, limit);
   }
 
   /** Returns the connection to a peer; `null` unless it is a member. */

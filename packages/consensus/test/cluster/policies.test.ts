@@ -210,7 +210,7 @@ table('findFasterVoter by disk', (view) => findFasterVoter(view, true), [
 table(
   'planAutopilot',
   (view) => {
-    const plan = planAutopilot(view, { voters: 3, stableMs: 2000, replaceAfterMs: 4000 });
+    const plan = planAutopilot(view, { voters: 3, stableMs: 2000, replaceAfterMs: 4000, peers: [] });
     return plan && [plan.promoted, plan.replaced];
   },
   [

@@ -11,7 +11,11 @@ const OPTIONS: AutopilotOptions = { voters: 3, stableMs: 2000, replaceAfterMs: 1
 
 class ManagedCluster extends FakeCluster {
   /** Starts the given voters and learners, each with an autopilot. */
-  static async start(voters: readonly NodeId[], learners: readonly NodeId[]): Promise<ManagedCluster> {
+  static async start(
+    voters: readonly NodeId[],
+    learners: readonly NodeId[],
+    options = OPTIONS,
+  ): Promise<ManagedCluster> {
     const cluster = new ManagedCluster({ ids: voters });
     await cluster.form();
     for (const id of learners) {
@@ -19,13 +23,21 @@ class ManagedCluster extends FakeCluster {
       await cluster.learn(id);
     }
     for (const id of cluster.nodes.keys()) {
-      cluster.manage(id);
+      cluster.manage(id, options);
     }
     return cluster;
   }
 
-  manage(id: NodeId): void {
-    startAutopilot(this.outer(id), OPTIONS);
+  manage(id: NodeId, options = OPTIONS): void {
+    startAutopilot(this.outer(id), options);
+  }
+
+  /** Starts a node with an autopilot, adds it as a learner, and waits until it is ready. */
+  async join(id: NodeId, options = OPTIONS): Promise<void> {
+    await this.add(id);
+    this.manage(id, options);
+    await this.learn(id);
+    await this.time.until(() => this.outer(id).health().ready);
   }
 
   outer(id: NodeId): ConsensusNode<unknown, unknown> {
@@ -123,6 +135,40 @@ test('promotes no unstable learner, and replaces two failed voters one at a time
     cluster.voters,
     [1, 2, 3, 4, 5, 6, 7].filter((id) => !gone.includes(id)),
   );
+  await cluster.close();
+});
+
+test('a learner whose vote is missing becomes ready only when it votes', async () => {
+  const cluster = await ManagedCluster.start([1, 2], []);
+  await cluster.join(3);
+  assert.deepEqual(cluster.voters, [1, 2, 3]);
+  await cluster.close();
+});
+
+test('a standby becomes ready even if its own options ask for more voters, and stays ready when a vote is missing', async () => {
+  const cluster = await ManagedCluster.start([1, 2, 3], [], { voters: 3, stableMs: 60_000 });
+  const removed = cluster.followers[0]?.id ?? 0;
+  await cluster.join(4, { voters: 5 });
+  await drive(cluster.time, cluster.leader.node.removeMember(removed));
+  await cluster.time.advance(5000);
+  assert.equal(cluster.voters.length, 2);
+  assert.deepEqual(cluster.outer(4).health(), { ready: true, reasons: [] });
+  await cluster.close();
+});
+
+test('returns the votes to the peers before they are ready, first those of failed members, and last that of the leader', async () => {
+  const options = { voters: 3, stableMs: 2000, peers: ['n4:1', 'n5:1', 'n6:1'] };
+  const cluster = await ManagedCluster.start([1, 2, 3], [], options);
+  const [leader, healthy, failed = 0] = [cluster.leader, ...cluster.followers].map(({ id }) => id);
+  await cluster.node(failed).shutdown();
+  await cluster.join(4, options);
+  assert.deepEqual(cluster.voters, [leader, healthy, 4].sort());
+  await cluster.join(5, options);
+  assert.deepEqual(cluster.voters, [leader, 4, 5]);
+  await cluster.join(6, options);
+  assert.deepEqual(cluster.outer(6).voterIds(), [4, 5, 6]);
+  await cluster.time.advance(20_000);
+  assert.deepEqual(cluster.leader.node.learnerIds(), [1, 2, 3]);
   await cluster.close();
 });
 

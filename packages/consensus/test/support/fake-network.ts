@@ -72,7 +72,7 @@ export class FakeConnection implements PeerConnection {
     }
     // Members send reports periodically, whatever a test does.
     if (request.method === 'report') {
-      return ok('report', { isDrainGranted: false, majority: null, isSplit: false });
+      return ok('report', { isDrainGranted: false, isStandby: false, majority: null, isSplit: false });
     }
     this.requests.push(request);
     return await this.onRequest(request, options);

@@ -64,6 +64,8 @@ export interface NodeDetails {
 /** The leader's decisions for the sender of a report. */
 export interface ReportResponse {
   readonly isDrainGranted: boolean;
+  /** True if the sender is a learner that the leader is not going to promote. */
+  readonly isStandby: boolean;
   /** The majority's checksum at the latest reported position that has one, or else the latest of any. */
   readonly majority: StateChecksum | null;
   /** True if the members' states differ, and no majority agrees. */
@@ -103,6 +105,7 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
 
 export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
   isDrainGranted: is.boolean,
+  isStandby: is.boolean,
   majority: is.nullable(checksum),
   isSplit: is.boolean,
 });

@@ -238,6 +238,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const reported = { health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
   const reporter = new Reporter(env, { ...reported, group, peers, routineIntervalMs });
   const coordinator = new Coordinator(env, {
+    extensions: parts.extensions,
     group,
     health,
     waiters,

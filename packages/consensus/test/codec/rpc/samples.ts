@@ -69,7 +69,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
         latencyCounts: [0, 3],
       },
     },
-    { isDrainGranted: true, majority: checksum, isSplit: false },
+    { isDrainGranted: true, isStandby: false, majority: checksum, isSplit: false },
   ],
   propose: [
     { payload, trace: { traceparent: '00-1-2-01' } },
