@@ -74,6 +74,20 @@ describe('startNode', () => {
     await alone.wait().voterIds([1, 2]);
   });
 
+  test('creates no cluster from empty peers if the cluster is said to exist', async () => {
+    const peers = await freeAddresses(2);
+    const refused = new AbortController();
+    const log = (_fields: object, message: string): void => {
+      if (message.includes('no peer has data')) {
+        refused.abort(new Error('refused'));
+      }
+    };
+    const common = { ...flags, peers, join: true, logger: { ...silent, info: log, warn: log }, signal: refused.signal };
+    const start = async (address: string, index: number) =>
+      nodes.push(await startNode({ ...common, id: index + 1, address, clusterState: 'existing' }));
+    await Promise.all(peers.map(start).map((started) => assert.rejects(started, /^Error: refused$/)));
+  });
+
   test('sets a non-zero exit code when the node stops after a fatal error', async (t) => {
     t.after(() => {
       process.exitCode = undefined;

@@ -79,6 +79,7 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
       lockTimeoutMs: options.lockTimeoutMs,
       allowUnlocked: options.allowUnlocked,
       join: options.initialClusterState === 'existing',
+      clusterState: options.initialClusterState,
       metadata: metadataOf(metadata),
       ...peerCredentials(all, options),
       config: {

@@ -18,6 +18,7 @@ interface Flags extends Readonly<Partial<Record<`${TokenRole}TokenFile`, string>
   readonly address: string;
   readonly peers?: string;
   readonly voters?: number;
+  readonly clusterState?: 'new' | 'existing';
   readonly sqlAddress: string;
   readonly operationsAddress?: string;
   readonly migrations?: string;
@@ -57,6 +58,10 @@ function createOptions(): Option[] {
     new Option('--address <host:port>', 'where the other nodes reach this one').default('127.0.0.1:9000'),
     new Option('--peers <addresses>', 'the addresses of the initial nodes, separated by commas (default: this node)'),
     number('--voters <n>', 'join the cluster at --peers if necessary, and keep this many voters'),
+    new Option('--cluster-state <state>', 'with existing, empty nodes never create a cluster').choices([
+      'new',
+      'existing',
+    ]),
     new Option('--sql-address <host:port>', 'where to serve SQL').default('127.0.0.1:8080'),
     new Option('--operations-address <host:port>', 'a further address for probes and metrics, without TLS'),
     new Option('--migrations <path>', 'a directory of migrations to apply'),
@@ -105,6 +110,7 @@ function nodeOptionsOf(flags: Flags): DatabaseOptions {
     address,
     peers: peers.split(',').map((peer) => peer.trim()),
     ...(voters !== undefined && { join: true, autopilot: { voters } }),
+    clusterState: flags.clusterState,
     operationsAddress,
     migrations,
     remote: { address: sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs },

@@ -8,7 +8,7 @@ import { CALL_OPTIONS, Deadline } from '../../base/deadline.ts';
 import { ConfigError, ConsensusError, TimeoutError } from '../../base/errors.ts';
 import { addressProblem, checkedMetadata } from '../../base/node-info.ts';
 import type { BootstrapInfo, HandshakeResponse } from '../../base/ports/network.ts';
-import type { OptionRules } from '../../base/validation.ts';
+import { type OptionRules, rule } from '../../base/validation.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { BasicNode, JsonValue } from '../../core/membership/membership.ts';
 import { waitUntil } from '../leadership.ts';
@@ -129,7 +129,7 @@ function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string):
   return Object.freeze({ addr, instanceId, metadata: bootstrapInfo?.metadata ?? null });
 }
 
-/** The options of `ConsensusNode.bootstrapIfNeeded` and, without `peers`, of `ConsensusNode.bootstrap`. */
+/** The options of `ConsensusNode.bootstrapIfNeeded` and, without `peers` and `clusterState`, of `ConsensusNode.bootstrap`. */
 export interface BootstrapOptions {
   /**
    * The addresses of all initial voters, including this node, in any order. All of them must use the same list. Once
@@ -139,13 +139,23 @@ export interface BootstrapOptions {
   readonly peers: readonly string[];
   /** Application data about this node, stored in the membership: JSON of at most 64 KiB. Default `null`. */
   readonly metadata?: JsonValue | undefined;
+  /**
+   * With `existing`, this node never creates a cluster, even if all `peers` are empty: they must have lost their data.
+   * Set it on all nodes once the cluster exists. Default `new`.
+   */
+  readonly clusterState?: 'new' | 'existing' | undefined;
   /** Aborts the wait; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** How long to wait, in ms. Default: no limit for `bootstrapIfNeeded`, `proposeTimeoutMs` for `bootstrap`. */
   readonly timeoutMs?: number | undefined;
 }
 
-const OPTIONS: OptionRules<BootstrapOptions> = { ...CALL_OPTIONS, peers: true, metadata: true };
+const OPTIONS: OptionRules<BootstrapOptions> = {
+  ...CALL_OPTIONS,
+  peers: true,
+  metadata: true,
+  clusterState: rule("'new' or 'existing'", (value) => value === 'new' || value === 'existing'),
+};
 
 const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
@@ -176,7 +186,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
       const isStarting = clock.nowMs() < graceEndsMs;
       const reasons = knowsMembers(runtime)
         ? WAITING_FOR_LEADER
-        : await tryToForm(runtime, others, deadline, isStarting);
+        : await tryToForm(runtime, others, deadline, { isStarting, mayForm: options.clusterState !== 'existing' });
       hasFormedCluster ||= reasons === null;
       const isSame = (reasons ?? WAITING_FOR_LEADER).join() === waitsFor.join();
       waitsFor = reasons ?? WAITING_FOR_LEADER;
@@ -204,7 +214,7 @@ async function tryToForm(
   runtime: Runtime,
   others: readonly string[],
   deadline: Deadline,
-  isStarting: boolean,
+  { isStarting, mayForm }: Readonly<Record<'isStarting' | 'mayForm', boolean>>,
 ): Promise<readonly string[] | null> {
   const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
   const { bootstrapInfo } = runtime.identity;
@@ -236,6 +246,11 @@ async function tryToForm(
   }
   if (decision.type === 'wait') {
     return decision.reasons;
+  }
+  if (!mayForm) {
+    return [
+      "no peer has data, but the cluster state is 'existing': recover the cluster from another member or a backup",
+    ];
   }
   const failures = callBacks.flatMap((call) => ('failure' in call ? [call.failure] : []));
   if (failures.length > 0) {
