@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NODE_COMMAND, NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { startNode, stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */
@@ -35,6 +36,25 @@ test('stopOnSignals waits for every stop function if it was called twice', async
   assert.equal(await service.nextLine(), 'stopped');
   await assert.rejects(service.nextLine(), /SIGTERM/);
 });
+
+const AS_PROCESS_1 = ['--map-root-user', '--kill-child', '--pid'];
+const skip = spawnSync('unshare', [...AS_PROCESS_1, 'true']).status !== 0 && 'unshare cannot create a PID namespace';
+
+for (const [when, stop, code] of [
+  ['after stop', 'async () => {}', 143],
+  ['at a second signal', "() => new Promise(() => process.kill(process.pid, 'SIGINT'))", 130],
+] as const) {
+  test(`stopOnSignals ends process 1 ${when}, despite an open handle`, { skip }, async (t) => {
+    const program = `
+      import { stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
+      stopOnSignals(${stop});
+      setInterval(() => {}, 1000);
+      process.kill(process.pid, 'SIGTERM');`;
+    const command = ['unshare', ...AS_PROCESS_1, ...NODE_COMMAND];
+    const service = new NodeProcess(t, ['--input-type=module', '--eval', program], { command });
+    assert.deepEqual(await service.exit, [code, null]);
+  });
+}
 
 test('stopOnSignals rejects invalid options', () => {
   const stop = async (): Promise<void> => undefined;

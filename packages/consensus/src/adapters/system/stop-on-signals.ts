@@ -7,6 +7,9 @@ import { checkFunction, checkOptions, DURATION, type OptionRules, rule } from '.
 /** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
+/** The exit codes that a shell reports for a process that one of these signals has ended. */
+const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
+
 /** The options of `stopOnSignals`. */
 export interface StopOnSignalsOptions {
   /** The application's HTTP or HTTPS server, whose requests finish first. The node may be mounted in it. */
@@ -29,7 +32,8 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
 /**
  * On SIGINT or SIGTERM, waits for `delayMs` and for the requests in flight on `server`, calls `stop`, closes the server,
  * and ends the process as the signal normally would. A second signal ends it immediately. If the application has its own
- * listener for the signal, the application decides when the process exits.
+ * listener for the signal, the application decides when the process exits. Process 1 of a container, which no such
+ * signal can end, exits with code 130 or 143.
  *
  * Call this once per process, before the server listens. The server stays open until `stop` has finished, because a
  * mounted node needs its peers to complete writes and to transfer leadership.
@@ -71,7 +75,7 @@ export function stopOnSignals(stop: () => Promise<unknown>, options: StopOnSigna
 /** The number of `handle` calls in progress. The last one to finish ends the process. */
 let runningCount = 0;
 
-/** Runs `handle`, and then raises the signal again unless the application listens for it. */
+/** Runs `handle`, and then ends the process. */
 function onFirstSignal(handle: () => Promise<void>): void {
   const removers = SIGNALS.map((signal) => {
     const onSignal = (): void => {
@@ -81,14 +85,32 @@ function onFirstSignal(handle: () => Promise<void>): void {
       runningCount += 1;
       void handle().finally(() => {
         runningCount -= 1;
-        if (runningCount === 0 && process.listenerCount(signal) === 0) {
-          process.kill(process.pid, signal);
+        if (runningCount === 0) {
+          endProcess(signal);
         }
       });
     };
     process.on(signal, onSignal);
-    return () => process.off(signal, onSignal);
+    return () => {
+      if (process.pid === 1) {
+        // Handles a second signal.
+        process.on(signal, endProcess);
+      }
+      process.off(signal, onSignal);
+    };
   });
+}
+
+/** Does what the signal does by default, unless the application listens for it. */
+function endProcess(signal: (typeof SIGNALS)[number]): void {
+  if (process.listeners(signal).some((listener) => listener !== endProcess)) {
+    return;
+  }
+  // The kernel drops a signal that process 1 does not handle.
+  if (process.pid === 1) {
+    process.exit(EXIT_CODES[signal]);
+  }
+  process.kill(process.pid, signal);
 }
 
 /** Returns a function that waits until no request is in flight, for at most `timeoutMs`. */
