@@ -2,7 +2,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { ConfigError, type JsonValue, type Logger } from 'zlayer-consensus';
+import type { JsonValue, Logger } from 'zlayer-consensus';
 import {
   type Coordination,
   type CoordinationStateMachine,
@@ -24,12 +24,11 @@ import { formatForOperator } from './member/operator-messages.ts';
 import { compactByCount, compactPeriodically } from './member/periodic-compaction.ts';
 import { samplePeriodically } from './member/sample-periodically.ts';
 import { checkPeerUrl, startMemberNode } from './member/start-member-node.ts';
+import { MemberPorts, type PortHandlers } from './member-ports.ts';
 import type { EtcdOptions } from './options.ts';
-import { resolveOptions } from './resolve-options.ts';
+import { type ResolvedOptions, resolveOptions } from './resolve-options.ts';
 import { authService } from './rpc/auth-service.ts';
-import { type ClientPort, type ClientPortDeps, type ClientPortOptions, openClientPort } from './rpc/client-port.ts';
 import { clusterService } from './rpc/cluster-service.ts';
-import { addressOf } from './rpc/endpoint.ts';
 import { GrpcServer, type Service } from './rpc/grpc-server.ts';
 import { healthService } from './rpc/health-service.ts';
 import { kvService } from './rpc/kv-service.ts';
@@ -64,10 +63,29 @@ export interface Etcd extends AsyncDisposable {
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const resolved = resolveOptions(await withAutoTls(options));
-  const { node: nodeOptions, clientPorts, metricsPorts, times } = resolved;
   const logger = loggerOf(options);
   const tokens = options.jwt === undefined ? OWN_TOKENS : await jsonWebTokens(options.jwt);
-  const database = await createDatabase(nodeOptions.directory, options);
+  const database = await createDatabase(resolved.node.directory, options);
+  const ports = await MemberPorts.open(resolved, logger);
+  try {
+    return await startMember(options, { resolved, logger, tokens, database, ports });
+  } catch (error) {
+    ports.close();
+    throw error;
+  }
+}
+
+interface MemberParts {
+  readonly resolved: ResolvedOptions;
+  readonly logger: Logger;
+  readonly tokens: Tokens;
+  readonly database: Database;
+  readonly ports: MemberPorts;
+}
+
+async function startMember(options: EtcdOptions, parts: MemberParts): Promise<Etcd> {
+  const { resolved, logger, tokens, database, ports } = parts;
+  const { times } = resolved;
   const state = stateMachineOf(database, options);
   const node = await startMemberNode(resolved, { stateMachine: state, logger });
   try {
@@ -83,38 +101,20 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const member = new Member({ keys, state, database, times, logger });
   startBackgroundTasks(member, options);
   const api = grpcServer(member, tokens, new AuditLog(logger), options);
-  const open: ClientPort[] = [];
   const shutdown = async (): Promise<void> => {
-    for (const port of open) {
-      port.drain();
-    }
+    ports.drain();
     await api.shortCalls.whenIdle(times.requestMs);
     await keys.shutdown();
-    for (const port of open) {
-      port.close();
-    }
+    ports.close();
   };
-  const listen = async (field: string, ports: readonly ClientPortOptions[], server: GrpcServer): Promise<void> => {
-    const deps: ClientPortDeps = {
-      accept: server.accept.bind(server),
-      listener: httpEndpoints(member, server, api),
-      // The metrics ports take no token.
-      isAuthenticated: (headers) => server === api && isAuthenticated(member, tokens, headers),
-      logger,
-    };
-    for (const port of ports) {
-      try {
-        open.push(await openClientPort(port, deps));
-      } catch (error) {
-        await shutdown();
-        const rule = `must be a local address that is not in use (${String(error)})`;
-        throw new ConfigError([{ field, value: addressOf(port.endpoint), rule }]);
-      }
-    }
-  };
-  await listen('listenClientUrls', clientPorts, api);
-  const clientAddresses = open.map(({ address }) => address);
-  await listen('listenMetricsUrls', metricsPorts, new GrpcServer(0));
+  const handlersOf = (server: GrpcServer): PortHandlers => ({
+    accept: server.accept.bind(server),
+    listener: httpEndpoints(member, server, api),
+    // The metrics ports take no token.
+    isAuthenticated: (headers) => server === api && isAuthenticated(member, tokens, headers),
+  });
+  ports.serve({ listenClientUrls: handlersOf(api), listenMetricsUrls: handlersOf(new GrpcServer(0)) });
+  const { clientAddresses } = ports;
   await publish(member, withBoundPorts(resolved.metadata, clientAddresses)).catch((error: unknown) => {
     logger.warn(
       {},

@@ -108,11 +108,14 @@ async function restore(file: string | undefined, options: EtcdOptions): Promise<
 
 /** Like etcd, a member exits when it fails or is removed. Otherwise its clients would keep watches that never fire. */
 async function serve(given: EtcdOptions): Promise<void> {
+  // Process 1 would otherwise ignore a signal while it waits for its peers. Until then, there is no call to complete.
+  let stop = (): Promise<void> => Promise.resolve();
+  stopOnSignals(() => stop());
   const options = await withAutoTls(given);
   const nodeOptions = resolveOptions(options).node;
   const etcd = await startEtcd(options);
   const { node } = etcd.keys;
-  stopOnSignals(() => etcd.shutdown());
+  stop = () => etcd.shutdown();
   // Test harnesses wait for these words, which etcd logs.
   print(`ready to serve client requests at ${etcd.clientAddresses.join(' and ')}`);
   let isChecking = false;

@@ -3,7 +3,7 @@ import type { Member } from '../member/member.ts';
 import type { GrpcServer } from '../rpc/grpc-server.ts';
 import { statusOf } from '../rpc/status.ts';
 import { API_VERSION } from '../version.ts';
-import { type HttpListener, type HttpResponse, setHead } from './exchange.ts';
+import { type HttpListener, type HttpRequest, type HttpResponse, setHead } from './exchange.ts';
 import { findRoute, handleJson } from './json-gateway.ts';
 import { metricsText } from './metrics.ts';
 import { health, isProbe, probe } from './probes.ts';
@@ -24,6 +24,18 @@ export function httpEndpoints(member: Member, server: GrpcServer, api: GrpcServe
       sendJson(response, 405, { error: `${path} requires a POST with a JSON body` });
     }
   };
+}
+
+/** A member that is loading its data or waiting for its peers is live, because a restart would only repeat that. */
+export function serveWhileStarting(request: HttpRequest, response: HttpResponse): void {
+  const [path] = (request.url ?? '/').split('?');
+  const reason = 'the member is starting';
+  if (path === '/livez') {
+    setHead(response, 200, 'text/plain');
+    response.end('ok\n');
+  } else {
+    sendJson(response, 503, path === '/health' ? { health: 'false', reason } : { error: reason });
+  }
 }
 
 async function serveEndpoint(

@@ -30,6 +30,8 @@ export interface ClientPortDeps {
    * verified client certificate does so too.
    */
   readonly isAuthenticated: (headers: IncomingHttpHeaders) => boolean;
+  /** While this returns true, new HTTP/2 connections are closed before their handshake. */
+  readonly refusesHttp2?: () => boolean;
   readonly logger: Logger;
   readonly timers?: Timers;
 }
@@ -104,17 +106,18 @@ function isVerified(socket: Socket): boolean {
 }
 
 /** Calls `serve` once the first bytes have arrived, which remain unread. */
-function detectProtocol(socket: Socket, serve: (isHttp2: boolean) => void): void {
+function detectProtocol(socket: Socket, { refusesHttp2 }: ClientPortDeps, serve: (isHttp2: boolean) => void): void {
   // Handles a disconnect before the protocol is known. Afterwards, the HTTP servers add their own listeners.
   socket.on('error', () => socket.destroy());
   socket.once('readable', () => {
     const chunk: Buffer | null = socket.read();
-    if (chunk === null) {
+    const isHttp2 = chunk?.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE) === true;
+    if (chunk === null || (isHttp2 && refusesHttp2?.() === true)) {
       socket.destroy();
       return;
     }
     socket.unshift(chunk);
-    serve(chunk.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE));
+    serve(isHttp2);
   });
 }
 
@@ -163,7 +166,7 @@ export async function openClientPort(
     sockets.add(socket);
     unauthenticated.add(socket);
     socket.once('close', () => sockets.delete(socket));
-    detectProtocol(socket, (isHttp2) => {
+    detectProtocol(socket, deps, (isHttp2) => {
       // The `session` event is emitted synchronously.
       const server = isHttp2 ? http2.once('session', (session) => serveSession(session, socket)) : http;
       server.emit('connection', socket);
