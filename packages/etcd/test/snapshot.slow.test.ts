@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -74,7 +74,7 @@ test('moves all keys and leases to etcd and back with snapshots', {
   writeFileSync(fromEtcd, damaged);
   const target = join(dataDir, 'target');
   await assert.rejects(restoreSnapshot({ file: fromEtcd, dataDir: target }), /checksum does not match/);
-  await assert.rejects(restoreSnapshot({ file, dataDir }), /must be empty or absent/);
+  await assert.rejects(restoreSnapshot({ file, dataDir }), /is in use/);
   await restored.call('KV.Put', { key: Buffer.alloc(2000, 'k') });
   await promisify(execFile)('etcdctl', ['--endpoints', real.address, 'snapshot', 'save', fromEtcd], { env });
   await assert.rejects(restoreSnapshot({ file: fromEtcd, dataDir: target }), { code: 'KEY_TOO_LONG' });
@@ -84,6 +84,8 @@ test('moves all keys and leases to etcd and back with snapshots', {
 /** Restores a file with the command, and checks it on a second member, which receives the keys through Raft. */
 async function checkRestore(t: TestContext, file: string, expected: object): Promise<void> {
   const dataDir = quickDirectory();
+  // As in the root of a mounted volume.
+  mkdirSync(join(dataDir, 'lost+found'));
   const [command, ...args] = OWN_PROGRAM;
   await promisify(execFile)(command, [...args, 'snapshot', 'restore', file, '--name=n1', `--data-dir=${dataDir}`]);
   const [n1 = '', n2 = ''] = (await freeAddresses(2)).map((address) => `http://${address}`);

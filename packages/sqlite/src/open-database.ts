@@ -15,7 +15,7 @@ import {
 } from './database/migrations.ts';
 import { scrubContinuously } from './file/scrub.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
-import { checkFinished, checkRestored, RESTORED_NAME } from './import/restored-file.ts';
+import { checkRestored, RESTORED_NAME } from './import/restored-file.ts';
 import { type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
@@ -126,7 +126,6 @@ async function openLocally(
   if (backupConfig !== null) {
     nodeOptions.config = { ...config, maxInSnapshotLogToKeep: config?.maxInSnapshotLogToKeep ?? BACKUP_LOG_ENTRIES };
   }
-  checkFinished(directory);
   const state = new SqliteStateMachine(join(directory, 'db'), code);
   const node = await startDatabaseNode(nodeOptions, state, thread);
   state.connect(node);

@@ -1,10 +1,9 @@
 /** Creates the data directory of a new cluster from a file that `etcdctl snapshot save` has written. */
 import { createHash } from 'node:crypto';
-import { existsSync } from 'node:fs';
-import { type FileHandle, mkdir, mkdtemp, open, readdir, rename, rm } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
-import { ConfigError, type ConsensusNode, type Logger } from 'zlayer-consensus';
-import { recoveryIndex } from 'zlayer-consensus/toolkit';
+import { type FileHandle, open } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import type { ConsensusNode, Logger } from 'zlayer-consensus';
+import { fillDirectory, recoveryIndex } from 'zlayer-consensus/toolkit';
 import {
   CoordinationError,
   diskStateMachine,
@@ -46,33 +45,24 @@ const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
  * Restores a snapshot of etcd or of `zlayer-etcd` as a cluster with one member. Keys keep their revisions, versions and
  * leases, and every lease starts its TTL again. Users and roles are restored, and so is whether authentication is
  * enabled. History, alarms and members are not.
- * @returns What was restored. The data directory appears only once it is complete.
- * @throws ConfigError if the data directory is not empty
+ * @returns What was restored. No member starts on the data directory until it is complete.
+ * @throws StorageError if the data directory is in use, or contains anything but `lost+found`
  * @throws CorruptionError if the file is damaged or is not a snapshot
  * @throws CoordinationError `KEY_TOO_LONG` if a key exceeds the limit of this package
  */
 export async function restoreSnapshot({ file, ...options }: RestoreOptions): Promise<RestoreReport> {
   const dataDir = resolve(dataDirOf(options));
-  if (existsSync(dataDir) && (await readdir(dataDir)).length > 0) {
-    throw new ConfigError([{ field: 'dataDir', value: dataDir, rule: 'must be empty or absent' }]);
-  }
   const handle = await open(file);
   try {
     const bolt = new BoltReader(handle.fd, await verifiedBytes(handle));
     if (!bolt.hasBucket('key')) {
       throw corrupt('it has no bucket for keys');
     }
-    await mkdir(dirname(dataDir), { recursive: true });
-    const staging = await mkdtemp(`${dataDir}.restoring-`);
-    try {
+    const build = async (staging: string): Promise<RestoreReport> => {
       const node = await startBareNode({ ...options, dataDir: staging });
-      const report = await importAll(node, bolt).finally(() => node.shutdown());
-      await rename(staging, dataDir);
-      await syncDirectory(dirname(dataDir));
-      return report;
-    } finally {
-      await rm(staging, { recursive: true, force: true });
-    }
+      return await importAll(node, bolt).finally(() => node.shutdown());
+    };
+    return await fillDirectory(dataDir, ['state', 'snapshots', 'log'], build, { allowUnlocked: options.allowUnlocked });
   } finally {
     await handle.close();
   }
@@ -202,12 +192,4 @@ function* inEntries<Row>(rows: Iterable<Row>, sizeOf: (row: Row) => number): Gen
     bytes += sizeOf(row);
   }
   yield entry;
-}
-
-/** Windows cannot open a directory, and needs no sync after a rename. */
-async function syncDirectory(path: string): Promise<void> {
-  if (process.platform !== 'win32') {
-    const directory = await open(path);
-    await directory.sync().finally(() => directory.close());
-  }
 }

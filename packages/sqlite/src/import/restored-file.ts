@@ -3,15 +3,11 @@
  * which is imported along with the data. A node deletes the file only after finding the same digest in the cluster's
  * database.
  */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
-import { IdentityError, StorageError } from 'zlayer-consensus';
+import { IdentityError } from 'zlayer-consensus';
 import type { View } from '../database/view.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 
 export const RESTORED_NAME = 'db-restored';
-/** The file's temporary name, until it is complete and contains the digest. */
-export const UNFINISHED_NAME = 'db-restoring';
 
 const HAS_TABLE = "SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_restored'";
 const READ = 'SELECT digest FROM zlayer_restored';
@@ -22,13 +18,6 @@ export function markRestored(path: string, digest: string): void {
     database.exec(`DROP TABLE IF EXISTS zlayer_restored; CREATE TABLE zlayer_restored AS SELECT '${digest}' AS digest`);
   } finally {
     database.close();
-  }
-}
-
-/** @throws StorageError if a restore was interrupted, because the node would otherwise start empty */
-export function checkFinished(directory: string): void {
-  if (existsSync(join(directory, UNFINISHED_NAME))) {
-    throw new StorageError(`a restore into ${directory} did not finish: repeat it, or empty the directory`);
   }
 }
 

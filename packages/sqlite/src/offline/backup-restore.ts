@@ -1,14 +1,14 @@
 /** The `backup` and `restore` commands. They must not run in the process of a node. */
 
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { createReadStream, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CorruptionError } from 'zlayer-consensus';
-import { fileModeFor, lockDirectory } from 'zlayer-consensus/toolkit';
+import { fileModeFor, fillDirectory } from 'zlayer-consensus/toolkit';
 import { encodeCopyEnd } from '../file/copy-format.ts';
-import { syncDirectoryOf, writeBackup } from '../file/database-file.ts';
+import { writeBackup } from '../file/database-file.ts';
 import { PageChecksums } from '../file/page-checksums.ts';
-import { markRestored, RESTORED_NAME, UNFINISHED_NAME } from '../import/restored-file.ts';
+import { markRestored, RESTORED_NAME } from '../import/restored-file.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { FileView } from './inspect-file.ts';
 
@@ -33,29 +33,15 @@ export async function backupFile(source: string, path: string): Promise<void> {
 /**
  * Atomically places a copy of any SQLite database where `openDatabase` will import it. The directory must be missing or
  * empty, except for the leftovers of an interrupted restore.
- * @throws StorageError if a node or another restore has locked the directory
+ * @throws StorageError if the directory is not empty, or a node or another restore has locked it
  */
 export async function restoreFile(source: string, directory: string): Promise<void> {
-  const lock = await lockDirectory(directory);
-  try {
-    await restoreLocked(source, directory);
-  } finally {
-    await lock.release();
-  }
+  await fillDirectory(directory, [RESTORED_NAME], (staging) => writeRestored(source, join(staging, RESTORED_NAME)));
 }
 
-async function restoreLocked(source: string, directory: string): Promise<void> {
-  // The directory may be the root of a mounted volume.
-  const names = readdirSync(directory).filter((name) => name !== 'lost+found' && !name.startsWith('lock.'));
-  if (names.some((name) => !name.startsWith(UNFINISHED_NAME))) {
-    throw new TypeError(`${directory} is not empty: restore into a new directory`);
-  }
-  const copy = join(directory, UNFINISHED_NAME);
+async function writeRestored(source: string, copy: string): Promise<void> {
   const database = new DatabaseSync(source, { readOnly: true });
   try {
-    for (const name of names) {
-      rmSync(join(directory, name));
-    }
     // SQLite would create the file readable by all users.
     writeFileSync(copy, '', { flag: 'wx', mode: fileModeFor(copy) });
     database.prepare('VACUUM INTO ?').run(copy);
@@ -67,8 +53,6 @@ async function restoreLocked(source: string, directory: string): Promise<void> {
     await createReadStream(path).forEach((chunk) => void hash.update(chunk));
   }
   markRestored(copy, hash.digest('hex'));
-  renameSync(copy, join(directory, RESTORED_NAME));
-  syncDirectoryOf(copy);
 }
 
 async function* readChunks(file: FileView, source: string): AsyncIterable<Uint8Array> {

@@ -98,8 +98,8 @@ describe('a restore that was killed', () => {
     const [file, other, directory] = [fileWith(t, 'a'), newPath(t), open.directoryOf(1)];
     await restoreFile(file, other);
     // Simulate a crash before the final rename.
-    cpSync(join(other, 'db-restored'), join(directory, 'db-restoring'));
-    await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: repeat it/ });
+    cpSync(join(other, 'db-restored'), join(directory, 'unfinished-restore', 'db-restored'));
+    await assert.rejects(open(1), { code: 'STORAGE', message: /restore .* did not finish: restore again/ });
     await restoreFile(file, directory);
     assert.deepEqual(readdirSync(directory), ['db-restored']);
     assert.deepEqual(await textsOf(await open(1)), ['a']);

@@ -75,7 +75,7 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
   let knownAddresses: readonly string[];
   try {
     await retryTransient(() => setDirectoryAccess(resolve(directory), groupReadable));
-    if (hasUnfinishedRestore(await systemFileSystem.list(resolve(directory)))) {
+    if ((await systemFileSystem.list(resolve(directory))).includes(UNFINISHED_RESTORE)) {
       throw new StorageError(`a restore into ${directory} did not finish: restore again, or empty the directory`);
     }
     knownAddresses = [...(await readMovedMembers(directory)).values()];
@@ -187,11 +187,6 @@ export async function writeMovedMembers(directory: string, moved: ReadonlyMap<No
 
 /** The subdirectory in which a restore assembles its files before it moves them into the data directory. */
 export const UNFINISHED_RESTORE = 'unfinished-restore';
-
-/** True if a restore was interrupted before it moved the log into place. `names` lists the data directory. */
-export function hasUnfinishedRestore(names: readonly string[]): boolean {
-  return names.includes(UNFINISHED_RESTORE) && !names.includes('log');
-}
 
 /** Returns the parsed content, `null` if the file is missing, or `undefined` if it is not valid JSON. */
 export async function readJsonFile(directory: string, name: string): Promise<unknown> {

@@ -1,15 +1,9 @@
 /** Creates the data directory of a new cluster's first node from a backup. */
 
-import { rmdir } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
-import { hasUnfinishedRestore, openDurableStorage, UNFINISHED_RESTORE } from '../../adapters/storage/data-directory.ts';
-import { lockDirectory } from '../../adapters/system/directory-lock.ts';
-import { isMissing, storageFailure } from '../../adapters/system/file-io.ts';
-import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
-import { StorageError } from '../../base/errors.ts';
-import type { FileSystem } from '../../base/ports/file-system.ts';
+import { resolve } from 'node:path';
+import { openDurableStorage } from '../../adapters/storage/data-directory.ts';
+import { checkEmpty, fillDirectory } from '../../adapters/storage/fill-directory.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
-import { isError } from '../../base/realm.ts';
 import { systemRandom } from '../../base/system/system-ports.ts';
 import { COUNT, checkOptions, type OptionRules, required, STRING } from '../../base/validation.ts';
 import type { HardState } from '../../core/hard-state.ts';
@@ -51,6 +45,8 @@ const RESTORE_OPTIONS: OptionRules<RestoreOptions> = {
   bumpIndex: COUNT,
 };
 
+const STORES = ['snapshots', 'log'];
+
 /** The result of `restoreBackup`. */
 export interface RestoreReport {
   readonly file: string;
@@ -82,7 +78,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
   const { nodeId, address } = options;
   checkNode(nodeId, address);
   const directory = resolve(options.directory);
-  await checkEmpty(directory);
+  await checkEmpty(directory, STORES);
   const { file, header: backup } = await describeBackup(resolve(options.file));
   const clusterName = options.clusterName ?? backup.source.clusterName;
   const instanceId = systemRandom.uniqueId();
@@ -90,7 +86,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
   const end = recoveredEnd(clampTerm(backup.lastLogId), backup.lastLogId.term, options);
   const hardState = { term: end.lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null };
   const report = { file, directory, backup, identity, address, hardState, ...end };
-  await fillDirectory(directory, (staging) => writeStores(staging, report, new ProgressTracker(options)));
+  await fillDirectory(directory, STORES, (staging) => writeStores(staging, report, new ProgressTracker(options)));
   return report;
 }
 
@@ -126,88 +122,4 @@ async function writeStores(directory: string, plan: RestoreReport, progress: Pro
   } finally {
     await close();
   }
-}
-
-/**
- * Creates the contents of a data directory in a staging subdirectory, and then moves them up. The directory itself is
- * not replaced, because it may be a mount point or a link, and has its own owner and mode. The log is moved last, so
- * the restore is complete exactly if the log exists.
- */
-export async function fillDirectory(
-  directory: string,
-  build: (staging: string) => Promise<void>,
-  fileSystem: FileSystem = systemFileSystem,
-): Promise<void> {
-  const isNew = !(await checkEmpty(directory));
-  const staging = join(directory, UNFINISHED_RESTORE);
-  const clear = async (): Promise<void> => {
-    if (hasUnfinishedRestore(await fileSystem.list(directory))) {
-      await fileSystem.remove(join(directory, 'snapshots'));
-      await fileSystem.syncDirectory(directory);
-    }
-    await fileSystem.remove(staging);
-  };
-  const lock = await lockDirectory(directory);
-  try {
-    await checkEmpty(directory);
-    try {
-      await clear();
-      await fileSystem.makeDirectory(staging);
-      await build(staging);
-      for (const name of ['snapshots', 'log']) {
-        await fileSystem.rename(join(staging, name), join(directory, name));
-        await fileSystem.syncDirectory(directory);
-      }
-    } catch (error) {
-      await clear().catch((cleanupError: unknown) => {
-        throw remainsError(directory, error, cleanupError);
-      });
-      throw error;
-    }
-    await fileSystem.remove(staging).catch((error: unknown) => {
-      throw new StorageError(`the restore is complete, but ${staging} cannot be removed: check the disk`, error);
-    });
-  } catch (error) {
-    // Only file system errors are wrapped. An abort reason must reach the caller unchanged.
-    const failure =
-      isError(error) && 'syscall' in error ? storageFailure('restore the backup', directory, error) : error;
-    try {
-      await lock.release();
-      if (isNew && (await fileSystem.list(directory)).length === 0) {
-        await rmdir(directory);
-      }
-    } catch (cleanupError) {
-      throw remainsError(directory, failure, cleanupError);
-    }
-    throw failure;
-  }
-  await lock.release();
-}
-
-/** No node starts on the remains of a restore, and the next restore removes them or fails. */
-function remainsError(directory: string, failure: unknown, cleanupError: unknown): StorageError {
-  const [first, second] = [failure, cleanupError].map((error) => (isError(error) ? error.message : String(error)));
-  const message = `the restore failed (${first}), and its files in ${directory} cannot be removed (${second})`;
-  return new StorageError(`${message}: check the disk`, failure);
-}
-
-/**
- * Resolves with true if the directory exists. `lost+found`, lock files and the remains of a killed restore are ignored.
- * @throws StorageError if it contains anything else
- */
-async function checkEmpty(directory: string): Promise<boolean> {
-  let names: readonly string[];
-  try {
-    names = await systemFileSystem.list(directory);
-  } catch (error) {
-    if (isMissing(error)) {
-      return false;
-    }
-    throw storageFailure('list the directory', directory, error);
-  }
-  const leftovers = hasUnfinishedRestore(names) ? [UNFINISHED_RESTORE, 'snapshots'] : [];
-  if (names.some((name) => name !== 'lost+found' && !name.startsWith('lock.') && !leftovers.includes(name))) {
-    throw new StorageError(`${directory} is not empty: restore into an empty or new directory`);
-  }
-  return true;
 }

@@ -6,11 +6,14 @@ import { lstat, mkdir, readdir, stat, symlink, writeFile } from 'node:fs/promise
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openDurableStorage } from '../../../src/adapters/storage/data-directory.ts';
+import { fillDirectory } from '../../../src/adapters/storage/fill-directory.ts';
 import { systemFileSystem } from '../../../src/adapters/system/system-file-system.ts';
 import { verifyStorage } from '../../../src/features/offline/inspect.ts';
-import { fillDirectory, restoreBackup } from '../../../src/features/offline/restore.ts';
+import { restoreBackup } from '../../../src/features/offline/restore.ts';
 import { addressOf } from '../../support/cluster.ts';
 import { backUp, Workspace } from './durable-cluster.ts';
+
+const STORES = ['snapshots', 'log'];
 
 async function prepare(t: TestContext) {
   const workspace = await Workspace.prepare(t);
@@ -54,20 +57,21 @@ test('leaves a killed restore either complete, or unable to start and ready for 
     await systemFileSystem.rename(from, to);
     kill();
   };
-  await fillDirectory(directory, async (aside) => copy(workspace.directory(1), aside), { ...systemFileSystem, rename });
-  const [early = '', , late = '', complete = ''] = left;
-  for (const place of [early, late]) {
+  await fillDirectory(directory, STORES, async (aside) => copy(workspace.directory(1), aside), {
+    fileSystem: { ...systemFileSystem, rename },
+  });
+  for (const place of left) {
     await assert.rejects(openDurableStorage({ directory: place }), /restore .* did not finish: restore again/);
     await restore(place);
   }
-  await assert.rejects(restore(complete), /not empty/);
-  for (const place of [early, late, complete]) {
+  await assert.rejects(restore(directory), /not empty/);
+  for (const place of [...left, directory]) {
     assert.deepEqual((await verifyStorage({ directory: place })).issues, []);
     await (await openDurableStorage({ directory: place })).close();
   }
 });
 
-test('reports a staging directory that cannot be removed after a complete restore', async (t) => {
+test('reports a staging directory that cannot be removed', async (t) => {
   const { workspace } = await prepare(t);
   const directory = workspace.at('restored');
   let isBuilt = false;
@@ -76,9 +80,9 @@ test('reports a staging directory that cannot be removed after a complete restor
     isBuilt = true;
   };
   const remove = (path: string) => (isBuilt ? Promise.reject(new Error('injected')) : systemFileSystem.remove(path));
-  await assert.rejects(fillDirectory(directory, build, { ...systemFileSystem, remove }), {
+  await assert.rejects(fillDirectory(directory, STORES, build, { fileSystem: { ...systemFileSystem, remove } }), {
     code: 'STORAGE',
-    message: /the restore is complete, but .* cannot be removed/,
+    message: /cannot be removed: check the disk, and restore again/,
   });
 });
 
@@ -91,7 +95,7 @@ test('reports both errors if the remains of a failed restore cannot be removed',
     return Promise.reject(failure);
   };
   const remove = (path: string) => (hasFailed ? Promise.reject(new Error('injected')) : systemFileSystem.remove(path));
-  await assert.rejects(fillDirectory(directory, build, { ...systemFileSystem, remove }), {
+  await assert.rejects(fillDirectory(directory, STORES, build, { fileSystem: { ...systemFileSystem, remove } }), {
     code: 'STORAGE',
     message: /failed \(the backup is corrupt\), and its files in .*restored cannot be removed \(injected\)/,
     cause: failure,
