@@ -2,7 +2,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { JsonValue, Logger } from 'zlayer-consensus';
+import { consoleLogger, type JsonValue, type Logger } from 'zlayer-consensus';
 import {
   type Coordination,
   type CoordinationStateMachine,
@@ -171,14 +171,13 @@ async function publish({ node }: Member, metadata: JsonValue): Promise<void> {
 }
 
 function loggerOf(options: EtcdOptions): Logger {
-  const write = (fields: object, message: string): void => log(formatForOperator(message, fields, options));
+  const writer =
+    (level: keyof Logger) =>
+    (fields: object, message: string): void =>
+      consoleLogger[level]({}, formatForOperator(message, fields, options));
   const ignore = (): void => undefined;
-  const notice = options.inMemory === true ? ignore : write;
-  return { debug: ignore, info: notice, warn: notice, error: write };
-}
-
-function log(line: string): void {
-  process.stderr.write(`${line}\n`);
+  const quiet = { debug: ignore, info: ignore, warn: ignore, error: writer('error') };
+  return options.inMemory === true ? quiet : { ...quiet, info: writer('info'), warn: writer('warn') };
 }
 
 function grpcServer(

@@ -299,7 +299,7 @@ test('rejects a token after its expiry, or with another key', () => {
 
 test('logs administrative calls with their user and result, rejections at a limited rate, and no password', async (t) => {
   const lines: string[] = [];
-  t.mock.method(process.stderr, 'write', (line: string) => lines.push(line) > 0);
+  t.mock.method(process.stderr, 'write', (line: string) => lines.push(line.replace(/^\S+Z [A-Z]+ /, '')) > 0);
   const { client, address } = await startEnabled(t);
   lines.length = 0;
   const add = { name: 'bob', password: 'the-secret' };

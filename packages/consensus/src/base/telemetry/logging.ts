@@ -4,6 +4,7 @@ import { channel } from 'node:diagnostics_channel';
 import { types } from 'node:util';
 import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
 import { isError } from '../realm.ts';
+import { systemClock } from '../system/system-ports.ts';
 import { adaptLogger } from './adapt-logger.ts';
 
 const nothing = (): void => undefined;
@@ -76,15 +77,28 @@ function guard(what: string): (call: () => unknown) => void {
 }
 
 /** Writes one line to stderr. The only field that is printed is the cause, unless the message already includes it. */
-function write({ error, reason }: { readonly error?: unknown; readonly reason?: unknown }, message: string): void {
+function write(
+  level: string,
+  { error, reason }: { readonly error?: unknown; readonly reason?: unknown },
+  message: string,
+): void {
   const cause = isError(error) ? error.message : reason;
   const isMissing = typeof cause === 'string' && !message.includes(cause);
   // The cause may contain untrusted input. Replacing control characters keeps it from forging log lines.
-  process.stderr.write(isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}\n` : `${message}\n`);
+  const text = isMissing ? `${message}: ${cause.replaceAll(/\p{Cc}/gu, ' ')}` : message;
+  process.stderr.write(`${new Date(systemClock.wallMs()).toISOString()} ${level} ${text}\n`);
 }
 
-/** The default logger of `startNode`. Writes one line per message to stderr, and omits debug messages. */
-export const consoleLogger: Logger = Object.freeze({ debug: () => undefined, info: write, warn: write, error: write });
+/**
+ * The default logger of `startNode`. Writes one line per message to stderr, such as
+ * `2026-01-31T12:00:00.000Z WARN message`, and omits debug messages.
+ */
+export const consoleLogger: Logger = Object.freeze<Logger>({
+  debug: nothing,
+  info: (fields, message) => write('INFO', fields, message),
+  warn: (fields, message) => write('WARN', fields, message),
+  error: (fields, message) => write('ERROR', fields, message),
+});
 
 const events = channel('zlayer-consensus:event');
 

@@ -84,14 +84,19 @@ describe('guarded loggers, observers and listeners', () => {
   });
 });
 
-test('the default logger prints the cause once, on one line', (t) => {
+test('the default logger prints the time, the level, and the cause once, on one line', (t) => {
+  t.mock.method(Date, 'now', () => 0);
   const { mock } = t.mock.method(process.stderr, 'write', () => true);
   consoleLogger.error({ error: new Error('no space') }, 'the node stopped after a fatal error');
   consoleLogger.warn({ error: new Error('reset') }, 'node 2: reset');
   consoleLogger.warn({ reason: 'wrong\ntoken' }, 'rejected');
   assert.deepEqual(
     mock.calls.map((call) => call.arguments[0]),
-    ['the node stopped after a fatal error: no space\n', 'node 2: reset\n', 'rejected: wrong token\n'],
+    [
+      '1970-01-01T00:00:00.000Z ERROR the node stopped after a fatal error: no space\n',
+      '1970-01-01T00:00:00.000Z WARN node 2: reset\n',
+      '1970-01-01T00:00:00.000Z WARN rejected: wrong token\n',
+    ],
   );
 });
 
