@@ -67,10 +67,10 @@ async function checkMounted(
   const start = (position: number): Command =>
     project.start(command, { NODE_ID: String(position + 1), PEERS: peers.join(), CLUSTER_TOKEN });
   const allReady = (servers: readonly Command[]) =>
-    Promise.all(peers.map((peer, position) => until(`${peer}/ready`, 200, servers[position])));
+    Promise.all(peers.map((peer, position) => until(`${peer}/readyz`, 200, servers[position])));
 
   const initial = start(0);
-  await until(`${first}/ready`, 503, initial);
+  await until(`${first}/readyz`, 503, initial);
   const servers = [initial, start(1), start(2)];
   await allReady(servers);
   for (const [position, peer] of peers.entries()) {
@@ -86,7 +86,7 @@ async function checkMounted(
   const alone = start(0);
   await until(`${first}/visits`, 200, alone);
   assert.match((await send('GET', `${first}/visits`)).body, /^[0-3]$/);
-  assert.equal((await send('GET', `${first}/ready`)).status, 503);
+  assert.equal((await send('GET', `${first}/readyz`)).status, 503);
   await allReady([alone, start(1), start(2)]);
 
   // The server has the request once it asks for the body, and runs its handler only when the body is complete.
@@ -94,7 +94,7 @@ async function checkMounted(
   const inFlight = request(`http://${first}/visits`, { method: 'POST', agent: false, headers });
   await once(inFlight, 'continue');
   process.kill(alone.pid, 'SIGTERM');
-  await until(`${first}/ready`, 503, alone);
+  await until(`${first}/readyz`, 503, alone);
   const [response] = await once(inFlight.end('{}'), 'response');
   assert.equal(await text(response), '4');
   assert.equal(await alone.exit, 'SIGTERM');
