@@ -6,4 +6,4 @@ import { fileURLToPath } from 'node:url';
 const TSC = fileURLToPath(new URL('../../node_modules/typescript-native/bin/tsc', import.meta.url));
 
 rmSync('dist', { recursive: true, force: true });
-execFileSync(TSC, ['-p', 'tsconfig.build.json'], { stdio: 'inherit' });
+execFileSync(process.execPath, [TSC, '-p', 'tsconfig.build.json'], { stdio: 'inherit' });

@@ -20,7 +20,7 @@ const LIBRARY_FILES = ['README.md', 'SECURITY.md', 'docs', 'examples'];
 /** Writes one tarball per package to `destination`. The packages must include the library. */
 export function packWorkspaces(workspaces: readonly Workspace[], destination: string): void {
   const manifests = workspaces.map(({ manifest }) => publishedManifest(manifest));
-  npm(['run', 'build', ...workspaces.map(({ folder }) => `--workspace=${folder}`)], ROOT);
+  npm(['run', '--silent', 'build', ...workspaces.map(({ folder }) => `--workspace=${folder}`)], ROOT);
   const stage = mkdtempSync(join(tmpdir(), 'zlayer-pack-'));
   try {
     const folders = workspaces.map((workspace, position) => {
@@ -33,7 +33,7 @@ export function packWorkspaces(workspaces: readonly Workspace[], destination: st
       rewriteLinks(join(stage, path), join(stage, LIBRARY));
     }
     mkdirSync(destination, { recursive: true });
-    npm(['pack', ...folders, '--pack-destination', resolve(destination)], stage);
+    npm(['pack', '--silent', ...folders, '--pack-destination', resolve(destination)], stage);
   } finally {
     rmSync(stage, { recursive: true });
   }
@@ -85,7 +85,10 @@ function rewriteLinks(file: string, library: string): void {
   writeFileSync(file, text);
 }
 
-function npm(args: readonly string[], cwd: string): void {
+/** Runs the npm that started this script, if any. On Windows the command `npm` is a batch file, which needs a shell. */
+export function npm(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv = process.env): void {
+  const script = process.env['npm_execpath'];
+  const [program, words] = script?.endsWith('npm-cli.js') ? [process.execPath, [script, ...args]] : ['npm', args];
   // The compiler reports errors on standard output.
-  execFileSync('npm', [...args, '--silent'], { cwd, stdio: ['ignore', 'inherit', 'inherit'] });
+  execFileSync(program, words, { cwd, env, stdio: ['ignore', 'inherit', 'inherit'] });
 }
