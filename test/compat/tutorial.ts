@@ -8,26 +8,28 @@ import { type CodeBlock, findCodeBlocks, readRepositoryFile } from '../docs/mark
 import { freeAddressPrefix } from './programs.ts';
 import type { Project } from './project.ts';
 
-const PROGRAM = 'seats/server.ts';
-
 export async function checkTutorial(project: Project): Promise<void> {
   const [creation, listing, ...steps] = findCodeBlocks(readRepositoryFile('docs/guide/tutorial.md'));
   // The clone is already installed, and is shared with other tests, so the packages are not built again.
   assert.equal(creation?.code, 'npm ci\nnpm run create -- ../seats\ncd ../seats\n');
   await project.run(`npm --prefix ${ROOT} run create -- seats --tarballs ${project.tarballs}`);
-  assert.equal(project.read(PROGRAM), listing?.code);
+  assert.equal(project.read('seats/app.ts'), listing?.code);
+  // The last step needs Kubernetes.
+  const [, chart] = /^helm install seats (\S+)/m.exec(steps.pop()?.code ?? '') ?? [];
+  assert.match(project.read(`seats/${chart}/Chart.yaml`), /name: zlayer/);
 
   const ports = { '800': await freeAddressPrefix(), '900': await freeAddressPrefix() };
   const withFreePorts = (code: string): string =>
     code.replaceAll(/\b[89]00(?=\d\b|\$)/g, (digits) => Reflect.get(ports, digits).split(':')[1]);
-  let program = withFreePorts(project.read(PROGRAM));
-  project.write(PROGRAM, program);
+  project.write('seats/environment.ts', withFreePorts(project.read('seats/environment.ts')));
+  const programs = { 'app.ts': project.read('seats/app.ts'), 'server.ts': project.read('seats/server.ts') };
   const script = ['set -e', 'cd seats', "trap 'tail -n 20 node-*.log; kill -9 $(jobs -p) 2>/dev/null || true' EXIT"];
   for (const { language, code, line } of steps) {
     if (language === 'diff') {
-      program = withDiff(program, code);
-      project.write(`edit-${line}`, program);
-      script.push(`cp ../edit-${line} server.ts`);
+      const file = code.includes('http.') ? 'server.ts' : 'app.ts';
+      programs[file] = withDiff(programs[file], code);
+      project.write(`edit-${line}`, programs[file]);
+      script.push(`cp ../edit-${line} ${file}`);
     } else if (language === 'sh') {
       script.push(`{\n${withFreePorts(code)}} > ../output-${line}`, `cat ../output-${line}`);
     } else {

@@ -1,14 +1,14 @@
 /** `npm run create`: creates a three-node project from examples/starter, which installs our packages from tarballs. */
-import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createCommand, EXIT_CODES, repeatable, runCommand, UsageError } from '../shared/command.ts';
 import { NPM_ELSEWHERE } from '../shared/npm-elsewhere.ts';
-import { packWorkspaces } from './tarballs.ts';
+import { npm, packWorkspaces } from './tarballs.ts';
 import { LIBRARY, ROOT, readManifest, tarballName, type Workspace, withRequiredPackages } from './workspaces.ts';
 
 const DEFAULT_PACKAGES = [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'];
 const TARBALL_FOLDER = 'vendor';
+const IGNORED = 'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n';
 const COMPILER_OPTIONS = {
   module: 'nodenext',
   types: ['node'],
@@ -40,7 +40,7 @@ await runCommand(async (argv) => {
     copyTarballs(workspaces, fromShell(options.tarballs), join(folder, TARBALL_FOLDER));
   }
   writeProject(folder, workspaces);
-  execFileSync('npm', ['install', '--ignore-scripts'], { cwd: folder, env: NPM_ELSEWHERE, stdio: 'inherit' });
+  npm(['install', '--ignore-scripts'], folder, NPM_ELSEWHERE);
   console.log(`\nCreated ${folder}. With Node.js 22.18 or newer, run "npm start" there to start three nodes.`);
   return EXIT_CODES.ok;
 });
@@ -63,7 +63,7 @@ function writeProject(folder: string, workspaces: readonly Workspace[]): void {
     private: true,
     type: 'module',
     engines: { node: '>=22.18' },
-    scripts: { start: 'node server.ts 1 & node server.ts 2 & node server.ts 3 & wait', check: 'tsc' },
+    scripts: { start: 'node local-cluster.ts', test: 'node --test', check: 'tsc' },
     dependencies: { fastify: tested['fastify'], ...Object.fromEntries(ours), zod: tested['zod'] },
     devDependencies: {
       '@types/node': tested['@types/node'],
@@ -73,5 +73,6 @@ function writeProject(folder: string, workspaces: readonly Workspace[]): void {
   cpSync(join(ROOT, 'examples/starter'), folder, { recursive: true });
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(folder, 'tsconfig.json'), `${JSON.stringify({ compilerOptions: COMPILER_OPTIONS }, null, 2)}\n`);
-  writeFileSync(join(folder, '.gitignore'), 'node_modules/\ndata/\n*.log\n*.pid\n');
+  writeFileSync(join(folder, '.gitignore'), IGNORED);
+  writeFileSync(join(folder, '.dockerignore'), `.git/\n${IGNORED}`);
 }

@@ -1,0 +1,64 @@
+// Reads the variables that the Helm chart sets. Without ADDRESS, `node server.ts 2` is node 2 of three on this machine.
+import { join } from 'node:path';
+import type { CommonNodeOptions } from 'zlayer-consensus';
+import { z } from 'zod';
+
+const Variables = z.object({
+  NAME: z.string().regex(/-\d+$/, 'must end with a number, like the name of a pod: seats-0 is node 1'),
+  // The host:port of this node, and those of the voters, separated by commas.
+  ADDRESS: z.string(),
+  PEERS: z.string().transform((text) => text.split(',')),
+  CLUSTER_STATE: z.enum(['new', 'existing']).optional(),
+  DATA: z.string(),
+  // Directories with the files that are named below.
+  TOKENS: z.string(),
+  TLS: z.string().optional(),
+  // The host:port of /livez, /readyz and /raft/metrics.
+  OPERATIONS: z.string().default('0.0.0.0:9090'),
+  // Where the application listens. Set HOST to :: for IPv6.
+  HOST: z.string().default('0.0.0.0'),
+  PORT: z.coerce.number().default(8080),
+});
+
+interface Settings {
+  readonly node: CommonNodeOptions;
+  readonly http: { readonly host: string; readonly port: number };
+}
+
+export function readSettings(): Settings {
+  return 'ADDRESS' in process.env ? deployed() : local(Number(process.argv[2]));
+}
+
+function local(id: number): Settings {
+  if (![1, 2, 3].includes(id)) throw new Error('pass the ID of a local node (1, 2 or 3), or set ADDRESS');
+  const peers = ['127.0.0.1:9001', '127.0.0.1:9002', '127.0.0.1:9003'];
+  return {
+    node: { id, address: `127.0.0.1:900${id}`, peers, directory: `data/node-${id}` },
+    http: { host: '127.0.0.1', port: Number(`800${id}`) },
+  };
+}
+
+function deployed(): Settings {
+  const { NAME, ADDRESS, PEERS, CLUSTER_STATE, DATA, TOKENS, TLS, OPERATIONS, HOST, PORT } = Variables.parse(
+    process.env,
+  );
+  const node: CommonNodeOptions = {
+    id: Number(NAME.split('-').at(-1)) + 1,
+    address: ADDRESS,
+    peers: PEERS,
+    clusterState: CLUSTER_STATE,
+    // A further node, or one that has lost its data, joins by itself.
+    join: true,
+    autopilot: { voters: PEERS.length },
+    directory: DATA,
+    operationsAddress: OPERATIONS,
+    authToken: { file: join(TOKENS, 'peer') },
+    credentials: {
+      operator: { role: 'admin', token: { file: join(TOKENS, 'operator') } },
+      application: { role: 'write', token: { file: join(TOKENS, 'application') } },
+      prometheus: { role: 'monitor', token: { file: join(TOKENS, 'prometheus') } },
+    },
+    ...(TLS && { tls: { caFile: join(TLS, 'ca.crt'), certFile: join(TLS, 'tls.crt'), keyFile: join(TLS, 'tls.key') } }),
+  };
+  return { node, http: { host: HOST, port: PORT } };
+}
