@@ -1,0 +1,10 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ quote .Release.Name }}
+  labels: {{- include "zlayer.labels" . | nindent 4 }}
+spec:
+  # However many pods there are, any two may be the majority of a group.
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "zlayer.labels" . | nindent 6 }}

@@ -1,0 +1,16 @@
+{{- if and (ne .Values.product "etcd") (not .Values.tokensSecret) }}
+{{- $name := include "zlayer.tokensSecret" . }}
+{{- $previous := lookup "v1" "Secret" .Release.Namespace $name -}}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "zlayer.labels" . | nindent 4 }}
+  annotations:
+    # Like the volumes, the tokens outlive the release.
+    helm.sh/resource-policy: keep
+data:
+  {{- range list "peer" "operator" "application" "prometheus" }}
+  {{ . }}: {{ dig "data" . (randAlphaNum 48 | b64enc) $previous | quote }}
+  {{- end }}
+{{- end }}

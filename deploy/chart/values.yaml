@@ -1,0 +1,66 @@
+# docs/operations/kubernetes.md explains how to install and operate the chart.
+
+# Required. `sqlite` or `etcd` with the image of deploy/Dockerfile; `application` or `groups` with your own.
+product: ""
+# Required, such as registry.example.com/zlayer:0.1.0.
+image: ""
+imagePullSecrets: []
+# Replaces the command of the product or the image.
+command: []
+
+replicas: 3
+# How many pods, counted from the first, form the cluster and hold its votes. With etcd, all pods do.
+peers: 3
+# With `existing`, empty pods never create a cluster. `auto` is `new` until an upgrade finds a ready pod.
+clusterState: auto
+# Starts the pods without the server, so that restore and recovery commands can use their volumes.
+maintenance: false
+
+# Kubernetes does not let an upgrade change these two.
+storage:
+  size: 10Gi
+  # Empty: the default class. It must be block storage or a local disk, not NFS.
+  className: ""
+
+# There is no CPU limit, because a throttled node misses heartbeats.
+resources:
+  requests: { cpu: 250m, memory: 512Mi }
+
+# A Secret with the keys peer, operator, application and prometheus. Empty: the chart generates one. Not for etcd.
+tokensSecret: ""
+# A Secret with the keys ca.crt, tls.crt and tls.key, as cert-manager writes it. Empty: no TLS.
+tlsSecret: ""
+
+etcd:
+  # Like tlsSecret, for the client port. Required with tlsSecret, and best from another authority.
+  clientTlsSecret: ""
+  # Required without TLS. Everybody who can reach the pods can then read and write all keys.
+  allowUnauthenticated: false
+
+# The continuous backup of sqlite. Supply the AWS_* variables through envFrom or the service account.
+backup:
+  # s3://BUCKET/PREFIX. Empty: no backup.
+  url: ""
+  # The URL of a store other than Amazon's.
+  endpoint: ""
+
+# Needs the Prometheus operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+
+# If true, a pod stays pending rather than share a machine with another, or unbalance the zones.
+requireSpread: false
+# Must cover the requests in flight, the handover and a snapshot of the state.
+terminationGracePeriodSeconds: 90
+
+# These are copied into the pod or its container.
+podSecurityContext: { runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000 }
+podAnnotations: {}
+serviceAccountName: ""
+nodeSelector: {}
+tolerations: []
+env: []
+envFrom: []
+volumes: []
+volumeMounts: []
