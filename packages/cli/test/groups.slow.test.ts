@@ -86,7 +86,10 @@ describe('zlayer-groups', () => {
     const { code, output } = await run('operator', 'status');
     assert.equal(code, 0);
     assert.match(output, /^\w+: 3 groups on 2 hosts, as seen by host \d\n/);
-    assert.match(output, /\n {2}host +address +zone +catalogue +state +replicas +awake +leaders +calls\/s +size\n {2}1 +127/);
+    assert.match(
+      output,
+      /\n {2}host +address +zone +catalogue +state +replicas +awake +leaders +calls\/s +size\n {2}1 +127/,
+    );
     assert.match(output, /\nLargest groups\n {2}filed\/bob +100\.\d KiB\n/);
   });
 
