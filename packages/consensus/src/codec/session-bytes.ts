@@ -156,7 +156,7 @@ export function withOwner(payload: Uint8Array, credentialName: string): Uint8Arr
   if (!needsSessions(payload) || payload.byteLength < OWNER_END) {
     return payload;
   }
-  const copy = new Uint8Array(payload);
+  const copy = Buffer.from(payload);
   putU32(copy, OWNER_OFFSET, crcOf([Buffer.from(credentialName)]) || 1);
   return copy;
 }

@@ -226,6 +226,39 @@ const snapshotResponse = is.either<
   is.object({ type: is.oneOf('snapshot-arrived'), offsetBytes: is.counter }),
 );
 
+/** The compact form of a body in which only the payload varies. */
+function payloadOnly<T extends Payload>(
+  isUsual: (value: T) => boolean,
+  create: (payload: Uint8Array) => T,
+): is.CompactForm<T> {
+  return {
+    sizeOf: (value) => (isUsual(value) ? 4 + value.payload.byteLength : null),
+    write: (value, writer) => writer.bytes(value.payload),
+    read: (reader) => create(reader.bytes()),
+  };
+}
+
+const compactProposal = payloadOnly<RequestOf<'propose'>>(
+  (request) => request.trace === undefined,
+  (payload) => ({ payload }),
+);
+const compactQuery = payloadOnly<RequestOf<'query'>>(
+  (request) => request.consistency === 'linearizable' && request.maxAgeMs === undefined,
+  (payload) => ({ payload, consistency: 'linearizable' }),
+);
+const compactQueryResult = payloadOnly<Payload>(
+  () => true,
+  (payload) => ({ payload }),
+);
+const compactProposalResult: is.CompactForm<ResponseOf<'propose'>> = {
+  sizeOf: (result) => 4 + result.payload.byteLength + 16,
+  write(result, writer) {
+    writer.bytes(result.payload);
+    writer.logId(result.logId);
+  },
+  read: (reader) => ({ payload: reader.bytes(), logId: reader.logId() }),
+};
+
 const PEER_CONTROL = { access: 'peer', idempotent: true, leaderOnly: false, urgent: true } as const;
 const CLUSTER_ADMIN = { access: 'admin', idempotent: false, leaderOnly: true } as const;
 const NODE_ADMIN = { access: 'admin', idempotent: false, leaderOnly: false } as const;
@@ -263,8 +296,8 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     access: 'write',
     idempotent: false,
     leaderOnly: true,
-    request: is.object({ payload, trace: is.optional(trace) }),
-    response: is.object({ payload, logId: is.logId }),
+    request: { ...is.object({ payload, trace: is.optional(trace) }), compact: compactProposal },
+    response: { ...is.object({ payload, logId: is.logId }), compact: compactProposalResult },
   },
   call: {
     access: 'write',
@@ -277,8 +310,8 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     access: 'read',
     idempotent: true,
     leaderOnly: false,
-    request: is.object({ payload, consistency: is.json, maxAgeMs: is.optional(is.json) }),
-    response: is.object({ payload }),
+    request: { ...is.object({ payload, consistency: is.json, maxAgeMs: is.optional(is.json) }), compact: compactQuery },
+    response: { ...is.object({ payload }), compact: compactQueryResult },
   },
   status: { access: 'monitor', idempotent: true, leaderOnly: false, request: empty, response: is.json },
   watch: {
@@ -382,12 +415,20 @@ export function decodeReply<Name extends MethodName>(method: Name, body: Uint8Ar
 }
 
 const leaderAddress = is.nullable(is.string);
-const REPLIES = new Map(
-  Object.entries(METHODS).map(([name, { response }]) => [
-    name,
-    is.object<{ result: unknown; leader: string | null }>({ result: response, leader: leaderAddress }),
-  ]),
-);
+const REPLIES = new Map(Object.entries(METHODS).map(([name, { response }]) => [name, replyWith(response)]));
+
+/** The leader's own reply has the compact form of its result. */
+function replyWith(result: is.Schema<unknown>): is.Schema<{ result: unknown; leader: string | null }> {
+  const { compact } = result;
+  return {
+    ...is.object({ result, leader: leaderAddress }),
+    compact: compact && {
+      sizeOf: (reply) => (reply.leader === null ? compact.sizeOf(reply.result) : null),
+      write: (reply, writer) => compact.write(reply.result, writer),
+      read: (reader) => ({ result: compact.read(reader), leader: null }),
+    },
+  };
+}
 
 function replySchema<Name extends MethodName>(method: Name): is.Schema<Reply<Name>> {
   // Safe: the map has an entry for every method, built from its response schema.

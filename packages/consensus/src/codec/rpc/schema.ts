@@ -6,7 +6,7 @@
  * ```
  *
  * In the JSON, a binary field is replaced by its length. Its bytes are never escaped, and the decoder returns a view of
- * them.
+ * them. A JSON length of 0 is followed by the schema's `CompactForm` instead.
  *
  * Bodies use JSON, not the codec for application values, for two reasons. The same schema can validate HTTP requests.
  * And JSON has no shared references or sparse arrays, so a small body cannot decode to a huge value.
@@ -15,7 +15,7 @@
 import { ProtocolError } from '../../base/errors.ts';
 import { COUNTER_MAX, isCounter, isNodeId, type LogId, type NodeId } from '../../core/ids.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
-import { ByteReader, protocolErrorIn, putU32 } from '../bytes.ts';
+import { ByteReader, ByteWriter, protocolErrorIn, putU32 } from '../bytes.ts';
 
 /** Validates and encodes values of type `T` in a call body. */
 export interface Schema<T> {
@@ -29,6 +29,17 @@ export interface Schema<T> {
    * this method; the value is then serialized as it is.
    */
   write?(value: T, raw: Uint8Array[]): unknown;
+  /** Applies only if this is the schema of a whole body. */
+  readonly compact?: CompactForm<T> | undefined;
+}
+
+/** A binary encoding for the usual values of a body that is so frequent that the cost of JSON matters. */
+export interface CompactForm<T> {
+  /** Returns the size of the encoding in bytes, or `null` for a value that needs JSON. */
+  sizeOf(value: T): number | null;
+  write(value: T, writer: ByteWriter): void;
+  /** @throws ProtocolError */
+  read(reader: ByteReader): T;
 }
 
 /** One schema for each field of `T`. */
@@ -40,6 +51,13 @@ const invalidBody = protocolErrorIn('call body');
 
 /** Encodes a value without validating it: the receiver does that. Binary fields are copied once. */
 export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
+  const compactBytes = schema.compact?.sizeOf(value) ?? null;
+  if (compactBytes !== null) {
+    const writer = new ByteWriter(LENGTH_BYTES + compactBytes);
+    writer.u32(0);
+    schema.compact?.write(value, writer);
+    return writer.finish();
+  }
   const raw: Uint8Array[] = [];
   const text = JSON.stringify(write(schema, value, raw));
   let offset = LENGTH_BYTES + Buffer.byteLength(text);
@@ -57,8 +75,12 @@ export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
  * @throws ProtocolError
  */
 export function decodeBody<T>(schema: Schema<T>, body: Uint8Array): T {
-  const reader = new ByteReader(body, invalidBody);
-  const value = schema.read(parseJson(reader.bytes()), 'body', reader);
+  const reader = new ByteReader(body, invalidBody, COUNTER_MAX);
+  const jsonBytes = reader.u32();
+  const value =
+    jsonBytes === 0 && schema.compact !== undefined
+      ? schema.compact.read(reader)
+      : schema.read(parseJson(reader.raw(jsonBytes)), 'body', reader);
   reader.end();
   return value;
 }

@@ -98,10 +98,12 @@ export class NodeService implements Service {
     this.handlers = {
       ...this.#admin,
       call: (request, context) => this.#handleCall(request, context),
-      query: ({ payload, ...options }, { signal, timeoutMs }) =>
+      query: ({ payload, consistency, maxAgeMs }, { signal, timeoutMs }) =>
         this.#callApplication(payload, signal, (argument) =>
           // Safe: `query` validates its options.
-          this.#guard.run(signal, (signal) => query(argument, { ...(options as ReadOptions), signal, timeoutMs })),
+          this.#guard.run(signal, (signal) =>
+            query(argument, { consistency, maxAgeMs, signal, timeoutMs } as ReadOptions),
+          ),
         ),
       // Safe: a status is plain data.
       status: () => clusterStatus(raft) as unknown as JsonValue,

@@ -5,7 +5,7 @@ import { BATCH_REQUESTS_MAX } from '../../../src/codec/batch.ts';
 import { decodeReply, decodeRequest, encodeRequest, METHODS } from '../../../src/codec/rpc/methods.ts';
 import { encodeBody, json } from '../../../src/codec/rpc/schema.ts';
 import { undeliverableError } from '../../../src/node/rpc/server.ts';
-import { ENCODED_SAMPLES, SAMPLES } from './samples.ts';
+import { COMPACT_SAMPLES, ENCODED_SAMPLES, SAMPLES } from './samples.ts';
 
 for (const { method, request, reply } of ENCODED_SAMPLES) {
   describe(method, () => {
@@ -42,6 +42,20 @@ test('reports the log ID of an applied proposal whose response is undeliverable'
 test('sends payloads raw, after the JSON', () => {
   const { body } = encodeRequest('call', { payload: Uint8Array.of(1, 255) }, 1000);
   assert.equal(Buffer.from(body).toString('latin1'), '\x0d\0\0\0{"payload":2}\x01\xff');
+});
+
+test('encodes the usual proposals and queries, and the replies of the leader, without JSON', () => {
+  const hex = COMPACT_SAMPLES.flatMap(({ request, reply }) => [request.body, reply]).map((bytes) =>
+    Buffer.from(bytes).toString('hex'),
+  );
+  const start = '0000000001000000ff';
+  assert.deepEqual(hex, [start, `${start}02000000000000000300000000000000`, start, start]);
+  for (const { method, request, reply, values } of COMPACT_SAMPLES) {
+    assert.deepEqual(decodeRequest(method, request.body), values.request);
+    assert.deepEqual(decodeReply(method, reply), { result: values.result, leader: null });
+    assert.throws(() => decodeRequest(method, request.body.subarray(0, -1)), ProtocolError);
+    assert.throws(() => decodeRequest('call', request.body), ProtocolError);
+  }
 });
 
 test('rejects an empty batch, and one with more than BATCH_REQUESTS_MAX requests', () => {

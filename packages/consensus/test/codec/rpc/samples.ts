@@ -109,3 +109,22 @@ function encodeSample<Name extends MethodName>(method: Name): EncodedSample {
     reply: encodeReply(method, { result, leader: 'a:9000' }),
   };
 }
+
+type CompactSample = (typeof ENCODED_SAMPLES)[number] & { readonly values: { request: object; result: object } };
+
+function compactSample<Name extends MethodName>(
+  method: Name,
+  request: RequestOf<Name>,
+  result: ResponseOf<Name> & object,
+): CompactSample {
+  const reply = encodeReply(method, { result, leader: null });
+  return { method, request: encodeRequest(method, request, 1000), reply, values: { request, result } };
+}
+
+const oneByte = { payload: Uint8Array.of(0xff) };
+
+/** The calls whose bodies have a `CompactForm`. */
+export const COMPACT_SAMPLES: readonly CompactSample[] = [
+  compactSample('propose', oneByte, { ...oneByte, logId: { term: 2, index: 3 } }),
+  compactSample('query', { ...oneByte, consistency: 'linearizable' }, oneByte),
+];
