@@ -3,6 +3,12 @@
 import { decodeChange, encodeChange } from '../../../packages/consensus/src/adapters/storage/wal/log-format.ts';
 import { ConsensusError, type ErrorCode } from '../../../packages/consensus/src/base/errors.ts';
 import { corruptionErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
+import {
+  decodeRequestBatch,
+  decodeResponseBatch,
+  encodeRequestBatch,
+  encodeResponseBatch,
+} from '../../../packages/consensus/src/codec/peer/call-batch.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import {
   decodeEnvelope,
@@ -99,6 +105,13 @@ export const FORMATS: Readonly<Record<FormatName, Format>> = {
     read: decodePeerResponse,
     write: (response) => Buffer.concat(encodePeerResponse(response)),
   }),
+  'request batch': format({
+    read: decodeRequestBatch,
+    write: encodeRequestBatch,
+    repair: () => undefined,
+    isCanonical: false,
+  }),
+  'response batch': format({ read: decodeResponseBatch, write: encodeResponseBatch, repair: () => undefined }),
   'request value': format({
     read: values.decodeRequest,
     write: values.encodeRequest,

@@ -16,6 +16,7 @@ import type {
   PeerRequest,
   PeerResponse,
 } from '../../../packages/consensus/src/base/ports/network.ts';
+import { encodeRequestBatch, encodeResponseBatch } from '../../../packages/consensus/src/codec/peer/call-batch.ts';
 import { encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import {
   encodeEnvelope,
@@ -26,7 +27,7 @@ import {
 } from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
-import { ENCODED_SAMPLES } from '../../../packages/consensus/test/codec/rpc/samples.ts';
+import { COMPACT_SAMPLES, ENCODED_SAMPLES } from '../../../packages/consensus/test/codec/rpc/samples.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { MemFileSystem } from '../../../packages/testing/src/simulated/disk/mem-file-system.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
@@ -91,10 +92,13 @@ export async function recordCluster(seed: number): Promise<Recording> {
   const hibernate = encodeMessage({ type: 'hibernate', term: 2, last: { term: 2, index: WRITES } });
   recording.add('message', 'hibernate', Buffer.concat(hibernate));
   // The run uses only some of the methods.
-  for (const { method, request, reply } of ENCODED_SAMPLES) {
+  for (const { method, request, reply } of [...ENCODED_SAMPLES, ...COMPACT_SAMPLES]) {
     recording.add('peer request', method, Buffer.concat(encodePeerRequest(request)));
     recording.add(`${method} request`, '', request.body);
     recording.add(`${method} reply`, '', reply);
+    const ids = [1, 2, 3];
+    recording.add('request batch', method, encodeRequestBatch(ids.map((id) => ({ id, request }))));
+    recording.add('response batch', method, encodeResponseBatch(ids.map((id) => ({ id, body: reply }))));
   }
   return recording;
 }

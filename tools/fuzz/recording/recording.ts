@@ -21,6 +21,8 @@ export type FormatName =
   | 'handshake'
   | 'peer request'
   | 'peer response'
+  | 'request batch'
+  | 'response batch'
   | `${MethodName} ${'request' | 'reply'}`
   | 'request value'
   | 'response value'

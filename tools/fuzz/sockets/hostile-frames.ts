@@ -1,5 +1,7 @@
 /** Generates the bytes that an attacker sends on a stream: mutated peer traffic, in valid or corrupt frames. */
 
+import type { PeerRequest } from '../../../packages/consensus/src/base/ports/network.ts';
+import { decodeRequestBatch, encodeRequestBatch } from '../../../packages/consensus/src/codec/peer/call-batch.ts';
 import { decodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import { decodePeerRequest } from '../../../packages/consensus/src/codec/peer/peer-bytes.ts';
 import { encodeFrame, type FrameType } from '../../../packages/consensus/src/codec/peer/peer-frame.ts';
@@ -18,8 +20,14 @@ const VALID: readonly Kind[] = [
   ['message', 'message'],
   ['message', 'message'],
   ['request', 'peer request'],
+  ['request-batch', 'request batch'],
 ];
-const ALL: readonly Kind[] = [...VALID, ['hello', 'envelope'], ['response', 'peer response']];
+const ALL: readonly Kind[] = [
+  ...VALID,
+  ['hello', 'envelope'],
+  ['response', 'peer response'],
+  ['response-batch', 'response batch'],
+];
 
 /** The fraction of streams that have only valid frames. It is high because the first invalid frame ends a stream. */
 const VALID_SHARE = 0.8;
@@ -43,10 +51,20 @@ export function hostileFrames(recording: Recording, random: SeededRandom, count:
 function hostileFrame(recording: Recording, random: SeededRandom, isValid: boolean): readonly Uint8Array[] {
   const [type, name] = random.pick(isValid ? VALID : ALL);
   const samples = recording.of(name);
-  const body = mutateBytes(random.pick(samples), random, random.pick(samples));
+  const sample = random.pick(samples);
+  const body = mutateBytes(
+    type === 'request-batch' ? withNewIds(sample, random) : sample,
+    random,
+    random.pick(samples),
+  );
   FORMATS[name].repair(body);
   const isOmitted = wouldLead(type, body) ?? isValid;
   return isOmitted ? [] : encodeFrame({ type, id: random.below(2 ** 32), body: [body] });
+}
+
+/** A repeated request ID would end the stream. */
+function withNewIds(batch: Uint8Array, random: SeededRandom): Uint8Array {
+  return encodeRequestBatch(decodeRequestBatch(batch).map((item) => ({ ...item, id: random.below(2 ** 32) })));
 }
 
 /** The first term has a leader that all initial members know, so it cannot be taken over. */
@@ -62,9 +80,15 @@ function wouldLead(type: FrameType, body: Uint8Array): boolean | null {
       const message = decodeMessage(body);
       return message.type === 'append-request' && message.term > FIRST_TERM;
     }
-    const request = type === 'request' ? decodePeerRequest(body) : null;
-    return request?.method === 'snapshot' && decodeRequest('snapshot', request.body).header.offer.term > FIRST_TERM;
+    if (type === 'request-batch') {
+      return decodeRequestBatch(body).some(({ request }) => isLaterSnapshot(request));
+    }
+    return type === 'request' && isLaterSnapshot(decodePeerRequest(body));
   } catch {
     return null;
   }
+}
+
+function isLaterSnapshot({ method, body }: PeerRequest): boolean {
+  return method === 'snapshot' && decodeRequest('snapshot', body).header.offer.term > FIRST_TERM;
 }

@@ -5,6 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import {
+  decodeRequestBatch,
+  decodeResponseBatch,
+  encodeRequestBatch,
+  encodeResponseBatch,
+} from '../../src/codec/peer/call-batch.ts';
 import { encodeFrame, FRAME_TYPES, FrameReader, type OutgoingFrame } from '../../src/codec/peer/peer-frame.ts';
 import { decodeRecord, encodeRecord } from '../../src/codec/record.ts';
 import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
@@ -188,7 +194,20 @@ describe('golden bytes', () => {
       request: 5,
       response: 6,
       error: 7,
+      'request-batch': 8,
+      'response-batch': 9,
     });
+  });
+
+  test('batches of calls keep their bytes', () => {
+    const body = Uint8Array.of(0xff);
+    const requests = [1, 2].map((id) => ({ id, request: { method: 'q', timeoutMs: 2, isUrgent: false, body } }));
+    const requestHex = '0201000000010100000071000000000000004001000000ff0200000000000000000000004001000000ff';
+    assert.equal(toHex(encodeRequestBatch(requests)), requestHex);
+    assert.deepStrictEqual(decodeRequestBatch(fromHex(requestHex)), requests);
+    const responseHex = '010700000001000000ff';
+    assert.equal(toHex(encodeResponseBatch([{ id: 7, body }])), responseHex);
+    assert.deepStrictEqual(decodeResponseBatch(fromHex(responseHex)), [{ id: 7, body }]);
   });
 
   test('has golden bytes for every value', () => {

@@ -58,6 +58,7 @@ export interface PeerConnection {
   send(message: Message): boolean;
   /**
    * Makes a remote call. The request must be delivered at most once. An error from the peer is a `failed` response.
+   * Concurrent requests may have the same signal. Their handlers may then receive one signal too.
    * @throws UnreachableError if the request certainly did not reach the peer
    * @throws IndeterminateError if it may have reached the peer
    * @throws the signal's reason on abort; the request may have reached the peer

@@ -26,6 +26,8 @@ export const FRAME_TYPES = {
   request: 5,
   response: 6,
   error: 7,
+  'request-batch': 8,
+  'response-batch': 9,
 } as const;
 
 export type FrameType = keyof typeof FRAME_TYPES;

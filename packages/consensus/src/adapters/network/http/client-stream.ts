@@ -7,16 +7,23 @@
  *   onMessage         <─── message-reply ──   if the node replies
  *   request(...)      ──── request, id ───>   handled by the node
  *   resolves          <─── response, id ───
+ *   several requests  ──── request-batch ─>   each handled like a single request
+ *   some resolve      <─── response-batch ─   the small responses that are ready
  *   request aborted   ──── error, id ─────>   aborts the handler
  *   idle probe        ──── hello ─────────>
  *                     <─── hello-ack ──────   liveness; also sent while a frame arrives slowly
  *   stream closes     <─── error ──────────   the reason for rejecting the stream
  * ```
+ *
+ * Small requests of one tick share a frame if they have the same signal, and their handlers then share a signal too.
+ * Each keeps its own ID, timeout and response, so a slow, failing or large one does not affect the others.
  */
 import type { Duplex } from 'node:stream';
+import { whenAborted } from '../../../base/abort.ts';
 import { BusyError, IndeterminateError, PayloadTooLargeError, ProtocolError } from '../../../base/errors.ts';
 import type { TimerHandle } from '../../../base/ports/clock.ts';
 import { envelopeTo, MAX_FRAME_BYTES, type PeerRequest, type PeerResponse } from '../../../base/ports/network.ts';
+import { type BatchedRequest, decodeResponseBatch, encodeRequestBatch } from '../../../codec/peer/call-batch.ts';
 import { decodeMessage, encodeMessage } from '../../../codec/peer/message-bytes.ts';
 import {
   decodePeerResponse,
@@ -24,10 +31,10 @@ import {
   encodeEnvelope,
   encodePeerRequest,
 } from '../../../codec/peer/peer-bytes.ts';
-import { type Frame, frameBytes } from '../../../codec/peer/peer-frame.ts';
+import { type Frame, frameBytes, type OutgoingFrame } from '../../../codec/peer/peer-frame.ts';
 import { fromRemoteFailure } from '../../../codec/rpc/remote-error.ts';
 import type { Message } from '../../../core/message.ts';
-import { FrameReceiver, FrameWriter, queueOf, TICK_BYTES } from './frame-io.ts';
+import { BATCH_BYTES_MAX, FrameBatch, FrameReceiver, FrameWriter, queueOf, TICK_BYTES } from './frame-io.ts';
 import type { ConnectionDeps } from './handshake.ts';
 import { toUnreachable } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
@@ -37,10 +44,13 @@ import { NO_REQUEST } from './wire.ts';
 interface PendingRequest {
   readonly resolve: (response: PeerResponse) => void;
   readonly reject: (reason: unknown) => void;
-  readonly signal: AbortSignal;
-  readonly onAbort: () => void;
+  readonly stopListening: () => void;
   /** True once the frame was handed to the socket. From then on it may have reached the peer. */
   isWritten: boolean;
+}
+
+interface UnsentRequest extends BatchedRequest {
+  readonly signal: AbortSignal;
 }
 
 /** Sends messages and requests on one upgraded socket, and matches the responses to their requests. */
@@ -53,6 +63,7 @@ export class ClientStream {
   readonly #writer: FrameWriter;
   readonly #idleTimeout: IdleTimeout;
   readonly #pending = new Map<number, PendingRequest>();
+  readonly #unsent = new FrameBatch<UnsentRequest>((requests) => this.#writeRequests(requests));
   #lastId = NO_REQUEST;
   /** `null` once the stream is closed. */
   #onLost: ((error: Error) => void) | null;
@@ -107,22 +118,25 @@ export class ClientStream {
   request(request: PeerRequest, signal: AbortSignal): Promise<PeerResponse> {
     this.#idleTimeout.onSent();
     return new Promise((resolve, reject) => {
+      this.#checkPendingCount();
       const id = this.#nextId();
-      const queue = request.isUrgent ? 'small' : 'large';
-      const onAbort = (): void => {
-        // Use the request's queue, so that the abort cannot overtake the request.
-        this.#writer.write(queue, { type: 'error', id, body: [] });
+      const { isUrgent, body } = request;
+      const stopListening = whenAborted(signal, () => {
+        // Write the request first and use its queue, so that the abort cannot overtake it.
+        this.#unsent.flush();
+        this.#writer.write(isUrgent ? 'small' : 'large', { type: 'error', id, body: [] });
         this.#take(id)?.reject(signal.reason);
-      };
-      const pending = { resolve, reject, signal, onAbort, isWritten: false };
-      const onWritten = (): void => {
-        pending.isWritten = true;
-      };
-      if (!this.#writer.write(queue, { type: 'request', id, body: this.#encode(request) }, onWritten)) {
-        throw new BusyError('maxQueueBytes', `the send queue for ${this.#deps.peer.addr} is full; retry later`);
+      });
+      this.#pending.set(id, { resolve, reject, stopListening, isWritten: false });
+      const needsOwnFrame = isUrgent || body.byteLength > BATCH_BYTES_MAX;
+      if (needsOwnFrame || this.#unsent.first?.signal !== signal) {
+        this.#unsent.flush();
       }
-      this.#pending.set(id, pending);
-      signal.addEventListener('abort', onAbort);
+      if (needsOwnFrame) {
+        this.#writeRequests([{ id, request }]);
+      } else {
+        this.#unsent.add({ id, request, signal }, body.byteLength);
+      }
     });
   }
 
@@ -142,19 +156,33 @@ export class ClientStream {
     }
   }
 
-  /** Throws if the request exceeds a limit. Sending it would make the peer close the stream and fail other requests. */
-  #encode(request: PeerRequest): readonly Uint8Array[] {
+  #checkPendingCount(): void {
     const { config, peer } = this.#deps;
     if (this.#pending.size >= config.maxPendingRequests) {
       const what = `${config.maxPendingRequests} requests to ${peer.addr} are pending`;
       throw new BusyError('maxPendingRequests', `${what}; retry later`);
     }
-    const body = encodePeerRequest(request);
-    const bytes = frameBytes(body);
-    if (bytes > MAX_FRAME_BYTES) {
-      throw new PayloadTooLargeError(bytes, MAX_FRAME_BYTES, 'the frame limit');
+  }
+
+  /** Queues one frame with these requests, or rejects them. */
+  #writeRequests(requests: readonly BatchedRequest[]): void {
+    const onWritten = (): void => {
+      for (const { id } of requests) {
+        const pending = this.#pending.get(id);
+        if (pending !== undefined) {
+          pending.isWritten = true;
+        }
+      }
+    };
+    try {
+      if (!this.#writer.write(requests[0]?.request.isUrgent ? 'small' : 'large', frameOf(requests), onWritten)) {
+        throw new BusyError('maxQueueBytes', `the send queue for ${this.#deps.peer.addr} is full; retry later`);
+      }
+    } catch (error) {
+      for (const { id } of requests) {
+        this.#take(id)?.reject(error);
+      }
     }
-    return body;
   }
 
   #nextId(): number {
@@ -168,7 +196,7 @@ export class ClientStream {
   #take(id: number): PendingRequest | undefined {
     const pending = this.#pending.get(id);
     this.#pending.delete(id);
-    pending?.signal.removeEventListener('abort', pending.onAbort);
+    pending?.stopListening();
     return pending;
   }
 
@@ -183,6 +211,13 @@ export class ClientStream {
       // The response to an aborted request is not decoded.
       this.#pending.get(id)?.resolve(decodePeerResponse(body));
       this.#take(id);
+    } else if (type === 'response-batch') {
+      const responses = decodeResponseBatch(body);
+      this.hasResponded = true;
+      this.#receiver.countBatch(responses.length);
+      for (const response of responses) {
+        this.#take(response.id)?.resolve({ type: 'ok', body: response.body });
+      }
     } else if (type === 'error') {
       const context = { peerAddr: peer.addr, mayHaveAppended: false };
       throw fromRemoteFailure(decodeRemoteFailure(body), context);
@@ -205,6 +240,20 @@ export class ClientStream {
       onLost(error);
     }
   }
+}
+
+/** @throws PayloadTooLargeError for a frame that would make the peer close the stream and fail other requests */
+function frameOf(requests: readonly BatchedRequest[]): OutgoingFrame {
+  const single = requests.length === 1 ? requests[0] : undefined;
+  if (single === undefined) {
+    return { type: 'request-batch', id: NO_REQUEST, body: [encodeRequestBatch(requests)] };
+  }
+  const body = encodePeerRequest(single.request);
+  const bytes = frameBytes(body);
+  if (bytes > MAX_FRAME_BYTES) {
+    throw new PayloadTooLargeError(bytes, MAX_FRAME_BYTES, 'the frame limit');
+  }
+  return { type: 'request', id: single.id, body };
 }
 
 interface IdleTimeoutOptions extends Pick<HttpNetworkConfig, 'rpcTimeoutMs' | 'clock' | 'timers'> {

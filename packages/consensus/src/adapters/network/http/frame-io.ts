@@ -5,6 +5,7 @@ import type { Duplex } from 'node:stream';
 import type { Timers } from '../../../base/ports/clock.ts';
 import { MAX_FRAME_BYTES } from '../../../base/ports/network.ts';
 import { releaseBuffer } from '../../../base/system/release-buffer.ts';
+import { BATCH_CALLS_MAX } from '../../../codec/peer/call-batch.ts';
 import {
   encodeFrame,
   type Frame,
@@ -19,6 +20,9 @@ export const TICK_BYTES: number = 4 * 1024 * 1024;
 
 /** The fixed cost of handling a frame, charged against the budget in addition to its bytes. */
 const FRAME_COST_BYTES = 8 * 1024;
+
+/** The same for each further call in a frame, which needs no checksum and no abort signal of its own. */
+const BATCHED_CALL_COST_BYTES = FRAME_COST_BYTES / 4;
 
 /**
  * A well-behaved node waits for replies, so one read contains few of its messages. Messages beyond this number count as
@@ -86,6 +90,11 @@ export class FrameReceiver {
     this.#messages = 0;
     this.#reader?.add(chunk);
     this.#take();
+  }
+
+  /** Charges the budget for the further calls of the current frame, which holds `count` calls. */
+  countBatch(count: number): void {
+    this.#count((count - 1) * BATCHED_CALL_COST_BYTES);
   }
 
   #take(): void {
@@ -252,4 +261,44 @@ export class FrameWriter {
       socket.write(chunks.length === 1 ? chunks[0] : Buffer.concat(chunks, bytes));
     }
   }
+}
+
+/** The bodies of one batch have at most this size together. For larger ones, the cost of a frame does not matter. */
+export const BATCH_BYTES_MAX: number = 32 * 1024;
+
+/** Collects the requests or the responses of one tick for one frame. No item waits for a batch to fill. */
+export class FrameBatch<Item> {
+  readonly #write: (items: readonly Item[]) => void;
+  #items: Item[] = [];
+  #bytes = 0;
+
+  /** @param write Receives one item or more, in order. It must not throw. */
+  constructor(write: (items: readonly Item[]) => void) {
+    this.#write = write;
+  }
+
+  get first(): Item | undefined {
+    return this.#items[0];
+  }
+
+  add(item: Item, bytes: number): void {
+    if (this.#items.length === BATCH_CALLS_MAX || this.#bytes + bytes > BATCH_BYTES_MAX) {
+      this.flush();
+    }
+    if (this.#items.length === 0) {
+      void RESOLVED.then(this.flush);
+    }
+    this.#items.push(item);
+    this.#bytes += bytes;
+  }
+
+  /** Writes the items now instead of at the end of the tick. */
+  readonly flush = (): void => {
+    const items = this.#items;
+    if (items.length > 0) {
+      this.#items = [];
+      this.#bytes = 0;
+      this.#write(items);
+    }
+  };
 }

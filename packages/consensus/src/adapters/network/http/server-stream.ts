@@ -12,6 +12,12 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../../../base/ports/network.ts';
+import {
+  type BatchedRequest,
+  type BatchedResponse,
+  decodeRequestBatch,
+  encodeResponseBatch,
+} from '../../../codec/peer/call-batch.ts';
 import { decodePooledMessage, encodeMessage } from '../../../codec/peer/message-bytes.ts';
 import {
   decodeEnvelope,
@@ -25,7 +31,7 @@ import { toRemoteFailure } from '../../../codec/rpc/remote-error.ts';
 import type { NodeId } from '../../../core/ids.ts';
 import type { Message } from '../../../core/message.ts';
 import { isWithdrawn } from './callers.ts';
-import { FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
+import { BATCH_BYTES_MAX, FrameBatch, FrameReceiver, FrameWriter, TICK_BYTES } from './frame-io.ts';
 import type { RaftServiceConfig } from './options.ts';
 import { type HttpRejection, type RejectionKind, STATUSES, toRejection } from './rejection.ts';
 import { NO_REQUEST } from './wire.ts';
@@ -61,8 +67,11 @@ export class ServerStream implements PeerStream {
   readonly #options: ServerStreamOptions;
   readonly #receiver: FrameReceiver;
   readonly #writer: FrameWriter;
-  /** The requests that are being handled, by ID. */
+  /** The requests that are being handled, by ID. Those of a batch share a controller: their caller aborts all or none. */
   readonly #handling = new Map<number, AbortController>();
+  readonly #responses = new FrameBatch<BatchedResponse>((responses) =>
+    this.#write('response-batch', [encodeResponseBatch(responses)]),
+  );
   readonly #reply = (message: Message): void => this.#write('message-reply', encodeMessage(message));
   /** The IDs of large requests increase, so a write that the network duplicates is detected by its ID. */
   #lastLargeId = NO_REQUEST;
@@ -131,6 +140,7 @@ export class ServerStream implements PeerStream {
     const { streams, request, socket } = this.#options;
     streams.counters.onRejected(error, request);
     const body = [encodeRemoteFailure(toRemoteFailure(error))];
+    this.#responses.flush();
     this.#writer.write('small', { type: 'error', id: NO_REQUEST, body });
     this.#writer.flush();
     // Do not wait indefinitely for a peer that does not read.
@@ -142,6 +152,7 @@ export class ServerStream implements PeerStream {
 
   /** Closes the socket immediately, because a closing server waits for its sockets. */
   close(): void {
+    this.#responses.flush();
     this.#writer.flush();
     this.#release();
     this.#options.socket.destroy();
@@ -155,8 +166,9 @@ export class ServerStream implements PeerStream {
       streams.counters.messages += 1;
       inbound.receive(from, message, this.#reply);
     } else if (type === 'request') {
-      streams.counters.requests += 1;
-      this.#handleRequest(id, decodePeerRequest(body)).catch((error: unknown) => this.reject(error));
+      this.#onRequests([{ id, request: decodePeerRequest(body) }]);
+    } else if (type === 'request-batch') {
+      this.#onRequests(decodeRequestBatch(body));
     } else if (type === 'error') {
       this.#abandon(id);
     } else if (type === 'hello') {
@@ -193,19 +205,36 @@ export class ServerStream implements PeerStream {
     this.#write('hello-ack', [encodeLocalIdentity(this.#options.inbound.identity())]);
   }
 
-  /**
-   * Handles a request. An error from the node becomes the response; any other failure rejects and closes the stream.
-   */
-  async #handleRequest(id: number, request: PeerRequest): Promise<void> {
+  /** Starts the requests of one frame, in order. */
+  #onRequests(requests: readonly BatchedRequest[]): void {
+    const abort = new AbortController();
+    const onError = (error: unknown): void => this.reject(error);
+    this.#receiver.countBatch(requests.length);
+    for (const each of requests) {
+      // The response to the previous request may have exceeded the memory limit.
+      if (!this.#isOpen) {
+        return;
+      }
+      this.#options.streams.counters.requests += 1;
+      this.#checkId(each);
+      this.#handleRequest(each, abort, requests.length > 1).catch(onError);
+    }
+  }
+
+  #checkId({ id, request }: BatchedRequest): void {
     const isLarge = !request.isUrgent;
     const isPast = isLarge && (this.#lastLargeId - id) >>> 0 < PAST_IDS;
     if (this.#handling.has(id) || id === NO_REQUEST || isPast) {
-      this.reject(new ProtocolError(`the request id ${id} is in use, or out of order`));
-      return;
+      throw new ProtocolError(`the request id ${id} is in use, or out of order`);
     }
     this.#lastLargeId = isLarge ? id : this.#lastLargeId;
+  }
+
+  /**
+   * Handles a request. An error from the node becomes the response; any other failure rejects and closes the stream.
+   */
+  async #handleRequest({ id, request }: BatchedRequest, abort: AbortController, isBatched: boolean): Promise<void> {
     const { inbound, from, streams, caller } = this.#options;
-    const abort = new AbortController();
     this.#handling.set(id, abort);
     streams.pendingRequests += 1;
     let response: PeerResponse;
@@ -220,7 +249,12 @@ export class ServerStream implements PeerStream {
     } finally {
       streams.pendingRequests -= 1;
     }
-    if (this.#handling.delete(id)) {
+    if (!this.#handling.delete(id)) {
+      return;
+    }
+    if (isBatched && response.type === 'ok' && response.body.byteLength <= BATCH_BYTES_MAX) {
+      this.#responses.add({ id, body: response.body }, response.body.byteLength);
+    } else {
       this.#write('response', this.#encode(request, response), id);
     }
   }
