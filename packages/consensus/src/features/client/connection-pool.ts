@@ -29,6 +29,7 @@ const IDLE_TIMEOUT_MS = 2000;
 export class ConnectionPool {
   readonly #deps: ConnectionPoolDeps;
   readonly #connections = new Map<string, Promise<PeerConnection>>();
+  readonly #established = new WeakSet<Promise<PeerConnection>>();
   readonly #closing = new AbortController();
   #opening: Promise<void> | null = null;
   /** Its `clusterId` comes from the first handshake. */
@@ -52,8 +53,16 @@ export class ConnectionPool {
     }
     const connecting = this.#connect(address);
     this.#connections.set(address, connecting);
-    connecting.catch(() => this.drop(address, connecting));
+    connecting.then(
+      () => this.#established.add(connecting),
+      () => this.drop(address, connecting),
+    );
     return connecting;
+  }
+
+  /** True if a promise that `get` returned has resolved. */
+  isEstablished(connecting: Promise<PeerConnection>): boolean {
+    return this.#established.has(connecting);
   }
 
   /** Closes a connection that `get` returned, unless it has been replaced. Its pending calls fail. */

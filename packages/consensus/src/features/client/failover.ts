@@ -1,9 +1,9 @@
 /** Makes a client's remote calls, and fails over to other nodes until one responds or the deadline passes. */
 
 import { abortable } from '../../base/abort.ts';
-import { type Deadline, withTimeout } from '../../base/deadline.ts';
+import type { Deadline } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../../base/errors.ts';
-import type { PeerRequest, PeerResponse } from '../../base/ports/network.ts';
+import type { PeerConnection, PeerRequest, PeerResponse } from '../../base/ports/network.ts';
 import { isError } from '../../base/realm.ts';
 import { isIdentityMismatch, isLeaderChange, retry, sleep } from '../../base/retry.ts';
 import {
@@ -19,6 +19,7 @@ import {
 import { ConnectionPool } from './connection-pool.ts';
 import { NodeSelector } from './node-selector.ts';
 import type { ClientDeps } from './options.ts';
+import { SharedTimeout } from './shared-timeout.ts';
 
 export interface ClientCall<Name extends MethodName> {
   readonly method: Name;
@@ -48,14 +49,21 @@ interface Progress {
   readonly deadline: Deadline;
   /** Aborts with the caller's signal or at the deadline. */
   readonly signal: AbortSignal;
-  readonly triedAddresses: Set<string>;
+  /** Recorded only for a call with `isLastResort`. Like `outsiders`, it is created on first use. */
+  triedAddresses: Set<string> | null;
   /** The addresses of the nodes that belong to no cluster or to another, or have been removed. */
-  readonly outsiders: Set<string>;
+  outsiders: Set<string> | null;
   /** True while a node may have received the request without its response having arrived. */
   isSent: boolean;
   /** True if every other node would return the same error. */
   isFinal: boolean;
   lastError: unknown;
+}
+
+interface Attempt {
+  readonly address: string;
+  readonly method: MethodName;
+  readonly connecting: Promise<PeerConnection>;
 }
 
 /** The pause before a call to a fixed address is retried. */
@@ -72,6 +80,8 @@ export class Failover {
   readonly #deps: ClientDeps;
   readonly #pool: ConnectionPool;
   readonly #selector: NodeSelector;
+  /** The timeout of the latest proposal or query. */
+  #timeout: SharedTimeout | null = null;
   #isClosed = false;
   #lastError: unknown = null;
   #servedAtMs = Number.NEGATIVE_INFINITY;
@@ -98,30 +108,32 @@ export class Failover {
    * @throws IndeterminateError if the call may have had an effect
    * @throws otherwise the signal's reason on abort, and the last error at the deadline
    */
-  call<Name extends MethodName>(call: ClientCall<Name>, deadline: Deadline): Promise<Reply<Name>> {
+  async call<Name extends MethodName>(call: ClientCall<Name>, deadline: Deadline): Promise<Reply<Name>> {
     const { timers } = this.#deps;
-    return withTimeout(timers, deadline.rest, async (signal) => {
-      const progress = {
-        deadline,
-        signal,
-        triedAddresses: new Set<string>(),
-        outsiders: new Set<string>(),
-        isSent: false,
-        isFinal: false,
-        lastError: null,
-      };
-      const policy = {
-        shouldRetry: (error: unknown) => this.#shouldRetry(call, progress, error),
-        // Without a fixed address, the selector's backoff spaces the attempts.
-        pause: async () => call.address !== undefined && (await sleep(timers, RETRY_PAUSE_MS, signal)),
-      };
-      try {
-        return await retry(deadline, policy, () => this.#attempt(call, progress));
-      } catch (error) {
-        const addresses = call.address === undefined ? this.#selector.addresses : [call.address];
-        throw withoutOutsiderError(this.#finalError(call, progress, error), addresses, progress);
-      }
-    });
+    const timeout = this.#timeoutFor(call.method, deadline);
+    const { signal } = timeout;
+    const progress = {
+      deadline,
+      signal,
+      triedAddresses: null,
+      outsiders: null,
+      isSent: false,
+      isFinal: false,
+      lastError: null,
+    };
+    const policy = {
+      shouldRetry: (error: unknown) => this.#shouldRetry(call, progress, error),
+      // Without a fixed address, the selector's backoff spaces the attempts.
+      pause: async () => call.address !== undefined && (await sleep(timers, RETRY_PAUSE_MS, signal)),
+    };
+    try {
+      return await retry(deadline, policy, () => this.#attempt(call, progress));
+    } catch (error) {
+      const addresses = call.address === undefined ? this.#selector.addresses : [call.address];
+      throw withoutOutsiderError(this.#finalError(call, progress, error), addresses, progress);
+    } finally {
+      timeout.leave();
+    }
   }
 
   async close(): Promise<void> {
@@ -129,6 +141,17 @@ export class Failover {
       this.#isClosed = true;
       await this.#pool.close();
     }
+  }
+
+  /** Other methods share nothing: the application's `onCall` handler receives its signal, and may keep it. */
+  #timeoutFor(method: MethodName, deadline: Deadline): SharedTimeout {
+    if (method !== 'propose' && method !== 'query') {
+      return new SharedTimeout(this.#deps.timers, deadline);
+    }
+    if (this.#timeout === null || !this.#timeout.tryJoin(deadline)) {
+      this.#timeout = new SharedTimeout(this.#deps.timers, deadline);
+    }
+    return this.#timeout;
   }
 
   #shouldRetry<Name extends MethodName>(call: ClientCall<Name>, progress: Progress, error: unknown): boolean {
@@ -162,13 +185,18 @@ export class Failover {
   }
 
   async #attempt<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name>> {
-    const address = call.address ?? (await this.#nextAddress(progress.signal));
-    const reply = await this.#callNode(address, call, progress).catch((error: unknown) => {
+    const next = call.address ?? this.#nextAddress(progress.signal);
+    const address = typeof next === 'string' ? next : await next;
+    let reply: Reply<Name>;
+    try {
+      reply = await this.#callNode(address, call, progress);
+    } catch (error) {
       if (isFromOutsider(error)) {
+        progress.outsiders ??= new Set();
         progress.outsiders.add(address);
       }
       throw error;
-    });
+    }
     if (call.provesFreshness !== false) {
       this.#lastError = null;
       this.#servedAtMs = this.#deps.clock.nowMs();
@@ -176,18 +204,14 @@ export class Failover {
     return call.isLastResort?.(reply) === true ? ((await this.#tryOthers(call, progress)) ?? reply) : reply;
   }
 
-  async #nextAddress(signal: AbortSignal): Promise<string> {
+  #nextAddress(signal: AbortSignal): string | Promise<string> {
     const { address, inMs } = this.#selector.next();
-    if (inMs === 0) {
-      return address;
-    }
-    await sleep(this.#deps.timers, inMs, signal);
-    return this.#selector.next().address;
+    return inMs === 0 ? address : sleep(this.#deps.timers, inMs, signal).then(() => this.#selector.next().address);
   }
 
   /** Calls each untried node once, and returns the first reply that is better than a last resort. */
   async #tryOthers<Name extends MethodName>(call: ClientCall<Name>, progress: Progress): Promise<Reply<Name> | null> {
-    for (const address of this.#selector.addresses.filter((other) => !progress.triedAddresses.has(other))) {
+    for (const address of this.#selector.addresses.filter((other) => !progress.triedAddresses?.has(other))) {
       if (progress.signal.aborted || this.#isClosed) {
         break;
       }
@@ -202,7 +226,7 @@ export class Failover {
 
   async #callNode<Name extends MethodName>(
     address: string,
-    { method, request, wrap, isLongPoll }: ClientCall<Name>,
+    { method, request, wrap, isLongPoll, isLastResort }: ClientCall<Name>,
     progress: Progress,
   ): Promise<Reply<Name>> {
     if (this.#isClosed) {
@@ -211,9 +235,24 @@ export class Failover {
     const remainingMs = Math.max(1, progress.deadline.remainingMs);
     const isShortened = isLongPoll === true && this.#lastError !== null;
     const timeoutMs = isShortened ? Math.min(remainingMs, POLL_AFTER_FAILURE_MS) : remainingMs;
-    progress.triedAddresses.add(address);
+    if (isLastResort !== undefined) {
+      progress.triedAddresses ??= new Set();
+      progress.triedAddresses.add(address);
+    }
     const encoded = encodeRequest(method, request, timeoutMs);
-    const response = await this.#send(address, method, wrap?.(encoded) ?? encoded, progress);
+    const wrapped = wrap?.(encoded) ?? encoded;
+    const { signal } = progress;
+    const connecting = this.#pool.get(address);
+    let response: PeerResponse;
+    try {
+      const connection = await (this.#pool.isEstablished(connecting) ? connecting : abortable(connecting, signal));
+      signal.throwIfAborted();
+      progress.isSent = true;
+      response = await connection.request(wrapped, { signal });
+      progress.isSent = false;
+    } catch (error) {
+      throw this.#onNoResponse({ address, method, connecting }, error, progress);
+    }
     try {
       const reply = unwrapResponse(method, response, address);
       this.#selector.onResponse(address, reply.leader);
@@ -225,31 +264,23 @@ export class Failover {
     }
   }
 
-  async #send(address: string, method: MethodName, request: PeerRequest, progress: Progress): Promise<PeerResponse> {
+  /** Records an attempt that got no response, and returns its error. */
+  #onNoResponse({ address, method, connecting }: Attempt, error: unknown, progress: Progress): unknown {
     const { signal, deadline } = progress;
-    const connecting = this.#pool.get(address);
-    try {
-      const connection = await abortable(connecting, signal);
-      progress.isSent = true;
-      const response = await connection.request(request, { signal });
-      progress.isSent = false;
-      return response;
-    } catch (error) {
-      // The caller's abort reason may be any error, and says nothing about the request.
-      const code = ConsensusError.is(error) && error !== signal.reason ? error.code : null;
-      progress.isSent &&= code === null || code === 'INDETERMINATE';
-      if (signal.aborted) {
-        // An abort after sending does not count against the node. The connection stays open for other calls.
-        if (!(progress.isSent && deadline.signal?.aborted === true)) {
-          this.#selector.demote(address);
-        }
-      } else if (code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
-        this.#lastError = error;
-        this.#pool.drop(address, connecting);
-        this.#selector.onFailure(address, { isUnreachable: true, leader: null });
+    // The caller's abort reason may be any error, and says nothing about the request.
+    const code = ConsensusError.is(error) && error !== signal.reason ? error.code : null;
+    progress.isSent &&= code === null || code === 'INDETERMINATE';
+    if (signal.aborted) {
+      // An abort after sending does not count against the node. The connection stays open for other calls.
+      if (!(progress.isSent && deadline.signal?.aborted === true)) {
+        this.#selector.demote(address);
       }
-      throw code === null ? error : callError(method, error, address);
+    } else if (code !== 'BUSY' && code !== 'PAYLOAD_TOO_LARGE') {
+      this.#lastError = error;
+      this.#pool.drop(address, connecting);
+      this.#selector.onFailure(address, { isUnreachable: true, leader: null });
     }
+    return code === null ? error : callError(method, error, address);
   }
 
   #onRemoteError(address: string, method: MethodName, error: ConsensusError, progress: Progress): void {
@@ -272,7 +303,7 @@ export class Failover {
 /** The error of a node that is not a member says nothing about the cluster, and would tell the caller not to retry. */
 function withoutOutsiderError(error: unknown, addresses: readonly string[], progress: Progress): unknown {
   const { outsiders, deadline, isFinal } = progress;
-  const hasOthers = addresses.some((address) => !outsiders.has(address));
+  const hasOthers = addresses.some((address) => !outsiders?.has(address));
   const isMisleading = isFromOutsider(error) && !isFinal && hasOthers && error !== deadline.signal?.reason;
   return isMisleading ? new TimeoutError('the call to the cluster', deadline.timeoutMs) : error;
 }

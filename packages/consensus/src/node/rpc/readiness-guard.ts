@@ -7,11 +7,18 @@ import type { HealthReason } from '../../base/telemetry/health-reason.ts';
 import { isCoreLeader } from '../leadership.ts';
 import type { Raft } from '../raft.ts';
 
+/** The running calls that arrived with the same signal, as those of a client's batch do. */
+interface RunningCalls {
+  readonly controller: AbortController;
+  readonly stopListening: () => void;
+  count: number;
+}
+
 /** @internal */
 export class ReadinessGuard {
   readonly #raft: Raft<unknown, unknown>;
   /** Bounded by the network's limit on pending requests. */
-  readonly #running = new Set<AbortController>();
+  readonly #running = new Map<AbortSignal, RunningCalls>();
   /** Shared by all calls; `null` while there are none. */
   #timer: TimerHandle | null = null;
 
@@ -26,23 +33,48 @@ export class ReadinessGuard {
    */
   async run<T>(signal: AbortSignal, work: (signal: AbortSignal) => T | Promise<T>): Promise<T> {
     signal.throwIfAborted();
+    this.#assertMember();
+    const calls = this.#running.get(signal) ?? this.#start(signal);
+    calls.count += 1;
+    this.#timer ??= this.#scheduleCheck();
+    try {
+      return await work(calls.controller.signal);
+    } finally {
+      calls.count -= 1;
+      if (calls.count === 0) {
+        this.#finish(signal, calls);
+      }
+    }
+  }
+
+  #assertMember(): void {
+    const { status, env } = this.#raft.runtime;
+    // Computing the health for every call would be slow.
+    if (status.membership.membership.nodes.has(env.nodeId)) {
+      return;
+    }
     const removed = this.#raft.health().reasons.find(({ code }) => code === 'NOT_MEMBER');
     if (removed !== undefined) {
       throw this.#errorFor(removed);
     }
-    const call = new AbortController();
-    const stopListening = whenAborted(signal, () => call.abort(signal.reason));
-    this.#running.add(call);
-    this.#timer ??= this.#scheduleCheck();
-    try {
-      return await work(call.signal);
-    } finally {
-      stopListening();
-      this.#running.delete(call);
-      if (this.#running.size === 0) {
-        this.#timer?.cancel();
-        this.#timer = null;
-      }
+  }
+
+  #start(signal: AbortSignal): RunningCalls {
+    const controller = new AbortController();
+    const calls = { controller, stopListening: whenAborted(signal, () => controller.abort(signal.reason)), count: 0 };
+    this.#running.set(signal, calls);
+    return calls;
+  }
+
+  #finish(signal: AbortSignal, calls: RunningCalls): void {
+    calls.stopListening();
+    // If `#check` has aborted these calls, the entry may belong to later ones.
+    if (this.#running.get(signal) === calls) {
+      this.#running.delete(signal);
+    }
+    if (this.#running.size === 0) {
+      this.#timer?.cancel();
+      this.#timer = null;
     }
   }
 
@@ -67,8 +99,8 @@ export class ReadinessGuard {
     const reason = this.#unreadyReason();
     if (reason !== undefined) {
       const error = this.#errorFor(reason);
-      for (const call of this.#running) {
-        call.abort(error);
+      for (const { controller } of this.#running.values()) {
+        controller.abort(error);
       }
       this.#running.clear();
     }

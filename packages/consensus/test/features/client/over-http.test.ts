@@ -15,7 +15,10 @@ import { makeCertificate } from '../../adapters/network/http/self-signed.ts';
 import { SILENT } from '../../support/cluster.ts';
 import { FakeTime } from '../../support/fake-time.ts';
 
-async function startOne(t: TestContext, options: Pick<CommonNodeOptions, 'authToken' | 'tls' | 'config'>) {
+async function startOne(
+  t: TestContext,
+  options: Pick<CommonNodeOptions, 'authToken' | 'tls' | 'config' | 'credentials' | 'authorize'>,
+) {
   const [address = ''] = await freeAddresses(1);
   const node = await startNode({
     ...options,
@@ -43,6 +46,26 @@ describe('a client over HTTP', () => {
     assert.deepEqual(answers, [1, 2, 3]);
     assert.deepEqual(await client.query(1), ['b', 'c']);
     assert.equal((await client.status()).address, address);
+  });
+
+  test('sends concurrent calls in one batch, which the node authorizes one by one and applies in order', async (t) => {
+    const seen: unknown[] = [];
+    const { address, node } = await startOne(t, {
+      authToken: 'the-cluster-secret',
+      credentials: { app: { role: 'write', token: 'the-token-of-the-app' } },
+      authorize: (_identity, { method, argument }) => seen.push(`${method} ${argument}`) > 0 && argument !== 'denied',
+    });
+    // With a stopped clock, all calls have the same deadline.
+    const time = new FakeTime({ immediates: 'real' });
+    const client = new ConsensusClient({ endpoints: [address], authToken: 'the-token-of-the-app', clock: time });
+    t.after(() => client.close());
+    await client.propose('a');
+    const { mock } = t.mock.method(node.raft.inbound, 'request');
+    const calls = [client.propose('b'), client.propose('denied'), client.propose('c'), client.query(9)];
+    const outcomes = await Promise.all(calls.map((call) => call.catch((error) => error.code)));
+    assert.deepEqual(outcomes, [2, 'PERMISSION_DENIED', 3, []]);
+    assert.deepEqual(seen, ['propose a', 'propose b', 'propose denied', 'propose c', 'query 9']);
+    assert.equal(new Set(mock.calls.map((call) => call.arguments[2].signal)).size, 1);
   });
 
   test('authenticates with a certificate, and rejects a node of another cluster', async (t) => {
