@@ -85,4 +85,19 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     options,
     pinned: [17],
   },
+  {
+    name: 'client-calls-share-any-deadline',
+    bug: 'Concurrent calls of a client all get the deadline of the first.',
+    origin: 'a hazard of batching',
+    patches: [
+      {
+        file: 'packages/consensus/src/features/client/shared-timeout.ts',
+        search: 'Math.floor(deadlineMs) === Math.floor(first.deadlineMs)',
+        replace: 'deadlineMs > 0',
+      },
+    ],
+    options: { workload: 'clients' },
+    outcomes: ['crash'],
+    pinned: [2],
+  },
 ];

@@ -100,7 +100,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
 export function shrinkCommand({ options, isShrinking }: SimArguments, scheduleFile: string): string {
   const parts = [
     `npm run sim -- --schedule ${scheduleFile}`,
-    ...(options.workload === 'groups' ? ['--groups'] : []),
+    ...(options.workload === 'groups' || options.workload === 'clients' ? [`--${options.workload}`] : []),
     ...(options.checksLinearizability === true ? ['--linearizability'] : []),
     ...(isShrinking ? [] : ['--shrink']),
   ];

@@ -15,7 +15,7 @@ converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. T
 type Options = Partial<
   Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
-    Record<'app' | 'deploy' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+    Record<'clients' | 'app' | 'deploy' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
 >;
 
 export interface SimArguments {
@@ -55,6 +55,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       `virtual time with faults (default: ${DEFAULT_DURATION_MS})`,
       integer({ min: 1, max: 1e9 }),
     )
+    .option('--clients', 'also make concurrent calls through real ConsensusClients, and use sessions')
     .option('--app', 'run timers and effects, under faults of their own, instead of the key-value workload')
     .option('--deploy', 'deploy compatible and incompatible releases under load, with crashes and rollbacks')
     .option('--groups', 'run hosts with several groups that hibernate, move and are deleted')
@@ -80,6 +81,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   }
   return {
     options: {
+      ...(values.clients && { workload: 'clients' }),
       ...(values.app && { workload: 'app' }),
       ...(values.deploy && { workload: 'deploy' }),
       ...(values.groups && { workload: 'groups' }),
@@ -102,7 +104,11 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   };
 }
 
-function checkAppOptions({ app, deploy, groups, faults, intensity, schedule, linearizability, shrink }: Options): void {
+function checkAppOptions(options: Options): void {
+  const { clients, app, deploy, groups, faults, intensity, schedule, linearizability, shrink } = options;
+  if (clients && (app ?? deploy ?? groups)) {
+    throw new UsageError('--clients cannot be combined with --app, --deploy or --groups');
+  }
   if (
     (app && deploy) ||
     ((app ?? deploy) && (groups ?? faults ?? intensity ?? schedule ?? linearizability ?? shrink) !== undefined)

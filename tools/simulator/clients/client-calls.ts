@@ -16,6 +16,7 @@ import type {
 import type { OracleBoard } from '../oracles/oracle-board.ts';
 import type { SimSettings } from '../settings.ts';
 import type { Trace } from '../trace.ts';
+import { RemoteClient } from './remote-client.ts';
 
 export interface Failure {
   readonly outcome: Exclude<CallOutcome, 'ok'>;
@@ -41,7 +42,7 @@ export interface ClientCallsDeps {
   readonly timeline: Timeline;
   readonly board: OracleBoard;
   readonly trace: Trace;
-  /** Called when a call fails with an undocumented error. */
+  /** Called when a call fails with an undocumented error, or misses its deadline. */
   readonly onUnexpected: (message: string) => void;
   readonly settings: Pick<SimSettings, 'sessionTtlMs'>;
 }
@@ -52,6 +53,12 @@ export interface CallPlan {
   /** The delay after which the client aborts the call, or `null`. */
   readonly abortAfterMs: number | null;
 }
+
+/** The process in which a call is made. */
+export type Caller = SimNode | RemoteClient;
+
+/** How long after its deadline the call of a `RemoteClient` may settle. Each attempt rounds its timeout up. */
+const LATE_MS_MAX = 3;
 
 type Settlement = Pick<SettledCall, 'outcome' | 'output' | 'error'>;
 
@@ -82,14 +89,12 @@ export class ClientCalls {
     return this.#open.size;
   }
 
-  write(node: SimNode, request: Omit<KvRequest, 'callId'>, plan: CallPlan): Promise<SettledCall> {
+  write(node: Caller, request: Omit<KvRequest, 'callId'>, plan: CallPlan): Promise<SettledCall> {
     const callId = this.#lastId + 1;
     const input: CallInput = { type: 'write', request: { callId, ...request } };
     return this.#call(node, input, plan, async (signal) => {
-      const proposed = this.#proposerOf(requireUp(node)).propose(
-        { callId, ...request },
-        { signal, timeoutMs: plan.timeoutMs },
-      );
+      const proposer = node instanceof RemoteClient ? node.client : this.#proposerOf(requireUp(node));
+      const proposed = proposer.propose({ callId, ...request }, { signal, timeoutMs: plan.timeoutMs });
       const response = await proposed.catch((error: unknown) => {
         // This is a regular result, which all nodes must agree on.
         if (error instanceof ApplyFailedError) {
@@ -102,18 +107,21 @@ export class ClientCalls {
   }
 
   read(
-    node: SimNode,
+    node: Caller,
     query: { readonly key: string; readonly level: ReadLevel; readonly atLeast: LogIndex },
     plan: CallPlan,
   ): Promise<SettledCall> {
     return this.#call(node, { type: 'read', ...query }, plan, async (signal) => {
+      const consistency = query.level === 'at-least' ? { atLeast: query.atLeast } : query.level;
+      const options: ReadOptions = { consistency, signal, timeoutMs: plan.timeoutMs };
+      if (node instanceof RemoteClient) {
+        return await node.read(query.key, options);
+      }
       const kvNode = requireUp(node);
       const { stateMachine } = node;
       if (stateMachine === null) {
         throw new TypeError(`node ${node.id} has no state`);
       }
-      const consistency = query.level === 'at-least' ? { atLeast: query.atLeast } : query.level;
-      const options: ReadOptions = { consistency, signal, timeoutMs: plan.timeoutMs };
       return { type: 'read', ...(await kvNode.read(() => stateMachine.query(query.key), options)) };
     });
   }
@@ -129,10 +137,10 @@ export class ClientCalls {
   }
 
   #call(
-    node: SimNode,
+    node: Caller,
     input: CallInput,
     plan: CallPlan,
-    run: (signal: AbortSignal) => Promise<CallOutput>,
+    run: (signal: AbortSignal | undefined) => Promise<CallOutput>,
   ): Promise<SettledCall> {
     const { timeline, board } = this.#deps;
     this.#lastId += 1;
@@ -156,24 +164,34 @@ export class ClientCalls {
           return;
         }
         isSettled = true;
-        stopWatching();
+        onSettled();
         resolve(this.#settle(call, settlement));
       };
       // If the process dies, the call never settles by itself, and a write may still take effect.
       const isWrite = input.type === 'write';
       const crashed: Settlement = { outcome: isWrite ? 'unknown' : 'failed', output: null, error: 'CRASHED' };
-      const stopWatching = node.onEnd(() => settle(crashed));
+      const onSettled =
+        node instanceof RemoteClient ? () => this.#checkDeadline(call, plan) : node.onEnd(() => settle(crashed));
       node.process?.io(() => {
         const { abortAfterMs } = plan;
         if (abortAfterMs !== null) {
           node.process?.ioAfter(abortAfterMs, () => controller.abort(new Error('aborted by the client')));
         }
-        run(controller.signal).then(
+        // A `ConsensusClient` batches no calls that have different signals.
+        run(node instanceof RemoteClient && abortAfterMs === null ? undefined : controller.signal).then(
           (output) => settle({ outcome: 'ok', output, error: null }),
           (error: unknown) => settle(this.#fail(call, error, controller.signal)),
         );
       });
     });
+  }
+
+  /** Only the process of a `RemoteClient` has an exact clock and is never paused. */
+  #checkDeadline({ id, callMs }: StartedCall, { timeoutMs }: CallPlan): void {
+    const tookMs = this.#deps.timeline.nowMs - callMs;
+    if (tookMs > timeoutMs + LATE_MS_MAX) {
+      this.#deps.onUnexpected(`call ${id} took ${tookMs} ms, but has a timeout of ${timeoutMs} ms`);
+    }
   }
 
   #fail({ id, node }: StartedCall, cause: unknown, signal: AbortSignal): Settlement {

@@ -1,4 +1,4 @@
-/** A simulated client. It makes sequential calls on randomly chosen nodes until it is stopped. */
+/** A simulated client. It makes sequential calls on randomly chosen nodes, or bursts through a `RemoteClient`. */
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
@@ -6,7 +6,8 @@ import type { SimNode } from '../cluster/sim-node.ts';
 import type { KvOperation, KvRequest } from '../kv/kv.ts';
 import type { ReadLevel, SettledCall } from '../observation/client-call.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
-import type { CallPlan, ClientCalls } from './client-calls.ts';
+import type { Caller, CallPlan, ClientCalls } from './client-calls.ts';
+import type { RemoteClient } from './remote-client.ts';
 
 export interface SimClientDeps {
   readonly id: number;
@@ -14,6 +15,8 @@ export interface SimClientDeps {
   readonly random: SeededRandom;
   readonly settings: SimSettings;
   readonly calls: ClientCalls;
+  /** If set, half of the calls are replaced by bursts of concurrent calls through it. */
+  readonly remote: RemoteClient | null;
   /** Returns the nodes that currently accept calls. */
   readonly upNodes: () => readonly SimNode[];
   /** Returns the fraction of calls to abort, from 0 to 1. */
@@ -27,6 +30,11 @@ const TOO_LARGE_EVERY = 40;
 
 /** Gives each client its own range of values. */
 const VALUES_PER_CLIENT = 1_000_000;
+
+const BURST_CALLS_MAX = 6;
+
+/** Each call of a burst appears in the history as another client, with IDs this far apart. */
+const BURST_ID_STEP = 100;
 
 export class SimClient {
   readonly #deps: SimClientDeps;
@@ -65,15 +73,32 @@ export class SimClient {
     if (this.#isStopped) {
       return;
     }
+    const { remote, random, onError } = this.#deps;
+    if (remote !== null && random.chance(0.5)) {
+      this.#burst(remote).then(() => this.#pause(), onError);
+      return;
+    }
     const node = this.#chooseNode();
     if (node === null) {
       this.#pause();
       return;
     }
-    this.#call(node).then((call) => {
+    this.#call(node, this.#plan()).then((call) => {
       this.#learn(node, call);
       this.#pause();
-    }, this.#deps.onError);
+    }, onError);
+  }
+
+  /** Most calls of a burst have the same limits, so that they share a timeout. */
+  async #burst(remote: RemoteClient): Promise<void> {
+    const { id, random } = this.#deps;
+    const usual = this.#plan();
+    const calls = Array.from({ length: random.integer(1, BURST_CALLS_MAX) }, (_, position) =>
+      this.#call(remote, { ...(random.chance(0.7) ? usual : this.#plan()), client: id + position * BURST_ID_STEP }),
+    );
+    for (const call of await Promise.all(calls)) {
+      this.#learn(null, call);
+    }
   }
 
   #chooseNode(): SimNode | null {
@@ -91,9 +116,8 @@ export class SimClient {
     return random.pick(leaders.length > 0 && random.chance(0.5) ? leaders : nodes);
   }
 
-  #call(node: SimNode): Promise<SettledCall> {
+  #call(node: Caller, plan: CallPlan): Promise<SettledCall> {
     const { random, settings, calls } = this.#deps;
-    const plan = this.#plan();
     const key = this.#chooseKey();
     if (!this.#isReader && !random.chance(settings.readShare)) {
       return calls.write(node, this.#chooseWrite(key), plan);
@@ -127,7 +151,7 @@ export class SimClient {
     return { operation: isStrict ? 'cas-or-throw' : operation, key, value: this.#lastValue, expected, padding };
   }
 
-  #learn(node: SimNode, { outcome, output, input }: SettledCall): void {
+  #learn(node: SimNode | null, { outcome, output, input }: SettledCall): void {
     this.#lastNode = outcome === 'ok' ? node : null;
     if (output?.type !== 'read' || input.type !== 'read') {
       return;

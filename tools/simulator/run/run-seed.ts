@@ -6,12 +6,14 @@ import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { runAppSeed } from '../app/run-app-seed.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
+import { RemoteClient, serveQueries } from '../clients/remote-client.ts';
 import { SimClient } from '../clients/sim-client.ts';
 import { Operator } from '../cluster/operator.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
 import { runDeploySeed } from '../deploy/run-deploy-seed.ts';
 import { runGroupsSeed } from '../groups/run-groups-seed.ts';
 import { checkCalls } from '../kv/kv-model.ts';
+import type { CallOutput } from '../observation/client-call.ts';
 import { checkQuorumLeft } from '../schedule/check-schedule.ts';
 import { Director } from '../schedule/director.ts';
 import { drawSchedule } from '../schedule/draw-schedule.ts';
@@ -75,6 +77,8 @@ class SeedRun {
   readonly #director: Director;
   readonly #calls: ClientCalls;
   readonly #clients: readonly SimClient[];
+  /** `null` without `RemoteClient`s. */
+  readonly #queryResults: CallOutput[] | null;
   readonly #checksLinearizability: boolean;
   #verdict: Verdict | null = null;
 
@@ -85,7 +89,13 @@ class SeedRun {
     this.#random = new SeededRandom(`seed-${seed}`);
     const drawn = drawSettings(this.#random.fork('settings'), nodes);
     const config = { ...drawn.config, ...options.settings?.config };
-    this.#settings = { ...drawn, ...options.settings, config };
+    const hasRemoteClients = options.workload === 'clients';
+    this.#settings = {
+      ...drawn,
+      ...(hasRemoteClients && { sessionTtlMs: DEFAULT_DURATION_MS }),
+      ...options.settings,
+      config,
+    };
     this.#durationMs = durationMs;
     const draw = { settings: this.#settings, durationMs, kinds: faults, intensity };
     if (options.schedule !== undefined) {
@@ -101,6 +111,7 @@ class SeedRun {
     const shared = { cluster: this.#cluster, operator: this.#operator, calls: this.#calls };
     this.#director = new Director({ ...shared, random: this.#random.fork('director'), schedule: this.#schedule });
     this.#cluster.onStopped = (node) => this.#director.onStopped(node);
+    this.#queryResults = hasRemoteClients ? [] : null;
     this.#clients = Array.from({ length: this.#settings.clients }, (_, position) => this.#makeClient(position + 1));
   }
 
@@ -120,6 +131,9 @@ class SeedRun {
   async #script(): Promise<void> {
     const unitMs = timeUnitMs(this.#settings);
     const formed = this.#operator.form(this.#settings.nodes);
+    if (this.#queryResults !== null) {
+      serveQueries(this.#cluster, this.#queryResults);
+    }
     // In the other runs, faults begin while the cluster is still bootstrapping.
     if (this.#random.fork('start').chance(0.7)) {
       await formed;
@@ -151,12 +165,16 @@ class SeedRun {
   }
 
   #makeClient(id: number): SimClient {
+    const queryResults = this.#queryResults;
     return new SimClient({
       id,
       timeline: this.#cluster.timeline,
       random: this.#random.fork(`client-${id}`),
       settings: this.#settings,
       calls: this.#calls,
+      remote:
+        queryResults &&
+        new RemoteClient({ id, cluster: this.#cluster, random: this.#random.fork(`remote-${id}`), queryResults }),
       upNodes: () => this.#cluster.upNodes(),
       abortRate: () => this.#director.abortRate,
       onError: (error) => this.#cluster.fail({ message: `the simulator failed: ${textOf(error)}`, isInvariant: false }),

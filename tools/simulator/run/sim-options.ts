@@ -11,9 +11,10 @@ export interface SimOptions {
   readonly seed: number;
   /**
    * `app` runs timers and effects, and `deploy` deployments; both take only `seed`, `nodes`, `durationMs` and `trace`.
-   * `groups` runs hosts with several groups, and always checks linearizability. Default `kv`.
+   * `groups` runs hosts with several groups, and always checks linearizability. `clients` is `kv` with sessions and
+   * real `ConsensusClient`s. Default `kv`.
    */
-  readonly workload?: 'kv' | 'app' | 'deploy' | 'groups' | undefined;
+  readonly workload?: 'kv' | 'clients' | 'app' | 'deploy' | 'groups' | undefined;
   /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
   /** Duration of the fault phase, in virtual time. Default 20,000, or 600 to 2,000 for `groups`. */

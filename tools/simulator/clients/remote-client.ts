@@ -1,0 +1,69 @@
+/** A real `ConsensusClient` in its own simulated process, which reaches the nodes over the simulated network. */
+import { ConsensusClient } from '../../../packages/consensus/src/features/client/index.ts';
+import type { ReadOptions } from '../../../packages/consensus/src/node/reader.ts';
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { KvRequest, KvResponse } from '../kv/kv.ts';
+import { kvCodec } from '../kv/kv-codec.ts';
+import type { CallOutput } from '../observation/client-call.ts';
+
+/** The machines of clients are numbered above those of nodes. */
+export const FIRST_CLIENT_MACHINE = 1000;
+
+/**
+ * Makes every node answer queries and add their results to `results`. `kvCodec` encodes only numbers, so a response
+ * is a position in that list.
+ */
+export function serveQueries(cluster: SimCluster, results: CallOutput[]): void {
+  const { onUp } = cluster;
+  cluster.onUp = (node) => {
+    const { stateMachine } = node;
+    if (stateMachine !== null) {
+      node.node?.onQuery((_view, { key }: KvRequest) => results.push({ type: 'read', ...stateMachine.query(key) }) - 1);
+    }
+    onUp(node);
+  };
+}
+
+export interface RemoteClientDeps {
+  readonly id: number;
+  readonly cluster: SimCluster;
+  readonly random: SeededRandom;
+  /** The list that `serveQueries` fills. */
+  readonly queryResults: readonly CallOutput[];
+}
+
+export class RemoteClient {
+  readonly id: number;
+  readonly process: SimProcess;
+  readonly client: ConsensusClient<KvRequest, KvResponse>;
+  readonly #queryResults: readonly CallOutput[];
+
+  constructor({ id, cluster: { network, timeline, settings }, random, queryResults }: RemoteClientDeps) {
+    const process = new SimProcess({ timeline, onSettled: () => undefined, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    this.id = FIRST_CLIENT_MACHINE + id;
+    this.process = process;
+    this.#queryResults = queryResults;
+    this.client = new ConsensusClient({
+      endpoints: random.shuffle(Array.from({ length: settings.nodes }, (_, position) => addressOf(position + 1))),
+      clusterName: settings.config.clusterName,
+      codec: kvCodec,
+      network: new SimTransport({ network, process, nodeId: this.id, addr: addressOf(this.id), maxInFlight: 1000 }),
+      clock: process,
+      timers: process,
+      random,
+    });
+  }
+
+  async read(key: string, options: ReadOptions): Promise<CallOutput> {
+    const query: KvRequest = { callId: 0, operation: 'set', key, value: 0, expected: null, padding: 0 };
+    const result = this.#queryResults[await this.client.query<number>(query, options)];
+    if (result === undefined) {
+      throw new RangeError('the client returned a response that no node has sent');
+    }
+    return result;
+  }
+}
