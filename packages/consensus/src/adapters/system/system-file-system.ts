@@ -186,8 +186,9 @@ class SystemFile implements OpenFile {
       if (this.#handle.fd < 0) {
         return true;
       }
-      const { dev, ino } = await this.#handle.stat({ bigint: true });
-      return (await fileId(path)) === `${dev}:${ino}`;
+      // On Windows, some versions of Node.js report different devices for a path and for its handle (libuv#4698).
+      const { ino } = await this.#handle.stat({ bigint: true });
+      return (await fileId(path))?.endsWith(`:${ino}`) === true;
     });
   }
 

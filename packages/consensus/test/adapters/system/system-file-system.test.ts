@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, open, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -25,6 +25,17 @@ describe('systemFileSystem', () => {
       const path = join(directory, 'file');
       await writeFile(path, 'x');
       await assert.rejects(() => systemFileSystem.list(path), { code: 'ENOTDIR', path });
+    }));
+
+  test('recognizes an open file whose handle reports another device than its path, as on Windows', (t) =>
+    inDirectory(async (directory) => {
+      const path = join(directory, 'file');
+      const file = await systemFileSystem.openForWriting(path);
+      const handle = await open(path);
+      const { dev, ino } = await handle.stat({ bigint: true });
+      t.mock.method(Object.getPrototypeOf(handle), 'stat', async () => ({ dev: dev + 1n, ino }));
+      assert.deepEqual([await file.isAt?.(path), await file.isAt?.(directory)], [true, false]);
+      await Promise.all([file.close(), handle.close()]);
     }));
 
   test('ignores a failed directory sync only on Windows', () => {
