@@ -13,8 +13,9 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { open, readdir, realpath, rm, statfs } from 'node:fs/promises';
+import { mkdtemp, open, readdir, realpath, rm, rmdir, statfs, symlink } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { StorageError } from '../../base/errors.ts';
 import { systemClock, systemRandom, systemTimers } from '../../base/system/system-ports.ts';
@@ -113,7 +114,7 @@ async function tryLock(directory: string, allowUnlocked: boolean): Promise<Direc
   const name = `${LOCK_PREFIX}${randomBytes(8).toString('hex')}`;
   let release: () => Promise<void>;
   try {
-    release = await listen(await addressOf(directory, name));
+    release = await listen(directory, name);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (UNWRITABLE.includes(code) || isTransient(error)) {
@@ -204,14 +205,36 @@ async function addressOf(directory: string, name: string): Promise<SocketAddress
     return { path, close };
   }
   if (process.platform !== 'linux' || !existsSync('/proc/self/fd')) {
-    throw new Error(`the path of its socket exceeds ${SOCKET_PATH_BYTES_MAX} bytes; a shorter symbolic link works`);
+    return await linkedAddress(directory, name);
   }
   const handle = await open(directory, 'r');
   return { path: `/proc/self/fd/${handle.fd}/${name}`, close: () => handle.close() };
 }
 
-/** Resolves with a function that stops listening and removes the socket. Takes ownership of `address`. */
-async function listen(address: SocketAddress): Promise<() => Promise<void>> {
+/** Returns a short address that leads through a symbolic link in a private temporary folder. */
+async function linkedAddress(directory: string, name: string): Promise<SocketAddress> {
+  const folder = await mkdtemp(join(tmpdir(), 'zlayer-'));
+  const link = join(folder, 'link');
+  const path = join(link, name);
+  const close = async (): Promise<void> => {
+    await rm(link, { force: true });
+    await rmdir(folder);
+  };
+  try {
+    if (Buffer.byteLength(path) > SOCKET_PATH_BYTES_MAX) {
+      throw new Error(`the path of its socket exceeds ${SOCKET_PATH_BYTES_MAX} bytes, even in TMPDIR; shorten either`);
+    }
+    await symlink(directory, link);
+    return { path, close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+/** Resolves with a function that stops listening and removes the socket. */
+async function listen(directory: string, name: string): Promise<() => Promise<void>> {
+  const address = await addressOf(directory, name);
   const waiters = new Set<Socket>();
   const server = createServer((socket) => {
     waiters.add(socket);
@@ -222,15 +245,17 @@ async function listen(address: SocketAddress): Promise<() => Promise<void>> {
   try {
     // Without `exclusive`, a `node:cluster` worker asks the primary process to bind the socket.
     await once(server.listen({ path: address.path, exclusive: true }), 'listening');
-  } catch (error) {
+  } finally {
+    // Closing it now leaves no temporary link behind if the process is killed.
     await address.close();
-    throw error;
   }
   // A failed `accept` does not affect the lock.
   server.on('error', () => undefined);
+  // The server cannot remove its socket through a closed address. If this fails too, the next owner removes it.
+  const removeSocket = (): Promise<void> => rm(join(directory, name), { force: true }).catch(() => undefined);
   let released: Promise<void> | null = null;
   return () => {
-    released ??= new Promise((closed) => server.close(closed)).then(() => address.close());
+    released ??= new Promise((closed) => server.close(closed)).then(removeSocket);
     for (const socket of waiters) {
       socket.destroy();
     }

@@ -61,9 +61,7 @@ test('never grants the lock to two concurrent contenders', async (t) => {
   }
 });
 
-test('locks a directory whose path is too long for a socket', {
-  skip: process.platform !== 'linux',
-}, async (t) => {
+test('locks a directory whose path is too long for a socket', async (t) => {
   const directory = newDirectory(t, 'a'.repeat(200));
   const lock = await lockDirectory(directory);
   assert.equal(lock.warning, undefined);

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openDurableStorage } from '../../../../src/adapters/storage/data-directory.ts';
@@ -12,11 +14,36 @@ function pretendPlatform(t: TestContext, value: NodeJS.Platform): void {
   t.after(() => Object.defineProperty(process, 'platform', { value: platform }));
 }
 
-/** Outside Linux, no socket can be bound at a path of this length. */
+function setTmpdir(t: TestContext, path: string): void {
+  const before = tmpdir();
+  process.env['TMPDIR'] = path;
+  t.after(() => Object.assign(process.env, { TMPDIR: before }));
+}
+
+/** Outside Linux, no socket can be bound if both the directory and TMPDIR have a path of this length. */
 function unlockableDirectory(t: TestContext): string {
   pretendPlatform(t, 'darwin');
-  return join(temporaryDirectory(t), 'a'.repeat(100));
+  const parent = join(temporaryDirectory(t), 'a'.repeat(100));
+  mkdirSync(parent);
+  setTmpdir(t, parent);
+  return join(parent, 'data');
 }
+
+test('locks a directory with a long path on macOS, and leaves no link or socket behind', async (t) => {
+  const directory = join(temporaryDirectory(t), 'a'.repeat(200));
+  // With its random suffix, this has the 48 bytes of TMPDIR on macOS.
+  const temporary = mkdtempSync('/tmp/zlayer-'.padEnd(42, 'a'));
+  t.after(() => rmSync(temporary, { recursive: true }));
+  setTmpdir(t, temporary);
+  pretendPlatform(t, 'darwin');
+  const lock = await lockDirectory(directory);
+  await assert.rejects(lockDirectory(directory), /is in use/);
+  assert.equal(await isDirectoryInUse(directory), true);
+  assert.deepEqual(readdirSync(temporary), []);
+  await lock.check();
+  await lock.release();
+  assert.deepEqual(readdirSync(directory), []);
+});
 
 test('rejects a directory that cannot be locked', async (t) => {
   const message = /^cannot lock .*exceeds 103 bytes.*allowUnlocked/;
