@@ -1,4 +1,5 @@
 /** Starts a Raft node whose state machine is a SQLite database. */
+
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
@@ -13,6 +14,7 @@ import {
   readMigrations,
   START_TIMEOUT_MS,
 } from './database/migrations.ts';
+import { checkPlatform } from './file/replica-file.ts';
 import { scrubContinuously } from './file/scrub.ts';
 import { hasTables, importDatabase } from './import/import-database.ts';
 import { checkRestored, RESTORED_NAME } from './import/restored-file.ts';
@@ -79,6 +81,7 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 
 /** Like `openDatabase`, with the Raft node on the given thread. */
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
+  checkPlatform();
   const { remote, ...local } = options;
   if (typeof local.directory !== 'string' || local.directory === '') {
     throw new TypeError('openDatabase requires the option `directory`');

@@ -134,7 +134,7 @@ export class ReplicaFile {
    */
   static open(path: string, options: ReplicaFileOptions = {}): ReplicaFile {
     const { busyTimeoutMs = BUSY_TIMEOUT_MS, fileSystem = nodeFs, code = {} } = options;
-    const warning = checkPlatform(currentPlatform());
+    const warning = checkPlatform();
     if (warning !== null) {
       process.emitWarning(warning);
     }
@@ -666,7 +666,7 @@ function currentPlatform(): Platform {
  * Appending to the WAL directly requires POSIX locks and a little-endian WAL index. Throws `UNSUPPORTED` where that
  * cannot work. Returns a warning for an untested platform, and null otherwise.
  */
-export function checkPlatform({ system, nodeVersion, endianness: order }: Platform): string | null {
+export function checkPlatform({ system, nodeVersion, endianness: order }: Platform = currentPlatform()): string | null {
   const [major = 0, minor = 0] = nodeVersion.split('.').map(Number);
   const [majorMin, minorMin] = NODE_VERSION_MIN;
   if (major < majorMin || (major === majorMin && minor < minorMin)) {

@@ -8,6 +8,7 @@ import { fileModeFor, fillDirectory } from 'zlayer-consensus/toolkit';
 import { encodeCopyEnd } from '../file/copy-format.ts';
 import { writeBackup } from '../file/database-file.ts';
 import { PageChecksums } from '../file/page-checksums.ts';
+import { checkPlatform } from '../file/replica-file.ts';
 import { markRestored, RESTORED_NAME } from '../import/restored-file.ts';
 import { DatabaseSync } from '../system/node-sqlite.ts';
 import { FileView } from './inspect-file.ts';
@@ -36,6 +37,7 @@ export async function backupFile(source: string, path: string): Promise<void> {
  * @throws StorageError if the directory is not empty, or a node or another restore has locked it
  */
 export async function restoreFile(source: string, directory: string): Promise<void> {
+  checkPlatform();
   await fillDirectory(directory, [RESTORED_NAME], (staging) => writeRestored(source, join(staging, RESTORED_NAME)));
 }
 

@@ -67,6 +67,8 @@ export function connect(path: string, code: UserCode, options: DatabaseSyncOptio
     enableDoubleQuotedStringLiterals: doubleQuotedStrings,
   });
   try {
+    // On macOS, a plain `fsync` leaves the data in the drive's cache. Any connection may checkpoint when it closes.
+    database.exec('PRAGMA fullfsync = on');
     for (const extension of extensions) {
       loadExtension(database, extension);
     }

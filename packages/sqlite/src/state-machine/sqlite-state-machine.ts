@@ -30,7 +30,7 @@ import { isCorruption, ReplicaFileError } from '../errors.ts';
 import { createDatabaseFile, installCopy, PAGE_BYTES, SQLITE_CORRUPT, writeCopy } from '../file/database-file.ts';
 import { readChunks } from '../file/file-snapshot.ts';
 import { type Checksum, checksumsPathOf, type PageChecksums } from '../file/page-checksums.ts';
-import { ReplicaFile } from '../file/replica-file.ts';
+import { checkPlatform, ReplicaFile } from '../file/replica-file.ts';
 import { CHUNK_PAGES, hashClosedFile, scrubFile } from '../file/scrub.ts';
 import { indexOf, positionOf, readOffset } from '../import/position-offset.ts';
 import { decodeEnvelope, encodeEnvelope } from '../replica/envelope.ts';
@@ -120,6 +120,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /** `path` is the database file, which `open` creates if it does not exist. */
   constructor(path: string, code: UserCode = {}, queueOptions: TransactionQueueOptions = {}) {
+    checkPlatform();
     this.#code = code;
     this.#path = path;
     const log: EntryLog = {
