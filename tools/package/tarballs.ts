@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join, relative, resolve } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import { LIBRARY, type Manifest, ROOT, readManifest, type Workspace } from './workspaces.ts';
 
 /** The default destination. Git ignores it. */
@@ -73,14 +73,14 @@ function copyFiles({ folder, manifest }: Workspace, to: string): void {
  */
 function rewriteLinks(file: string, library: string): void {
   const folder = dirname(file);
-  const owner = join(dirname(library), relative(dirname(library), file).replace(/\/.*/, ''));
+  const owner = join(dirname(library), relative(dirname(library), file).split(sep)[0] ?? '');
   const link = /(!?)\[([^\][]+)\]\(([^)#:]+)(#[^)]*)?\)/g;
   const text = readFileSync(file, 'utf8').replaceAll(link, (...[, image, words, target, anchor = '']) => {
     const candidates = [join(folder, target), join(library, target.replace(/^(\.\.\/)+/, ''))];
     const found = candidates.find(
-      (path) => [owner, library].some((inside) => path.startsWith(`${inside}/`)) && existsSync(path),
+      (path) => [owner, library].some((inside) => path.startsWith(inside + sep)) && existsSync(path),
     );
-    return found === undefined ? words : `${image}[${words}](${relative(folder, found)}${anchor})`;
+    return found === undefined ? words : `${image}[${words}](${relative(folder, found).replaceAll(sep, '/')}${anchor})`;
   });
   writeFileSync(file, text);
 }
