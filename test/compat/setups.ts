@@ -1,6 +1,7 @@
 /** The setups of the compatibility suite. Each is a test, and a row of the table in docs/reference/platforms.md. */
 import assert from 'node:assert/strict';
 import { publishedWorkspaces } from '../../tools/package/workspaces.ts';
+import * as platforms from './other-platforms.ts';
 import * as programs from './programs.ts';
 import { documentedCommand, type Project } from './project.ts';
 import * as services from './services.ts';
@@ -182,6 +183,27 @@ export const SETUPS: readonly Setup[] = [
     tools: ['deno@2.9.6'],
     allowedScripts: ['deno'],
     check: (project) => checkRuntime(project, 'DENO_NO_UPDATE_CHECK=1 node_modules/.bin/deno run --allow-all'),
+  },
+  {
+    name: 'Linux on arm64, under QEMU',
+    summary: `Node.js ${platforms.ARM64_NODE}: three nodes, a client, the lock, SQLite and coordination; exit, restart`,
+    isHeavy: true,
+    packages: STORES,
+    check: platforms.checkArm64,
+  },
+  {
+    name: 'Linux with musl, as on Alpine',
+    summary: `the same with an unofficial build of Node.js ${platforms.MUSL_NODE}`,
+    isHeavy: true,
+    packages: STORES,
+    check: platforms.checkMusl,
+  },
+  {
+    name: 'Windows, under Wine',
+    summary: `Node.js ${platforms.WINDOWS_NODE}: three nodes and a client; exit, restart; SQLite refuses to start`,
+    isHeavy: true,
+    packages: STORES,
+    check: platforms.checkWindows,
   },
   {
     name: 'An unsupported Node.js',
