@@ -41,3 +41,30 @@ jobs:
           persist-credentials: false
       - run: npm install --global npm@11.19.1
       - run: npm ci && npm run docs:build
+
+  # The test suites need Linux. This job checks that a user of another system can create a project and run the packages.
+  platforms:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm install --global npm@11.19.1
+      - run: npm ci
+      # PowerShell would remove an unquoted --.
+      - run: npm run create '--' ../project --with zlayer-sqlite --with zlayer-coordination --with zlayer-consensus-lmdb
+      - run: cp test/compat/fixtures/*.mjs ../project
+      - run: npm run check
+        working-directory: ../project
+      - run: node platform.mjs 1
+        working-directory: ../project
+      - run: node platform.mjs 2
+        working-directory: ../project
