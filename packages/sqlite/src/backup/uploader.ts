@@ -159,11 +159,11 @@ export class Uploader {
     }
   }
 
-  /** Sets the cursor to the last state that the store can restore. */
-  async #check({ readsBack }: { readonly readsBack: boolean }): Promise<void> {
+  /** Sets the cursor to the last state that the store can restore, under `newId` if that is given. */
+  async #check({ readsBack, newId }: { readonly readsBack: boolean; readonly newId?: string }): Promise<void> {
     const { log, source, logger } = this.#deps;
-    const before = this.#cursor;
-    let clusterId = before?.clusterId ?? (await this.#findClusterId());
+    const before = newId === undefined ? this.#cursor : null;
+    let clusterId = newId ?? before?.clusterId ?? (await this.#findClusterId());
     const read = (): Promise<Chain> => (readsBack ? this.#readVerifiedChain(clusterId) : this.#readChain(clusterId, 1));
     let chain = await read();
     while (this.leadership.isLeader && (chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
@@ -223,10 +223,13 @@ export class Uploader {
             `${what}: unless another node has them, the times until the next snapshot cannot be restored`,
           );
         }
-        const clusterId =
-          outcome === 'diverged' && this.leadership.isLeader ? this.#fork(cursor.clusterId) : cursor.clusterId;
-        this.#cursor = { ...cursor, clusterId, point: null, snapshot: null };
         this.#problems.set('gap', 'the latest transactions cannot be restored until a new snapshot is complete');
+        if (outcome === 'diverged' && this.leadership.isLeader) {
+          // The new ID may have segments of yet another history, whose snapshot was lost or never completed.
+          await this.#check({ readsBack: false, newId: this.#fork(cursor.clusterId) });
+        } else {
+          this.#cursor = { ...cursor, point: null, snapshot: null };
+        }
         return;
       }
       if (opened !== null && (cursor.point?.index ?? 0) <= until.index) {
