@@ -6,6 +6,7 @@
  */
 
 import type { LogIndex, NodeId } from 'zlayer-consensus';
+import type { RequestVersions } from 'zlayer-consensus/ports';
 import type { ApplyContext } from 'zlayer-consensus/storage/memory';
 import { type GroupName, nameText } from './names.ts';
 
@@ -18,6 +19,8 @@ export interface HostInfo {
   readonly storeId: string;
   readonly zone: string | null;
   readonly kinds: readonly string[];
+  /** The request versions of each kind. Empty once the host has been removed from the cluster. */
+  readonly versions: readonly (RequestVersions & { readonly kind: string })[];
 }
 
 export interface HostRecord extends HostInfo {
@@ -71,6 +74,8 @@ export interface GroupRecord extends GroupName {
   readonly replicas: readonly ReplicaRecord[];
   /** The index at which `replicas` was last known to equal the group's membership: its creation, or the end of a move. */
   readonly settledIndex: LogIndex;
+  /** The active version of its kind at its creation; 1 for a restored group. It has no request of an older one. */
+  readonly firstVersion: number;
   /** Set for a group from a backup, which has no founders. `index` is that at which it was listed. */
   readonly restored?: { readonly snapshotId: string; readonly index: LogIndex };
 }
@@ -99,6 +104,8 @@ export interface CatalogueState {
   /** The index of the last request that marked a replica as corrupt. */
   corruptionIndex: LogIndex;
   readonly hosts: Map<NodeId, HostRecord>;
+  /** The active request version of each kind that has ever had a group. It never falls. */
+  readonly versions: Map<string, number>;
   /** Has no entry for a host without replicas. */
   readonly replicaCounts: Map<NodeId, number>;
   readonly groups: Map<number, GroupRecord>;
@@ -143,7 +150,7 @@ export type CatalogueRequest =
   | { readonly type: 'contact'; readonly host: NodeId; readonly isDown: boolean }
   | { readonly type: 'space'; readonly host: NodeId; readonly hasSpace: boolean; readonly isFull: boolean }
   | { readonly type: 'log-stamp'; readonly host: NodeId; readonly storeId: string; readonly logStamp: number }
-  /** Removes the record of a host that has no replicas. */
+  /** For a host that has left the cluster: removes its versions and, if it has no replicas, its record. */
   | { readonly type: 'forget'; readonly host: NodeId }
   | (ReplicaRecord & { readonly type: 'corrupt'; readonly id: number })
   | (MovePlan & { readonly type: 'begin-move'; readonly id: number; readonly settledIndex: LogIndex })
@@ -160,8 +167,8 @@ export type CatalogueRequest =
 
 type RequestOf<Type extends CatalogueRequest['type']> = Extract<CatalogueRequest, { type: Type }>;
 
-/** `outdated` means that the request was made for a state that has changed since. */
-export type CatalogueResponse = 'done' | 'outdated' | 'full';
+/** `outdated` means that the request was made for a state that has changed since. For `unsupported`, see `versionProblem`. */
+export type CatalogueResponse = 'done' | 'outdated' | 'full' | 'unsupported';
 
 export function initialCatalogue(): CatalogueState {
   return {
@@ -170,6 +177,7 @@ export function initialCatalogue(): CatalogueState {
     hostsIndex: 0,
     corruptionIndex: 0,
     hosts: new Map(),
+    versions: new Map(),
     replicaCounts: new Map(),
     groups: new Map(),
     ids: new Map(),
@@ -194,7 +202,9 @@ export function applyToCatalogue(
     case 'register':
       state.clusterId ??= request.clusterId;
       state.founderCount ||= request.voterCount;
-      return register(state, request.host, request.replaces);
+      return versionProblem(state, request.host) === null
+        ? raiseVersions(state, register(state, request.host, request.replaces))
+        : 'unsupported';
     case 'create':
       return create(state, request);
     case 'begin-restore':
@@ -223,7 +233,7 @@ export function applyToCatalogue(
     case 'log-stamp':
       return recordLogStamp(state, request);
     case 'forget':
-      return forget(state, request.host);
+      return raiseVersions(state, forget(state, request.host));
     case 'corrupt':
       return markCorrupt(state, request);
     case 'begin-move':
@@ -259,6 +269,44 @@ export function isRemoved(state: CatalogueState, group: number, replica: Replica
     return group <= state.index && !state.gaps.some(({ after, before }) => after < group && group < before);
   }
   return !includesReplica(record.replicas, replica) && replica.generation < record.settledIndex;
+}
+
+/** Returns why a host cannot run beside the others: it lacks a version that would be active. Otherwise `null`. */
+export function versionProblem(state: CatalogueState, host: HostInfo): string | null {
+  const hosts = [host, ...[...state.hosts.values()].filter(({ id }) => id !== host.id)];
+  for (const { kind, min, max } of host.versions) {
+    const version = nextVersion(state, hosts, kind);
+    if (state.versions.has(kind) && (version < min || version > max)) {
+      return unsupportedMessage({ kind, min, max }, version);
+    }
+  }
+  return null;
+}
+
+export function unsupportedMessage({ kind, min, max }: HostInfo['versions'][number], version: number): string {
+  const problem = `the kind '${kind}' uses request version ${version}, but this release supports ${min} to ${max}`;
+  return `${problem}; start a release that supports version ${version}`;
+}
+
+/** Returns the highest version that all hosts with the kind support, even if they are down, or else the active one. */
+function nextVersion({ versions }: CatalogueState, hosts: Iterable<HostInfo>, kind: string): number {
+  const supported = [...hosts].flatMap((host) => host.versions.find((each) => each.kind === kind)?.max ?? []);
+  return Math.max(versions.get(kind) ?? 1, supported.length === 0 ? 1 : Math.min(...supported));
+}
+
+/** Follows a change of the hosts, and passes its response on. */
+function raiseVersions(state: CatalogueState, response: CatalogueResponse): CatalogueResponse {
+  for (const kind of [...state.versions.keys()]) {
+    state.versions.set(kind, nextVersion(state, state.hosts.values(), kind));
+  }
+  return response;
+}
+
+/** A kind gets its version with its first group. Otherwise the first host that registers would decide it alone. */
+function ensureVersion(state: CatalogueState, kind: string): number {
+  const version = state.versions.get(kind) ?? nextVersion(state, state.hosts.values(), kind);
+  state.versions.set(kind, version);
+  return version;
 }
 
 function register(state: CatalogueState, host: HostInfo, replaces: LogIndex | null): CatalogueResponse {
@@ -308,7 +356,7 @@ function recordLogStamp(
 
 function forget(state: CatalogueState, id: NodeId): CatalogueResponse {
   if (state.replicaCounts.has(id)) {
-    return 'outdated';
+    return updateHost(state, id, { versions: [] });
   }
   state.hosts.delete(id);
   state.hostsIndex = state.index;
@@ -333,7 +381,7 @@ function create(state: CatalogueState, request: RequestOf<'create'>): CatalogueR
   const id = state.index;
   const founders = hosts.toSorted((a, b) => a - b);
   const replicas = hosts.map((host) => ({ host, generation: id }));
-  return list(state, { id, kind, key, founders, replicas, settledIndex: id });
+  return list(state, { id, kind, key, founders, replicas, settledIndex: id, firstVersion: ensureVersion(state, kind) });
 }
 
 function list(state: CatalogueState, record: GroupRecord): CatalogueResponse {
@@ -354,7 +402,8 @@ function beginRestore(state: CatalogueState, request: RequestOf<'begin-restore'>
   }
   const id = state.index;
   const replicas = hosts.map((host) => ({ host, generation: id }));
-  const group = { id, kind, key, founders: [], replicas, settledIndex: id };
+  const group = { id, kind, key, founders: [], replicas, settledIndex: id, firstVersion: 1 };
+  ensureVersion(state, kind);
   state.restores.set(id, { group, snapshotId, seed, beganMs: timeMs, isLoaded: false, replaces: null });
   return 'done';
 }

@@ -11,6 +11,7 @@ import {
   NoSpaceError,
   NotLeaderError,
   PeerRefusedError,
+  StorageError,
   TimeoutError,
 } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -25,6 +26,8 @@ import {
   isLost,
   isRemoved,
   type ReplicaRecord,
+  unsupportedMessage,
+  versionProblem,
 } from './catalogue-state.ts';
 import { type GroupName, KIND_PATTERN, labelOf, nameText } from './names.ts';
 import { type Candidate, place } from './placement.ts';
@@ -73,6 +76,19 @@ export class Catalogue {
   get replicationFactor(): number {
     const memberCount = this.#handle.status.membership.membership.nodes.size;
     return this.#deps.replicationFactor ?? Math.max(1, Math.min(DEFAULT_REPLICATION_FACTOR, memberCount));
+  }
+
+  /** The request version with which the groups of a kind apply new requests. */
+  activeVersion(kind: string): number {
+    return this.state.versions.get(kind) ?? 1;
+  }
+
+  /** @throws StorageError if a version is active that is newer than this release supports */
+  checkVersions(): void {
+    const outdated = this.#deps.own.versions.find(({ kind, max }) => max < this.activeVersion(kind));
+    if (outdated !== undefined) {
+      throw new StorageError(unsupportedMessage(outdated, this.activeVersion(outdated.kind)));
+    }
   }
 
   find(name: GroupName): GroupRecord | undefined {
@@ -225,7 +241,7 @@ export class Catalogue {
   }
 
   /**
-   * Records this host with its store, zone and kinds. Retries until that succeeds or the node stops.
+   * Records this host with its store, zone, kinds and versions. Retries until that succeeds or the node stops.
    * @param check - Runs once the local copy is up to date, before `isRegistered` becomes true.
    */
   async register(check: () => Promise<void>): Promise<void> {
@@ -234,7 +250,7 @@ export class Catalogue {
       this.checkStore();
       const replaces = this.state.hosts.get(own.id)?.since ?? null;
       try {
-        isDone = (await this.write(this.#registration(replaces))) === 'done';
+        isDone = await this.#tryRegister(replaces);
       } catch (error) {
         // The leader refuses a host that is not a member. Like a removed node, the host runs until it is added again.
         if (error instanceof PeerRefusedError && error.reason === 'node') {
@@ -251,12 +267,17 @@ export class Catalogue {
     this.#handle.notifyChange();
   }
 
-  /** Records this host again if it was removed from the cluster and added back while it was running. */
+  /**
+   * Records this host again if it was removed from the cluster and added back while it was running, or if a delayed
+   * request has replaced its versions.
+   */
   async registerIfForgotten(): Promise<void> {
     const { own } = this.#deps;
     const member = this.#handle.status.membership.membership.nodes.get(own.id);
-    if (this.#isRegistered && !this.state.hosts.has(own.id) && member?.instanceId === own.instanceId) {
-      await this.write(this.#registration(null));
+    const record = this.state.hosts.get(own.id);
+    const isCurrent = JSON.stringify(record?.versions) === JSON.stringify(own.versions);
+    if (this.#isRegistered && !isCurrent && member?.instanceId === own.instanceId) {
+      await this.#tryRegister(null);
     }
   }
 
@@ -330,6 +351,18 @@ export class Catalogue {
 
   get #clusterId(): string | null {
     return this.#handle.identity.clusterId;
+  }
+
+  /** @throws StorageError, after stopping the host, if the catalogue refuses its versions */
+  async #tryRegister(replaces: LogIndex | null): Promise<boolean> {
+    const response = await this.write(this.#registration(replaces));
+    const problem = response === 'unsupported' ? versionProblem(this.state, this.#deps.own) : null;
+    if (problem !== null) {
+      const error = new StorageError(problem);
+      this.#handle.env.fail(error);
+      throw error;
+    }
+    return response === 'done';
   }
 
   #registration(replaces: LogIndex | null): CatalogueRequest {

@@ -9,7 +9,7 @@ import { READ_SNAPSHOT, SnapshotSource } from './backup/snapshot-source.ts';
 import { Catalogue } from './catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse, CatalogueState } from './catalogue-state.ts';
 import { Deletion, SEAL, seal } from './deletion.ts';
-import type { Kinds } from './kinds.ts';
+import { type Kind, type Kinds, versionsOf } from './kinds.ts';
 import { directoryOf, type LocalReplicaDeps, replicaContext } from './local-replica.ts';
 import { LogLoss } from './log-loss.ts';
 import { MOVE, moveReplicas, WAKE, wake } from './maintenance.ts';
@@ -77,10 +77,11 @@ export function createHostParts(deps: HostDeps): HostParts {
   const { hibernateAfterMs = 10_000, maxGroups = 1_000_000, maxAwakeGroups = 2000 } = settings;
   const handle = handleOf(node);
   const { instanceId } = handle.identity;
+  const versions = Object.entries(kinds).map(([kind, definition]) => ({ kind, ...versionsOf(definition) }));
   const catalogue = new Catalogue({
     node,
     state,
-    own: { id: node.nodeId, instanceId, storeId: log.instanceId, zone, kinds: Object.keys(kinds) },
+    own: { id: node.nodeId, instanceId, storeId: log.instanceId, zone, kinds: Object.keys(kinds), versions },
     replicationFactor,
     maxGroups,
     seemsReachable: (host) => replicas.network.seemsReachable(host),
@@ -124,6 +125,14 @@ function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: Gro
   checkKey(key);
 }
 
+/** A kind that wraps another one may have left out `versions`, and its groups would then never be upgraded. */
+function checkDeclaredVersions(kind: Kind, stateMachine: Pick<Kind, 'versions'>): void {
+  const [declared, { min, max }] = [versionsOf(kind), versionsOf(stateMachine)];
+  if (declared.min !== min || declared.max !== max) {
+    throw new TypeError(`the kind must have the \`versions\` of its state machine, ${min} to ${max}`);
+  }
+}
+
 function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
   const { node, log, settings } = deps;
   const { nodeId, clock, logger } = handleOf(node).env;
@@ -143,21 +152,24 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
         return null;
       }
       const { kind } = record;
+      const definition = Object.hasOwn(settings.kinds, kind) ? settings.kinds[kind] : undefined;
       return {
         label: labelOf(record),
         founders: generation === id && record.founders.length > 0 ? record.founders : null,
         rank: record.replicas.indexOf(own),
         replicaCount: record.replicas.length,
-        instantiate() {
-          const definition = Object.hasOwn(settings.kinds, kind) ? settings.kinds[kind] : undefined;
+        requiredVersion: () => catalogue.activeVersion(kind),
+        async instantiate() {
           if (definition === undefined) {
             throw new Error(`this host does not have the kind '${kind}'; add it to the option kinds`);
           }
           const { timers } = parts().replicas;
-          return definition.instantiate(
+          const instance = await definition.instantiate(
             { guard, clock, timers },
             replicaContext(parts(), record, { group: id, generation }),
           );
+          checkDeclaredVersions(definition, instance.stateMachine);
+          return instance;
         },
       };
     },

@@ -2,6 +2,7 @@
 
 import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
 import type { AppHost } from 'zlayer-consensus/app';
+import type { RequestVersions } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
 import type { ReplicaContext } from './local-replica.ts';
@@ -11,6 +12,8 @@ import type { KindInstance } from './replicas/replica.ts';
 export interface Kind<View = unknown, Calls = unknown> {
   /** Creates the state machine of one replica. The host calls it every time that the replica wakes. */
   instantiate(host: AppHost, replica: ReplicaContext): KindInstance<View> | Promise<KindInstance<View>>;
+  /** The request versions of the state machine, which the host registers at its start. Default: version 1 only. */
+  readonly versions?: RequestVersions | undefined;
   /** If true, a host without a data directory does not start. */
   readonly needsDirectory?: boolean;
   /** Lets the scrub verify the files that the kind keeps in a replica's `directory`. */
@@ -105,6 +108,7 @@ export function memoryKind<State, Request, Response, Query = never, Result = nev
   checkMigrations(options.migrations, options.versions);
   const { query = rejectQuery, ...state } = options;
   return {
+    versions: options.versions,
     instantiate: ({ guard, clock, timers }) => ({
       stateMachine: new MemStateMachine<State, Request, Response>({
         ...state,
@@ -118,6 +122,11 @@ export function memoryKind<State, Request, Response, Query = never, Result = nev
       },
     }),
   };
+}
+
+/** Returns the request versions of a kind or a state machine. @internal */
+export function versionsOf({ versions }: Pick<Kind, 'versions'>): RequestVersions {
+  return versions === undefined ? { min: 1, max: 1 } : { min: versions.min, max: versions.max };
 }
 
 function rejectQuery(): never {

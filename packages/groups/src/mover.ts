@@ -64,14 +64,14 @@ export class Mover {
   async updateHosts(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { config } = node.env;
-    for (const { id, isDown, hasSpace, isFull } of [...catalogue.state.hosts.values()]) {
+    for (const { id, isDown, hasSpace, isFull, versions } of [...catalogue.state.hosts.values()]) {
       const view = node.view();
       if (view === null || view.isChanging) {
         return;
       }
       const member = view.members.find((each) => each.id === id);
       if (member === undefined) {
-        if (!catalogue.state.replicaCounts.has(id)) {
+        if (!catalogue.state.replicaCounts.has(id) || versions.length > 0) {
           await catalogue.write({ type: 'forget', host: id });
         }
       } else if (isDown ? hasContact(member) : member.contactAgeMs >= config.electionTimeoutMaxMs) {

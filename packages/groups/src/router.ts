@@ -326,6 +326,9 @@ export class Router {
         if (!replica.hasLeader) {
           await replica.waitForLeader(deadline.rest);
         }
+        if (replica.handle.needsActivation && call.access !== 'maintenance') {
+          await replica.waitForVersion(deadline.rest);
+        }
       }
       return await call.local(replica, deadline.rest);
     } finally {

@@ -32,7 +32,7 @@ import {
 } from './catalogue-state.ts';
 import { Host } from './host.ts';
 import { createHostParts, type HostSettings } from './host-parts.ts';
-import type { Kinds } from './kinds.ts';
+import { type Kinds, versionsOf } from './kinds.ts';
 import { KIND_PATTERN } from './names.ts';
 import type { SharedLogOptions } from './replicas/log/recover-shared-log.ts';
 import { memorySharedLogStores, openSharedLog, SharedLog } from './replicas/shared-log.ts';
@@ -92,6 +92,7 @@ const SETTINGS: OptionRules<HostSettings> = {
  * @returns The host, once the catalogue lists it. A restart waits for no other host, and wakes no group.
  * @throws the errors of `startNode`
  * @throws IdentityError (`IDENTITY`) if the data directory has the catalogue, but not the groups that this host had
+ * @throws StorageError (`STORAGE`) if a kind lacks its active request version, or one that a replica here still needs
  */
 export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Promise<Host<Of>> {
   checkOptions<HostOptions>('startHost', options, { ...COMMON_NODE_OPTIONS, ...SETTINGS });
@@ -141,6 +142,13 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
   #service: HostService | null = null;
 
   constructor(settings: HostSettings<Of>, stateDirectory?: string) {
+    for (const [name, kind] of Object.entries(settings.kinds)) {
+      const { min, max } = versionsOf(kind);
+      // The catalogue would keep an invalid version permanently. An activation stores it in 32 bits.
+      if (!(Number.isInteger(min) && Number.isInteger(max) && min >= 1 && max >= min && max < 2 ** 32)) {
+        throw new RangeError(`the versions of the kind '${name}' must be integers with 1 <= min <= max < 2^32`);
+      }
+    }
     this.#settings = settings;
     this.#stateDirectory = stateDirectory;
   }
@@ -206,6 +214,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         stateDirectory: this.#stateDirectory,
       });
       parts.catalogue.checkStore();
+      parts.catalogue.checkVersions();
       await parts.logLoss.check();
       this.#service = new HostService(parts);
       return new Host<Of>(parts);

@@ -46,6 +46,7 @@ interface Subject {
   session(leaderId: number): (text: string) => Promise<unknown>;
   leaderId(): Promise<number>;
   crash(id: number): void;
+  stop(id: number): Promise<void>;
   restart(id: number, release: App): Promise<unknown>;
   run<T>(work: Promise<T>): Promise<T>;
   until(condition: () => boolean): Promise<void>;
@@ -63,6 +64,7 @@ async function startNodes(app: App): Promise<Subject> {
     },
     leaderId: async () => (await cluster.leader()).nodeId,
     crash: (id) => cluster.crash(id),
+    stop: (id) => cluster.run(cluster.node(id).shutdown()).then(() => cluster.crash(id)),
     restart(id, release) {
       current = release;
       return cluster.restart(id);
@@ -84,6 +86,7 @@ async function startGroup(app: App): Promise<Subject> {
     },
     leaderId: async () => leader()?.id ?? assert.fail('the group has no leader'),
     crash: (id) => hosts.crash(id),
+    stop: (id) => hosts.stop(id),
     restart: (id, release) => hosts.restart(id, { kinds: { app: release } }),
     run: (work) => hosts.run(work),
     until: (condition) => hosts.until(condition, 'a condition'),
@@ -180,10 +183,8 @@ for (const [name, startSubject] of [
       for (const id of [1, 2, 3]) {
         crash(id);
         await restart(id, defineApp(outside, 2));
-        for (let count = 0; count < 5; count += 1) {
-          await advance(2000);
-          await run(api(id).commands.version(null));
-        }
+        // A group hibernates meanwhile, so the next call is the first after a wake.
+        await advance(15_000);
         versions.push(await run(api(id).commands.version(null)));
       }
       assert.deepEqual(
@@ -191,6 +192,27 @@ for (const [name, startSubject] of [
         [1, 1, 2].map((value) => ({ ok: true, value })),
       );
       assert.deepEqual(await log(), ['a', 'migrated']);
+    });
+
+    test('applies the first command with the highest version if all machines have always had it', async () => {
+      const { api, run, advance } = await startSubject(defineApp({ isDown: false, keys: [] }, 2));
+      await advance(3000);
+      assert.deepEqual(await run(api(1).commands.version(null)), { ok: true, value: 2 });
+      assert.deepEqual(await run(api(2).queries.log()), ['migrated']);
+    });
+
+    test('migrates before a timer of the previous release fires, and then refuses a rollback', async () => {
+      const { api, run, log, stop, restart, advance, outside } = await start();
+      await run(api(1).commands.addLater('fired'));
+      await advance(6000);
+      for (const id of [1, 2, 3]) {
+        await stop(id);
+        await restart(id, defineApp(outside, 2));
+      }
+      await advance(20_000);
+      assert.deepEqual(await log(), ['migrated', 'fired']);
+      await stop(1);
+      await assert.rejects(restart(1, defineApp(outside, 1)), /start a release that supports version 2/);
     });
 
     test('applies the writes of a session once, although the leader fails meanwhile', async () => {

@@ -1,13 +1,14 @@
 /** Work that runs only on the leader: the tasks of `whileLeader`, and the timers and effects of an application. */
 
 import type { Environment } from '../base/environment.ts';
+import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
 import type { ConditionWaiters } from '../engine/condition-waiters.ts';
 import type { Group } from '../engine/group.ts';
 
 /**
  * - `leading`: work may start. This leader has applied everything that earlier leaders committed.
- * - `pausing`: work may finish, but none may start. The leader is new, is handing over, has diverged, or has no
- *   contact with a quorum.
+ * - `pausing`: work may finish, but none may start. The leader is new, is handing over, has diverged, has no
+ *   contact with a quorum, or must first activate a request version.
  * - `following`: this node is not the leader, or has stopped.
  */
 export type LeaderPhase = 'leading' | 'pausing' | 'following';
@@ -22,6 +23,7 @@ export interface LeaderJob {
 export interface LeaderWorkDeps {
   readonly group: Group;
   readonly waiters: ConditionWaiters;
+  readonly stateMachine: Pick<ReplicatedState, 'needsActivation'>;
 }
 
 export class LeaderWork {
@@ -46,6 +48,9 @@ export class LeaderWork {
     const { core } = group;
     if (stopSignal.aborted || !core.isLeader) {
       return 'following';
+    }
+    if (this.#deps.stateMachine.needsActivation) {
+      return 'pausing';
     }
     const nowMs = clock.nowMs();
     const hasContact = nowMs - (core.quorumContactMs(nowMs) ?? -Infinity) < config.electionTimeoutMinMs;

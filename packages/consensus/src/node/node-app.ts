@@ -2,7 +2,7 @@
 
 import type { ApplyContext } from '../base/ports/apply-function.ts';
 import type { Clock, Timers } from '../base/ports/clock.ts';
-import type { StateMachine } from '../base/ports/state-machine.ts';
+import type { RequestVersions, StateMachine } from '../base/ports/state-machine.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
 /** Defines the state of a node with an application. */
@@ -13,6 +13,8 @@ export interface AppOptions<View, Api> {
 
 /** An application with its kind of storage. */
 export interface NodeApp<View, Api> {
+  /** The option `versions` of its definition. */
+  readonly versions?: RequestVersions | undefined;
   /** Creates one replica. `startNode` calls it; call it yourself only to use `ConsensusNodeBuilder`. */
   instantiate(host?: AppHost): AppInstance<View, Api>;
 }

@@ -1,8 +1,11 @@
 /** Starts a replica: a node that shares its process with many others, and can hibernate. `zlayer-groups` hosts them. */
 
+import { BackgroundTask } from '../base/background-task.ts';
 import type { InboundHandler } from '../base/ports/network.ts';
 import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
+import { isLeaderChange } from '../base/retry.ts';
 import { encodeRecord } from '../codec/record.ts';
+import { encodeActivation } from '../codec/session-bytes.ts';
 import { canFollow, lastLogIdOf } from '../core/entry.ts';
 import type { LogId } from '../core/ids.ts';
 import type { HibernationHooks } from '../engine/hibernation.ts';
@@ -31,6 +34,7 @@ export class ReplicaHandle extends NodeHandle {
   /** Receives the messages and calls of the other replicas. */
   readonly inbound: Pick<InboundHandler, 'receive' | 'request'>;
   readonly #runtime: Runtime;
+  readonly #activation: BackgroundTask;
 
   /** @internal */
   constructor(runtime: Runtime) {
@@ -38,6 +42,31 @@ export class ReplicaHandle extends NodeHandle {
     this.#runtime = runtime;
     this.node = new ConsensusNode(new Raft(runtime));
     this.inbound = runtime.inbound;
+    const { nodeId, clock, logger } = runtime.env;
+    this.#activation = new BackgroundTask(clock, (error) => {
+      if (runtime.stopped === null && !isLeaderChange(error)) {
+        logger.warn({ nodeId, error }, 'failed to activate the request version, and will retry');
+      }
+    });
+    if (runtime.stateMachine.versions.max > 1) {
+      runtime.leaderWork.add({ isBusy: false, update: () => this.activateVersion() });
+    }
+  }
+
+  /** True until the replica has applied the activation of its `requiredVersion`. */
+  get needsActivation(): boolean {
+    return this.#runtime.stateMachine.needsActivation;
+  }
+
+  /** On the leader, proposes that activation unless it is pending. An election and each heartbeat interval do so too. */
+  activateVersion(): void {
+    const { group, stateMachine, stopped } = this.#runtime;
+    const { proposeTimeoutMs: timeoutMs, electionTimeoutMinMs } = this.env.config;
+    const version = stateMachine.requiredVersion?.() ?? 1;
+    if (stopped === null && this.isLeader && stateMachine.version < version) {
+      const propose = (): Promise<null> => group.proposals.add(encodeActivation(version), { timeoutMs }, () => null);
+      this.#activation.run(propose, electionTimeoutMinMs);
+    }
   }
 
   /** True if no caller is waiting, all committed entries are applied, and no snapshot is in progress. */

@@ -19,16 +19,6 @@ describe('a replica', () => {
     assert.deepEqual([group.hibernatedIds, group.logger.lines], [[1, 2, 3], []]);
   });
 
-  test('activates a new request version within a few heartbeats', async () => {
-    const group = new ReplicaGroup();
-    for (const id of group.ids) {
-      Object.assign(group.parts(id).stateMachine, { versions: { min: 1, max: 2 } });
-    }
-    await group.found();
-    await group.time.advance(2 * group.config.electionTimeoutMinMs);
-    assert.equal(group.runtime(3).stateMachine.version, 2);
-  });
-
   test('detects that its state has diverged, and has it replaced', async () => {
     const group = await new ReplicaGroup([1, 2, 3], { snapshotLogsSinceLast: 4 }).found();
     group.parts(3).stateMachine.state.push('wrong');

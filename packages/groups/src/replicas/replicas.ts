@@ -4,7 +4,7 @@
  */
 
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
-import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
+import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, SnapshotError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import { type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
 import type {
@@ -44,6 +44,8 @@ export interface ReplicaSpec {
   /** The position of this host among the `replicaCount` hosts of the group, from 0. */
   readonly rank: number;
   readonly replicaCount: number;
+  /** Returns the active request version of the group's kind. */
+  readonly requiredVersion: () => number;
   instantiate(): KindInstance | Promise<KindInstance>;
 }
 
@@ -261,7 +263,11 @@ export class Replicas {
         throw this.#absentError();
       }
       await writeRestoredReplica(this.#storageOf(id, spec), node.env, source);
-      await (await this.#start(id, spec)).handle.stop();
+      const { handle } = await this.#start(id, spec);
+      await handle.stop();
+      if (handle.requestVersion > spec.requiredVersion()) {
+        throw new SnapshotError(`the backup uses request version ${handle.requestVersion}; upgrade all hosts first`);
+      }
       await log.setWakeTime(id.group, WAKE_AT_ONCE);
       this.#wakeTimes.set(id.group, WAKE_AT_ONCE);
     });
@@ -420,6 +426,7 @@ export class Replicas {
       timers: this.timers,
       random: rankedRandom(random, spec),
       logger: withLabel(logger, spec.label),
+      requiredVersion: spec.requiredVersion,
       canHibernate: () => this.get(id)?.isInUse === false,
       beforeHibernate: () => this.#beforeHibernate(id),
     });

@@ -149,6 +149,12 @@ export class TestHosts<Of extends Kinds> {
     return this.run(this.launch(id, settings, this.ids));
   }
 
+  /** Shuts a host down gracefully. */
+  async stop(id: NodeId): Promise<void> {
+    await this.run(this.host(id).shutdown());
+    this.crash(id, false);
+  }
+
   /** Kills a host's process, and may cut the power of its disks. */
   crash(id: NodeId, mayCutPower = true): void {
     const machine = this.machine(id);

@@ -51,6 +51,8 @@ export class ReplicatedState {
   readonly verify?: (meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>) => Promise<void>;
   readonly snapshotFormats?: readonly string[];
   readonly versions: RequestVersions;
+  /** See `RuntimeDeps.requiredVersion`. */
+  readonly requiredVersion: (() => number) | undefined;
   /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
   readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
   /** Receives the calls of `reportDifference`, during `apply` and `restore`. It must not throw. */
@@ -61,7 +63,8 @@ export class ReplicatedState {
   readonly #cursorDeps: CursorDeps;
   #applied: AppliedState = NOTHING_APPLIED;
 
-  constructor(machine: AnyStateMachine, codec: CheckedCodec) {
+  constructor(machine: AnyStateMachine, codec: CheckedCodec, requiredVersion?: () => number) {
+    this.requiredVersion = requiredVersion;
     this.isDurable = machine.isDurable;
     this.supportsSessions = !machine.isDurable || machine.records !== undefined;
     this.versions = checkedVersions(machine, this.supportsSessions);
@@ -104,6 +107,11 @@ export class ReplicatedState {
   /** The request version that applies to the next entry. */
   get version(): number {
     return this.#table.version.value;
+  }
+
+  /** True until `requiredVersion` is active. */
+  get needsActivation(): boolean {
+    return this.requiredVersion !== undefined && this.version < this.requiredVersion();
   }
 
   async open(identity: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {
@@ -160,9 +168,12 @@ export class ReplicatedState {
     await this.#machine.close();
   }
 
-  /** @throws BusyError if the active request version is older than this release supports; an upgrade is in progress */
+  /** @throws BusyError if the active request version is older than this release supports, or than is required */
   checkVersionAccepted(bytes: Uint8Array, start: number): void {
     const { min } = this.versions;
+    if (this.needsActivation && !isActivation(bytes, start)) {
+      throw new BusyError('version', 'the group is activating a new request version; retry later');
+    }
     if (this.version < min && !isActivation(bytes, start)) {
       const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
       throw new BusyError('version', message);

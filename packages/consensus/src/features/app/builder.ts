@@ -124,7 +124,9 @@ function definerOf<Options extends object>(kind: string, rules: OptionRules<Opti
 }
 
 function appOf(registry: Registry, initialState: (() => unknown) | undefined): object {
+  const { versions } = registry;
   return {
+    versions,
     instantiate(host: AppHost = {}) {
       if (initialState === undefined) {
         throw new TypeError('this application has no initial state: pass one to appBuilder, or use lmdbApp');
@@ -137,7 +139,10 @@ function appOf(registry: Registry, initialState: (() => unknown) | undefined): o
       if (initialState !== undefined) {
         throw new TypeError('this application has an in-memory state: call appBuilder without an initial state');
       }
-      return { instantiate: (host: AppHost = {}) => instantiate(registry, new Executor(registry, host, false), open) };
+      return {
+        versions,
+        instantiate: (host: AppHost = {}) => instantiate(registry, new Executor(registry, host, false), open),
+      };
     },
   };
 }

@@ -28,6 +28,11 @@ export interface RuntimeDeps {
   readonly random: Random;
   readonly logger: Logger;
   readonly onStartProgress: (progress: StartProgress) => void;
+  /**
+   * Returns the request version that a leader must activate before it accepts a request. The host of a replica decides
+   * that. Without this function, the members negotiate the version.
+   */
+  readonly requiredVersion?: (() => number) | undefined;
   /** See `ReplayCheckDeps.acceptedReplays`. */
   readonly acceptedReplays?: readonly string[] | undefined;
 }

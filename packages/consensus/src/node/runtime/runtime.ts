@@ -88,7 +88,7 @@ export class Runtime {
    */
   static async start(given: RuntimeDeps, profile: Profile): Promise<Runtime> {
     const codec = new CheckedCodec(given.codec, given.stateMachine, given.config.maxRequestBytes);
-    const stateMachine = new ReplicatedState(given.stateMachine, codec);
+    const stateMachine = new ReplicatedState(given.stateMachine, codec, given.requiredVersion);
     const ports = { ...withStoreTimeouts(given), codec, stateMachine };
     try {
       const stores = await openStores(ports);

@@ -234,7 +234,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const healthChecks = new HealthChecks(env, { group, health, switches, peers, persister });
   const movedMembers = new MovedMembers(env, { address, network, group, identity, health, addresses, peers });
   const copiedStore = new CopiedStore(env, { network, group, identity, health, switches });
-  const leaderWork = new LeaderWork(env, { group, waiters });
+  const leaderWork = new LeaderWork(env, { group, waiters, stateMachine });
   const reported = { health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
   const reporter = new Reporter(env, { ...reported, group, peers, routineIntervalMs });
   const coordinator = new Coordinator(env, {
