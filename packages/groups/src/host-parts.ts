@@ -158,6 +158,7 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
         founders: generation === id && record.founders.length > 0 ? record.founders : null,
         rank: record.replicas.indexOf(own),
         replicaCount: record.replicas.length,
+        firstVersion: Math.max(record.firstVersion, definition?.versions?.min ?? 1),
         requiredVersion: () => catalogue.activeVersion(kind),
         async instantiate() {
           if (definition === undefined) {

@@ -89,6 +89,7 @@ export class Host<Of extends Kinds = Kinds> {
       { action: 'close the snapshot of a backup', run: () => snapshotSource.closeIdle() },
       { action: 'cancel a restore', run: () => restores.cancelAbandoned() },
       { action: 'repair hibernating groups', run: () => repair.run() },
+      { action: 'save a replica with a new version', run: () => replicas.saveVersions() },
       { action: 'verify a replica', run: () => scrub.run() },
     ].map((task) => this.#starterOf(task));
     let tasksDueMs = clock.nowMs();

@@ -10,6 +10,7 @@
 import { ConsensusError, type LogId, type NodeId } from 'zlayer-consensus';
 import { compareLogIds, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { StateChecksum } from 'zlayer-consensus/ports';
 import { schema as is, isError } from 'zlayer-consensus/toolkit';
 import { askHost } from './ask-host.ts';
 import type { Catalogue } from './catalogue.ts';
@@ -20,6 +21,7 @@ import { labelOf } from './names.ts';
 import type { Replicas } from './replicas/replicas.ts';
 import type { SharedLog } from './replicas/shared-log.ts';
 import type { ReplicaId } from './replicas/shared-network.ts';
+import { areDifferent, optionalChecksum } from './replicas/state-comparison.ts';
 import type { Router } from './router.ts';
 
 export interface RepairDeps {
@@ -37,6 +39,7 @@ export const REPLICA_POSITIONS = 'replica-positions';
 interface Position {
   readonly term: number;
   readonly last: LogId;
+  readonly checksum: StateChecksum | null;
   readonly isActive: boolean;
 }
 
@@ -47,6 +50,7 @@ const positions = is.array(
     is.object<Position>({
       term: is.counter,
       last: is.logId,
+      checksum: optionalChecksum,
       isActive: is.boolean,
     }),
   ),
@@ -274,11 +278,13 @@ export class Repair {
     const summary = log.summary(group);
     const isActive = replicas.isActive(group);
     if (summary?.instanceId === String(generation)) {
-      return { term: summary.term, last: summary.lastLogId, isActive };
+      return { term: summary.term, last: summary.lastLogId, checksum: summary.checksum, isActive };
     }
     const record = catalogue.state.groups.get(group);
     const isListed = catalogue.isRegistered && record && catalogue.ownReplica(record)?.generation === generation;
-    return isListed && this.#mayStart(group, generation) ? { term: 0, last: NO_LOG_ID, isActive } : null;
+    return isListed && this.#mayStart(group, generation)
+      ? { term: 0, last: NO_LOG_ID, checksum: null, isActive }
+      : null;
   }
 
   #mayStart(group: number, generation: number): boolean {
@@ -334,7 +340,9 @@ export class Repair {
     if (local === null || local.isActive || others.length < found.size || moves.has(group) || deleting.has(group)) {
       return 'later';
     }
-    const isEqual = others.every(({ last }) => compareLogIds(last, local.last) === 0);
+    const isEqual = others.every(
+      ({ last, checksum }) => compareLogIds(last, local.last) === 0 && !areDifferent(checksum, local.checksum),
+    );
     const isSuspect = log.isSuspect(group);
     // Only a wake clears a loss mark, or shows that a replica that has failed works again.
     const needsWake = log.summary(group)?.hasLossMark === true || this.#deps.replicas.failures.has(group);

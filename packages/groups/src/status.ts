@@ -46,7 +46,8 @@ export interface HostStatus {
  * - `lost`: the host of a replica was removed, or has lost its data.
  * - `corrupt`: the stored data of a replica is corrupt.
  * - `too-few`: the group has fewer replicas than the `replicationFactor`.
- * - `behind`: the group hibernates, and a replica that was away has not been compared or repaired yet.
+ * - `behind`: the group hibernates, and a replica that was away has not been compared or repaired yet, or the states
+ *   of the replicas differ.
  */
 export type UnhealthyReason = 'no-quorum' | 'failed' | 'unreachable' | 'lost' | 'corrupt' | 'too-few' | 'behind';
 

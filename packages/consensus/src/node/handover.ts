@@ -16,8 +16,8 @@ import { Wait } from './wait.ts';
 export async function prepareShutdown(runtime: Runtime): Promise<void> {
   runtime.leaderWork.close();
   await runtime.leaderWork.handOver(() => leave(runtime));
-  const { stateMachine, snapshotStore, savesStateAtShutdown } = runtime;
-  if (runtime.stopped === null && snapshotStore.isDurable && savesStateAtShutdown) {
+  const { stateMachine, snapshotStore } = runtime;
+  if (runtime.stopped === null && snapshotStore.isDurable) {
     await applyReceived(runtime);
     // A durable state saves itself when it is closed.
     if (!stateMachine.isDurable) {

@@ -3,15 +3,17 @@
 import { BackgroundTask } from '../base/background-task.ts';
 import type { InboundHandler } from '../base/ports/network.ts';
 import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../base/ports/state-machine.ts';
 import { isLeaderChange } from '../base/retry.ts';
 import { encodeRecord } from '../codec/record.ts';
 import { encodeActivation } from '../codec/session-bytes.ts';
 import { canFollow, lastLogIdOf } from '../core/entry.ts';
-import type { LogId } from '../core/ids.ts';
+import type { LogId, LogIndex } from '../core/ids.ts';
 import type { HibernationHooks } from '../engine/hibernation.ts';
 import { ConsensusNode } from './consensus-node.ts';
 import { NodeHandle } from './node-handle.ts';
 import { Raft } from './raft.ts';
+import { readAcceptedReplays } from './raft-options.ts';
 import { replicaProfile, type SharedResources } from './runtime/replica-profile.ts';
 import { Runtime } from './runtime/runtime.ts';
 import type { RuntimeDeps } from './runtime/runtime-deps.ts';
@@ -21,10 +23,18 @@ export interface ReplicaOptions extends Omit<RuntimeDeps, 'onStartProgress'>, Hi
 
 /**
  * Opens the stores, and resolves once the replica has applied the entries that are known to be committed.
- * @throws CorruptionError, IdentityError or StorageError, after closing the stores
+ * @throws CorruptionError, IdentityError, ReplayDiffersError or StorageError, after closing the stores
  */
 export async function startReplica(shared: SharedResources, options: ReplicaOptions): Promise<ReplicaHandle> {
-  const deps = { ...options, onStartProgress: () => undefined };
+  const { nodeId, logger } = options;
+  const deps: RuntimeDeps = {
+    ...options,
+    onStartProgress: () => undefined,
+    acceptedReplays: readAcceptedReplays(),
+    // A refusal would come only when a group wakes, after the deployment, and would then stop all its replicas.
+    onRestoreDifference: (message) =>
+      shared.logLines.add({ level: 'warn', subject: 'restore differs', message, fields: { nodeId } }, logger),
+  };
   return new ReplicaHandle(await Runtime.start(deps, replicaProfile(shared, options.config, options)));
 }
 
@@ -92,6 +102,30 @@ export class ReplicaHandle extends NodeHandle {
   /** Starts an election at once if the group has just woken. It may be called for every request. */
   campaign(): void {
     this.#runtime.campaign();
+  }
+
+  /** The index of the last request that was or is being applied since the state was loaded; otherwise 0. */
+  get lastRequestIndex(): LogIndex {
+    return this.#runtime.stateMachine.lastRequestIndex;
+  }
+
+  /** True if the next start would apply requests again, because no snapshot covers them. */
+  get hasUnsavedRequests(): boolean {
+    const { stateMachine, snapshots } = this.#runtime;
+    return !stateMachine.isDurable && this.lastRequestIndex > snapshots.builder.snapshotIndex;
+  }
+
+  /** False if the state machine has no `checksum`. */
+  get hasChecksum(): boolean {
+    return this.#runtime.stateMachine.checksum !== undefined;
+  }
+
+  /**
+   * Computes and saves the checksum of the current state. Resolves with `null` if the state is changing or has diverged.
+   * @param isReported - Also reports it to the leader, which repairs a replica that differs from the majority.
+   */
+  checksum(isReported: boolean): Promise<StateChecksum | null> {
+    return this.#runtime.checksum(isReported);
   }
 
   /** Builds a snapshot, unless one has failed recently. A failure is also reported as an event. */

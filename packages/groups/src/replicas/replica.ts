@@ -8,6 +8,7 @@ import type { AppInstance } from 'zlayer-consensus/toolkit';
 import { clientId, Deadline, isVotingStore, type TimeLimit } from 'zlayer-consensus/toolkit';
 import type { GroupId } from './shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
+import { StateComparison } from './state-comparison.ts';
 
 /** The sender of the calls that a host passes to a replica for a client. */
 const CLIENT_ID = clientId(0);
@@ -38,6 +39,9 @@ export class Replica implements ReplicaId {
   readonly node: ConsensusNode<unknown, unknown>;
   readonly handle: ReplicaHandle;
   readonly copyState: KindInstance['copyState'];
+  readonly comparison: StateComparison;
+  /** The applied index at which the replica last tried to save its state because it had no leader. */
+  saveAttemptIndex: LogIndex = 0;
   /** The wake time that was last written to the shared log. */
   wakeAtMs: number | null = null;
   /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
@@ -56,6 +60,7 @@ export class Replica implements ReplicaId {
     this.generation = generation;
     this.node = instance.attach(handle.node);
     this.handle = handle;
+    this.comparison = new StateComparison(handle);
     this.copyState = instance.copyState;
     this.lastUsedMs = this.handle.env.clock.nowMs();
     handle.extend({ checkProposal: () => this.assertNotSealed() });

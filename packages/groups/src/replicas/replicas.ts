@@ -32,6 +32,7 @@ import { memberOf, Replica } from './replica.ts';
 import type { GroupId, SharedLog } from './shared-log.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';
 import { SharedTurn } from './shared-turn.ts';
+import { STATE_CHECKSUM } from './state-comparison.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { WakeTimes } from './wake-times.ts';
 
@@ -44,6 +45,8 @@ export interface ReplicaSpec {
   /** The position of this host among the `replicaCount` hosts of the group, from 0. */
   readonly rank: number;
   readonly replicaCount: number;
+  /** The oldest version of a request that a new replica can apply. */
+  readonly firstVersion: number;
   /** Returns the active request version of the group's kind. */
   readonly requiredVersion: () => number;
   instantiate(): KindInstance | Promise<KindInstance>;
@@ -273,6 +276,15 @@ export class Replicas {
     });
   }
 
+  /** Saves the awake replicas whose version has changed, one at a time. A busy group may never hibernate. */
+  async saveVersions(): Promise<void> {
+    for (const replica of [...this.#awake.values()]) {
+      if (replica.handle.stopped === null && !replica.handle.isHibernating) {
+        await this.#saveVersion(replica).catch(replica.handle.env.fail);
+      }
+    }
+  }
+
   /** Stops the group's replica, and calls `run` before it can start again. */
   whileStopped(group: GroupId, run?: () => void): Promise<void> {
     return this.#exclusive(group, async () => {
@@ -281,7 +293,7 @@ export class Replicas {
     });
   }
 
-  /** Stops all replicas. Leaders first transfer their leadership, unless the host has failed. Idempotent. */
+  /** Stops all replicas. Unless the host has failed, they first hand over and save their states. Idempotent. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -313,10 +325,34 @@ export class Replicas {
     this.#idleTimer?.cancel();
     this.#stopping.abort(new StoppedError(this.#deps.node.env.nodeId));
     await Promise.all(
-      [...this.#awake.values()].map(({ node, handle }) => (isGraceful ? node.shutdown() : handle.stop())),
+      [...this.#awake.values()].map((replica) => (isGraceful ? this.#shutDown(replica) : replica.handle.stop())),
     );
     while (this.#busy.size > 0) {
       await Promise.all(this.#busy.values());
+    }
+  }
+
+  async #shutDown(replica: Replica): Promise<void> {
+    await this.#saveVersion(replica).catch(replica.handle.env.fail);
+    await replica.node.shutdown();
+  }
+
+  /**
+   * After a change of version, replaces the log with a snapshot. The entries must go too, because a new replica would
+   * receive them, and its release may no longer have their version.
+   */
+  async #saveVersion({ group, handle }: Replica): Promise<void> {
+    const { log } = this.#deps;
+    const { requestVersion: version } = handle;
+    if (version === 1 || version <= (log.summary(group)?.version ?? version)) {
+      return;
+    }
+    const index = Math.max(handle.appliedLogId.index, handle.lastRequestIndex);
+    await trySnapshot(handle);
+    handle.purgeLog();
+    const limit = { timeoutMs: this.#config.heartbeatIntervalMs };
+    if ((await handle.waitUntil(() => handle.status.purged.index >= index, limit)) && handle.stopped === null) {
+      log.setSaved(group, { version });
     }
   }
 
@@ -345,6 +381,9 @@ export class Replicas {
     const replica = wakes ? await this.wake(to, true) : this.get(to);
     if (replica === null) {
       throw this.#absentError();
+    }
+    if (request.method === STATE_CHECKSUM) {
+      return await replica.comparison.handle(request, signal);
     }
     if (request.method !== 'report') {
       replica.onCall();
@@ -403,6 +442,7 @@ export class Replicas {
     return this.#deps.log.storage(group, {
       instanceId: String(generation),
       clusterId: `group-${group}`,
+      version: spec.firstVersion,
       firstEntry: founders === undefined ? null : firstEntry(new Map(founders)),
     });
   }
@@ -467,11 +507,13 @@ export class Replicas {
     const storing = this.#deps.log.setWakeTime(id.group, replica.wakeAtMs);
     const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
     const isLarge = (this.#deps.log.summary(id.group)?.logBytes ?? 0) > HIBERNATED_LOG_BYTES_MAX;
-    // A failure is reported as an event. Without a snapshot, the next wake only takes longer.
-    await Promise.all([storing, (isLong || isLarge) && handle.buildSnapshot().catch(() => undefined)]);
-    if (isLarge) {
+    await Promise.all([storing, (isLong || isLarge || handle.hasUnsavedRequests) && trySnapshot(handle)]);
+    // A replica that is away or new then receives the state, and applies no old request with new code. If the states
+    // have differed, it must compute its own, or a wrong one could become the majority.
+    if (isLarge || (handle.hasChecksum && !replica.comparison.hasDiffered)) {
       handle.purgeLog();
     }
+    await this.#saveVersion(replica);
   }
 
   #watch(replica: Replica, spec: ReplicaSpec): void {
@@ -487,6 +529,9 @@ export class Replicas {
         return;
       }
       this.#awake.delete(group);
+      if (handle.hasChecksum && !handle.hasUnsavedRequests) {
+        this.#deps.log.setSaved(group, { index: handle.appliedLogId.index });
+      }
       void this.#exclusive(group, () => handle.stop());
       this.#deps.onStopped(group);
       if (event.error !== null) {
@@ -532,20 +577,22 @@ export class Replicas {
   }
 
   /** Lets the idle groups that this host leads hibernate, and stops idle replicas that have no leader. */
-  #stopIdle(): void {
+  #stopIdle(replicas: Iterable<Replica> = this.#awake.values()): void {
     const { node, hibernateAfterMs, maxAwakeGroups } = this.#deps;
     const { clock, config } = node.env;
     const nowMs = clock.nowMs();
     const idleMs = this.#awake.size >= CROWDED_SHARE * maxAwakeGroups ? 0 : hibernateAfterMs;
     const quietMs = Math.min(idleMs, config.electionTimeoutMinMs / 2);
-    for (const { handle, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } of this.#awake.values()) {
+    for (const replica of replicas) {
+      const { handle, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } = replica;
       // A replica that is stopped before its hibernation ends keeps its promise not to vote, which delays the next wake.
-      if (isInUse || handle.isHibernating) {
+      if (isInUse || handle.isHibernating || handle.stopped !== null) {
         continue;
       }
       if (handle.isLeader) {
         const isIdle = nowMs - lastUsedMs >= (isOnlyMaintained ? quietMs : idleMs);
-        if (isIdle && (wakeTimeOf(handle) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs) {
+        const maySleep = isIdle && (wakeTimeOf(handle) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs;
+        if (maySleep && replica.comparison.check(() => this.#stopIdle([replica]))) {
           handle.hibernate();
         }
         continue;
@@ -556,7 +603,7 @@ export class Replicas {
           ? nowMs - lastUsedMs >= quietMs
           : nowMs - Math.max(lastUsedMs, lastContactMs) >= gracePeriodMs(config);
       if (isAbandoned && handle.isIdle) {
-        void handle.stop();
+        saveOrStop(replica);
       }
     }
   }
@@ -580,6 +627,22 @@ export class Replicas {
 
   #absentError(): NotLeaderError {
     return new NotLeaderError(this.#deps.node.env.nodeId, null, null, 'its replica of the group is not running');
+  }
+}
+
+/** A failure is reported as an event. The next start then replays the log, and checks the result. */
+function trySnapshot(handle: Replica['handle']): Promise<void> {
+  return handle.buildSnapshot().catch(() => undefined);
+}
+
+/** Stops a replica that has no leader. If it has requests to save, it does that instead, and a later call stops it. */
+function saveOrStop(replica: Replica): void {
+  const { handle } = replica;
+  if (handle.hasUnsavedRequests && replica.saveAttemptIndex !== handle.appliedLogId.index) {
+    replica.saveAttemptIndex = handle.appliedLogId.index;
+    void trySnapshot(handle);
+  } else {
+    void handle.stop();
   }
 }
 

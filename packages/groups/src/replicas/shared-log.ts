@@ -9,13 +9,21 @@ import type {
   HardState,
   LogStoreOpenOptions,
   NodeStorage,
+  StateChecksum,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
 import { FileLogStore } from 'zlayer-consensus/storage/files';
 import { MemLogStore } from 'zlayer-consensus/storage/memory';
 import { checkOwner, isCounter, recordOf } from 'zlayer-consensus/toolkit';
 import { Compactor } from './log/compactor.ts';
-import { type GroupChange, type GroupHead, type GroupImage, type GroupId as Id, LOST } from './log/group-image.ts';
+import {
+  type GroupChange,
+  type GroupHead,
+  type GroupImage,
+  type GroupId as Id,
+  LOST,
+  type SavedState,
+} from './log/group-image.ts';
 import { GroupLogStore } from './log/group-log-store.ts';
 import { GroupSnapshotStore } from './log/group-snapshot-store.ts';
 import { FileLargeSnapshots, MemLargeSnapshots } from './log/large-snapshots.ts';
@@ -49,6 +57,8 @@ export interface InitialGroup {
   readonly clusterId: string | null;
   /** Index 1 in term 0, with the founders' membership; `null` for a replica that joins later. */
   readonly firstEntry: Entry | null;
+  /** See `SavedState.version`. Default 1. */
+  readonly version?: number;
 }
 
 /** The state of a group's storage. For an open group, it includes writes that are not durable yet. */
@@ -61,6 +71,12 @@ export interface GroupSummary {
   /** The size of the entries alone. */
   readonly logBytes: number;
   readonly wakeAtMs: number | null;
+  /** See `SavedState.version`. */
+  readonly version: number;
+  /** The latest checksum of the state. */
+  readonly checksum: StateChecksum | null;
+  /** True if the group has applied requests since it last saved its state, as far as its checksum shows. */
+  readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
   readonly isSuspect: boolean;
   /** True if the group's hard state has a loss mark, which only a leader or an election clears. */
@@ -162,7 +178,7 @@ export class SharedLog {
     if (image === undefined) {
       return null;
     }
-    const { instanceId, hardState, wakeAtMs } = image.head;
+    const { instanceId, hardState, wakeAtMs, saved, checksum } = image.head;
     return {
       instanceId,
       term: hardState.term,
@@ -170,6 +186,9 @@ export class SharedLog {
       bytes: image.sizeBytes,
       logBytes: image.logBytes,
       wakeAtMs,
+      version: saved.version,
+      checksum,
+      needsReplay: image.replayChecksum !== null,
       isSuspect: this.#parts.loss.isSuspect(group, image.head),
       hasLossMark: hardState.lostUpTo !== null,
       isCorrupt: this.#isCorrupt(group, image),
@@ -265,6 +284,15 @@ export class SharedLog {
       table.change(group, { type: 'wake-time', wakeAtMs });
     }
     await journal.acknowledge();
+  }
+
+  /** Records that a group has saved its state. It becomes durable with the next write, or at `close`. */
+  setSaved(group: GroupId, saved: Partial<SavedState>): void {
+    const { table } = this.#parts;
+    const head = table.get(group)?.head;
+    if (head !== undefined) {
+      table.change(group, { type: 'saved', saved: { ...head.saved, ...saved } });
+    }
   }
 
   /**
@@ -386,7 +414,7 @@ export class SharedLog {
     return group;
   }
 
-  #create(group: GroupId, { instanceId, clusterId, firstEntry }: InitialGroup): void {
+  #create(group: GroupId, { instanceId, clusterId, firstEntry, version = 1 }: InitialGroup): void {
     const { table, loss } = this.#parts;
     if (firstEntry !== null) {
       // Encoded first, so that an invalid entry throws before the group exists.
@@ -403,6 +431,8 @@ export class SharedLog {
       committed: NO_LOG_ID,
       lastPurged: NO_LOG_ID,
       wakeAtMs: null,
+      saved: { version, index: 0 },
+      checksum: null,
       snapshot: null,
       extents: [],
     };

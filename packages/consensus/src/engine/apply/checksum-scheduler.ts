@@ -15,6 +15,10 @@
  * ```
  *
  * The period is chosen so that checksums take about 2% of the time.
+ *
+ * The replicas of a host share those 2%, so they cannot keep to common positions. They compute a checksum after new
+ * requests whenever the budget allows it, and only save it. They compare those at a common snapshot, and their host
+ * compares one before they hibernate.
  */
 
 import type { Environment } from '../../base/environment.ts';
@@ -35,21 +39,27 @@ const COST_FACTOR = 50;
 /** A small state is compared within seconds, even if a busy machine makes its checksum look expensive. */
 const SMALL_STATE = Object.freeze({ bytes: 1024 * 1024, periodMaxMs: 2048 });
 
+/** The time that the replicas of a host have spent on checksums. */
+export interface ChecksumBudget {
+  /** Each periodic checksum moves this time ahead. Further ones wait for it. */
+  paidMs: number;
+}
+
 export interface ChecksumSchedulerDeps {
   readonly health: Health;
   readonly group: Pick<Group, 'applyQueue' | 'whenDurable'>;
-  readonly stateMachine: Pick<ReplicatedState, 'checksum'>;
+  readonly stateMachine: Pick<ReplicatedState, 'checksum' | 'lastRequestIndex'>;
   readonly snapshotStore: Pick<SnapshotStore, 'saveChecksum'>;
-  /** If false, a checksum is computed only with a snapshot that all nodes build, and is not saved. */
-  readonly isPeriodic: boolean;
+  /** Set for a replica. */
+  readonly budget: ChecksumBudget | undefined;
 }
 
 export class ChecksumScheduler {
-  /** Receives each checksum. */
+  /** Receives each checksum that the nodes compare. */
   onChecksum: (checksum: StateChecksum) => void = () => undefined;
   readonly #env: Environment;
   readonly #deps: ChecksumSchedulerDeps;
-  readonly #isPeriodic: boolean;
+  readonly #hasCommonPeriods: boolean;
   #periodMs = PERIOD_MIN_MS;
   /** Each checksum moves this time ahead by `COST_FACTOR` times its duration. Further ones wait for it. */
   #paidMs = Number.NEGATIVE_INFINITY;
@@ -62,6 +72,9 @@ export class ChecksumScheduler {
   /** The position of the last checksum that was started. */
   #checkedIndex: LogIndex = 0;
   #isComputing = false;
+  /** Resolves when the last checksum that was started has ended. */
+  #computed: Promise<void> | null = null;
+  #latest: StateChecksum | null = null;
   #hasFailed = false;
   /** Counts the calls of `discard`, so that a checksum that was started earlier can be dropped. */
   #generation = 0;
@@ -71,12 +84,12 @@ export class ChecksumScheduler {
   constructor(env: Environment, deps: ChecksumSchedulerDeps) {
     this.#env = env;
     this.#deps = deps;
-    this.#isPeriodic = deps.stateMachine.checksum !== undefined && deps.isPeriodic;
+    this.#hasCommonPeriods = deps.stateMachine.checksum !== undefined && deps.budget === undefined;
   }
 
   /** See `ApplierDeps.endsCall`. */
   isDueAfter({ kind, timeMs }: Entry): boolean {
-    if (!this.#isPeriodic || kind !== 'normal') {
+    if (!this.#hasCommonPeriods || kind !== 'normal') {
       return false;
     }
     this.#isDue = Math.floor(timeMs / this.#periodMs) > Math.floor(this.#lastTimeMs / this.#periodMs);
@@ -97,19 +110,40 @@ export class ChecksumScheduler {
   tick(isAtRest: boolean): void {
     const { index } = this.#deps.group.applyQueue.applied;
     const nowMs = this.#env.clock.nowMs();
+    const { budget, stateMachine } = this.#deps;
+    if (budget !== undefined) {
+      const isAffordable = nowMs >= this.#paidMs && budget.paidMs - nowMs <= PERIOD_MIN_MS;
+      if (stateMachine.lastRequestIndex > this.#checkedIndex && isAffordable && isAtRest) {
+        this.#start(false);
+        // A small state is hashed within that call. For a larger one, the replica's own `#paidMs` covers the rest.
+        const chargeMs = Math.min(COST_FACTOR * (this.#env.clock.nowMs() - nowMs), SMALL_STATE.periodMaxMs);
+        budget.paidMs = Math.max(budget.paidMs, nowMs) + chargeMs;
+      }
+      return;
+    }
     if (this.#idle?.index !== index) {
       this.#idle = { index, sinceMs: nowMs };
     }
-    if (this.#isPeriodic && nowMs >= Math.max(this.#idle.sinceMs + this.#periodMs, this.#paidMs) && isAtRest) {
+    if (nowMs >= Math.max(this.#idle.sinceMs + this.#periodMs, this.#paidMs) && isAtRest) {
       this.#start();
     }
   }
 
   /** See `SnapshotBuilderDeps.onCommonIndex`. */
   onCommonSnapshot(): void {
-    if (!this.#isPeriodic) {
+    if (!this.#hasCommonPeriods) {
       this.#start();
     }
+  }
+
+  /** Computes and saves the checksum of the current state. Resolves with `null` if that is not possible now. */
+  async current(applier: { readonly isAtRest: boolean }): Promise<StateChecksum | null> {
+    await this.#computed;
+    if (applier.isAtRest) {
+      this.#start(false);
+      await this.#computed;
+    }
+    return this.#latest?.at.index === this.#deps.group.applyQueue.applied.index ? this.#latest : null;
   }
 
   /** Drops the saved checksum and the one in progress, because the state was found to be wrong or was replaced. */
@@ -117,23 +151,24 @@ export class ChecksumScheduler {
     this.#generation += 1;
     this.#checkedIndex = 0;
     this.#unsaved = null;
-    if (this.#isPeriodic) {
+    this.#latest = null;
+    if (this.#deps.stateMachine.checksum !== undefined) {
       this.#deps.snapshotStore.saveChecksum?.(null).catch(this.#env.fail);
     }
   }
 
   /** Starts a checksum of the current state, unless one is in progress. Must be called between two entries. */
-  #start(): void {
+  #start(isCompared = true): void {
     const { group, stateMachine } = this.#deps;
     const { applied, isStateWrong } = group.applyQueue;
     const { checksum } = stateMachine;
     if (checksum !== undefined && !this.#isComputing && !isStateWrong && applied.index !== this.#checkedIndex) {
       this.#checkedIndex = applied.index;
-      this.#compute(checksum).catch(this.#env.fail);
+      this.#computed = this.#compute(checksum, isCompared).catch(this.#env.fail);
     }
   }
 
-  async #compute(checksum: NonNullable<ReplicatedState['checksum']>): Promise<void> {
+  async #compute(checksum: NonNullable<ReplicatedState['checksum']>, isCompared: boolean): Promise<void> {
     const { clock, stopSignal } = this.#env;
     const generation = this.#generation;
     const startedMs = clock.nowMs();
@@ -150,10 +185,11 @@ export class ChecksumScheduler {
     }
     this.#hasFailed = false;
     this.#deps.health.withdraw('CHECKSUMS_FAIL');
-    this.onChecksum(result.checksum);
-    if (this.#isPeriodic) {
-      await this.#save(result.checksum);
+    this.#latest = result.checksum;
+    if (isCompared) {
+      this.onChecksum(result.checksum);
     }
+    this.#save(result.checksum).catch(this.#env.fail);
   }
 
   #charge(startedMs: number, sizeBytes: number): void {

@@ -14,7 +14,7 @@ import {
   type StateRecord,
 } from '../../base/ports/state-machine.ts';
 import { isActivation } from '../../codec/session-bytes.ts';
-import { type LogId, NO_LOG_ID } from '../../core/ids.ts';
+import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { CheckedCodec } from './checked-codec.ts';
@@ -57,6 +57,8 @@ export class ReplicatedState {
   readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
   /** Receives the calls of `reportDifference`, during `apply` and `restore`. It must not throw. */
   onDifference: (at: LogId, description: string) => void = () => undefined;
+  /** The index of the last request that was passed to `apply` since the state was opened or restored; otherwise 0. */
+  lastRequestIndex: LogIndex = 0;
   readonly #machine: AnyStateMachine;
   readonly #codec: CheckedCodec;
   readonly #table: SessionTable;
@@ -138,6 +140,11 @@ export class ReplicatedState {
    * @param capture `null` if the responses are not needed.
    */
   apply(parts: readonly EntryPart[], capture: Capture | null): Results | Promise<Results> {
+    for (const { entry, to } of parts) {
+      if (entry.kind === 'normal') {
+        this.lastRequestIndex = entry.logId.index + to - 1;
+      }
+    }
     return this.#drain(new CommandCursor(this.#cursorDeps, this.#applied, parts, capture));
   }
 
@@ -156,6 +163,7 @@ export class ReplicatedState {
     sessionsIn(this.#codec, records);
     await this.#machine.restore(meta, format, rest, (description) => this.onDifference(meta.lastLogId, description));
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
+    this.lastRequestIndex = 0;
     this.#load(records);
   }
 

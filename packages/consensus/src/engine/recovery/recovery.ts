@@ -23,6 +23,8 @@ const READ_BYTES = 4 * 1024 * 1024;
 
 export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'acceptedReplays'> {
   readonly onStartProgress: (progress: StartProgress) => void;
+  /** If set, it receives a difference that the restore of the snapshot reports, and the start is not refused for it. */
+  readonly onRestoreDifference?: ((description: string) => void) | undefined;
   /** The result of `logStore.open`. */
   readonly logState: LogStoreState;
   /** The result of `snapshotStore.open`. */
@@ -81,7 +83,10 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
   const differences: [at: LogId, description: string][] = [];
-  stateMachine.onDifference = (...difference) => differences.push(difference);
+  stateMachine.onDifference = (at, description) =>
+    deps.onRestoreDifference === undefined
+      ? differences.push([at, description])
+      : deps.onRestoreDifference(description);
   if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
     await restore(deps, deps.snapshot, reporter);
   }

@@ -14,8 +14,6 @@ import type { RuntimeDeps } from './runtime-deps.ts';
 import type { Components, WiringOptions } from './wiring.ts';
 
 export interface Profile extends WiringOptions {
-  /** True if a graceful shutdown saves the state, so that the next start replays nothing. */
-  readonly savesStateAtShutdown: boolean;
   /** Starts logging and counting events. Returns the checks that the watchdog runs once per heartbeat interval. */
   monitor(env: Environment, components: Components): () => void;
 }
@@ -29,9 +27,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     diskSpace,
     turn: deps.timers,
     routineReportIntervalMs: 0,
-    hasPeriodicChecksums: true,
     repairsMax: 1,
-    savesStateAtShutdown: true,
     applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,
     monitor(env, components) {
       const { group, health, watchdog, healthChecks, copiedStore, logStore, snapshotStore, stateMachine } = components;

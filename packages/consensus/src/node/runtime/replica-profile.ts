@@ -12,6 +12,7 @@ import type { Observer } from '../../base/ports/telemetry.ts';
 import type { NodeEvent } from '../../base/telemetry/events.ts';
 import type { HealthCode } from '../../base/telemetry/health-reason.ts';
 import type { DiskStatus } from '../../cluster/disk-space.ts';
+import type { ChecksumBudget } from '../../engine/apply/checksum-scheduler.ts';
 import type { HibernationHooks } from '../../engine/hibernation.ts';
 import type { Turn } from '../../engine/step-scheduler.ts';
 import { EventLog } from '../telemetry/event-log.ts';
@@ -60,6 +61,7 @@ export class SharedResources {
   readonly logLines: LineLimiter;
   readonly cacheBudget: ByteBudget;
   readonly proposalBudget: ByteBudget;
+  readonly checksumBudget: ChecksumBudget = { paidMs: Number.NEGATIVE_INFINITY };
 
   constructor({ clock, config, observer, turn, hasDiskSpace }: SharedResourcesOptions) {
     this.registry = new MetricsRegistry(observer);
@@ -87,10 +89,9 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     proposalBudget,
     hibernation,
     routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
-    hasPeriodicChecksums: false,
+    checksumBudget: shared.checksumBudget,
     // A replica has no process of its own that an operator could restart.
     repairsMax: Number.POSITIVE_INFINITY,
-    savesStateAtShutdown: false,
     // The durations in the registry are those of all replicas.
     applyTimeMs: () => 0,
     monitor: (env, components) => monitor(env, components, shared),
@@ -120,6 +121,7 @@ function monitor(env: Environment, components: Components, { logLines }: SharedR
   const check = (): void => {
     forwarder.tick();
     leaderWork.tick();
+    components.checksums.tick(components.applier.isAtRest);
     if (clock.nowMs() < dueMs && !reporter.hasNews) {
       return;
     }

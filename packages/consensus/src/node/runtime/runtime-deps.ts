@@ -33,6 +33,8 @@ export interface RuntimeDeps {
    * that. Without this function, the members negotiate the version.
    */
   readonly requiredVersion?: (() => number) | undefined;
+  /** See `RecoveryDeps.onRestoreDifference`. */
+  readonly onRestoreDifference?: ((description: string) => void) | undefined;
   /** See `ReplayCheckDeps.acceptedReplays`. */
   readonly acceptedReplays?: readonly string[] | undefined;
 }

@@ -9,6 +9,7 @@ import { type ConsensusError, fatalError, StoppedError } from '../../base/errors
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { InboundHandler, Network, PeerConnection } from '../../base/ports/network.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import { Events, type NodeEvent } from '../../base/telemetry/events.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import type { Activity } from '../../cluster/activity.ts';
@@ -46,8 +47,6 @@ import { type Components, createComponents } from './wiring.ts';
 export class Runtime {
   readonly env: Environment;
   readonly registry: MetricsRegistry;
-  /** See `Profile`. */
-  readonly savesStateAtShutdown: boolean;
   readonly address: string;
   readonly network: Network;
   readonly logStore: LogStore;
@@ -107,7 +106,6 @@ export class Runtime {
   private constructor(ports: CheckedDeps, stores: OpenedStores, profile: Profile) {
     const { nodeId, config, clock, timers, random, logger } = ports;
     this.registry = profile.registry;
-    this.savesStateAtShutdown = profile.savesStateAtShutdown;
     this.env = Object.freeze({
       nodeId,
       config,
@@ -217,6 +215,16 @@ export class Runtime {
     if (this.group.core.mayWake) {
       this.group.post({ type: 'wake' });
     }
+  }
+
+  /** See `ReplicaHandle.checksum`. */
+  async checksum(isReported: boolean): Promise<StateChecksum | null> {
+    const { checksums, applier, stateCheck } = this.#components;
+    const checksum = await checksums.current(applier);
+    if (isReported && checksum !== null && this.#stopped === null && !stateCheck.checksums.includes(checksum)) {
+      stateCheck.onChecksum(checksum);
+    }
+    return checksum;
   }
 
   /** @throws FatalError or StoppedError if the node has stopped */

@@ -28,7 +28,7 @@ import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
 import { Applier } from '../../engine/apply/applier.ts';
-import { ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
+import { type ChecksumBudget, ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
 import { ResultCodec } from '../../engine/apply/result-codec.ts';
 import { BatchSender } from '../../engine/calls/forward-batch.ts';
 import { Forwarder } from '../../engine/calls/forwarder.ts';
@@ -64,11 +64,10 @@ export interface WiringOptions {
   readonly routineReportIntervalMs: number;
   /** The total time that this node has spent applying entries. */
   readonly applyTimeMs: () => number;
-  /** See `ChecksumSchedulerDeps.isPeriodic`. */
-  readonly hasPeriodicChecksums: boolean;
   /** See `StateCheckDeps.repairsMax`. */
   readonly repairsMax: number;
   readonly cache?: Omit<LogCacheOptions, 'mayReuse'>;
+  readonly checksumBudget?: ChecksumBudget;
   readonly proposalBudget?: ByteBudget;
   /** Without these, the node cannot hibernate. */
   readonly hibernation?: HibernationHooks;
@@ -188,8 +187,8 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, o
   const { network, logStore, snapshotStore, stateMachine, codec, addresses, group, health, waiters, cache } = parts;
   const peers = new Peers(env, { group, addresses, health, network, logStore, cache });
   const forwarder = new Forwarder(env, { group, peers });
-  const isPeriodic = options.hasPeriodicChecksums;
-  const checksums = new ChecksumScheduler(env, { group, health, stateMachine, snapshotStore, isPeriodic });
+  const budget = options.checksumBudget;
+  const checksums = new ChecksumScheduler(env, { group, health, stateMachine, snapshotStore, budget });
   const applier = new Applier(
     env,
     {

@@ -3,7 +3,7 @@
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { CorruptionError } from 'zlayer-consensus';
 import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
-import type { Entry, HardState } from 'zlayer-consensus/ports';
+import type { Entry, HardState, StateChecksum } from 'zlayer-consensus/ports';
 import { EntryList, entryBytes } from 'zlayer-consensus/toolkit';
 
 /** Identifies a Raft group. A non-negative safe integer that is never reused. */
@@ -32,6 +32,14 @@ export type SnapshotLocation =
   /** In a snapshot store of the group's own. */
   | { readonly type: 'large'; readonly sizeBytes: number };
 
+/** What a release needs in order to start a replica. */
+export interface SavedState {
+  /** The log has no request of an older version. */
+  readonly version: number;
+  /** The snapshot covers all requests up to this index. Entries without requests may lie between the two. */
+  readonly index: LogIndex;
+}
+
 /** Everything about a group but its entries and its snapshot, which the head only locates. */
 export interface GroupHead {
   instanceId: string;
@@ -42,6 +50,9 @@ export interface GroupHead {
   committed: LogId;
   lastPurged: LogId;
   wakeAtMs: number | null;
+  saved: SavedState;
+  /** The latest checksum of the state. */
+  checksum: StateChecksum | null;
   snapshot: SnapshotLocation | null;
   /** In the order of their indexes, without gaps. `lastPurged` may lie within the first. */
   extents: readonly Extent[];
@@ -58,6 +69,8 @@ export type GroupChange =
   | { readonly type: 'purge'; readonly upTo: LogId }
   | { readonly type: 'snapshot'; readonly snapshot: SnapshotLocation }
   | { readonly type: 'wake-time'; readonly wakeAtMs: number | null }
+  | { readonly type: 'saved'; readonly saved: SavedState }
+  | { readonly type: 'checksum'; readonly checksum: StateChecksum | null }
   /** The archive now has these entries. The extent replaces those that it covers. */
   | { readonly type: 'extent'; readonly extent: Extent }
   /** A block has a new position in the archive. */
@@ -102,6 +115,12 @@ export class GroupImage {
     return this.head.extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, tailBytes);
   }
 
+  /** The checksum that a replay must reproduce; `null` if there is none, or no request before it is replayed. */
+  get replayChecksum(): StateChecksum | null {
+    const { checksum, saved } = this.head;
+    return checksum !== null && checksum.at.index > saved.index ? checksum : null;
+  }
+
   tailEntries(): Entry[] {
     return this.tail.slice(0, Number.POSITIVE_INFINITY);
   }
@@ -144,6 +163,12 @@ export class GroupImage {
         return;
       case 'wake-time':
         head.wakeAtMs = change.wakeAtMs;
+        return;
+      case 'saved':
+        head.saved = change.saved;
+        return;
+      case 'checksum':
+        head.checksum = change.checksum;
         return;
       case 'extent':
         this.#addExtent(change.extent);

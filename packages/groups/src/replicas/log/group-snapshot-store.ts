@@ -8,6 +8,7 @@ import type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
+  StateChecksum,
   StoredSnapshot,
   StoreIdentity,
   StoreOptions,
@@ -112,6 +113,19 @@ export class GroupSnapshotStore implements SnapshotStore {
       this.#preloaded = null;
       return small === null ? null : readerOf(small);
     });
+  }
+
+  async saveChecksum(checksum: StateChecksum | null): Promise<void> {
+    const group = this.#opened('saveChecksum');
+    group.checkWritable('saveChecksum');
+    if (checksum !== group.image.head.checksum) {
+      group.change({ type: 'checksum', checksum });
+    }
+    await group.journal.acknowledge();
+  }
+
+  async loadChecksum(): Promise<StateChecksum | null> {
+    return this.#opened('loadChecksum').image.replayChecksum;
   }
 
   /** Removes the large store if the latest snapshot is not in it. */

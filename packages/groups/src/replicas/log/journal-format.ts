@@ -29,6 +29,7 @@ import {
   type GroupChange,
   type GroupHead,
   type GroupId,
+  type SavedState,
   type SnapshotLocation,
 } from './group-image.ts';
 
@@ -83,6 +84,8 @@ const TYPES: readonly JournalRecord['type'][] = [
   'erase',
   'loss',
   'stamp',
+  'saved',
+  'checksum',
 ];
 
 const SNAPSHOT_TYPES: readonly SnapshotLocation['type'][] = ['journal', 'archive', 'large'];
@@ -139,6 +142,8 @@ export function encodeHead(head: GroupHead): Uint8Array {
   writer.logId(head.committed);
   writer.logId(head.lastPurged);
   writer.optional(head.wakeAtMs, (atMs) => writer.duration(atMs));
+  writeSaved(writer, head.saved);
+  writeChecksum(writer, head.checksum);
   writer.optional(head.snapshot, (snapshot) => writeSnapshotLocation(writer, snapshot));
   writer.u32(head.extents.length);
   for (const extent of head.extents) {
@@ -158,6 +163,8 @@ export function decodeHead(bytes: Uint8Array): GroupHead {
     committed: reader.logId(),
     lastPurged: reader.logId(),
     wakeAtMs: reader.optional(() => reader.duration()),
+    saved: readSaved(reader),
+    checksum: readChecksum(reader),
     snapshot: reader.optional(() => readSnapshotLocation(reader)),
     extents: Array.from({ length: reader.count(EXTENT_BYTES) }, () => readExtent(reader)),
   };
@@ -201,6 +208,12 @@ function contentOf(record: JournalRecord): Uint8Array {
       break;
     case 'wake-time':
       writer.optional(record.wakeAtMs, (atMs) => writer.duration(atMs));
+      break;
+    case 'saved':
+      writeSaved(writer, record.saved);
+      break;
+    case 'checksum':
+      writeChecksum(writer, record.checksum);
       break;
     case 'extent':
       writeExtent(writer, record.extent);
@@ -248,6 +261,10 @@ function readRecord(typeNumber: number, reader: ByteReader): JournalRecord {
       return { type, snapshot: readSnapshotLocation(reader) };
     case 'wake-time':
       return { type, wakeAtMs: reader.optional(() => reader.duration()) };
+    case 'saved':
+      return { type, saved: readSaved(reader) };
+    case 'checksum':
+      return { type, checksum: readChecksum(reader) };
     case 'extent':
       return { type, extent: readExtent(reader) };
     case 'move':
@@ -261,6 +278,27 @@ function readRecord(typeNumber: number, reader: ByteReader): JournalRecord {
     case undefined:
       throw corruption(`unknown type ${typeNumber}`);
   }
+}
+
+function writeSaved(writer: ByteWriter, { version, index }: SavedState): void {
+  writer.u32(version);
+  writer.counter(index);
+}
+
+function readSaved(reader: ByteReader): SavedState {
+  return { version: reader.u32(), index: reader.counter() };
+}
+
+function writeChecksum(writer: ByteWriter, checksum: GroupHead['checksum']): void {
+  writer.optional(checksum, ({ at, method, value }) => {
+    writer.logId(at);
+    writer.string(method);
+    writer.string(value);
+  });
+}
+
+function readChecksum(reader: ByteReader): GroupHead['checksum'] {
+  return reader.optional(() => ({ at: reader.logId(), method: reader.string(), value: reader.string() }));
 }
 
 function writeExtent(writer: ByteWriter, { position, sizeBytes, firstIndex, last }: Extent): void {
