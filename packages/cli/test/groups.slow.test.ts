@@ -167,6 +167,12 @@ describe('zlayer-groups', () => {
     assert.equal((await run('operator', 'remove --id 3')).output, 'host 3 was removed\n');
   });
 
+  test('upgrade needs the role admin, and reports the number of groups', async () => {
+    assert.equal((await run('alice', 'upgrade')).code, 1);
+    const { code, output } = await run('operator', 'upgrade --rate 10');
+    assert.deepEqual([code, output], [0, 'upgraded 0 groups\n']);
+  });
+
   test('status --check fails while a host is down', async () => {
     await hosts[1]?.shutdown();
     const { code, output } = await run('operator', 'status --check');

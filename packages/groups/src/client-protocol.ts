@@ -43,6 +43,10 @@ export interface Operations extends BackupOperations {
   status: [object, GroupsStatus];
   drain: [{ readonly host: NodeId; readonly isDraining: boolean }, null];
   'drain-progress': [{ readonly host: NodeId }, { readonly isDraining: boolean; readonly replicaCount: number }];
+  /** See `Releases.listPending`. */
+  'list-upgrades': [{ readonly after: number }, readonly number[]];
+  /** Wakes a group, if it exists. */
+  upgrade: [{ readonly id: number }, null];
   /** Names the ID, so that a repeated call cannot delete a later group. */
   delete: [GroupName & { readonly id: number; readonly force: boolean }, null];
 }

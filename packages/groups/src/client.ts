@@ -37,6 +37,7 @@ import type { Kinds } from './kinds.ts';
 import { type GroupPage, LIST_OPTIONS, type ListOptions } from './listing.ts';
 import { checkKey, type GroupName, nameText } from './names.ts';
 import type { GroupsStatus } from './status.ts';
+import { type UpgradeOptions, type UpgradeReport, upgradeGroups } from './upgrade-groups.ts';
 
 type GroupSession = Session<unknown, unknown, CallOptions>;
 
@@ -175,6 +176,15 @@ export class GroupClient<Of extends Kinds = Kinds> {
    */
   restore(options: RestoreOptions): Promise<RestoreReport> {
     return restoreGroups(this.#batchDeps, options);
+  }
+
+  /**
+   * Wakes the groups that are on an old request version, or that a crash has left with requests to replay. Once it has
+   * resolved, `versions.min` can be raised to the active version. Repeating the call continues it. Needs the role `admin`.
+   * @throws `MEMBERSHIP` if a host does not respond, `TIMEOUT` if some groups could not be upgraded
+   */
+  upgrade(options: UpgradeOptions = {}): Promise<UpgradeReport> {
+    return upgradeGroups({ ...this.#batchDeps, timers: this.#deps.timers }, options);
   }
 
   /** Closes all connections and rejects the pending calls. Idempotent. The client's sessions expire in their groups. */

@@ -16,6 +16,7 @@ import { MOVE, moveReplicas, WAKE, wake } from './maintenance.ts';
 import { Monitor } from './monitor.ts';
 import { Mover } from './mover.ts';
 import { checkKey, type GroupName, labelOf } from './names.ts';
+import { Releases } from './releases.ts';
 import { Repair } from './repair.ts';
 import { type ReplicaDirectory, Replicas } from './replicas/replicas.ts';
 import type { SharedLog } from './replicas/shared-log.ts';
@@ -65,6 +66,7 @@ export interface HostParts extends HostDeps {
   readonly repair: Repair;
   readonly logLoss: LogLoss;
   readonly scrub: Scrub;
+  readonly releases: Releases;
   /** @throws TypeError for an unknown kind, and the errors of `checkKey` */
   readonly checkName: (name: GroupName) => void;
   /** Also accepts a kind that only other hosts have, and any existing group: a client may have reached any host. */
@@ -109,12 +111,13 @@ export function createHostParts(deps: HostDeps): HostParts {
   const repair: Repair = new Repair({ node: handle, log, catalogue, replicas, router });
   const logLoss = new LogLoss({ node: handle, log, catalogue, replicas, repair });
   const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
-  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair });
+  const releases = new Releases({ node: handle, log, catalogue, replicas, versions });
+  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
   const background = { deletion, mover, repair, logLoss, scrub, snapshotSource, restores };
-  return { ...deps, ...background, catalogue, replicas, router, monitor, checkName, checkClientName };
+  return { ...deps, ...background, catalogue, replicas, router, monitor, releases, checkName, checkClientName };
 }
 
 function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: GroupName): void {

@@ -6,6 +6,7 @@ import type { NodeHandle } from 'zlayer-consensus/extension';
 import { schema as is, type Schema, sleep } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupMetrics } from './metrics.ts';
+import type { Outdated, Releases } from './releases.ts';
 import type { Repair } from './repair.ts';
 import type { Replicas } from './replicas/replicas.ts';
 import type { SharedLog } from './replicas/shared-log.ts';
@@ -22,6 +23,7 @@ export interface MonitorDeps {
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
   readonly repair: Repair;
+  readonly releases: Releases;
   readonly stateDirectory: string | undefined;
 }
 
@@ -35,6 +37,7 @@ export interface HostReport {
   readonly load: HostLoad;
   /** True if the host has registered, follows a leader of the catalogue, and has lost none of its entries. */
   readonly hasCatalogue: boolean;
+  readonly outdated: Outdated;
   readonly largest: readonly Measured[];
   readonly busiest: readonly Measured[];
   readonly failed: readonly { readonly id: number; readonly message: string }[];
@@ -55,6 +58,7 @@ export const hostReport: Schema<HostReport> = is.object<HostReport>({
     bytes: is.nullable(is.counter),
   }),
   hasCatalogue: is.boolean,
+  outdated: is.object<Outdated>({ replicaCount: is.counter, groupShare: is.number }),
   largest: measured,
   busiest: measured,
   failed: is.array(is.object({ id: is.counter, message: is.string })),
@@ -94,12 +98,14 @@ export class HostReporter {
     const waiting = new AbortController();
     await Promise.race([this.#sizes.refresh(), sleep(node.env.timers, SIZES_WAIT_MS, waiting.signal)]);
     waiting.abort();
+    const outdated = await this.#deps.releases.countOutdated();
     const rates = [...replicas.awake].map(([id, replica]) => ({ id, value: replica.callsPerSecond }));
     const callsPerSecond = rates.reduce((sum, { value }) => sum + value, 0);
     const unrepaired = repair.unrepaired();
     return {
       load: { ...this.#countReplicas(), callsPerSecond, bytes: this.#sizes.value?.bytes ?? null },
       hasCatalogue: catalogue.isRegistered && node.leaderId !== null && node.status.lostUpTo === null,
+      outdated,
       largest: this.#sizes.value?.largest ?? [],
       busiest: topGroups(rates.filter(({ value }) => value > 0)),
       failed: [...replicas.failures]

@@ -31,3 +31,4 @@ export type { KindInstance, StateCopy } from './replicas/replica.ts';
 export type { HostOptions } from './start-host.ts';
 export { startHost } from './start-host.ts';
 export type { GroupsStatus, HostLoad, HostStatus, NotableGroups, UnhealthyGroup, UnhealthyReason } from './status.ts';
+export type { UpgradeOptions, UpgradeReport } from './upgrade-groups.ts';

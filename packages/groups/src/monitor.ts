@@ -76,6 +76,8 @@ export class Monitor {
       groupCount: catalogue.state.groups.size,
       underReplicatedCount,
       unavailableCount,
+      versions: Object.fromEntries(catalogue.state.versions),
+      outdatedCount: outdatedCountOf(reports),
       moveCount: catalogue.state.moves.size,
       hosts,
       groups: maySeeKeys ? { ...(await this.#rankGroups(reports, caller)), unhealthy: examples } : null,
@@ -117,6 +119,7 @@ export class Monitor {
       error,
       hasSpace: hosts.get(id)?.hasSpace !== false,
       isDraining: hosts.get(id)?.isDraining === true,
+      versions: Object.fromEntries((hosts.get(id)?.versions ?? []).map(({ kind, ...range }) => [kind, range])),
       replicaCount: replicaCounts.get(id) ?? 0,
       load: reports.get(id)?.load ?? null,
     };
@@ -168,6 +171,13 @@ export class Monitor {
       busiest: rates.map(({ record: { kind, key }, value }) => ({ kind, key, callsPerSecond: value })),
     };
   }
+}
+
+/** Exact if all hosts have responded and the replicas of each group agree; otherwise a lower bound. */
+function outdatedCountOf(reports: Reports): number {
+  const all = [...reports.values()].map(({ outdated }) => outdated);
+  const shares = all.reduce((sum, { groupShare }) => sum + groupShare, 0);
+  return Math.max(Math.round(shares), ...all.map(({ replicaCount }) => replicaCount));
 }
 
 function findingsOf(reports: Reports): Findings {

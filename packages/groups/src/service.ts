@@ -29,7 +29,9 @@ import { accessOf } from './group.ts';
 import type { HostParts } from './host-parts.ts';
 import { HOST_REPORT, hostReport } from './host-report.ts';
 import { listGroups } from './listing.ts';
+import { WAKE } from './maintenance.ts';
 import type { GroupName } from './names.ts';
+import { PENDING_UPGRADES } from './releases.ts';
 import { REPLICA_POSITIONS } from './repair.ts';
 import { REPLICA_MESSAGES, REPLICA_REQUEST } from './replicas/shared-network.ts';
 import { GROUP_RELAY } from './router.ts';
@@ -86,6 +88,17 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
       return { isDraining: hosts.get(host)?.isDraining === true, replicaCount: replicaCounts.get(host) ?? 0 };
     },
   },
+  'list-upgrades': { role: 'admin', run: ({ releases }, { after }, deadline) => releases.listPending(after, deadline) },
+  upgrade: {
+    role: 'admin',
+    async run({ catalogue, router }, { id }, deadline) {
+      const record = catalogue.state.groups.get(id);
+      if (record !== undefined) {
+        await router.maintain(record, WAKE, new Uint8Array(0), deadline);
+      }
+      return null;
+    },
+  },
   delete: {
     role: 'write',
     isForGroup: true,
@@ -105,6 +118,7 @@ const PEER_METHODS: ReadonlySet<string> = new Set([
   REPLICA_REQUEST,
   GROUP_RELAY,
   HOST_REPORT,
+  PENDING_UPGRADES,
   REPLICA_POSITIONS,
 ]);
 
@@ -156,6 +170,9 @@ export class HostService {
     checkRole(caller, { method, role: 'peer' });
     if (isClientId(from)) {
       throw permissionDenied(caller.identity, method, 'only a member may, not a client');
+    }
+    if (method === PENDING_UPGRADES) {
+      return await this.#parts.releases.handle(request.body);
     }
     if (method === HOST_REPORT) {
       return is.encodeBody(hostReport, await this.#parts.monitor.reporter.report());

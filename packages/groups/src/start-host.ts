@@ -215,6 +215,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
       });
       parts.catalogue.checkStore();
       parts.catalogue.checkVersions();
+      await parts.releases.checkReplicas();
       await parts.logLoss.check();
       this.#service = new HostService(parts);
       return new Host<Of>(parts);
@@ -231,7 +232,11 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
    */
   async register({ parts }: Host<Of>): Promise<void> {
     const { catalogue, logLoss, node } = parts;
-    const registering = catalogue.register(() => logLoss.check());
+    const registering = catalogue.register(async () => {
+      await logLoss.check();
+      // The copy of the catalogue that `open` has used may have lacked the newest groups.
+      await parts.releases.checkReplicas();
+    });
     // `STOPPED` means that the node is shutting down, which is not a failure.
     registering.catch((error: unknown) => error instanceof StoppedError || handleOf(node).env.fail(error));
     if (!catalogue.hasOwnRecord) {

@@ -1,6 +1,7 @@
 /** The status of a cluster of hosts, as plain data. */
 
 import type { NodeId } from 'zlayer-consensus';
+import type { RequestVersions } from 'zlayer-consensus/ports';
 import type { GroupName } from './names.ts';
 
 /** The load that a host has reported. */
@@ -32,6 +33,8 @@ export interface HostStatus {
   readonly hasSpace: boolean;
   /** True if its replicas are being moved to other hosts, or have been. */
   readonly isDraining: boolean;
+  /** The request versions that it has last registered, by kind. */
+  readonly versions: Readonly<Record<string, RequestVersions>>;
   /** The number of replicas that the catalogue has assigned to it. */
   readonly replicaCount: number;
   /** `null` unless it is reachable. */
@@ -88,6 +91,10 @@ export interface GroupsStatus {
   readonly underReplicatedCount: number;
   /** At least this many of them have no quorum. */
   readonly unavailableCount: number;
+  /** The active request version of each kind that has had a group. */
+  readonly versions: Readonly<Record<string, number>>;
+  /** At least this many groups have a replica that needs an older version. If 0, no host that has responded has one. */
+  readonly outdatedCount: number;
   /** The number of replicas that are being moved. */
   readonly moveCount: number;
   /** Sorted by ID. */

@@ -44,6 +44,8 @@ describe('status', () => {
       hostId: 4,
       hasCatalogueLeader: true,
       needsCatalogueVoters: false,
+      versions: { list: 1 },
+      outdatedCount: 0,
       groupCount: 3,
       underReplicatedCount: 0,
       unavailableCount: 0,

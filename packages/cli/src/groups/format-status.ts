@@ -40,9 +40,24 @@ function formatSummary(status: GroupsStatus): string {
     status.needsCatalogueVoters && 'The catalogue has too few working voters to survive the failure of one.',
     unavailableCount > 0 && `Groups without a quorum: ${formatNumber(unavailableCount)}`,
     underReplicatedCount > 0 && `Under-replicated groups: at least ${formatNumber(underReplicatedCount)}`,
+    ...formatVersions(status),
+    status.outdatedCount > 0 &&
+      `Groups on old versions: ${formatNumber(status.outdatedCount)}; run zlayer-groups upgrade`,
     moveCount > 0 && `Replicas being moved: ${formatNumber(moveCount)}`,
   ];
   return findings.filter((finding) => finding !== false).join('\n');
+}
+
+/** Returns a line for each kind that has more than one version, with the hosts that hold back the next one. */
+function formatVersions({ versions, hosts }: GroupsStatus): string[] {
+  return Object.entries(versions).flatMap(([kind, version]) => {
+    const line = `The kind ${kind} uses version ${version}`;
+    const behind = hosts.filter((host) => host.versions[kind]?.max === version).map(({ id }) => id);
+    if (hosts.some((host) => (host.versions[kind]?.max ?? 0) > version)) {
+      return `${line}; hosts without a newer one: ${behind.join(', ')}`;
+    }
+    return version > 1 ? line : [];
+  });
 }
 
 function hostRow(host: HostStatus): Row {

@@ -1,10 +1,10 @@
-/** The commands that find and delete groups. */
+/** The commands that upgrade, find and delete groups. */
 
 import type { Command } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
 import type { GroupName, ListedGroup } from 'zlayer-groups';
 import type { Context } from '../context.ts';
-import { formatTable } from '../format.ts';
+import { formatCount, formatTable } from '../format.ts';
 import { parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
 import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
 import { formatName } from './format-status.ts';
@@ -24,6 +24,20 @@ interface DeleteOptions extends GroupsOptions {
 const PAGE_GROUPS_MAX = 1000;
 
 export function addGroupCommands(program: Command, context: Context): void {
+  groupsCommand(program, 'upgrade', '30000 for each call')
+    .summary('bring all groups to the active request version')
+    .description('Wakes the groups that depend on an earlier release. Afterwards, versions.min can be raised.')
+    .option('--rate <count>', 'the most groups to wake per second (default: 50)', parsePositive)
+    .action(async (options: GroupsOptions & { rate?: number }) => {
+      const report = await withClient(context, options, (client, limit) =>
+        client.upgrade({
+          ...limit,
+          groupsPerSecond: options.rate,
+          onProgress: (progress) => context.showProgress({ ...progress, step: 'upgrade', unit: 'groups' }),
+        }),
+      );
+      context.finish(report, () => `upgraded ${formatCount(report.groupCount, 'group')}`);
+    });
   groupsCommand(program, 'list')
     .summary('list the groups, the oldest first')
     .description('Lists the groups, the oldest first, with the hosts of their replicas. It wakes none of them.')

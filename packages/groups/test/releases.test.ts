@@ -1,0 +1,233 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { handleOf } from 'zlayer-consensus/extension';
+import { memoryKind } from '../src/index.ts';
+import { TestHosts } from './support/test-hosts.ts';
+
+/** Appends the version to each item. A `suffix` changes `apply` without a version. */
+function release(min: number, max: number, suffix = '') {
+  const shop = memoryKind({
+    versions: { min, max },
+    initialState: (): string[] => [],
+    apply: (items, item: string, { version }) => items.push(`${item}${version}${suffix}`) && version,
+    query: (items, _query: null) => items.join(),
+  });
+  return { kinds: { shop } };
+}
+
+async function start(first = release(1, 1), hostCount = 3) {
+  const hosts = await TestHosts.start({ ...first, hostCount, hibernateAfterMs: 2000 });
+  const read = (id: number, key = 'a') =>
+    hosts.run(hosts.host(id).group('shop', key).query(null, { consistency: 'stale' }));
+  return {
+    hosts,
+    read,
+    readAll: async () => [await read(1), await read(2), await read(3)],
+    write: (item: string, key = 'a') => hosts.run(hosts.host(1).group('shop', key).propose(item)),
+    status: () => hosts.run(hosts.host(1).status()),
+    asleep: () => hosts.until(() => hosts.awakeCount === 0, 'all groups to hibernate'),
+    async deploy(next: typeof first, ids = [1, 2, 3], how: 'stop' | 'kill' = 'stop') {
+      for (const id of ids) {
+        await (how === 'stop' ? hosts.stop(id) : hosts.crash(id, false));
+      }
+      await hosts.run(Promise.all(ids.map((id) => hosts.launch(id, next, hosts.ids))));
+      await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.isRegistered), 'the registrations');
+      await hosts.advance(300);
+    },
+  };
+}
+
+test('a host that is down counts with its last versions until it is removed', async () => {
+  const { hosts, write, deploy, status } = await start();
+  await write('a');
+  await hosts.stop(3);
+  await deploy(release(1, 2), [1, 2]);
+  await hosts.advance(6000);
+  assert.equal(await write('b'), 1);
+  await hosts.run(hosts.host(1).node.removeMember(3));
+  await hosts.advance(3000);
+  assert.deepEqual([(await status()).versions, await write('c')], [{ shop: 2 }, 2]);
+});
+
+test('the version rises while an upgraded host is down, and does not fall when that is rolled back', async () => {
+  const { hosts, write, deploy, status } = await start();
+  await write('a');
+  await deploy(release(1, 2), [3]);
+  await hosts.stop(3);
+  await deploy(release(1, 2), [1, 2]);
+  assert.equal(await write('b'), 2);
+  const { signal } = await hosts.restart(3, release(1, 1));
+  await hosts.until(() => signal.aborted, 'the refusal', 10_000);
+  assert.match(signal.reason.message, /start a release that supports version 2/);
+  const { versions, hosts: all } = await status();
+  assert.deepEqual([versions, all[2]?.versions], [{ shop: 2 }, { shop: { min: 1, max: 2 } }]);
+});
+
+test('an awake group applies no write with the old version once its leader knows of the new one', async () => {
+  const { hosts, write, deploy } = await start();
+  await deploy(release(1, 2), [1, 2]);
+  await hosts.stop(3);
+  assert.equal(await write('a'), 1);
+  const starting = hosts.launch(3, release(1, 2), hosts.ids);
+  await hosts.until(() => hosts.host(1).parts.catalogue.activeVersion('shop') === 2, 'the new version');
+  const writes = [1, 2].map((id) => hosts.host(id).group('shop', 'a').propose('b'));
+  assert.deepEqual(await hosts.run(Promise.all(writes)), [2, 2]);
+  await hosts.run(starting);
+});
+
+test('versions.min can be raised after an upgrade, and is refused before it', async () => {
+  const { hosts, write, read, deploy, status, asleep } = await start(release(1, 1), 4);
+  const keys = [...'abcdef'];
+  for (const key of keys) {
+    await write('x', key);
+  }
+  await asleep();
+  await deploy(release(1, 2), hosts.ids);
+  await hosts.advance(3000);
+  assert.equal((await status()).outdatedCount, 6);
+  assert.ok(hosts.running.every(({ parts }) => !handleOf(parts.node).measurements.counts.get('replica.woken')));
+  await write('y');
+  await asleep();
+  assert.equal((await status()).outdatedCount, 5);
+
+  const { client } = hosts.connect();
+  await assert.rejects(deploy(release(2, 3), [2]), { code: 'STORAGE', message: /zlayer-groups upgrade/ });
+  assert.deepEqual((await status()).hosts[1]?.versions, { shop: { min: 1, max: 2 } });
+  await assert.rejects(hosts.run(client.upgrade({ timeoutMs: 2000 })), { code: 'MEMBERSHIP', message: /host 2/ });
+  await deploy(release(1, 2), [2], 'kill');
+
+  const timesMs = [hosts.nowMs];
+  const report = await hosts.run(client.upgrade({ groupsPerSecond: 2, onProgress: () => timesMs.push(hosts.nowMs) }));
+  assert.deepEqual([report, (await status()).outdatedCount], [{ groupCount: 5 }, 0]);
+  assert.ok(timesMs.length === 6 && Math.max(...timesMs) - Math.min(...timesMs) >= 2500);
+  await deploy(release(2, 2), hosts.ids, 'kill');
+  await hosts.run(hosts.host(1).drain(4));
+  for (const key of keys.slice(1)) {
+    assert.deepEqual([await write('z', key), await read(1, key)], [2, 'x1,z2']);
+  }
+});
+
+test('groups that have never hibernated can drop the old version too', async () => {
+  const { hosts, write, read, deploy } = await start();
+  await write('a');
+  await deploy(release(1, 2));
+  for (const item of 'bcd') {
+    await write(item);
+    await hosts.advance(1000);
+  }
+  await write('a', 'new');
+  await deploy(release(2, 2), hosts.ids, 'kill');
+  assert.deepEqual([await read(1), await write('b', 'new')], ['a1,b2,c2,d2', 2]);
+});
+
+test('an upgrade continues after a group whose migration fails, and then reports it', async () => {
+  const { hosts, write, deploy, status } = await start();
+  await write('bad');
+  await write('good', 'b');
+  const shop = memoryKind({
+    versions: { min: 1, max: 2 },
+    migrations: { 2: (items) => assert.deepEqual(items, ['good1']) },
+    initialState: (): string[] => [],
+    apply: (items, item: string) => items.push(item),
+    query: (items, _query: null) => items.join(),
+  });
+  await deploy({ kinds: { shop } });
+  const upgrading = hosts.connect().client.upgrade({ timeoutMs: 5000 });
+  await assert.rejects(hosts.run(upgrading), { code: 'TIMEOUT', message: /1 of 2 groups are left/ });
+  assert.equal((await status()).outdatedCount, 1);
+});
+
+test('new code applies no request of a group that has hibernated, even on a replica that was away', async () => {
+  const { hosts, write, readAll, deploy, asleep } = await start();
+  await write('a');
+  await hosts.stop(3);
+  await write('b');
+  await asleep();
+  await deploy(release(1, 1, '!'), hosts.ids, 'kill');
+  await write('c');
+  await hosts.advance(1000);
+  assert.deepEqual(await readAll(), Array(3).fill('a1,b1,c1!'));
+});
+
+test('new code applies no request of a group that was awake at a graceful stop', async () => {
+  const { write, readAll, deploy } = await start();
+  await write('a');
+  await deploy(release(1, 1, '!'));
+  assert.deepEqual(await readAll(), Array(3).fill('a1'));
+});
+
+for (const [role, id] of [
+  ['leader', 1],
+  ['follower', 2],
+] as const) {
+  test(`a ${role} whose state differs is repaired before its group hibernates`, async () => {
+    const { hosts, write, readAll, deploy, asleep } = await start();
+    await deploy(release(1, 1, '!'), [id]);
+    await write('a');
+    await asleep();
+    assert.deepEqual(await readAll(), Array(3).fill('a1'));
+    assert.match(hosts.logLines.join(), new RegExp(`the state of node ${id} .* differs from the majority's`));
+  });
+}
+
+test('a group whose states have no majority hibernates, and the status is degraded', async () => {
+  const { hosts, write, deploy, asleep, status } = await start();
+  await deploy(release(1, 1, '!'), [2]);
+  await deploy(release(1, 1, '?'), [3]);
+  await write('a');
+  await asleep();
+  assert.match(hosts.logLines.join(), /the states of the replicas differ/);
+  await hosts.until(() => hosts.awakeCount > 0, 'the repair');
+  await asleep();
+  assert.equal((await status()).health, 'degraded');
+});
+
+test('a replay that differs after a crash stops only that replica, and the previous release saves it', async () => {
+  const { hosts, write, read, deploy, status, asleep } = await start();
+  await write('a', 'other');
+  await asleep();
+  await write('a');
+  await hosts.advance(1000);
+  await deploy(release(1, 1, '!'), [2], 'kill');
+  assert.deepEqual([await read(2), await read(2, 'other')], ['a1', 'a1']);
+  const [failed, ...others] = (await status()).groups?.unhealthy.filter(({ reason }) => reason === 'failed') ?? [];
+  assert.deepEqual([failed?.key, failed?.host, others], ['a', 2, []]);
+  assert.match(failed?.message ?? '', /the replay of its log differs/);
+
+  await asleep();
+  await deploy(release(1, 1), [2]);
+  await hosts.run(hosts.connect().client.upgrade());
+  await deploy(release(1, 1, '!'), [2]);
+  assert.deepEqual([await read(2), hosts.host(2).parts.replicas.failures.size], ['a1', 0]);
+});
+
+test('the operator can accept a replay that differs', async (context) => {
+  const { hosts, write, read, deploy } = await start(release(1, 1), 1);
+  await write('a');
+  await hosts.advance(1000);
+  await deploy(release(1, 1, '!'), [1], 'kill');
+  const refusal = await read(1).then(assert.fail, (error) => error.cause);
+  context.after(() => Reflect.deleteProperty(process.env, 'ZLAYER_ACCEPT_REPLAY'));
+  process.env['ZLAYER_ACCEPT_REPLAY'] = refusal.override;
+  await deploy(release(1, 1, '!'), [1]);
+  assert.equal(await read(1), 'a1!');
+});
+
+test('another initial state is logged, and existing groups keep theirs', async () => {
+  const { hosts, write, read, deploy } = await start(release(1, 1), 1);
+  await write('a');
+  const shop = memoryKind({
+    initialState: () => ['gift'],
+    apply: (items, item: string) => items.push(item),
+    query: (items, _query: null) => items.join(),
+  });
+  await deploy({ kinds: { shop } }, [1]);
+  assert.equal(await read(1), 'a1');
+  assert.match(hosts.logLines.join(), /initialState returns another state/);
+});
+
+test('a kind must have valid versions, and those of its state machine', async () => {
+  await assert.rejects(start(release(2, 1), 1), RangeError);
+  const { write } = await start({ kinds: { shop: { instantiate: release(1, 2).kinds.shop.instantiate } } }, 1);
+  await assert.rejects(write('a'), /must have the `versions` of its state machine/);
+});
