@@ -1,36 +1,61 @@
 /** The kinds that simulated hosts run, and the checks that their state machines make. */
 
+import type { RequestVersions } from '../../../packages/consensus/src/base/ports/state-machine.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import { type Kind, type MemoryCalls, memoryKind } from '../../../packages/groups/src/index.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { type Model, type WorkloadCalls, workload } from '../app/app-workload.ts';
 
+interface ListState {
+  text: string;
+  /** Incremented by the migration. */
+  version: number;
+  /** Set by the fault `wrong-state`. No response reveals it. */
+  isWrong: boolean;
+}
+
 // An interface would not be assignable to `Kinds`.
 export type SimKinds = {
   /** Appends an item to a text. Both calls return the whole text, which leaves the checker few orders to try. */
-  readonly list: Kind<{ text: string }, MemoryCalls<string, string, null, string>>;
+  readonly list: Kind<ListState, MemoryCalls<string, string, null, string>>;
   readonly alarm: Kind<Model, WorkloadCalls>;
 };
 
 export class GroupKinds {
-  readonly kinds: SimKinds;
+  /** The hosts whose next new entry of a list makes the state of its replica wrong. */
+  readonly pendingWrongStates: Set<NodeId> = new Set();
+  /** The entries that have done so, each with its host. A replay does it again, so no replica may refuse its start. */
+  readonly wrongEntries: Set<string> = new Set();
+  /** The version that was active when each group was created. */
+  readonly firstVersions: Map<number, number> = new Map();
   /** How long each call of `apply` waits on a host, as for a state machine on another thread. */
   readonly applyDelaysMs: Map<NodeId, number> = new Map();
   /** The entry at which each item was applied, named by its group's ID and its index. */
   readonly #entries = new Map<string, string>();
   /** The text after each of those entries. */
   readonly #texts = new Map<string, string>();
+  /** Like `wrongEntries`, for all entries that were applied. */
+  readonly #appliedEntries = new Set<string>();
+  readonly #alarms = new Map<number, NodeApp<Model, WorkloadCalls>>();
+  readonly #random: SeededRandom;
   readonly #onViolation: (property: string, message: string) => void;
 
   constructor(random: SeededRandom, onViolation: (property: string, message: string) => void) {
-    const alarms = new Map<number, NodeApp<Model, WorkloadCalls>>();
+    this.#random = random;
     this.#onViolation = onViolation;
+  }
+
+  /** Returns the kinds of a release whose lists have these versions. */
+  release(versions: RequestVersions): SimKinds {
+    const [alarms, random, onViolation] = [this.#alarms, this.#random, this.#onViolation];
     // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
-    this.kinds = {
+    return {
       list: {
+        versions,
         instantiate: async (host, replica) => {
-          const instance = await this.#list(replica.id).instantiate({ ...host, guard: undefined }, replica);
+          const list = this.#list(replica.id, replica.local.hostId, versions);
+          const instance = await list.instantiate({ ...host, guard: undefined }, replica);
           const { stateMachine } = instance;
           const apply = stateMachine.apply.bind(stateMachine);
           stateMachine.apply = (commands) => {
@@ -57,16 +82,30 @@ export class GroupKinds {
     return this.#entries.has(item);
   }
 
-  #list(id: number): SimKinds['list'] {
+  #list(id: number, host: NodeId, versions: RequestVersions): SimKinds['list'] {
     return memoryKind({
-      initialState: () => ({ text: '' }),
-      apply: (state, item: string, { logId }) => {
+      versions,
+      migrations: versions.max === 1 ? {} : { 2: (state) => void Object.assign(state, { version: state.version + 1 }) },
+      initialState: (): ListState => ({ text: '', version: 1, isWrong: false }),
+      apply: (state, item: string, { logId, version }) => {
+        if (version !== state.version || version < (this.firstVersions.get(id) ?? 1)) {
+          this.#onViolation('versions', `${item} ran with version ${version} on a state of version ${state.version}`);
+        }
+        state.isWrong = this.#isWrongEntry(host, `${host}/${id}/${logId.index}`) || state.isWrong;
         state.text += item;
         this.#check(`entry ${logId.index} of group ${id}`, item, state.text);
         return state.text;
       },
       query: ({ text }, _query: null) => text,
     });
+  }
+
+  #isWrongEntry(host: NodeId, entry: string): boolean {
+    if (!this.#appliedEntries.has(entry) && this.pendingWrongStates.delete(host)) {
+      this.wrongEntries.add(entry);
+    }
+    this.#appliedEntries.add(entry);
+    return this.wrongEntries.has(entry);
   }
 
   #check(entry: string, item: string, text: string): void {

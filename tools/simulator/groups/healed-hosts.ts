@@ -5,6 +5,7 @@ import { LivenessFailure } from '../run/healed-phase.ts';
 import { ALARM_KEYS, type GroupCalls } from './group-calls.ts';
 import type { HostCluster, UpHost } from './host-cluster.ts';
 import type { HostOperator } from './host-operator.ts';
+import type { Release } from './host-releases.ts';
 
 /** The limit for each step, in election timeouts. */
 const LIMIT_TIMEOUTS = 100;
@@ -13,7 +14,12 @@ const LIMIT_TIMEOUTS = 100;
 const WRITE_ATTEMPTS = 2;
 
 /** @throws LivenessFailure */
-export async function checkHealed(cluster: HostCluster, calls: GroupCalls, operator: HostOperator): Promise<void> {
+export async function checkHealed(
+  cluster: HostCluster,
+  calls: GroupCalls,
+  operator: HostOperator,
+  hasDeployment: boolean,
+): Promise<void> {
   const starting = (): string[] =>
     cluster.ids.flatMap((id) => (cluster.upNodes().some((up) => up.id === id) ? [] : `host ${id} is starting`));
   await settle(cluster, 'calls settle', () => [...starting(), ...calls.pending]);
@@ -29,7 +35,40 @@ export async function checkHealed(cluster: HostCluster, calls: GroupCalls, opera
     return problems.length > 0 ? problems : [...differences(cluster), ...cluster.upNodes().flatMap(unrepaired)];
   });
   await checkAlarms(cluster);
+  if (hasDeployment) {
+    await deploy(cluster, 'both', unfinished);
+    await cluster.hosts.connect(cluster.ids).client.upgrade();
+    await deploy(cluster, 'new', unfinished);
+  }
   await Promise.all(calls.keys.map((key, position) => checkWrite(cluster, calls, key, position)));
+}
+
+/** Follows `checkHealed`, whose writes have woken all replicas. A wrong state may have become the majority's. */
+export async function checkStates(cluster: HostCluster, calls: GroupCalls): Promise<void> {
+  await settle(cluster, 'groups hibernate', () => cluster.upNodes().flatMap(unfinishedWork));
+  for (const key of calls.keys) {
+    const replicas = cluster.upNodes()[0]?.host.parts.catalogue.find({ kind: 'list', key })?.replicas ?? [];
+    const groups = replicas.map(({ host }) => cluster.hosts.host(host).group('list', key));
+    const flags = await Promise.all(
+      groups.map((group) => group.read(({ isWrong }) => isWrong, { consistency: 'stale' })),
+    );
+    if (new Set(flags).size > 1) {
+      throw new LivenessFailure('wrong states are repaired', `group ${key} hibernates with different states`);
+    }
+  }
+}
+
+/** Restarts all hosts that run an earlier release. */
+async function deploy(cluster: HostCluster, release: Release, unfinished: () => string[]): Promise<void> {
+  const stopping = cluster
+    .upNodes()
+    .filter(({ host }) => release === 'new' || host.parts.settings.kinds['list']?.versions?.max === 1);
+  for (const { id } of stopping) {
+    cluster.releases.installed.set(id, release);
+    cluster.restart(id, 0);
+  }
+  const running = (): string[] => stopping.flatMap(({ id, isAlive }) => (isAlive() ? `host ${id} is stopping` : []));
+  await settle(cluster, 'a deployment ends', () => [...running(), ...unfinished()]);
 }
 
 /** Waits until there are no problems. */

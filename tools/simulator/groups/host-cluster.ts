@@ -15,6 +15,7 @@ import type { Targets } from '../schedule/targets.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import type { Trace } from '../trace.ts';
 import type { SimKinds } from './group-kinds.ts';
+import type { HostReleases } from './host-releases.ts';
 import type { ReplicaOracles } from './replica-oracles.ts';
 
 export interface HostClusterDeps {
@@ -24,6 +25,7 @@ export interface HostClusterDeps {
   readonly random: SeededRandom;
   readonly trace: Trace;
   readonly oracles: ReplicaOracles;
+  readonly releases: HostReleases;
   readonly onCrash: (message: string) => void;
 }
 
@@ -37,6 +39,7 @@ export interface UpHost {
 
 export class HostCluster implements Targets {
   readonly hosts: TestHosts<SimKinds>;
+  readonly releases: HostReleases;
   readonly network: VirtualNetwork;
   /** The longest election timeout. */
   readonly unitMs: number;
@@ -63,6 +66,7 @@ export class HostCluster implements Targets {
   constructor(deps: HostClusterDeps) {
     this.#deps = deps;
     this.hosts = deps.hosts;
+    this.releases = deps.releases;
     this.network = deps.hosts.network;
     this.replicationFactor = deps.replicationFactor;
     this.unitMs = timeUnitMs(deps.settings);
@@ -126,6 +130,7 @@ export class HostCluster implements Targets {
   observe(): void {
     const { oracles, trace } = this.#deps;
     for (const { id, host, isAlive } of this.#up) {
+      this.releases.observe(host.parts.catalogue.state);
       oracles.observeCatalogue(host.parts.catalogue.state);
       for (const replica of host.parts.replicas.awake.values()) {
         oracles.observe(id, replica, isAlive);
@@ -153,7 +158,7 @@ export class HostCluster implements Targets {
       return;
     }
     this.#deps.trace.line(id, 'START');
-    const starting = this.hosts.launch(id, {}, this.ids);
+    const starting = this.hosts.launch(id, { kinds: this.releases.kindsOf(id) }, this.ids);
     const process = this.processOf(id);
     starting.then(
       (host) => process?.isAlive && this.#onStarted(host),
@@ -275,7 +280,11 @@ export class HostCluster implements Targets {
   #checkExplained(id: NodeId, error: unknown): void {
     // An empty host refuses to start while a peer that has missed its removal lists its former store.
     const isRefused = id === this.lostId && Object(error).code === 'IDENTITY' && !this.#up.some((up) => up.id === id);
-    if (!isRefused && this.disksOf(id).every(({ failures }) => failures === 0)) {
+    if (
+      !isRefused &&
+      !this.releases.handleRefusal(id, error) &&
+      this.disksOf(id).every(({ failures }) => failures === 0)
+    ) {
       const { cause = error } = Object(error);
       this.#deps.onCrash(`host ${id}: ${String(error)}\n${Object(cause).stack}`);
     }

@@ -16,7 +16,7 @@ import type { HostCluster } from './host-cluster.ts';
 import type { HostOperator } from './host-operator.ts';
 import { HostRollback } from './host-rollback.ts';
 
-const SINGLE_GROUP_KINDS: readonly FaultKind[] = ['wrong-state', 'hostile'];
+const SINGLE_GROUP_KINDS: readonly FaultKind[] = ['hostile'];
 
 /** The kinds of faults that apply to hosts. Items of other kinds are ignored. */
 export const HOST_FAULT_KINDS: readonly FaultKind[] = FAULT_KINDS.filter((kind) => !SINGLE_GROUP_KINDS.includes(kind));
@@ -26,6 +26,9 @@ const OUTAGE_SHARE = 0.2;
 
 /** The fraction of delayed crashes that follow the erasure of a replica, which the catalogue may not have stored yet. */
 const ERASURE_SHARE = 0.3;
+
+/** The fraction of the steps of a deployment that take a host back to the old release. */
+const ROLLBACK_SHARE = 0.2;
 
 /** A group has few entries, so only a delay longer than that of a single node outlasts its hibernation or an election. */
 const APPLY_DELAY_FACTOR = 10;
@@ -64,12 +67,32 @@ export class HostDirector {
     this.#drainAnother(random.fork('drains'));
   }
 
+  /** Deploys the release with both versions, to one host after the other or to all at once. Some are rolled back. */
+  deploy(random: SeededRandom): void {
+    const { cluster, trace } = this.#deps;
+    const { installed } = cluster.releases;
+    cluster.network.timeline.after(random.between(0.2, 1.5) * cluster.unitMs, () => {
+      const old = cluster.ids.filter((id) => installed.get(id) !== 'both');
+      const isRollback = installed.size > 0 && random.chance(ROLLBACK_SHARE);
+      if (this.#isOver) {
+        return;
+      }
+      for (const id of isRollback ? [random.pick(cluster.ids)] : old.slice(0, random.pick([1, old.length]))) {
+        installed.set(id, isRollback ? 'old' : 'both');
+        trace.line(id, `DEPLOY ${installed.get(id)}`);
+        cluster[random.pick(['restart', 'crash'] as const)](id, random.between(0, cluster.unitMs / 8));
+      }
+      this.deploy(random);
+    });
+  }
+
   /** Ends all faults, starts all hosts, and cancels the rest of the schedule. */
   heal(): void {
     const { cluster, trace } = this.#deps;
     this.#isOver = true;
     trace.line(null, 'HEALED');
     cluster.onErasure = null;
+    this.#deps.kinds.pendingWrongStates.clear();
     for (const undo of [...this.#undo]) {
       undo();
     }
@@ -245,6 +268,9 @@ export class HostDirector {
     const mayDestroy = this.#mayDestroy && cluster.processOf(id) !== null;
     if (action.type === 'demote') {
       operator.drain(id);
+    } else if (action.type === 'wrong-state' && cluster.replicationFactor % 2 === 1) {
+      // An even number of replicas could end without a majority.
+      this.#deps.kinds.pendingWrongStates.add(id);
     } else if (action.type === 'remove') {
       operator.remove(id);
     } else if (action.type === 'elect' || action.type === 'snapshot' || action.type === 'purge') {

@@ -82,6 +82,12 @@ export class ReplicaOracles {
       this.#seen.set(group, ofGroup.set(host, seen));
       this.#trace.note(1, host, group, generation);
       runtime.env.stopSignal.addEventListener('abort', () => {
+        if (runtime.hasHibernated && replica.handle.hasUnsavedRequests) {
+          this.#onViolation(
+            'a wake replays no request',
+            `group ${group} hibernates on host ${host} without a snapshot`,
+          );
+        }
         if (runtime.hasHibernated) {
           this.counts.hibernations += 1;
           this.#hibernatedTerms.set(group, Math.max(runtime.group.core.term, this.#hibernatedTerms.get(group) ?? 0));

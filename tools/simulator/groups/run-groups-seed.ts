@@ -14,10 +14,11 @@ import { drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { GroupCalls } from './group-calls.ts';
 import { GroupKinds } from './group-kinds.ts';
-import { checkHealed } from './healed-hosts.ts';
+import { checkHealed, checkStates } from './healed-hosts.ts';
 import { HostCluster } from './host-cluster.ts';
 import { HOST_FAULT_KINDS, HostDirector } from './host-director.ts';
 import { HostOperator } from './host-operator.ts';
+import { HostReleases } from './host-releases.ts';
 import { listModel, resolveAppends } from './list-model.ts';
 import { ReplicaOracles } from './replica-oracles.ts';
 
@@ -28,6 +29,9 @@ const DURATIONS_MS = [600, 600, 1000, 2000];
 
 /** Faults are more frequent than in a run of a single group, which is much longer. */
 const INTENSITY = 2;
+
+/** The fraction of runs with a deployment, which makes a run about twice as expensive. */
+const DEPLOYMENT_SHARE = 0.2;
 
 /** Exceeds the sum of all limits of the healed phase. */
 const HEALED_MAX_MS = 600_000;
@@ -43,6 +47,7 @@ class GroupsRun {
   readonly #durationMs: number;
   readonly #schedule: readonly FaultItem[];
   readonly #trace: Trace;
+  readonly #hasDeployment: boolean;
   #nowMs: () => number = () => 0;
   #verdict: Verdict | null = null;
 
@@ -53,6 +58,7 @@ class GroupsRun {
     const drawnKinds = random.subset(HOST_FAULT_KINDS, random.pick([0.15, 0.3, 0.6, 0.9]));
     const draw = { settings, durationMs, kinds: options.faults ?? drawnKinds, intensity: INTENSITY * intensity };
     this.#seed = seed;
+    this.#hasDeployment = random.fork('has-deployment').chance(DEPLOYMENT_SHARE);
     this.#random = random;
     this.#settings = settings;
     this.#durationMs = durationMs;
@@ -67,6 +73,8 @@ class GroupsRun {
     const onCrash = (message: string): void => this.#end({ outcome: 'crash', property: 'no crash', message });
     const kinds = new GroupKinds(random.fork('kinds'), onViolation);
     const oracles = new ReplicaOracles(trace, onViolation);
+    const first = this.#hasDeployment ? 'old' : random.fork('release').pick(['old', 'old', 'both', 'new'] as const);
+    const releases = new HostReleases(first, kinds, onViolation);
     const own = {
       hibernateAfterMs: random.pick([5, 5, 5, 100]),
       maxAwakeGroups: random.pick([2, 2000, 2000, 2000]),
@@ -77,14 +85,15 @@ class GroupsRun {
     const hardware = { ...settings, checkpointBytes: random.pick([1024, 16_384]) };
     const hosts = await TestHosts.start({
       ...own,
-      kinds: kinds.kinds,
+      kinds: releases.kindsOf(1),
       seed,
       hostCount,
       config: withTuning(config),
       hardware,
     });
     this.#nowMs = () => hosts.nowMs;
-    const cluster = new HostCluster({ ...own, hosts, settings, random: random.fork('hosts'), trace, oracles, onCrash });
+    const checks = { trace, oracles, releases, onCrash };
+    const cluster = new HostCluster({ ...own, ...checks, hosts, settings, random: random.fork('hosts') });
     const calls = new GroupCalls({ cluster, settings, random: random.fork('calls'), trace, onCrash });
     await this.#runPhases(cluster, calls, kinds, new HostOperator({ cluster, trace, onCrash }));
     const linearizability = this.#checkHistory(calls, kinds);
@@ -105,6 +114,8 @@ class GroupsRun {
         calls: calls.counts.ok,
         ...oracles.counts,
         rollbacks: cluster.rollbackCount,
+        deployments: Number(this.#hasDeployment),
+        'wrong states': kinds.wrongEntries.size,
       },
       linearizability,
     };
@@ -122,15 +133,21 @@ class GroupsRun {
     });
     const onError = (error: unknown): void => this.#end(verdictOf(error));
     director.start(this.#schedule);
+    if (this.#hasDeployment) {
+      director.deploy(this.#random.fork('deployment'));
+    }
+    const check = async (): Promise<void> => {
+      await checkHealed(cluster, calls, operator, this.#hasDeployment);
+      if (kinds.wrongEntries.size > 0) {
+        await checkStates(cluster, calls);
+      }
+    };
     operator.start();
     calls.start();
     time.timeline.after(this.#durationMs, () => {
       director.heal();
       calls.stop();
-      checkHealed(cluster, calls, operator).then(
-        () => this.#end({ outcome: 'ok', property: null, message: null }),
-        onError,
-      );
+      check().then(() => this.#end({ outcome: 'ok', property: null, message: null }), onError);
     });
     const isOver = (): boolean => {
       cluster.observe();
