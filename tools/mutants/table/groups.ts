@@ -173,4 +173,91 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     patches: [{ file: 'packages/groups/src/monitor.ts', search: ' && !needsCatalogueVoters', replace: '' }],
     test: 'packages/groups/test/voters.test.ts',
   },
+  {
+    name: 'first-request-runs-old-version',
+    bug: 'A leader of a group accepts requests before it has activated the version of its kind.',
+    origin: 'etcd: the cluster version is the lowest that its members support',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/apply/replicated-state.ts',
+        search: 'this.version < this.requiredVersion();',
+        replace: 'this.version < 0;',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'version-ignores-old-host',
+    bug: 'A version becomes active although a host has not registered it.',
+    origin: 'etcd: the cluster version is the lowest that its members support',
+    patches: [
+      {
+        file: 'packages/groups/src/catalogue-state.ts',
+        search: 'Math.min(...supported)',
+        replace: 'Math.max(...supported)',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'active-version-falls',
+    bug: 'A host that is rolled back lowers the active version, which groups already use.',
+    origin: 'etcd: the cluster version is the lowest that its members support',
+    patches: [
+      {
+        file: 'packages/groups/src/catalogue-state.ts',
+        search: 'Math.max(versions.get(kind) ?? 1,',
+        replace: 'Math.max(1,',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'release-strands-replicas',
+    bug: 'A host starts with a release that lacks the version of its hibernating replicas.',
+    origin: 'etcd: the cluster version is the lowest that its members support',
+    patches: [
+      { file: 'packages/groups/src/releases.ts', search: 'summary.version < min', replace: 'summary.version < 0' },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'hibernation-without-snapshot',
+    bug: 'A small group hibernates without a snapshot, so the next release replays its requests.',
+    origin: '§2: state machines must compute the same state from the same log',
+    patches: [
+      {
+        file: 'packages/groups/src/replicas/replicas.ts',
+        search: 'isLarge || handle.hasUnsavedRequests',
+        replace: 'isLarge',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'hibernation-without-comparison',
+    bug: 'A group hibernates although the states of its replicas differ.',
+    origin: '§2: state machines must compute the same state from the same log',
+    patches: [
+      {
+        file: 'packages/groups/src/replicas/state-comparison.ts',
+        search: 'return !differ && all.every',
+        replace: 'return all.every',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
+  {
+    name: 'replica-replay-unchecked',
+    bug: 'After a crash, a replica serves the result of a replay that differs.',
+    origin: '§2: state machines must compute the same state from the same log',
+    patches: [
+      {
+        file: 'packages/groups/src/replicas/log/group-snapshot-store.ts',
+        search: "this.#opened('loadChecksum').image.replayChecksum",
+        replace: 'null',
+      },
+    ],
+    test: 'packages/groups/test/releases.test.ts',
+  },
 ];
