@@ -12,7 +12,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'thesis §6.4.1: a lease relies on voters withholding their votes',
     patches: [{ file: HIBERNATE, search: 'role.leader;\n  enterHibernation(core);', replace: 'role.leader;' }],
     options,
-    pinned: [3],
+    pinned: [1],
   },
   {
     name: 'hibernate-from-earlier-term',
@@ -63,7 +63,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [38],
+    pinned: [6],
   },
   {
     name: 'group-id-reused',
@@ -107,7 +107,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [19],
+    pinned: [13],
   },
   {
     name: 'deleted-without-seal',
@@ -121,7 +121,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [105],
+    pinned: [13],
   },
   {
     name: 'rollback-not-detected',
@@ -138,7 +138,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
         { id: 3, atMs: 600, action: { type: 'partition', side: [1], isOneWay: false, forMs: 900 } },
       ],
     },
-    pinned: [3],
+    pinned: [4],
   },
   {
     name: 'derived-values-repeat-across-groups',

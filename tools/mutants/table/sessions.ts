@@ -30,7 +30,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/node/runtime/runtime.ts',
-        search: 'new ReplicatedState(given.stateMachine, codec);',
+        search: 'new ReplicatedState(given.stateMachine, codec, given.requiredVersion);',
         replace: 'new ReplicatedState(given.stateMachine, Object.assign(codec, { clock: given.clock }));',
       },
       {
