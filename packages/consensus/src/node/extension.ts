@@ -4,6 +4,7 @@ import type { CallOptions } from '../base/deadline.ts';
 import type { Caller } from '../base/ports/access.ts';
 import type { InboundRequestOptions, PeerRequest } from '../base/ports/network.ts';
 import type { Tracing } from '../base/ports/telemetry.ts';
+import type { NodeHealth } from '../base/telemetry/health-reason.ts';
 import type { MetricSpec } from '../base/telemetry/metric-spec.ts';
 import type { AppStatus } from '../base/telemetry/metrics.ts';
 import type { LeaderJob } from '../cluster/leader-work.ts';
@@ -46,6 +47,8 @@ export interface Extension {
    * once the node has been ready, so add the extension before the node can find a leader.
    */
   readonly startupProblem?: () => string | null;
+  /** Turns the node's own health into the result of `health()` and `/readyz`. It does not affect which calls are served. */
+  readonly adjustHealth?: (health: NodeHealth) => NodeHealth;
   /** Creates the spans of proposals. */
   readonly tracing?: Tracing;
   /** Supplies `RaftMetrics.app`. */

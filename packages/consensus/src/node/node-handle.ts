@@ -29,8 +29,8 @@ export function handleOf(node: { readonly raft: Raft<unknown, unknown> }): NodeH
 /** The result of `handleOf`. */
 export class NodeHandle {
   readonly env: Environment;
-  /** Reports and clears the reasons of `health()`. See `Extension.healthWarnings`. */
-  readonly health: Pick<Health, 'state' | 'withdraw'>;
+  /** Reports, clears and reads the node's own health reasons. See `Extension.healthWarnings`. */
+  readonly health: Pick<Health, 'state' | 'withdraw' | 'read' | 'isWarning'>;
   /** The counters and histograms that the node has accumulated, by the names that its observer receives. */
   readonly measurements: Pick<MetricsRegistry, 'counts' | 'durations'>;
   readonly #runtime: Runtime;

@@ -313,7 +313,8 @@ export class Raft<Request, Response> {
 
   /** Reports whether this node should receive traffic, and why not. It also works after the node has stopped. */
   health(): NodeHealth {
-    return this.#runtime.health.read();
+    const health = this.#runtime.health.read();
+    return this.#runtime.extensions.current.adjustHealth?.(health) ?? health;
   }
 
   /** Returns the metrics about the log, snapshots and replication (openraft's `data_metrics`). */

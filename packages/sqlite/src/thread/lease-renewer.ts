@@ -28,7 +28,7 @@ export interface LeaseContext {
   readonly nodeId: NodeId;
   readonly logger: Logger;
   /** The node's health, which also logs the problems that are reported to it. */
-  readonly health: NodeHandle['health'];
+  readonly health: Pick<NodeHandle['health'], 'state' | 'withdraw'>;
 }
 
 export class LeaseRenewer {
