@@ -16,6 +16,7 @@ import { MOVE, moveReplicas, WAKE, wake } from './maintenance.ts';
 import { Monitor } from './monitor.ts';
 import { Mover } from './mover.ts';
 import { checkKey, type GroupName, labelOf } from './names.ts';
+import { Readiness } from './readiness.ts';
 import { Releases } from './releases.ts';
 import { Repair } from './repair.ts';
 import { type ReplicaDirectory, Replicas } from './replicas/replicas.ts';
@@ -52,6 +53,8 @@ export interface HostDeps {
   readonly settings: HostSettings;
   /** Holds a directory for each replica that stores files of its own. */
   readonly stateDirectory: string | undefined;
+  /** The number of voters that the catalogue should have. */
+  readonly voterCount: () => number;
 }
 
 export interface HostParts extends HostDeps {
@@ -64,6 +67,7 @@ export interface HostParts extends HostDeps {
   readonly restores: Restores;
   readonly monitor: Monitor;
   readonly repair: Repair;
+  readonly readiness: Readiness;
   readonly logLoss: LogLoss;
   readonly scrub: Scrub;
   readonly releases: Releases;
@@ -113,10 +117,11 @@ export function createHostParts(deps: HostDeps): HostParts {
   const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
   const releases = new Releases({ node: handle, log, catalogue, replicas, versions });
   const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases });
+  const readiness = new Readiness({ ...deps, node: handle, catalogue, replicas, repair, mover });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
-  const background = { deletion, mover, repair, logLoss, scrub, snapshotSource, restores };
+  const background = { deletion, mover, repair, readiness, logLoss, scrub, snapshotSource, restores };
   return { ...deps, ...background, catalogue, replicas, router, monitor, releases, checkName, checkClientName };
 }
 

@@ -90,6 +90,7 @@ export class Host<Of extends Kinds = Kinds> {
       { action: 'cancel a restore', run: () => restores.cancelAbandoned() },
       { action: 'repair hibernating groups', run: () => repair.run() },
       { action: 'save a replica with a new version', run: () => replicas.saveVersions() },
+      { action: 'check whether this host is ready', run: () => parts.readiness.update() },
       { action: 'verify a replica', run: () => scrub.run() },
     ].map((task) => this.#starterOf(task));
     let tasksDueMs = clock.nowMs();

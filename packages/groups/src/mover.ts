@@ -12,19 +12,37 @@
 
 import { type LogIndex, type NodeId, TimeoutError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import { schema as is, isError, sleep } from 'zlayer-consensus/toolkit';
+import { schema as is, isError, type Schema, sleep } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from './catalogue.ts';
 import type { GroupRecord, MovePlan, MoveRecord } from './catalogue-state.ts';
 import { MOVE, type MoveInstruction, type MoveResult, moveInstruction, moveResult, WAKE } from './maintenance.ts';
 import { labelOf } from './names.ts';
-import { type ClusterLayout, type HostView, planBalance, planRepair } from './placement.ts';
+import { type ClusterLayout, type HostView, intactHosts, planBalance, planRepair } from './placement.ts';
 import type { Router } from './router.ts';
+import { inSteps, NOTABLE_MAX } from './scan.ts';
 
 export interface MoverDeps {
   readonly node: NodeHandle;
   readonly catalogue: Catalogue;
   readonly router: Router;
 }
+
+/** The remote method by which a starting host gets its `Rebuilds` from the catalogue's leader. */
+export const REBUILDS = 'rebuilds';
+
+/** The groups that have too few replicas, because one host has lost its replica or has yet to receive one. */
+export interface Rebuilds {
+  readonly pendingCount: number;
+  /** The groups for which no move is possible, or whose moves keep failing. */
+  readonly blockedCount: number;
+  readonly blockedExamples: readonly number[];
+}
+
+export const rebuilds: Schema<Rebuilds> = is.object<Rebuilds>({
+  pendingCount: is.counter,
+  blockedCount: is.counter,
+  blockedExamples: is.array(is.counter),
+});
 
 type Planner = (record: GroupRecord, layout: ClusterLayout) => MovePlan | null;
 
@@ -43,6 +61,9 @@ const PAUSE_TIMEOUTS = 10;
 /** A move is cancelled if its new replica responds, but has not caught up after this long. */
 const CATCH_UP_LIMIT_MS = 3_600_000;
 
+/** A group counts as blocked after this many failed moves in a row. A single failure may be due to an election. */
+const BLOCKING_FAILURES = 2;
+
 const NO_BYTES = new Uint8Array(0);
 
 export class Mover {
@@ -51,7 +72,9 @@ export class Mover {
   readonly #running = new Map<number, { readonly plan: MovePlan; readonly ended: Promise<void> }>();
   /** When the groups whose last move failed may be moved again. */
   readonly #pausedGroups = new Map<number, number>();
-  /** Until when the targets of those moves are avoided. */
+  /** The number of failed moves in a row of each group, since the hosts last changed. */
+  #failures = { hostsIndex: 0, counts: new Map<number, number>() };
+  /** Until when the targets of failed moves are avoided. */
   readonly #avoidedHosts = new Map<NodeId, number>();
   /** The inputs of the last complete pass over the groups; `null` if another pass is due. */
   #lastPass: { readonly conditions: string; readonly index: LogIndex; readonly endedMs: number } | null = null;
@@ -110,6 +133,53 @@ export class Mover {
     pass.endedMs = clock.nowMs();
   }
 
+  /** @throws NotLeaderError, and the errors of a linearizable read */
+  async rebuildsFor(host: NodeId): Promise<Rebuilds> {
+    const { node, catalogue } = this.#deps;
+    await catalogue.sync(catalogue.newDeadline());
+    if (node.view() === null) {
+      throw node.notLeader();
+    }
+    // A host that has not responded to a new leader yet must not make its groups seem blocked.
+    const layout = this.#layout(() => true);
+    const blocked: number[] = [];
+    let pendingCount = 0;
+    for await (const ids of inSteps(catalogue.state.groups.keys(), node.env.timers)) {
+      const states = ids.map((id) => this.#rebuildState(id, host, layout));
+      pendingCount += states.filter((state) => state === 'pending').length;
+      blocked.push(...ids.filter((_, position) => states[position] === 'blocked'));
+    }
+    return { pendingCount, blockedCount: blocked.length, blockedExamples: blocked.slice(0, NOTABLE_MAX) };
+  }
+
+  /** Returns `null` if the group is not one of the host's `Rebuilds`. */
+  #rebuildState(id: number, host: NodeId, layout: ClusterLayout): 'pending' | 'blocked' | null {
+    const { groups, moves, deleting } = this.#deps.catalogue.state;
+    const record = groups.get(id);
+    if (record === undefined || deleting.has(id)) {
+      return null;
+    }
+    const voters = intactHosts(record, layout).filter((each) => each !== moves.get(id)?.to);
+    if (voters.length >= layout.replicationFactor || voters.includes(host)) {
+      return null;
+    }
+    const plan = moves.get(id) ?? planRepair(record, layout);
+    // Once a lost replica is removed, the record no longer shows which host had it.
+    const mayBeOwn = plan !== null && (plan.to === host || plan.from === null);
+    if (!mayBeOwn && !record.replicas.some((replica) => replica.host === host)) {
+      return null;
+    }
+    return plan === null || (this.#failureCounts.get(id) ?? 0) >= BLOCKING_FAILURES ? 'blocked' : 'pending';
+  }
+
+  get #failureCounts(): Map<number, number> {
+    const { hostsIndex } = this.#deps.catalogue.state;
+    if (this.#failures.hostsIndex !== hostsIndex) {
+      this.#failures = { hostsIndex, counts: new Map() };
+    }
+    return this.#failures.counts;
+  }
+
   get #pauseMs(): number {
     return PAUSE_TIMEOUTS * this.#deps.node.env.config.electionTimeoutMaxMs;
   }
@@ -136,7 +206,7 @@ export class Mover {
     return [term, role, membership.logId.index, hostsIndex, corruptionIndex, ...ids].join();
   }
 
-  #layout(): ClusterLayout {
+  #layout(responds = hasContact): ClusterLayout {
     const { node, catalogue } = this.#deps;
     const { hosts, replicaCounts, moves } = catalogue.state;
     const counts = new Map(replicaCounts);
@@ -157,7 +227,7 @@ export class Mover {
       if (record === undefined || !catalogue.isMember(id)) {
         return [];
       }
-      const seemsReachable = !record.isDown && hasContact(member);
+      const seemsReachable = !record.isDown && responds(member);
       const isAvoided = this.#avoidedHosts.has(id);
       return [{ ...record, replicaCount: counts.get(id) ?? 0, seemsReachable, isAvoided }];
     });
@@ -201,9 +271,11 @@ export class Mover {
     const { node, catalogue } = this.#deps;
     const { nodeId, clock, logger } = node.env;
     const ended = this.#move(record, plan)
+      .then(() => void this.#failureCounts.delete(record.id))
       .catch((error: unknown) => {
         if (node.stopped === null && node.isLeader && catalogue.state.groups.has(record.id)) {
           this.#pausedGroups.set(record.id, clock.nowMs() + this.#pauseMs);
+          this.#failureCounts.set(record.id, (this.#failureCounts.get(record.id) ?? 0) + 1);
           const reason = isError(error) ? error.message : String(error);
           logger.warn({ nodeId, error }, `failed to move a replica of ${labelOf(record)}, and will retry: ${reason}`);
         }

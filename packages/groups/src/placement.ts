@@ -117,6 +117,11 @@ export function planBalance(record: GroupRecord, layout: ClusterLayout): MovePla
   return null;
 }
 
+/** Returns the hosts whose replica of the group is neither lost nor corrupt. */
+export function intactHosts({ replicas }: GroupRecord, layout: ClusterLayout): NodeId[] {
+  return replicas.filter((replica) => replica.isCorrupt !== true && hostOf(replica, layout)).map(({ host }) => host);
+}
+
 /** Returns `undefined` if the replica is lost: its host has left the cluster, or has another store. */
 function hostOf({ host, generation }: ReplicaRecord, { hosts }: ClusterLayout): HostView | undefined {
   const view = hosts.get(host);

@@ -57,7 +57,7 @@ const positions = is.array(
 );
 
 /** One group in a round of comparisons. */
-interface Comparison {
+export interface Comparison {
   readonly record: GroupRecord;
   readonly own: ReplicaRecord;
   /** The other replicas that can run. */
@@ -93,7 +93,7 @@ export class Repair {
   /** Returns the groups on this host of which a replica may be behind, and that have no leader to update it. */
   unrepaired(): number[] {
     const { catalogue, replicas } = this.#deps;
-    const groups = this.#absentSuspects === null ? this.#ownGroups() : [...this.#unrepaired];
+    const groups = this.#absentSuspects === null ? this.ownGroups() : [...this.#unrepaired];
     return groups.filter((group) => catalogue.state.groups.has(group) && replicas.awake.get(group)?.hasLeader !== true);
   }
 
@@ -131,15 +131,40 @@ export class Repair {
 
   /** Handles `REPLICA_POSITIONS` from a host that the caller has authenticated. */
   handle(body: Uint8Array): Uint8Array {
-    const found = is.decodeBody(replicaIds, body).map((id) => this.#positionOf(id));
+    const found = is.decodeBody(replicaIds, body).map((id) => this.positionOf(id));
     return is.encodeBody(positions, found);
   }
 
   /** Returns the end of a replica's log, without waking it; `null` if its host does not respond or lacks it. */
   async lastLogIdOf(group: number, { host, generation }: ReplicaRecord): Promise<LogId | null> {
     const id = { group, generation };
-    const found = host === this.#deps.node.env.nodeId ? this.#positionOf(id) : (await this.#ask(host, [id]))?.[0];
+    const found = host === this.#deps.node.env.nodeId ? this.positionOf(id) : (await this.#ask(host, [id]))?.[0];
     return found?.last ?? null;
+  }
+
+  /** Yields the positions of the other replicas for each of the groups that has a usable replica here. Repairs nothing. */
+  async *compare(groups: readonly number[]): AsyncGenerator<Comparison> {
+    const { hosts } = this.#deps.catalogue.state;
+    const silentHosts = new Set([...hosts.keys()].filter((id) => hosts.get(id)?.isDown));
+    for (let start = 0; start < groups.length; start += GROUPS_PER_ROUND) {
+      const round = groups.slice(start, start + GROUPS_PER_ROUND).flatMap((group) => this.#comparisonOf(group) ?? []);
+      await this.#collectAll(round, silentHosts);
+      yield* round;
+    }
+  }
+
+  async responds(host: NodeId): Promise<boolean> {
+    return (await this.#ask(host, [])) !== null;
+  }
+
+  /** True if the repair has woken the group, and has not found its replicas equal since. */
+  hasWoken(group: number): boolean {
+    return this.#woken.has(group);
+  }
+
+  /** True if the repair will mark this host's replica as corrupt. */
+  needsReplacement(group: number, own: ReplicaRecord): boolean {
+    return this.#isCorrupt(group, own) || !this.#mayStart(group, own.generation);
   }
 
   /** Schedules every replica of this host. Returns the suspect ones of which the shared log has no record. */
@@ -147,7 +172,7 @@ export class Repair {
     const { node, log, catalogue } = this.#deps;
     const { nodeId, logger } = node.env;
     const { state } = catalogue;
-    const groups = this.#ownGroups();
+    const groups = this.ownGroups();
     for (const group of groups) {
       this.#due.add(group);
       this.#unrepaired.add(group);
@@ -162,7 +187,7 @@ export class Repair {
     return groups.filter((group) => this.#isAbsentSuspect(group));
   }
 
-  #ownGroups(): number[] {
+  ownGroups(): number[] {
     const { catalogue } = this.#deps;
     return [...catalogue.state.groups.values()].filter((record) => catalogue.ownReplica(record)).map(({ id }) => id);
   }
@@ -183,7 +208,7 @@ export class Repair {
   }
 
   async #resumeIfBack(host: NodeId, groups: ReadonlySet<number>): Promise<void> {
-    if (groups.size === 0 || !this.#deps.catalogue.isMember(host) || (await this.#ask(host, [])) !== null) {
+    if (groups.size === 0 || !this.#deps.catalogue.isMember(host) || (await this.responds(host))) {
       this.#waiting.delete(host);
       for (const group of groups) {
         this.#due.add(group);
@@ -195,8 +220,7 @@ export class Repair {
   async #round(groups: readonly number[], silentHosts: Set<NodeId>): Promise<number> {
     const comparisons = groups.flatMap((group) => this.#begin(group) ?? []);
     try {
-      const hosts = new Set(comparisons.flatMap(({ peers }) => peers.map(({ host }) => host)));
-      await Promise.all([...hosts].map((host) => this.#collect(host, comparisons, silentHosts)));
+      await this.#collectAll(comparisons, silentHosts);
       const needsWake = await Promise.all(comparisons.map((comparison) => this.#decide(comparison)));
       const queue = comparisons.filter((_, position) => needsWake[position]).values();
       const work = async (): Promise<void> => {
@@ -216,17 +240,24 @@ export class Repair {
 
   /** Takes a group off the schedule. Returns `null` if there is nothing to compare. */
   #begin(group: number): Comparison | null {
-    const { catalogue, replicas } = this.#deps;
+    const comparison = this.#comparisonOf(group);
+    this.#due.delete(group);
+    if (comparison === null) {
+      this.#forget(group);
+    }
+    // An awake replica is scheduled again when it stops.
+    return this.#deps.replicas.awake.has(group) ? null : comparison;
+  }
+
+  #comparisonOf(group: number): Comparison | null {
+    const { catalogue } = this.#deps;
     const record = catalogue.state.groups.get(group);
     const own = record && catalogue.ownReplica(record);
-    this.#due.delete(group);
     if (record === undefined || own === undefined || own.isCorrupt === true) {
-      this.#forget(group);
       return null;
     }
-    const peers = record.replicas.filter((peer) => peer !== own && this.#canRun(record, peer));
-    // An awake replica is scheduled again when it stops.
-    return replicas.awake.has(group) ? null : { record, own, peers, positions: new Map() };
+    const peers = record.replicas.filter((peer) => peer !== own && this.canRun(record, peer));
+    return { record, own, peers, positions: new Map() };
   }
 
   #forget(group: number): void {
@@ -235,12 +266,17 @@ export class Repair {
   }
 
   /** False if a wake cannot update the replica. The mover then replaces it, or its host compares it at its next start. */
-  #canRun({ kind }: GroupRecord, replica: ReplicaRecord): boolean {
+  canRun({ kind }: GroupRecord, replica: ReplicaRecord): boolean {
     const { catalogue } = this.#deps;
     const hasKind = catalogue.state.hosts.get(replica.host)?.kinds.includes(kind) === true;
     return (
       hasKind && replica.isCorrupt !== true && !isLost(catalogue.state, replica) && catalogue.isMember(replica.host)
     );
+  }
+
+  async #collectAll(comparisons: readonly Comparison[], silentHosts: Set<NodeId>): Promise<void> {
+    const hosts = new Set(comparisons.flatMap(({ peers }) => peers.map(({ host }) => host)));
+    await Promise.all([...hosts].map((host) => this.#collect(host, comparisons, silentHosts)));
   }
 
   async #collect(host: NodeId, comparisons: readonly Comparison[], silentHosts: Set<NodeId>): Promise<void> {
@@ -273,7 +309,7 @@ export class Repair {
   }
 
   /** Returns `null` unless the replica is stored here, or is certain never to have started. */
-  #positionOf({ group, generation }: ReplicaId): Position | null {
+  positionOf({ group, generation }: ReplicaId): Position | null {
     const { log, catalogue, replicas } = this.#deps;
     const summary = log.summary(group);
     const isActive = replicas.isActive(group);
@@ -305,7 +341,7 @@ export class Repair {
     const { log, catalogue } = this.#deps;
     const { record, own, peers, positions: found } = comparison;
     const { id: group } = record;
-    if (this.#isCorrupt(group, own) || !this.#mayStart(group, own.generation)) {
+    if (this.needsReplacement(group, own)) {
       await catalogue.write({ type: 'corrupt', id: group, host: own.host, generation: own.generation });
       return false;
     }
@@ -317,7 +353,7 @@ export class Repair {
     if (verdict === 'wake' || silent !== undefined) {
       this.#unrepaired.add(group);
     }
-    if (verdict === 'wake' && !this.#canRun(record, own)) {
+    if (verdict === 'wake' && !this.canRun(record, own)) {
       return false;
     }
     if (verdict === 'wake' || verdict === 'later') {
@@ -335,7 +371,7 @@ export class Repair {
     const { log, catalogue } = this.#deps;
     const { id: group, replicas } = record;
     const { moves, deleting } = catalogue.state;
-    const local = this.#positionOf({ group, generation: own.generation });
+    const local = this.positionOf({ group, generation: own.generation });
     const others = [...found.values()].filter((position) => position !== null);
     if (local === null || local.isActive || others.length < found.size || moves.has(group) || deleting.has(group)) {
       return 'later';

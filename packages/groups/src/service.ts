@@ -30,6 +30,7 @@ import type { HostParts } from './host-parts.ts';
 import { HOST_REPORT, hostReport } from './host-report.ts';
 import { listGroups } from './listing.ts';
 import { WAKE } from './maintenance.ts';
+import { REBUILDS, rebuilds } from './mover.ts';
 import type { GroupName } from './names.ts';
 import { PENDING_UPGRADES } from './releases.ts';
 import { REPLICA_POSITIONS } from './repair.ts';
@@ -120,6 +121,7 @@ const PEER_METHODS: ReadonlySet<string> = new Set([
   HOST_REPORT,
   PENDING_UPGRADES,
   REPLICA_POSITIONS,
+  REBUILDS,
 ]);
 
 /** They would change the catalogue, or show the keys of all groups. */
@@ -176,6 +178,9 @@ export class HostService {
     }
     if (method === HOST_REPORT) {
       return is.encodeBody(hostReport, await this.#parts.monitor.reporter.report());
+    }
+    if (method === REBUILDS) {
+      return is.encodeBody(rebuilds, await this.#parts.mover.rebuildsFor(from));
     }
     if (method === REPLICA_POSITIONS) {
       return this.#parts.repair.handle(request.body);

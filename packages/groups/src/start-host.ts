@@ -34,6 +34,7 @@ import { Host } from './host.ts';
 import { createHostParts, type HostSettings } from './host-parts.ts';
 import { type Kinds, versionsOf } from './kinds.ts';
 import { KIND_PATTERN } from './names.ts';
+import { startingHealth } from './readiness.ts';
 import type { SharedLogOptions } from './replicas/log/recover-shared-log.ts';
 import { memorySharedLogStores, openSharedLog, SharedLog } from './replicas/shared-log.ts';
 import { HostService, isHostMethod } from './service.ts';
@@ -89,7 +90,8 @@ const SETTINGS: OptionRules<HostSettings> = {
  * ```
  *
  * @param options - The host's identity, peers, data directory and kinds.
- * @returns The host, once the catalogue lists it. A restart waits for no other host, and wakes no group.
+ * @returns The host, once the catalogue lists it. A restart waits for no other host, and wakes no group. It
+ * serves calls at once, but `node.health()` is ready only when another host may be stopped.
  * @throws the errors of `startNode`
  * @throws IdentityError (`IDENTITY`) if the data directory has the catalogue, but not the groups that this host had
  * @throws StorageError (`STORAGE`) if a kind lacks its active request version, or one that a replica here still needs
@@ -169,6 +171,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         handleOf(node).extend({
           // Deleting and moving groups frees up space. The placement of a new group checks the space.
           ignoresDiskSpace: true,
+          adjustHealth: (health) => startingHealth(health, 'its shared log to open'),
           intercept: (from, request, options) => {
             if (!isHostMethod(request.method)) {
               return null;
@@ -212,6 +215,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         log,
         settings: this.#settings,
         stateDirectory: this.#stateDirectory,
+        voterCount: () => this.#settings.autopilot?.voters ?? (this.#state().founderCount >= 5 ? 5 : 3),
       });
       parts.catalogue.checkStore();
       parts.catalogue.checkVersions();
@@ -243,7 +247,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
       await registering;
     }
     if (this.#settings.autopilot === undefined) {
-      const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
+      const voters = parts.voterCount();
       startAutopilot(node, { voters, stableMs: gracePeriodMs(handleOf(node).env.config), replaceAfterMs: NEVER_MS });
     }
   }

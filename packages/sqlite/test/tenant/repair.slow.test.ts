@@ -141,3 +141,19 @@ test('a write on a damaged page of a tenant repairs that replica, and the others
     assert.deepEqual(await (await shops.open(id, 'a')).read(textsOf), [...TEXTS, 'new']);
   }
 });
+
+test('a host with a consensus thread and a new disk is ready only when another host may stop', async (t) => {
+  const shops = await start(t, 3, SHORT_LOG);
+  await fill(shops);
+  await shops.host(3).shutdown();
+  await until(() => shops.running.some(({ node }) => node.isLeader()), 'a leader');
+  await shops.host(1).node.removeMember(3);
+  rmSync(join(shops.root, '3'), { recursive: true });
+  const { node } = await shops.start(3, { thread: 'worker', join: true });
+  await until(() => node.health().ready, 'host 3 to be ready');
+  assert.equal((await fetch(`http://${node.address}/readyz`)).status, 200);
+  await shops.host(2).shutdown();
+  const database = await shops.open(3, 'a');
+  await insert(database, 'after');
+  assert.deepEqual(textsOf(database), [...TEXTS, 'after']);
+});
