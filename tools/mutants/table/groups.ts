@@ -154,6 +154,15 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     test: 'packages/groups/test/unique-values.test.ts',
   },
   {
+    name: 'ready-before-rebuilt',
+    bug: 'A host with a new disk is ready before its replicas are rebuilt, so stopping the next host halts its groups.',
+    origin: 'thesis §4.2.1: a new server must catch up before a quorum relies on it',
+    patches: [
+      { file: 'packages/groups/src/readiness.ts', search: 'found.pendingCount > 0', replace: 'found.pendingCount < 0' },
+    ],
+    test: 'packages/groups/test/readiness.test.ts',
+  },
+  {
     name: 'catalogue-loses-voters',
     bug: 'New hosts stay learners, so every replacement of a host costs the catalogue a voter.',
     origin: 'thesis §4.4: a failed server must be replaced to restore the tolerance of failures',
