@@ -46,13 +46,14 @@ function isQuiescent(core: Core, leader: Leader): boolean {
   );
 }
 
-/** True if the peer has the whole log, or cannot be reached. A removed peer must first learn of its removal. */
+/** True if the peer has the whole log, or cannot be reached. A removed peer that responds must learn of its removal. */
 function needsNothing({ state, options, time }: Core, progress: Progress): boolean {
-  if (progress.state === 'snapshot' || progress.removedAt !== null) {
+  if (progress.state === 'snapshot') {
     return false;
   }
   const isUnreachable = progress.isUnreachable || time.nowMs - progress.contactMs >= options.electionTimeoutMinMs;
-  return isUnreachable || (progress.matchIndex === state.log.lastIndex && !progress.isRecovering);
+  const hasLog = progress.matchIndex === state.log.lastIndex && !progress.isRecovering;
+  return isUnreachable || (hasLog && progress.removedAt === null);
 }
 
 /**
