@@ -163,7 +163,10 @@ export function syncProgress(core: Core, leader: Leader): void {
     if (known !== undefined && known.removedAt === null) {
       continue;
     }
-    startEpoch(core, leader, id);
+    const progress = startEpoch(core, leader, id);
+    if (options.canHibernate && state.log.purged.index === 0) {
+      assumeReplicaLog(core, leader, progress);
+    }
   }
   for (const [id, progress] of leader.progress) {
     if (effective.membership.nodes.has(id) || progress.removedAt !== null) {
@@ -171,6 +174,19 @@ export function syncProgress(core: Core, leader: Leader): void {
     }
     const deadlineMs = time.nowMs + options.electionTimeoutMaxMs;
     progress.removedAt = { index: effective.logId.index, deadlineMs };
+  }
+}
+
+/**
+ * Saves the round trip of a probe where the log of a host's replica is predictable: a founder starts with the first
+ * entry, and a replica that is added later starts empty. The peer still checks every append (§5.3).
+ */
+function assumeReplicaLog({ state }: Core, leader: Leader, progress: Progress): void {
+  if (state.log.lastIndex === 1) {
+    progress.becomeReplicate();
+    progress.nextIndex = 2;
+  } else if (state.log.lastIndex > leader.blankIndex) {
+    progress.becomeProbe(1);
   }
 }
 
