@@ -48,7 +48,18 @@ export const moveResult: Schema<MoveResult> = is.object<MoveResult>({
 
 /** Proves that the group has a quorum. Its leader then updates every reachable replica before it hibernates. */
 export const wake: Maintenance = async (leader, body, limit) => {
-  await leader.node.ensureLinearizable(limit);
+  const { handle } = leader;
+  const { blankIndex, committed } = handle.status;
+  if (blankIndex === null || committed.index >= blankIndex) {
+    await leader.node.ensureLinearizable(limit);
+    return body;
+  }
+  // The commit of a new leader's first entry is proof enough, and needs no further round of heartbeats.
+  const isCommitted = (): boolean => handle.status.committed.index >= blankIndex;
+  await handle.waitUntil(() => isCommitted() || !handle.isLeader, limit);
+  if (!isCommitted()) {
+    throw handle.notLeader();
+  }
   return body;
 };
 
