@@ -27,6 +27,7 @@ import type { NodeConfig } from 'zlayer-consensus/toolkit';
 import {
   ByteReader,
   ByteWriter,
+  callAll,
   decodePeerRequest,
   decodePooledMessage,
   encodeMessage,
@@ -89,6 +90,9 @@ export const REPLICA_REQUEST = 'replica-request';
 const FRAME_HEADER_BYTES = 29;
 /** The most bytes that precede the body of a request to a replica. */
 const REQUEST_HEADER_BYTES = 256;
+/** The response to a batch is held for at most this share of its timeout, and with at most this many others. */
+const HOLD_TIMEOUT_SHARE = 0.01;
+const HELD_RESPONSES_MAX = 32;
 const NO_BYTES = new Uint8Array(0);
 
 const invalid = protocolErrorIn('frame for a replica');
@@ -99,6 +103,8 @@ export class SharedNetwork {
   readonly #outboxes = new Map<NodeId, Outbox>();
   /** When a call to a host last failed, unless a later one has succeeded. */
   readonly #failedAtMs = new Map<NodeId, number>();
+  /** The responses that are being held, for each host that has sent a batch recently. */
+  readonly #heldResponses = new Map<NodeId, (() => void)[]>();
   #lastChannel: number;
 
   constructor(deps: SharedNetworkDeps) {
@@ -161,7 +167,7 @@ export class SharedNetwork {
    * Handles `REPLICA_MESSAGES` and `REPLICA_REQUEST` from a host, which the caller has authenticated.
    * @throws ProtocolError if the body is malformed
    */
-  async handle(from: NodeId, { method, body }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+  async handle(from: NodeId, { method, body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
     const reader = new ByteReader(body, invalid);
     this.#failedAtMs.delete(from);
     if (method === REPLICA_REQUEST) {
@@ -171,7 +177,30 @@ export class SharedNetwork {
     while (reader.remaining > 0) {
       this.#receive(from, reader);
     }
+    await this.#holdResponse(from, HOLD_TIMEOUT_SHARE * timeoutMs);
     return NO_BYTES;
+  }
+
+  /**
+   * No replica waits for the response to a batch, which only shows that it has arrived. Sent one by one, these responses
+   * are half of a busy host's socket writes. Those that follow the first are therefore sent together, like TCP's delayed
+   * acknowledgements.
+   */
+  #holdResponse(host: NodeId, holdMs: number): Promise<void> | null {
+    const known = this.#heldResponses.get(host);
+    if (known !== undefined && known.length < HELD_RESPONSES_MAX) {
+      return new Promise((resolve) => known.push(resolve));
+    }
+    const held = known ?? [];
+    if (known === undefined) {
+      this.#heldResponses.set(host, held);
+      this.#deps.timers.setTimer(holdMs, () => {
+        this.#heldResponses.delete(host);
+        callAll(held);
+      });
+    }
+    callAll(held.splice(0));
+    return null;
   }
 
   #receive(host: NodeId, reader: ByteReader): void {
