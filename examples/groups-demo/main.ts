@@ -1,10 +1,11 @@
 /**
- * Runs five hosts with a group for each of 10,000 tenants, and serves a page with buttons to kill, add and remove hosts.
+ * Runs five hosts with a group for each tenant. A page shows how a killed host is replaced under load, and then has
+ * buttons to kill, add and remove hosts.
  *
  *   npm run demo -- groups               prints the URL of the page; stop with Ctrl-C
  *   npm run demo -- groups --port 9300   the port of the page
- *   npm run demo -- groups --tenants N   the number of tenants
- *   npm run demo -- groups --smoke       kills and replaces a host, and exits with 0 if no order was lost
+ *   npm run demo -- groups --tenants N   the number of tenants: 500 by default; 10000 takes several minutes
+ *   npm run demo -- groups --smoke       runs without the page, and exits with 0 if no order was lost
  */
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -20,7 +21,7 @@ import { Tenants } from './tenants.ts';
 const { values } = parseArgs({
   options: {
     port: { type: 'string', default: '9300' },
-    tenants: { type: 'string', default: '10000' },
+    tenants: { type: 'string', default: '500' },
     smoke: { type: 'boolean', default: false },
   },
 });
@@ -33,6 +34,16 @@ const stopping = new AbortController();
 const { signal } = stopping;
 /** The outcome of the latest action. */
 let notice = '';
+
+/** The steps that run by themselves. The outcome of one that returns no text is the cluster's status. */
+const TOUR: readonly (readonly [string, () => Promise<string> | Promise<void>])[] = [
+  ['Start five hosts', startHosts],
+  [`Create ${tenants.count} tenants`, () => tenants.create(signal)],
+  ['Kill host 2 while customers order', killHost],
+  ['Replace it with host 6', replaceHost],
+  ['Check every tenant', audit],
+];
+const outcomes: string[] = [];
 
 async function audit(): Promise<string> {
   const { orderCount } = tenants;
@@ -57,17 +68,14 @@ async function handleRequest(request: IncomingMessage, response: ServerResponse)
     notice = `${pathname.slice(1)}: in progress ...`;
     notice = await action(Number(searchParams.get('id'))).catch((error) => `${pathname.slice(1)} failed: ${error}`);
   } else if (pathname === '/state') {
-    const status = await hosts.client.status();
+    const status = outcomes.length === 0 ? null : await hosts.client.status();
+    const tour = TOUR.map(([title], position) => ({ title, outcome: outcomes[position] }));
     const { runningIds, authToken } = hosts;
-    response.end(JSON.stringify({ status, runningIds, authToken, notice, ...tenants }));
+    response.end(JSON.stringify({ status, tour, runningIds, authToken, notice, ...tenants }));
   } else {
     const page = await readFile(new URL('./page.html', import.meta.url));
     response.writeHead(200, { 'content-type': 'text/html; charset=utf-8' }).end(page);
   }
-}
-
-function startHosts(): Promise<unknown> {
-  return Promise.all([1, 2, 3, 4, 5].map((id) => hosts.start(id)));
 }
 
 async function serve(): Promise<void> {
@@ -75,40 +83,53 @@ async function serve(): Promise<void> {
     handleRequest(request, response).catch((error: unknown) => response.writeHead(503).end(String(error)));
   });
   await once(server.listen(Number(values.port), '127.0.0.1'), 'listening');
-  await startHosts();
-  console.log(`five hosts are running: open http://127.0.0.1:${values.port}`);
-  console.log(`their data and logs are in ${directory} until you press Ctrl-C`);
-  await Promise.all([tenants.create(signal), tenants.serveCustomers(signal)]);
+  console.log(`open http://127.0.0.1:${values.port}`);
+  console.log(`the hosts' data and logs are in ${directory} until you press Ctrl-C`);
+  await runTour();
+  notice = 'Now try the buttons.';
+  await tenants.serveCustomers(signal);
 }
 
-async function printStatus(event: string): Promise<void> {
+async function describeStatus(): Promise<string> {
   const { health, underReplicatedCount, hosts: all } = await hosts.client.status();
   const counts = all.map(({ id, replicaCount }) => `${id}: ${replicaCount}`).join(', ');
-  const seconds = (performance.now() / 1000).toFixed(0);
-  console.log(`${seconds} s  ${event}: ${health}, ${underReplicatedCount} under-replicated; replicas on ${counts}`);
+  return `${health}, ${underReplicatedCount} under-replicated; replicas on ${counts}`;
 }
 
-async function smoke(): Promise<void> {
-  await startHosts();
-  await tenants.create(signal);
-  await printStatus(`created ${tenants.count} tenants`);
-  const replaceHost = async (): Promise<void> => {
-    await hosts.kill(2);
-    await printStatus('killed host 2');
-    const id = await hosts.add();
-    await hosts.remove(2);
-    while ((await hosts.client.status()).health !== 'healthy') await setTimeout(250, undefined, { signal });
-    await printStatus(`replaced it with host ${id}`);
-  };
+async function runTour(): Promise<void> {
   const closing = new AbortController();
-  await Promise.all([tenants.serveCustomers(closing.signal), replaceHost().finally(() => closing.abort())]);
-  console.log(await audit());
+  let customers: Promise<void> | undefined;
+  for (const [title, run] of TOUR) {
+    const outcome = await (customers === undefined ? run() : Promise.race([run(), customers]));
+    outcomes.push(outcome ?? (await describeStatus()));
+    console.log(`${(performance.now() / 1000).toFixed(0)} s  ${title}: ${outcomes.at(-1)}`);
+    customers ??= tenants.serveCustomers(closing.signal);
+  }
+  closing.abort();
+  await customers;
+}
+
+async function startHosts(): Promise<string> {
+  await Promise.all([1, 2, 3, 4, 5].map((id) => hosts.start(id)));
+  return 'each is a process with its own directory';
+}
+
+async function killHost(): Promise<void> {
+  await hosts.kill(2);
+  // Leaves the viewer time to see that orders continue.
+  if (!values.smoke) await setTimeout(6000, undefined, { signal });
+}
+
+async function replaceHost(): Promise<void> {
+  await hosts.add();
+  await hosts.remove(2);
+  while ((await hosts.client.status()).health !== 'healthy') await setTimeout(250, undefined, { signal });
 }
 
 process.once('SIGINT', () => stopping.abort());
 process.once('SIGTERM', () => stopping.abort());
 try {
-  await Promise.race([values.smoke ? smoke() : serve(), once(signal, 'abort')]);
+  await Promise.race([values.smoke ? runTour() : serve(), once(signal, 'abort')]);
 } catch (error) {
   if (!signal.aborted) {
     console.error(`the demo failed, and its data remains in ${directory}: ${error}`);
