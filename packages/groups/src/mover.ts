@@ -46,8 +46,11 @@ export const rebuilds: Schema<Rebuilds> = is.object<Rebuilds>({
 
 type Planner = (record: GroupRecord, layout: ClusterLayout) => MovePlan | null;
 
-/** The number of groups that are moved or repaired at the same time. */
+/** The number of groups that are repaired at the same time, and that are moved at first. */
 export const CONCURRENT_GROUPS = 8;
+
+/** The number of groups that are moved at the same time while moves are fast. See `Mover.#adaptLimit`. */
+const CONCURRENT_MOVES_MAX = 64;
 
 /** The number of groups that a background task examines before it yields to the event loop. */
 const GROUPS_PER_SLICE = 1000;
@@ -69,7 +72,10 @@ const NO_BYTES = new Uint8Array(0);
 export class Mover {
   readonly #deps: MoverDeps;
   /** The moves that this process is working on. These promises never reject. */
-  readonly #running = new Map<number, { readonly plan: MovePlan; readonly ended: Promise<void> }>();
+  readonly #running = new Map<
+    number,
+    { readonly plan: MovePlan; readonly startedMs: number; readonly ended: Promise<void> }
+  >();
   /** When the groups whose last move failed may be moved again. */
   readonly #pausedGroups = new Map<number, number>();
   /** The number of failed moves in a row of each group, since the hosts last changed. */
@@ -78,6 +84,8 @@ export class Mover {
   readonly #avoidedHosts = new Map<NodeId, number>();
   /** The inputs of the last complete pass over the groups; `null` if another pass is due. */
   #lastPass: { readonly conditions: string; readonly index: LogIndex; readonly endedMs: number } | null = null;
+  /** The number of moves that may run now. */
+  #limit = CONCURRENT_GROUPS;
 
   constructor(deps: MoverDeps) {
     this.#deps = deps;
@@ -126,6 +134,7 @@ export class Mover {
     }
     const pass = { conditions, index, endedMs: Number.POSITIVE_INFINITY };
     this.#lastPass = pass;
+    this.#limit = this.#running.size === 0 ? CONCURRENT_GROUPS : this.#limit;
     await this.#pass([...moves.keys()], () => null, conditions);
     // Missing replicas are more urgent than balance.
     await this.#pass([...catalogue.state.groups.keys()], planRepair, conditions);
@@ -245,7 +254,7 @@ export class Mover {
         layout = null;
       }
       if (layout === null) {
-        while (this.#running.size >= CONCURRENT_GROUPS) {
+        while (this.#running.size >= this.#limit) {
           await Promise.race([...this.#running.values()].map(({ ended }) => ended));
         }
         if (node.stopped !== null || this.#conditions() !== conditions) {
@@ -281,10 +290,24 @@ export class Mover {
         }
       })
       .finally(() => {
+        this.#adaptLimit();
         this.#running.delete(record.id);
         this.#lastPass = null;
       });
-    this.#running.set(record.id, { plan, ended });
+    this.#running.set(record.id, { plan, startedMs: clock.nowMs(), ended });
+  }
+
+  /**
+   * The move of a small group mostly waits for round trips and syncs, which concurrent moves share. Each move that ends
+   * within a heartbeat interval therefore allows one more. A slower one shows that the groups are large or the hosts are
+   * busy, where more moves would only delay the calls of other groups, and so allows fewer.
+   */
+  #adaptLimit(): void {
+    const { clock, config } = this.#deps.node.env;
+    // Moves that are still running count too, or a few large groups among many small ones would fill every place.
+    const [oldest] = this.#running.values();
+    const isFast = oldest !== undefined && clock.nowMs() - oldest.startedMs <= config.heartbeatIntervalMs;
+    this.#limit = Math.max(CONCURRENT_GROUPS, Math.min(CONCURRENT_MOVES_MAX, this.#limit + (isFast ? 1 : -1)));
   }
 
   async #move(record: GroupRecord, { from, to }: MovePlan): Promise<void> {

@@ -41,7 +41,6 @@ test('two hosts that join three take their share, so that each stores about 3/5 
   const hosts = await startWithGroups(50);
   await addHost(hosts, 4);
   await addHost(hosts, 5);
-  let mostMoves = 0;
   await settle(hosts, (record) => {
     const counts = hosts.ids.map((id) => catalogueOf(hosts).replicaCounts.get(id) ?? 0);
     return hasThree(record) && Math.max(...counts) - Math.min(...counts) <= 4;
@@ -52,13 +51,7 @@ test('two hosts that join three take their share, so that each stores about 3/5 
   const { index } = catalogueOf(hosts);
   await hosts.advance(40_000);
   assert.equal(catalogueOf(hosts).index, index, 'a balanced cluster moves nothing');
-  const draining = hosts.host(1).drain(2);
-  await hosts.until(() => {
-    mostMoves = Math.max(mostMoves, catalogueOf(hosts).moves.size);
-    return !catalogueOf(hosts).replicaCounts.has(2);
-  }, 'the drain');
-  await hosts.run(draining);
-  assert.ok(mostMoves >= 1 && mostMoves <= 8, `${mostMoves} moves at a time`);
+  await hosts.run(hosts.host(1).drain(2));
   await assertIntact(hosts);
   assert.deepEqual(hosts.logLines, []);
 });

@@ -1,0 +1,76 @@
+/** The work that creating and moving groups costs, counted in virtual time. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { handleOf } from 'zlayer-consensus/extension';
+import { REPLICA_MESSAGES } from '../src/replicas/shared-network.ts';
+import { addHost, assertIntact, catalogueOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
+
+async function mostMovesOfDrain(syncMaxMs: number): Promise<number> {
+  const hosts = await startWithGroups(0, { hostCount: 4, hardware: { syncMaxMs } });
+  const keys = Array.from({ length: 40 }, (_, index) => String(index));
+  await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('list', key).propose(key))));
+  let mostMoves = 0;
+  const draining = hosts.host(1).drain(2);
+  await hosts.until(() => {
+    mostMoves = Math.max(mostMoves, catalogueOf(hosts).moves.size);
+    return !catalogueOf(hosts).replicaCounts.has(2);
+  }, 'the drain');
+  await hosts.run(draining);
+  await assertIntact(hosts);
+  return mostMoves;
+}
+
+/** Waits until the leader of the only group begins to replicate to a host, and returns its progress. */
+async function firstProgressOf(hosts: ListHosts, id: number) {
+  const find = () =>
+    hosts.running
+      .flatMap(({ parts }) => [...parts.replicas.awake.values()])
+      .flatMap(({ handle }) => handle.progressOf(id) ?? [])[0];
+  await hosts.until(() => find() !== undefined, `replication to host ${id}`);
+  return find() ?? assert.fail();
+}
+
+test('more than eight groups move at a time only while moves are fast', async () => {
+  assert.ok((await mostMovesOfDrain(2)) > 8);
+  assert.equal(await mostMovesOfDrain(150), 8);
+});
+
+test('the first leader of a group does not probe the logs of the other founders', async () => {
+  const hosts = await startWithGroups(0);
+  const writing = hosts.host(1).group('list', '0').propose('x');
+  const { state, matchIndex } = await firstProgressOf(hosts, 2);
+  assert.deepEqual([state, matchIndex], ['replicate', 0]);
+  await hosts.run(writing);
+});
+
+test('a rebuild sends the whole log at once, and hibernates without waiting for the host that is down', async () => {
+  const hosts = await startWithGroups(1);
+  await addHost(hosts, 4);
+  hosts.crash(3);
+  await hosts.advance(7000);
+  const draining = hosts.host(1).drain(3);
+  const { id } = recordOf(hosts, '0');
+  const { awake } = hosts.host(4).parts.replicas;
+  await hosts.until(() => awake.get(id)?.hasLeader === true, 'the first append');
+  assert.ok(Number(awake.get(id)?.handle.status.last.index) > 1);
+  await hosts.run(draining);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 1500);
+  assert.deepEqual(hosts.host(4).parts.log.summary(id)?.lastLogId, hosts.host(1).parts.log.summary(id)?.lastLogId);
+});
+
+test('a host responds to a burst of batches a few times, and to all of them well within their timeout', async () => {
+  const hosts = await startWithGroups(0);
+  const { replicas, node } = hosts.host(1).parts;
+  const request = { method: REPLICA_MESSAGES, body: new Uint8Array(0), timeoutMs: 5000, isUrgent: true };
+  const handle = () => replicas.network.handle(2, request, handleOf(node).env.stopSignal).then(() => hosts.nowMs);
+  const startedMs = hosts.nowMs;
+  const responses: Promise<number>[] = [];
+  for (let count = 0; count < 40; count += 1) {
+    responses.push(handle());
+    await hosts.advance(1);
+  }
+  const timesMs = await hosts.run(Promise.all(responses));
+  assert.equal(new Set(timesMs).size, 3);
+  assert.ok(Math.max(...timesMs) - startedMs < 100);
+});
