@@ -53,8 +53,6 @@ export interface HostDeps {
   readonly settings: HostSettings;
   /** Holds a directory for each replica that stores files of its own. */
   readonly stateDirectory: string | undefined;
-  /** The number of voters that the catalogue should have. */
-  readonly voterCount: () => number;
 }
 
 export interface HostParts extends HostDeps {

@@ -1,6 +1,7 @@
 /**
  * Decides whether a host is ready. An orchestrator stops the next host as soon as this one is, so a starting host waits
- * until it counts toward the quorums of the catalogue and of its groups. Afterwards it stays ready while it can serve.
+ * until it counts toward the quorums of its groups. The autopilot makes it wait for its vote in the catalogue.
+ * Afterwards it stays ready while it can serve.
  */
 
 import type { NodeHealth } from 'zlayer-consensus';
@@ -23,8 +24,6 @@ export interface ReadinessDeps {
   readonly replicas: Replicas;
   readonly repair: Repair;
   readonly mover: Mover;
-  /** The number of voters that the catalogue should have. */
-  readonly voterCount: () => number;
 }
 
 /** `blocked` means that the replica does not count toward a quorum, and that waiting will not change that. */
@@ -39,13 +38,6 @@ const RECOVERY_CODES: readonly string[] = [...LEADER_CODES, 'LOG_INCOMPLETE', 'N
 /** A group is blocked if it has no leader this long after it was woken, in units of `electionTimeoutMaxMs`. */
 const LEADERLESS_TIMEOUTS = 10;
 
-/** Returns the health of a host that is still waiting for something. */
-export function startingHealth({ reasons }: NodeHealth, awaited: string): NodeHealth {
-  const message = `this host is waiting for ${awaited}: do not stop another host yet`;
-  const others = reasons.filter(({ code }) => code !== 'CATCHING_UP');
-  return { ready: false, reasons: [...others, { code: 'CATCHING_UP', message }] };
-}
-
 export class Readiness {
   readonly #deps: ReadinessDeps;
   /** What the start is waiting for; `null` once it is complete. */
@@ -55,17 +47,21 @@ export class Readiness {
   readonly #leaderlessSinceMs = new Map<number, number>();
   /** True if too few hosts respond for any group to have a quorum. */
   #isIsolated = false;
+  #hasBeenReady = false;
 
   constructor(deps: ReadinessDeps) {
     this.#deps = deps;
-    deps.node.extend({ adjustHealth: (health) => this.#adjust(health) });
+    deps.node.extend({
+      startupProblem: () => this.#awaited && `this host is waiting for ${this.#awaited}: do not stop another host yet`,
+      adjustHealth: (health) => this.#adjust(health),
+    });
   }
 
   /** Repeats the checks. It wakes no group: the repair and the mover do the work that it waits for. */
   async update(): Promise<void> {
     const { node, catalogue } = this.#deps;
     if (this.#awaited === null) {
-      const hasLeader = node.health.read().reasons.every(({ code }) => !LEADER_CODES.includes(code));
+      const hasLeader = this.#adjust(node.health.read()).reasons.every(({ code }) => !LEADER_CODES.includes(code));
       this.#isIsolated = !hasLeader && !(await this.#reachesQuorum());
     } else if (catalogue.isRegistered) {
       this.#awaited = await this.#checkStart();
@@ -73,10 +69,11 @@ export class Readiness {
   }
 
   #adjust(health: NodeHealth): NodeHealth {
-    if (this.#awaited !== null) {
-      return this.#deps.node.stopped === null ? startingHealth(health, this.#awaited) : health;
-    }
-    return { ...health, ready: health.ready || (!this.#isIsolated && hasOnly(this.#deps.node, LEADER_CODES)) };
+    this.#hasBeenReady ||= health.ready;
+    return {
+      ...health,
+      ready: health.ready || (this.#hasBeenReady && !this.#isIsolated && hasOnly(this.#deps.node, LEADER_CODES)),
+    };
   }
 
   async #reachesQuorum(): Promise<boolean> {
@@ -88,7 +85,7 @@ export class Readiness {
 
   /** Returns what the start must still wait for, or `null`. */
   async #checkStart(): Promise<string | null> {
-    const { node, repair } = this.#deps;
+    const { repair } = this.#deps;
     const groups: Record<Recovery, number[]> = { done: [], pending: [], blocked: [] };
     for await (const comparison of repair.compare(this.#unrecovered ?? repair.ownGroups())) {
       groups[this.#recoveryOf(comparison)].push(comparison.record.id);
@@ -102,21 +99,11 @@ export class Readiness {
     if (found !== null && found.pendingCount > 0) {
       return `${found.pendingCount} replicas to be rebuilt`;
     }
-    if (this.#awaitsVote()) {
-      return 'its vote in the catalogue';
-    }
-    if (found === null || !node.health.read().ready) {
+    if (found === null) {
       return 'the leader of the catalogue';
     }
     this.#reportBlocked(groups.blocked.length + found.blockedCount, [...groups.blocked, ...found.blockedExamples]);
     return null;
-  }
-
-  #awaitsVote(): boolean {
-    const { node, voterCount } = this.#deps;
-    const { nodeId, config } = node.env;
-    const { configs } = node.status.committedMembership.membership;
-    return config.autoPromote && configs.some((voters) => !voters.includes(nodeId) && voters.length < voterCount());
   }
 
   /** Only the catalogue's leader knows which moves it will make. Returns `null` if it does not respond. */
@@ -198,7 +185,7 @@ export class Readiness {
     if (count > 0) {
       const records = examples.slice(0, NOTABLE_MAX).flatMap((id) => catalogue.state.groups.get(id) ?? []);
       const problem = `${count} groups cannot recover through it, such as ${records.map(labelOf).join(', ')}`;
-      logger.warn({ nodeId, count }, `host ${nodeId} is ready, but ${problem}; run \`zlayer-groups status\``);
+      logger.warn({ nodeId, count }, `host ${nodeId} has started, but ${problem}; run \`zlayer-groups status\``);
     }
   }
 }

@@ -34,7 +34,6 @@ import { Host } from './host.ts';
 import { createHostParts, type HostSettings } from './host-parts.ts';
 import { type Kinds, versionsOf } from './kinds.ts';
 import { KIND_PATTERN } from './names.ts';
-import { startingHealth } from './readiness.ts';
 import type { SharedLogOptions } from './replicas/log/recover-shared-log.ts';
 import { memorySharedLogStores, openSharedLog, SharedLog } from './replicas/shared-log.ts';
 import { HostService, isHostMethod } from './service.ts';
@@ -171,7 +170,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         handleOf(node).extend({
           // Deleting and moving groups frees up space. The placement of a new group checks the space.
           ignoresDiskSpace: true,
-          adjustHealth: (health) => startingHealth(health, 'its shared log to open'),
+          startupProblem: () => (this.#service === null ? 'this host is opening its shared log' : null),
           intercept: (from, request, options) => {
             if (!isHostMethod(request.method)) {
               return null;
@@ -215,7 +214,6 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
         log,
         settings: this.#settings,
         stateDirectory: this.#stateDirectory,
-        voterCount: () => this.#settings.autopilot?.voters ?? (this.#state().founderCount >= 5 ? 5 : 3),
       });
       parts.catalogue.checkStore();
       parts.catalogue.checkVersions();
@@ -247,7 +245,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
       await registering;
     }
     if (this.#settings.autopilot === undefined) {
-      const voters = parts.voterCount();
+      const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
       startAutopilot(node, { voters, stableMs: gracePeriodMs(handleOf(node).env.config), replaceAfterMs: NEVER_MS });
     }
   }

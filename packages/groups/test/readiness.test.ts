@@ -39,7 +39,7 @@ async function writeWithoutHost3(hosts: ListHosts): Promise<void> {
 }
 
 function assertReported(hosts: ListHosts, id: NodeId): void {
-  assert.match(hosts.logLines.join('\n'), new RegExp(`host ${id} is ready, but 1 groups cannot recover .*list.*0`));
+  assert.match(hosts.logLines.join('\n'), new RegExp(`host ${id} has started, but 1 groups cannot recover .*list.*0`));
 }
 
 for (const hostCount of [3, 5]) {

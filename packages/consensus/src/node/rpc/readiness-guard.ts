@@ -86,7 +86,7 @@ export class ReadinessGuard {
   /** Uses health instead of the leader ID: a learner never campaigns, so it remembers a leader that has gone silent. */
   #unreadyReason(): HealthReason | undefined {
     const { runtime } = this.#raft;
-    return runtime.health.read().reasons.find(({ code }) => {
+    return this.#raft.health().reasons.find(({ code }) => {
       // No other node is ahead of the leader.
       const isStillBest = (code === 'CATCHING_UP' || code === 'DRAINING') && isCoreLeader(runtime);
       // A starting node has a current state, and its peers may need its answers in order to start.
