@@ -46,8 +46,8 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/state.ts',
-        search: 'promisedUntilMs: mayHavePromised(',
-        replace: 'promisedUntilMs: !options.canHibernate && mayHavePromised(',
+        search: 'promisedUntilMs = mayHavePromised(',
+        replace: 'promisedUntilMs = !options.canHibernate && mayHavePromised(',
       },
     ],
     options: {

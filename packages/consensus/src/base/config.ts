@@ -71,7 +71,10 @@ export interface ConsensusConfig {
   readonly leaderPriority: number;
   /** If false, the autopilot never promotes this node from learner to voter. Default true. */
   readonly autoPromote: boolean;
-  /** Allows lease reads, which rely on clocks running at about the same rate (thesis §6.4.1). Default false. */
+  /**
+   * Allows lease reads, which rely on clocks running at about the same rate (thesis §6.4.1). The leader and a majority
+   * need it. These nodes wait for the election timeout even if the leader's process has ended. Default false.
+   */
   readonly leaseReads: boolean;
   /** The maximum relative drift between clocks. The lease is shortened accordingly. Default 0.1. */
   readonly clockDriftBound: number;

@@ -80,6 +80,8 @@ export type Input =
     }
   /** The connection to the peer failed, and messages may have been lost. */
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId }
+  /** The peer's process seems to have ended. This is only a hint: safety does not depend on it. */
+  | { readonly type: 'peer-gone'; readonly peer: NodeId }
   /** The peer forwarded a write or a read, so its callers are waiting for new entries. */
   | { readonly type: 'peer-waits'; readonly peer: NodeId }
   /** Starts an election now, unless a leader is live. */

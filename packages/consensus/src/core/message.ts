@@ -111,7 +111,8 @@ export interface HeartbeatResponse {
   readonly verifiedIndex: LogIndex;
   /**
    * The responder promises not to vote or campaign for this many milliseconds after receiving the round, even if it
-   * restarts. 0 if the request was from another term. Lease reads rely on this promise (thesis §6.4.1).
+   * restarts. Lease reads rely on this promise (thesis §6.4.1). 0 if the request was from another term, or if the
+   * responder does not have `leaseReads`.
    */
   readonly promiseMs: number;
   /** See `VoteResponse.clockMs`. */

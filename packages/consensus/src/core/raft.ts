@@ -2,6 +2,7 @@
 
 import type { Effect } from './effect.ts';
 import { advanceChange, confirmChange, handleChangeMembership, handleInitialize } from './handler/change-membership.ts';
+import { handlePeerGone } from './handler/early-election.ts';
 import { finishHibernation, reportHibernated, startHibernation, wake } from './handler/hibernate.ts';
 import {
   finishInstallation,
@@ -48,6 +49,7 @@ type ControlInput = Extract<
       | 'snapshot-send-failed'
       | 'replicated'
       | 'peer-unreachable'
+      | 'peer-gone'
       | 'peer-waits'
       | 'elect'
       | 'heartbeat'
@@ -358,6 +360,9 @@ export class RaftCore {
         if (leader !== null) {
           pausePeer(leader, input.peer);
         }
+        break;
+      case 'peer-gone':
+        handlePeerGone(core, input.peer);
         break;
       case 'peer-waits':
         onPeerWaits(core, leader?.progress.get(input.peer));

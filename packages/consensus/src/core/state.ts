@@ -88,8 +88,13 @@ export interface CoreState {
   clusterOffsetMs: number | null;
   /** The effective membership is the newest in the log or snapshot. The committed one is at or before `commitIndex`. */
   readonly membership: MembershipState;
-  /** Until this time the node does not vote or campaign, except in a leadership transfer. Only hibernation lowers it. */
+  /**
+   * Until this time the node does not vote or campaign, except in a leadership transfer. Only hibernation and an early
+   * election lower it.
+   */
   promisedUntilMs: number;
+  /** The end of the promise from before the start. A lease may depend on it, because `leaseReads` may have been on. */
+  readonly inheritedPromiseUntilMs: number;
   /** When the election timer was last reset; never in the future. */
   electionResetMs: number;
   /** Drawn from [`electionTimeoutMinMs`, `electionTimeoutMaxMs`) (§5.2). */
@@ -147,6 +152,9 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
   const commitIndex = Math.min(Math.max(committedIndex, init.applied.index), init.last.index);
   const membership = new MembershipState(init.membership, init.logMemberships);
   membership.commitTo(commitIndex);
+  const promisedUntilMs = mayHavePromised(init.hardState, membership, nodeId)
+    ? nowMs + init.hardState.promiseMs
+    : Number.NEGATIVE_INFINITY;
   return {
     nodeId,
     hardState: hardStateOf(init),
@@ -170,9 +178,8 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     lastTimeMs: init.lastTimeMs,
     clusterOffsetMs: null,
     membership,
-    promisedUntilMs: mayHavePromised(init.hardState, membership, nodeId)
-      ? nowMs + init.hardState.promiseMs
-      : Number.NEGATIVE_INFINITY,
+    promisedUntilMs,
+    inheritedPromiseUntilMs: promisedUntilMs,
     electionResetMs: nowMs,
     electionTimeoutMs: electionTimeoutMinMs + Math.floor(random() * (electionTimeoutMaxMs - electionTimeoutMinMs)),
     ownVoteSeq: null,

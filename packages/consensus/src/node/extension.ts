@@ -28,6 +28,8 @@ export interface Extension {
   readonly query?: (query: unknown, options: object) => Promise<unknown>;
   /** Handles `acceptLogLoss` if the node itself has lost nothing. Resolves with false if there was nothing to accept. */
   readonly acceptLogLoss?: (options: CallOptions) => Promise<boolean>;
+  /** Called when the process of a member seems to have ended. See `PeerEvents.onGone`. */
+  readonly onPeerGone?: (peer: NodeId) => void;
 
   /** Called on the leader before it appends a request. Throws a `ConsensusError` to reject it. */
   readonly checkProposal?: () => void;

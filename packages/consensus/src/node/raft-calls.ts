@@ -18,7 +18,7 @@ export interface ClientWriteResponse<Response> {
 export interface LinearizableOptions extends CallOptions {
   /**
    * How leadership is confirmed. `'read-index'` (the default) uses a heartbeat round. `'lease'` needs `leaseReads:
-   * true`, and assumes that clocks drift by at most `clockDriftBound`.
+   * true` on the leader and a majority, and assumes that clocks drift by at most `clockDriftBound`.
    */
   readonly policy?: ReadPolicy | undefined;
 }

@@ -110,7 +110,9 @@ export class RandomCluster {
     // Within the drift bound of a lease, 0.1 by default.
     const clock = { nowMs: 0, rate: 0.96 + this.random() * 0.08, offsetMs: this.below(1000) };
     clock.nowMs = clock.offsetMs;
-    const own = { ...options, random: seededRandom(seed * 31 + id) };
+    // In every other seed, the nodes differ in `leaseReads`.
+    const mixed = seed % 2 === 0 ? { leaseReads: (id + seed / 2) % 3 === 0 } : {};
+    const own = { ...options, ...mixed, random: seededRandom(seed * 31 + id) };
     const node = new TestNode({ id, clock, options: own });
     this.#clocks.set(id, clock);
     this.nodes.set(id, node);
@@ -124,6 +126,13 @@ export class RandomCluster {
     this.nowMs += ms;
     for (const clock of this.#clocks.values()) {
       clock.nowMs = Math.floor(clock.offsetMs + this.nowMs * clock.rate);
+    }
+  }
+
+  /** Tells all followers that their leader is gone, which is usually false. */
+  suspectLeaders(): void {
+    for (const node of this.alive()) {
+      this.act(node.id, () => node.step({ type: 'peer-gone', peer: node.core.leaderId ?? 0 }));
     }
   }
 

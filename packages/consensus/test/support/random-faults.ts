@@ -54,6 +54,7 @@ const ACTIONS: readonly WeightedAction[] = [
   ['snapshot', 4, (cluster) => onAny(cluster, buildSnapshot)],
   ['purge', 1, (cluster) => onAny(cluster, (node) => node.step({ type: 'purge', upToIndex: cluster.below(100) }))],
   ['unreachable', 1, (cluster) => onLeader(cluster, (node) => loseTouch(cluster, node))],
+  ['suspect', 3, (cluster) => cluster.suspectLeaders()],
   ['heartbeat', 1, (cluster) => onLeader(cluster, (node) => node.step({ type: 'heartbeat' }))],
   ['step-down', 0.3, (cluster) => onLeader(cluster, (node) => node.step({ type: 'step-down' }))],
 ];

@@ -152,6 +152,7 @@ export class Replicas {
         request: (to, from, request, signal) => this.#request(to, from, request, signal),
       },
     });
+    node.extend({ onPeerGone: (host) => this.network.reportGone(host) });
   }
 
   get awake(): ReadonlyMap<GroupId, Replica> {

@@ -119,6 +119,15 @@ export class SharedNetwork {
     return failedAtMs === undefined || this.#deps.clock.nowMs() - failedAtMs > this.#deps.config.electionTimeoutMaxMs;
   }
 
+  /** Tells the replicas that have a peer on the host that its process seems to have ended. */
+  reportGone(host: NodeId): void {
+    for (const channel of this.#channels.values()) {
+      if (channel.host === host) {
+        channel.events.onGone?.();
+      }
+    }
+  }
+
   /** Returns the network of one replica. Peers are found by their IDs, so the addresses in a group are not used. */
   view(group: GroupId): Network {
     return {

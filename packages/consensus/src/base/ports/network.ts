@@ -74,6 +74,12 @@ export interface PeerEvents {
   onMessage(message: Message): void;
   /** Called when messages may have been lost. A `PeerRefusedError` persists until the configuration changes. */
   onUnreachable(error: Error): void;
+  /**
+   * Called when the peer's process seems to have ended: a working connection was closed, and a new one was refused. If
+   * the peer was the leader, an election starts without waiting for the timeout. Call it at most once until the peer
+   * responds again. A network need not call it, and a false call costs at most an election.
+   */
+  onGone?(): void;
 }
 
 /** A remote call. The network delivers it unchanged, and interprets neither the method nor the body. */

@@ -11,6 +11,7 @@ import { appendToLog, truncateLog } from '../role/append.ts';
 import { commitTo } from '../role/commit.ts';
 import { followLeader, noteLeaderCommit } from '../role/follower.ts';
 import type { Core } from '../state.ts';
+import { bindingPromiseMs } from './early-election.ts';
 
 /**
  * The receiver's side of AppendEntries. The caller has checked that the request is from the leader of the current term.
@@ -130,7 +131,7 @@ function responseTo(core: Core, request: AppendRequest): AppendResponse {
     matchIndex: 0,
     conflictHint: null,
     lastIndex: core.state.log.lastIndex,
-    promiseMs: core.options.electionTimeoutMinMs,
+    promiseMs: bindingPromiseMs(core),
   };
 }
 

@@ -15,6 +15,7 @@ import { followLeader, noteLeaderCommit } from '../role/follower.ts';
 import { checkForLoss } from '../role/log-loss.ts';
 import { clockMs, followClusterClock, noteClock } from '../role/log-time.ts';
 import type { Core } from '../state.ts';
+import { bindingPromiseMs } from './early-election.ts';
 
 export function handleHeartbeatRequest(core: Core, from: NodeId, request: HeartbeatRequest, replyId: number): void {
   followLeader(core, from);
@@ -35,7 +36,7 @@ function reply(core: Core, to: NodeId, request: HeartbeatRequest, replyId: numbe
   const { hardState, verifiedIndex, recoveryId } = core.state;
   const { epoch, round } = request;
   const { term } = hardState;
-  const promiseMs = request.term === term ? core.options.electionTimeoutMinMs : 0;
+  const promiseMs = request.term === term ? bindingPromiseMs(core) : 0;
   core.out.send(
     to,
     { type: 'heartbeat-response', term, epoch, round, verifiedIndex, promiseMs, clockMs: clockMs(core), recoveryId },

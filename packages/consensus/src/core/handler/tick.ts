@@ -11,6 +11,7 @@ import { becomeFollower } from '../role/follower.ts';
 import { isSoleVoterWithLoss } from '../role/log-loss.ts';
 import { followClocks } from '../role/log-time.ts';
 import type { Core } from '../state.ts';
+import { earlyRetryMs, retryEarlyPreVote } from './early-election.ts';
 import { expireReads } from './read-index.ts';
 import { expireTransfer } from './transfer.ts';
 
@@ -22,7 +23,7 @@ export function nextDeadlineMs(core: Core): number {
   }
   const transferMs = state.transfer?.deadlineMs ?? Number.POSITIVE_INFINITY;
   if (state.role.name !== 'leader') {
-    return Math.min(transferMs, electionDeadlineMs(core));
+    return Math.min(transferMs, electionDeadlineMs(core), earlyRetryMs(core) ?? Number.POSITIVE_INFINITY);
   }
   const { nextHeartbeatMs, deferredUntilMs, reads } = state.role.leader;
   const readsMs = Math.min(reads.broadcastAtMs, reads.open?.deadlineMs ?? Number.POSITIVE_INFINITY);
@@ -60,6 +61,8 @@ export function handleTick(core: Core): void {
     tickLeader(core, state.role.leader);
   } else if (time.nowMs >= electionDeadlineMs(core)) {
     campaign(core, { transfer: false });
+  } else {
+    retryEarlyPreVote(core);
   }
 }
 

@@ -4,11 +4,12 @@ import { compareLogIds, type LogId, type NodeId } from '../ids.ts';
 import { startRoundWith } from '../leader/heartbeat-round.ts';
 import { quorumContactMs } from '../leader/lease.ts';
 import type { PreVoteRequest, PreVoteResponse, VoteRequest, VoteResponse } from '../message.ts';
-import { countVote } from '../role/candidate.ts';
+import { countVote, requestPreVotes } from '../role/candidate.ts';
 import { becomeFollower, bumpTerm } from '../role/follower.ts';
 import { clockMs, clusterClockMs, noteVoterClocks } from '../role/log-time.ts';
 import { isLeaderLive, resetElectionTimerAfterVote, saveHardState } from '../role/transition.ts';
 import type { Core } from '../state.ts';
+import { earlyRetryMs } from './early-election.ts';
 import { stayAwake, wake } from './hibernate.ts';
 
 /**
@@ -94,19 +95,33 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
   const { hardState, log } = core.state;
   const isLive = isLeaderLive(core) || isLeadingQuorum(core);
   const mayVote = request.term > hardState.term || (request.term === hardState.term && hardState.votedFor === null);
-  const granted = !isLive && mayVote && isUpToDate(core, request.lastLogId);
+  // All followers start an early pre-vote at about the same time. Only the best continues, or they would split the vote.
+  const isRival = mayVote && earlyRetryMs(core) !== null && core.state.membership.hasVoter(from);
+  const isEligible = isRival ? isBetterCandidate(core, from, request) : isUpToDate(core, request.lastLogId);
+  const granted = !isLive && mayVote && isEligible;
   const term = granted ? request.term : hardState.term;
   const { lostUpTo } = hardState;
   core.out.send(from, { type: 'pre-vote-response', term, granted, lastLogId: log.lastLogId(), lostUpTo }, replyId);
-  if (core.options.canHibernate) {
+  if (isRival && granted) {
+    becomeFollower(core, hardState.term, null);
+  } else if (isRival) {
+    // The sender may have rejected this node's request before it got the hint.
+    requestPreVotes(core, [from]);
+  } else if (core.options.canHibernate) {
     helpToWake(core, from, request, granted);
   }
+}
+
+/** True if the sender's log is more up to date than this node's, or is equal and the sender has the lower ID. */
+function isBetterCandidate({ state }: Core, from: NodeId, { lastLogId }: PreVoteRequest): boolean {
+  const order = compareLogIds(lastLogId, state.log.lastLogId());
+  return order > 0 || (order === 0 && from < state.nodeId);
 }
 
 /** A pre-vote among replicas usually means that a caller is waiting, so no replica leaves the outcome to a timeout. */
 function helpToWake(core: Core, from: NodeId, request: PreVoteRequest, granted: boolean): void {
   const { state } = core;
-  const { role, hardState, log, nodeId } = state;
+  const { role, hardState } = state;
   if (role.name === 'leader') {
     // The sender learns of this leader.
     startRoundWith(core, role.leader, [from]);
@@ -118,7 +133,7 @@ function helpToWake(core: Core, from: NodeId, request: PreVoteRequest, granted: 
   } else if (role.name !== 'pre-candidate') {
     stayAwake(core);
     state.mayWake = false;
-  } else if (from < nodeId || compareLogIds(request.lastLogId, log.lastLogId()) > 0) {
+  } else if (isBetterCandidate(core, from, request)) {
     // Two replicas that woke together would split the vote, so one of them withdraws.
     becomeFollower(core, hardState.term, null);
   }
@@ -134,6 +149,10 @@ export function handlePreVoteResponse(core: Core, from: NodeId, response: PreVot
     return;
   }
   if (response.granted && response.term !== hardState.term + 1) {
+    return;
+  }
+  // A voter that rejects an early pre-vote may grant it once it has had the hint too.
+  if (!response.granted && earlyRetryMs(core) !== null) {
     return;
   }
   countVote(core, from, response);

@@ -18,29 +18,41 @@ import { isLocalVoter, resetElectionTimer, saveHardState, setRole, settleTransfe
 
 type Vote = Pick<VoteResponse, 'granted' | 'lostUpTo'>;
 
+interface CampaignOptions {
+  /** True if the leader has requested the election. */
+  readonly transfer: boolean;
+  /** True if the leader's process seems to have ended. */
+  readonly isEarly?: boolean;
+}
+
 /** Starts a pre-vote or an election, after an election timeout or on request of the user or the leader. */
-export function campaign(core: Core, { transfer }: { readonly transfer: boolean }): void {
+export function campaign(core: Core, { transfer, isEarly = false }: CampaignOptions): void {
   if (core.state.installing !== null || !isLocalVoter(core) || isSoleVoterWithLoss(core)) {
     return;
   }
   if (transfer || !core.options.preVote || otherVoters(core).length === 0) {
     becomeCandidate(core, transfer);
   } else {
-    becomePreCandidate(core);
+    becomePreCandidate(core, isEarly);
   }
 }
 
 /** Starts a pre-vote, which checks whether an election could succeed without changing any term (thesis §9.6). */
-function becomePreCandidate(core: Core): void {
+function becomePreCandidate(core: Core, isEarly: boolean): void {
   const { state } = core;
   const ballot = emptyBallot();
   recordVote(ballot, state.nodeId, { granted: true, lostUpTo: state.hardState.lostUpTo });
   resetElectionTimer(core);
-  setRole(core, { name: 'pre-candidate', ballot }, null);
+  const retryMs = isEarly ? core.time.nowMs + core.options.heartbeatIntervalMs : null;
+  setRole(core, { name: 'pre-candidate', ballot, retryMs }, null);
+  requestPreVotes(core, otherVoters(core));
+}
+
+export function requestPreVotes({ state, out }: Core, voters: readonly NodeId[]): void {
   const term = state.hardState.term + 1;
   const lastLogId = state.log.lastLogId();
-  for (const to of otherVoters(core)) {
-    core.out.send(to, { type: 'pre-vote-request', term, lastLogId });
+  for (const to of voters) {
+    out.send(to, { type: 'pre-vote-request', term, lastLogId });
   }
 }
 
@@ -101,7 +113,7 @@ function recordVote({ votes, lossMarks }: Ballot, from: NodeId, { granted, lostU
   }
 }
 
-function otherVoters(core: Core): NodeId[] {
+export function otherVoters(core: Core): NodeId[] {
   return voterIds(core.state.membership.effective.membership).filter((id) => id !== core.state.nodeId);
 }
 

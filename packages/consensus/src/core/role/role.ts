@@ -27,6 +27,7 @@ export interface Ballot {
 export type Role =
   | { readonly name: 'learner' }
   | { readonly name: 'follower' }
-  | { readonly name: 'pre-candidate'; readonly ballot: Ballot }
+  /** `retryMs` is when an early pre-vote (`early-election.ts`) repeats its requests, and `null` in any other. */
+  | { readonly name: 'pre-candidate'; readonly ballot: Ballot; retryMs: number | null }
   | { readonly name: 'candidate'; readonly ballot: Ballot; readonly transfer: boolean }
   | { readonly name: 'leader'; readonly leader: Leader };

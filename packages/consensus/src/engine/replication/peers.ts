@@ -22,6 +22,8 @@ export interface PeersDeps extends ReplicatorDeps {
   };
   readonly addresses: MemberAddresses;
   readonly health: Pick<Health, 'state' | 'withdraw'>;
+  /** See `PeerEvents.onGone`. */
+  readonly onGone: (peer: NodeId) => void;
 }
 
 /** The maximum number of distinct errors that are reported as events for one outage of a peer. */
@@ -187,6 +189,7 @@ export class Peers {
           roundTrip.onMessage(message);
           group.post({ type: 'message', from: peer, message, replyId: 0 });
         },
+        onGone: () => this.#deps.onGone(peer),
         onUnreachable: (error) => {
           if (isClosed()) {
             return;

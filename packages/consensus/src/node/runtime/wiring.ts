@@ -27,6 +27,7 @@ import { LeaderWork } from '../../cluster/leader-work.ts';
 import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
+import type { NodeId } from '../../core/ids.ts';
 import { Applier } from '../../engine/apply/applier.ts';
 import { type ChecksumBudget, ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
 import { ResultCodec } from '../../engine/apply/result-codec.ts';
@@ -185,7 +186,11 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
 
 function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, options: WiringOptions): IoParts {
   const { network, logStore, snapshotStore, stateMachine, codec, addresses, group, health, waiters, cache } = parts;
-  const peers = new Peers(env, { group, addresses, health, network, logStore, cache });
+  const onGone = (peer: NodeId): void => {
+    group.post({ type: 'peer-gone', peer });
+    parts.extensions.current.onPeerGone?.(peer);
+  };
+  const peers = new Peers(env, { group, addresses, health, network, logStore, cache, onGone });
   const forwarder = new Forwarder(env, { group, peers });
   const budget = options.checksumBudget;
   const checksums = new ChecksumScheduler(env, { group, health, stateMachine, snapshotStore, budget });

@@ -20,7 +20,7 @@ describe('a follower', () => {
     node.receive(2, appendRequest(1, { entries: entriesOf([1, 1]) }));
     const effects = node.receive(2, heartbeatRequest(1, { epoch: 4, round: 9 }));
     assert.deepEqual(sentMessages(effects), [
-      { to: 2, message: heartbeatResponse(1, { epoch: 4, round: 9, verifiedIndex: 2 }) },
+      { to: 2, message: heartbeatResponse(1, { epoch: 4, round: 9, verifiedIndex: 2, promiseMs: 0 }) },
     ]);
   });
 

@@ -124,7 +124,7 @@ describe('nodes with different election timeouts', () => {
 
   test('a voter that restarts with longer timeouts makes the longer promise only once it is durable', () => {
     const hardState = { term: 5, votedFor: 2, promiseMs: 500, lostUpTo: null };
-    const core = makeCore({ voters: [1, 2, 3], hardState });
+    const core = makeCore({ voters: [1, 2, 3], hardState }, { leaseReads: true });
     const first = core.step({ type: 'message', from: 2, message: heartbeatRequest(5), replyId: 0 }, at(100));
     assert.deepEqual(onlyEffect(first, 'persist').hardState, { ...hardState, promiseMs: ELECTION_MIN_MS });
     assert.deepEqual(heldMessages(first), [{ to: 2, message: heartbeatResponse(5) }]);

@@ -51,7 +51,14 @@ function makeKit() {
   };
   const stores = { logStore: new FakeLogStore(), cache: new LogCache(0, 1e9) };
   const env = fakeEnvironment(time, { observer, events });
-  const peers = new Peers(env, { ...stores, group, network, health, addresses: new MemberAddresses() });
+  const peers = new Peers(env, {
+    ...stores,
+    group,
+    network,
+    health,
+    addresses: new MemberAddresses(),
+    onGone: () => undefined,
+  });
   /** Changes the members. The leader still replicates to `replicatedId`. */
   const sync = (nodes: Map<NodeId, BasicNode>, replicatedId?: NodeId): void => {
     group.status.membership = { ...NO_MEMBERSHIP, membership: { ...NO_MEMBERSHIP.membership, nodes } };

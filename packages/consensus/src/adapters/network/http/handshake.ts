@@ -24,7 +24,7 @@ import {
 } from '../../../base/ports/network.ts';
 import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../../codec/peer/peer-bytes.ts';
 import type { NodeFor } from './auth.ts';
-import { type Attempt, call, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
+import { type Attempt, call, codeOf, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { type PeerStreams, ServerStream } from './server-stream.ts';
 import {
@@ -63,6 +63,38 @@ export async function requestHandshake(attempt: Attempt, caller: Peer | null): P
     return decodeHandshakeResponse(response.body);
   } catch (error) {
     throw new UnreachableError(addr, 'the handshake response cannot be decoded', error);
+  }
+}
+
+/** The errors from a closed port, and from a TCP proxy in front of one. */
+const GONE_CODES: ReadonlySet<string> = new Set(['ECONNREFUSED', 'ECONNRESET', 'EPIPE']);
+
+/** The responses of an HTTP proxy in front of a closed port, and of a server whose node has stopped. */
+const GONE_STATUSES: ReadonlySet<number> = new Set([502, 503]);
+
+/**
+ * Tries one handshake, and resolves with true if no node seems to run at the peer's address. A timeout, and a problem
+ * with DNS, certificates or tokens, say nothing about the peer's process. Never rejects.
+ */
+export async function isPeerGone({ config, peer, identity }: ConnectionDeps, signal: AbortSignal): Promise<boolean> {
+  try {
+    const expected = { clusterName: identity().clusterName, nodeId: peer.nodeId };
+    const response = await call(
+      { config, addr: peer.addr, expected, signal },
+      {
+        method: 'POST',
+        route: ROUTES.handshake,
+        headers: { 'content-length': '0' },
+        timeoutMs: config.connectTimeoutMs,
+      },
+    );
+    if ('socket' in response) {
+      response.socket.destroy();
+      return false;
+    }
+    return GONE_STATUSES.has(response.status);
+  } catch (error) {
+    return error instanceof UnreachableError && GONE_CODES.has(codeOf(error.cause));
   }
 }
 

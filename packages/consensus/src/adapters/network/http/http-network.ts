@@ -22,7 +22,7 @@ import { frameBytes } from '../../../codec/peer/peer-frame.ts';
 import type { Message } from '../../../core/message.ts';
 import { ClientStream } from './client-stream.ts';
 import { queueOf } from './frame-io.ts';
-import { type ConnectionDeps, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { type ConnectionDeps, isPeerGone, openStream, requestHandshake, upgrade } from './handshake.ts';
 import { toUnreachable } from './http-client.ts';
 import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
@@ -239,11 +239,23 @@ class HttpConnection implements PeerConnection {
   #onLost(stream: ClientStream, error: Error): void {
     if (stream === this.#stream && this.#opening === null) {
       this.#backOff(error);
+      if (stream.hasResponded && !isRejection(error)) {
+        void this.#reportIfGone();
+      }
       return;
     }
     // Its replacement is open, or is being opened.
     this.#stream = stream === this.#stream ? null : this.#stream;
     this.#deps.events.onUnreachable(error);
+  }
+
+  /** A lost stream alone proves little, because proxies close streams too. */
+  async #reportIfGone(): Promise<void> {
+    const { events } = this.#deps;
+    const isGone = events.onGone !== undefined && (await isPeerGone(this.#deps, this.#closing.signal));
+    if (isGone && this.#stream === null && !this.#isClosed) {
+      events.onGone?.();
+    }
   }
 
   /** Replaces the stream once the credentials differ from `used`, or the peer's certificate has expired. */
