@@ -22,6 +22,10 @@ export interface SimSettings {
   readonly syncMaxMs: number;
   /** The maximum time to detect a broken connection. */
   readonly detectionMaxMs: number;
+  /** See `VirtualNetworkDeps.goneHintRate`. */
+  readonly goneHintRate: number;
+  /** The probability that a process has `leaseReads` although `config` does not. */
+  readonly leaseReadsRate: number;
   readonly driftMax: number;
   /** Maximum number of messages in flight on one connection. Further messages are dropped. */
   readonly maxInFlight: number;
@@ -44,13 +48,15 @@ export function timeUnitMs({ config, timeoutFactors }: SimSettings): number {
 }
 
 /** Draws the configuration of one process. Operators change settings node by node, so nodes may disagree. */
-export function drawNodeConfig({ config, timeoutFactors }: SimSettings, random: SeededRandom): Partial<NodeConfig> {
+export function drawNodeConfig(settings: SimSettings, random: SeededRandom): Partial<NodeConfig> {
+  const { config, timeoutFactors, leaseReadsRate } = settings;
   const factor = random.pick(timeoutFactors);
   const { electionTimeoutMinMs = 1500, electionTimeoutMaxMs = 3000 } = config;
   return withTuning({
     ...config,
     electionTimeoutMinMs: factor * electionTimeoutMinMs,
     electionTimeoutMaxMs: factor * electionTimeoutMaxMs,
+    leaseReads: config.leaseReads === true || random.chance(leaseReadsRate),
   });
 }
 
@@ -71,6 +77,8 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
     latencyMaxMs: random.pick([1, heartbeatIntervalMs / 10, heartbeatIntervalMs / 4]),
     syncMaxMs: random.pick([0.5, 2, heartbeatIntervalMs / 4, heartbeatIntervalMs]),
     detectionMaxMs: random.pick([heartbeatIntervalMs, electionTimeoutMinMs, 4 * electionTimeoutMinMs]),
+    goneHintRate: random.fork('hints').pick([0, 0.7, 1]),
+    leaseReadsRate: random.fork('leases').pick([0, 0.4]),
     driftMax: random.pick([0, 0.001, 0.04]),
     maxInFlight: random.pick([4, 64, 1000]),
     clients: 1 + random.below(6),

@@ -174,12 +174,13 @@ export class SimCluster {
   }
 
   #makeNetwork(random: SeededRandom): VirtualNetwork {
-    const { latencyMaxMs, detectionMaxMs } = this.settings;
+    const { latencyMaxMs, detectionMaxMs, goneHintRate } = this.settings;
     return new VirtualNetwork({
       timeline: this.timeline,
       random,
       latencyMaxMs,
       detectionMaxMs,
+      goneHintRate,
       onSend: (from, to, message) => {
         const node = this.#nodes.get(from);
         if (node !== undefined) {

@@ -1,6 +1,5 @@
 /** Runs one seed of the workload `groups`: hosts whose groups are created, hibernate, move and are deleted under faults. */
 
-import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
@@ -10,7 +9,7 @@ import { LivenessFailure } from '../run/healed-phase.ts';
 import type { SimOptions, SimResult } from '../run/sim-options.ts';
 import { drawSchedule } from '../schedule/draw-schedule.ts';
 import type { FaultItem } from '../schedule/fault-item.ts';
-import { drawSettings, type SimSettings } from '../settings.ts';
+import { drawNodeConfig, drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { GroupCalls } from './group-calls.ts';
 import { GroupKinds } from './group-kinds.ts';
@@ -81,14 +80,14 @@ class GroupsRun {
       replicationFactor: Math.min(settings.nodes, random.pick([1, 3, 3, 3, 3, 3, 3, 5])),
     };
     trace.line(null, `seed ${seed} ${JSON.stringify({ ...own, ...settings })}`);
-    const { nodes: hostCount, config } = settings;
+    const configRandom = random.fork('config');
     const hardware = { ...settings, checkpointBytes: random.pick([1024, 16_384]) };
     const hosts = await TestHosts.start({
       ...own,
       kinds: releases.kindsOf(1),
       seed,
-      hostCount,
-      config: withTuning(config),
+      hostCount: settings.nodes,
+      drawConfig: () => drawNodeConfig(settings, configRandom),
       hardware,
     });
     this.#nowMs = () => hosts.nowMs;
@@ -196,7 +195,7 @@ function drawHostSettings(random: SeededRandom, { nodes, settings }: SimOptions)
     snapshotChunkBytes: random.pick([100, 262_144]),
     proposeTimeoutMs: 800,
     handoverTimeoutMs: 200,
-    leaseReads: true,
+    leaseReads: random.fork('all leases').chance(0.5),
     ...settings?.config,
   };
   const speeds = {

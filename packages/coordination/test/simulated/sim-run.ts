@@ -42,6 +42,7 @@ export class SimRun {
       random: random.fork('network'),
       latencyMaxMs: 5,
       detectionMaxMs: 100,
+      goneHintRate: random.fork('hints').pick([0, 1]),
       onSend: ignore,
       onArrive: ignore,
       onEvent: ignore,

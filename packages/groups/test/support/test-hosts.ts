@@ -19,6 +19,8 @@ export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
   readonly hostCount?: number;
   readonly seed?: number;
   readonly config?: Partial<ConsensusConfig>;
+  /** Returns the configuration of one process, in place of `config`. */
+  readonly drawConfig?: () => Partial<ConsensusConfig>;
   readonly hardware?: Partial<typeof HARDWARE>;
 }
 
@@ -31,7 +33,7 @@ export interface Machine<Of extends Kinds> {
   running: { readonly process: SimProcess; readonly transport: SimTransport; host: Host<Of> | null } | null;
 }
 
-const HARDWARE = { latencyMaxMs: 2, detectionMaxMs: 50, syncMaxMs: 2, checkpointBytes: 16_384 };
+const HARDWARE = { latencyMaxMs: 2, detectionMaxMs: 50, goneHintRate: 0, syncMaxMs: 2, checkpointBytes: 16_384 };
 
 const CLIENT_ID = 99;
 
@@ -65,6 +67,7 @@ export class TestHosts<Of extends Kinds> {
       random: this.#fork(),
       latencyMaxMs: this.#hardware.latencyMaxMs,
       detectionMaxMs: this.#hardware.detectionMaxMs,
+      goneHintRate: this.#hardware.goneHintRate,
       onSend: ignore,
       onArrive: ignore,
       onEvent: ignore,
@@ -175,7 +178,14 @@ export class TestHosts<Of extends Kinds> {
 
   /** Starts a process. The promise never settles if it crashes meanwhile. */
   async launch(id: NodeId, overrides: Partial<HostSettings>, peerIds: readonly NodeId[]): Promise<Host<Of>> {
-    const { hostCount: _hostCount, seed: _seed, hardware: _hardware, config = {}, ...settings } = this.#options;
+    const {
+      hostCount: _hostCount,
+      seed: _seed,
+      hardware: _hardware,
+      config = {},
+      drawConfig,
+      ...settings
+    } = this.#options;
     const { checkpointBytes } = this.#hardware;
     const machine = this.machine(id);
     const { process, transport } = this.#spawn(id);
@@ -185,7 +195,7 @@ export class TestHosts<Of extends Kinds> {
     const builder = new HostBuilder({ ...settings, ...overrides } as HostSettings<Of>);
     const { stateMachine, attach } = builder.instantiate({ clock: process, timers: process });
     const node = await new ConsensusNodeBuilder(id, this.addressOf(id))
-      .withConfig(config)
+      .withConfig(drawConfig?.() ?? config)
       .withLogger(this.#logger(id))
       .withPorts({ clock: process, timers: process, random: this.#fork() })
       .buildWith(machine.catalogueDisk.openStores(process), stateMachine, transport);

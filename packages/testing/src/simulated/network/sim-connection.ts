@@ -14,7 +14,7 @@ import { envelopeTo, toRemoteFailure } from 'zlayer-consensus/test-support';
 import { decodePooledMessage, encodeMessage } from 'zlayer-consensus/toolkit';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';
-import type { LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';
+import type { HintListener, LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';
 import { machineAt } from './virtual-network.ts';
 
 export interface SimConnectionDeps {
@@ -33,6 +33,7 @@ export class SimConnection implements PeerConnection {
   readonly #deps: SimConnectionDeps;
   readonly #target: { readonly nodeId: number; readonly addr: string };
   readonly #closing = new AbortController();
+  readonly #hintListener: HintListener;
   #inFlight = 0;
   #losses = 0;
   #isReportPending = false;
@@ -42,8 +43,16 @@ export class SimConnection implements PeerConnection {
 
   constructor(deps: SimConnectionDeps) {
     this.#deps = deps;
-    const { peer } = deps;
+    const { network, own, peer, events } = deps;
     this.#target = { nodeId: machineAt(peer.addr) ?? peer.nodeId, addr: peer.addr };
+    const hint = (): void => {
+      if (!this.#closing.signal.aborted) {
+        network.onEvent(own.nodeId, `suspects that n${peer.nodeId} is gone`);
+        events.onGone?.();
+      }
+    };
+    const hintAfter = (delayMs: number): void => void own.process.ioAfter(delayMs, hint);
+    this.#hintListener = { from: own.nodeId, to: this.#target.nodeId, hintAfter };
   }
 
   send(message: Message): boolean {
@@ -84,6 +93,7 @@ export class SimConnection implements PeerConnection {
   }
 
   close(): void {
+    this.#deps.network.hintListeners.delete(this.#hintListener);
     this.#closing.abort(new IndeterminateError(`the connection to ${this.#deps.peer.addr} was closed`));
   }
 
@@ -129,6 +139,7 @@ export class SimConnection implements PeerConnection {
       endpoint.inbound.admit(envelopeTo(this.#deps.peer, as));
       this.#admitted = { endpoint, as };
     }
+    this.#deps.network.hintListeners.add(this.#hintListener);
     return as.nodeId;
   }
 

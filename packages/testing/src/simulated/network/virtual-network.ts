@@ -25,6 +25,11 @@ export interface VirtualNetworkDeps {
   readonly latencyMaxMs: number;
   /** The maximum time to detect that a peer is unreachable. */
   readonly detectionMaxMs: number;
+  /**
+   * The probability that a connection calls `PeerEvents.onGone` when its peer's process ends, and, falsely, when a fault
+   * of its link begins. Default 0, as if every crash were the loss of a machine.
+   */
+  readonly goneHintRate?: number;
   /** Called for every message when it is sent. */
   readonly onSend: (from: NodeId, to: NodeId, message: Message) => void;
   /** Called for every message when it arrives. */
@@ -52,6 +57,13 @@ export interface Packet {
   readonly lose: (reason: LossReason) => void;
 }
 
+/** A connection that has worked since it last gave a hint. */
+export interface HintListener {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly hintAfter: (delayMs: number) => void;
+}
+
 /** Exceeds every node ID in a run. */
 const NODES_MAX = 4096;
 
@@ -66,6 +78,10 @@ export class VirtualNetwork {
   readonly #endpoints = new Map<NodeId, SimEndpoint>();
   readonly #links = new Map<number, Link>();
   readonly #rules = new Set<LinkRule>();
+  readonly #goneHintRate: number;
+  readonly #hintRandom: SeededRandom;
+  /** See `VirtualNetworkDeps.goneHintRate`. A listener is removed when it may get a hint. */
+  readonly hintListeners: Set<HintListener> = new Set();
   /** The CPU time that the receiver spends on each packet. */
   arrivalCostMs = 0;
 
@@ -77,10 +93,13 @@ export class VirtualNetwork {
     this.#random = deps.random;
     this.#latencyMaxMs = deps.latencyMaxMs;
     this.#detectionMaxMs = deps.detectionMaxMs;
+    this.#goneHintRate = deps.goneHintRate ?? 0;
+    this.#hintRandom = deps.random.fork('hints');
   }
 
   register(endpoint: SimEndpoint): void {
     this.#endpoints.set(endpoint.nodeId, endpoint);
+    endpoint.onGone(() => this.#hintGone((_from, to) => to === endpoint.nodeId));
   }
 
   isCut(from: NodeId, to: NodeId): boolean {
@@ -90,6 +109,7 @@ export class VirtualNetwork {
   /** Adds a rule, and returns a function that removes it. */
   add(rule: LinkRule): () => void {
     this.#rules.add(rule);
+    this.#hintGone(rule.applies);
     this.#updateLinks();
     return () => {
       if (this.#rules.delete(rule)) {
@@ -126,6 +146,17 @@ export class VirtualNetwork {
   isListening(nodeId: NodeId, addr?: string): boolean {
     const endpoint = this.#endpoints.get(nodeId);
     return endpoint?.isOpen === true && (addr ?? endpoint.addr) === endpoint.addr;
+  }
+
+  #hintGone(applies: LinkRule['applies']): void {
+    for (const listener of this.hintListeners) {
+      if (applies(listener.from, listener.to)) {
+        this.hintListeners.delete(listener);
+        if (this.#hintRandom.chance(this.#goneHintRate)) {
+          listener.hintAfter(this.#hintRandom.between(1, 4) * this.#latencyMaxMs);
+        }
+      }
+    }
   }
 
   #send(link: Link, packet: Packet): void {
