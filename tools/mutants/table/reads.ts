@@ -1,7 +1,7 @@
 /** Bugs of linearizable reads (thesis §6.4). */
 import type { FaultAction } from '../../simulator/schedule/fault-item.ts';
 import type { SimSettings } from '../../simulator/settings.ts';
-import type { Mutant } from '../mutant.ts';
+import type { Mutant, SeedOptions } from '../mutant.ts';
 import { repeatedFaults } from '../mutant.ts';
 
 /** Delays the messages to the leader. */
@@ -25,6 +25,24 @@ const BUSY_LEASES: Partial<SimSettings> = {
   lists: 0,
   timeoutFactors: [1, 4],
   config: { electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600, heartbeatIntervalMs: 60, leaseReads: true },
+};
+
+/** The nodes differ in `leaseReads`, and the followers of a partitioned leader are told that it is gone. */
+const FALSE_HINTS: SeedOptions = {
+  settings: {
+    ...BUSY_LEASES,
+    config: { ...BUSY_LEASES.config, leaseReads: false, preVote: true },
+    leaseReadsRate: 0.5,
+    goneHintRate: 1,
+    latencyMaxMs: 1,
+    syncMaxMs: 0.5,
+    readShare: 0.8,
+  },
+  schedule: repeatedFaults({
+    everyMs: 2000,
+    times: 10,
+    faults: [[1000, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 800 }]],
+  }),
 };
 
 export const READ_MUTANTS: readonly Mutant[] = [
@@ -109,6 +127,34 @@ export const READ_MUTANTS: readonly Mutant[] = [
       }),
     },
     pinned: [5],
+  },
+  {
+    name: 'lease-on-revocable-promise',
+    bug: 'A voter without `leaseReads` supports a lease, although a false hint makes it vote early.',
+    origin: 'thesis §6.4.1; a rolling change of `leaseReads`',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/early-election.ts',
+        search: 'options.leaseReads ? options.electionTimeoutMinMs : 0',
+        replace: 'options.electionTimeoutMinMs',
+      },
+    ],
+    options: FALSE_HINTS,
+    pinned: [7],
+  },
+  {
+    name: 'early-election-despite-lease',
+    bug: 'A voter with `leaseReads` drops its promise after a false hint that the leader is gone.',
+    origin: 'thesis §6.4.1: a refused connection does not prove that a lease has ended',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/early-election.ts',
+        search: 'mayProtectLease = options.leaseReads || ',
+        replace: 'mayProtectLease = ',
+      },
+    ],
+    options: FALSE_HINTS,
+    pinned: [1],
   },
   {
     name: 'lease-without-drift-margin',
