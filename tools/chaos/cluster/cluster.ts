@@ -57,7 +57,6 @@ const NODE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   snapshotTimeoutMs: 10_000,
   // The disks are small, and the `disk-full` nemesis must be able to cause ENOSPC.
   minFreeDiskBytes: 0,
-  leaseReads: true,
 });
 
 const STATUS_MS = 700;
@@ -72,6 +71,8 @@ export interface ClusterOptions {
   readonly dataDirectory: string;
   readonly logDirectory: string;
   readonly isStateOnDisk: boolean;
+  /** Returns `leaseReads` for the next process. */
+  readonly nextLeaseReads: () => boolean;
   readonly workload: WorkloadChoice;
   /** Returns extra environment variables for the process in a slot, for example to fake its clock. */
   readonly environmentOf: (slot: number) => Readonly<Record<string, string>>;
@@ -135,7 +136,7 @@ export class Cluster {
         directory,
         isStateOnDisk,
         workload,
-        config: NODE_CONFIG,
+        config: { ...NODE_CONFIG, leaseReads: this.#options.nextLeaseReads() },
         run,
       },
       onStopped: (notification) => this.#onStopped(member, notification),

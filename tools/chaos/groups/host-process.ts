@@ -10,6 +10,7 @@ export interface HostSetup {
   readonly peers: readonly string[];
   readonly directory: string;
   readonly authToken: string;
+  readonly leaseReads: boolean;
 }
 
 /** `failed` means that the call had no effect. */
@@ -46,14 +47,13 @@ const kinds = {
   }),
 };
 
-const config = {
+const CONFIG = {
   heartbeatIntervalMs: 100,
   electionTimeoutMinMs: 500,
   electionTimeoutMaxMs: 1000,
   proposeTimeoutMs: 4000,
   snapshotLogsSinceLast: 20,
   maxInSnapshotLogToKeep: 5,
-  leaseReads: true,
 };
 
 let started: Host<typeof kinds> | null = null;
@@ -78,7 +78,8 @@ function call(input: HostCommands['call']['params']): Promise<unknown> {
 }
 
 serveRpc<HostCommands>({
-  async start(setup) {
+  async start({ leaseReads, ...setup }) {
+    const config = { ...CONFIG, leaseReads };
     const address = setup.peers[setup.id - 1] ?? '';
     started = await startHost({ ...setup, address, kinds, config, logger: console, hibernateAfterMs: 5 });
     const { signal } = started;

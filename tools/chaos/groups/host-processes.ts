@@ -12,6 +12,8 @@ export interface HostProcessesDeps {
   readonly peers: readonly string[];
   readonly directory: string;
   readonly authToken: string;
+  /** Returns `leaseReads` for the next process. */
+  readonly nextLeaseReads: () => boolean;
   readonly onCrash: (message: string) => void;
 }
 
@@ -44,12 +46,13 @@ export class HostProcesses {
   }
 
   async start(id: number): Promise<void> {
-    const { launcher, peers, directory, authToken, onCrash } = this.#deps;
+    const { launcher, peers, directory, authToken, nextLeaseReads, onCrash } = this.#deps;
     const child = launcher.launch({ module: 'groups/host-process.ts', logFile: join(directory, `host-${id}.log`) });
     const rpc = new RpcClient<HostCommands>(child, (reason) => onCrash(`host ${id} has stopped: ${reason}`));
     const host = { id, child, rpc };
     child.once('exit', (code) => this.isUp(host) && onCrash(`host ${id} has exited with code ${code}`));
-    await rpc.call('start', { id, peers, authToken, directory: join(directory, String(id)) }, COMMAND_TIMEOUT_MS);
+    const setup = { id, peers, authToken, directory: join(directory, String(id)), leaseReads: nextLeaseReads() };
+    await rpc.call('start', setup, COMMAND_TIMEOUT_MS);
     this.#up.set(id, host);
   }
 

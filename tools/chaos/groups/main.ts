@@ -12,6 +12,7 @@ import { ownRunId, tokenOf, workDirectory } from '../cleanup/run-id.ts';
 import { startWatcher, sweepNow } from '../cleanup/sweep.ts';
 import { EXIT_CODES, type Outcome } from '../cli/exit-codes.ts';
 import { Launcher } from '../support/launch.ts';
+import { alternateLeaseReads } from '../support/lease-reads.ts';
 import { GroupsRun, LivenessError } from './groups-run.ts';
 import { HostProcesses } from './host-processes.ts';
 
@@ -44,7 +45,8 @@ async function main(argv: readonly string[]): Promise<number> {
   const [launcher, peers] = await Promise.all([Launcher.open(runId), freeAddresses(5)]);
   let end: (verdict: Verdict) => void = () => undefined;
   const onCrash = (message: string): void => end({ outcome: 'crash', message });
-  const hosts = new HostProcesses({ launcher, peers, directory, authToken: tokenOf(runId), onCrash });
+  const nextLeaseReads = alternateLeaseReads(seed);
+  const hosts = new HostProcesses({ launcher, peers, directory, authToken: tokenOf(runId), nextLeaseReads, onCrash });
   const run = new GroupsRun(hosts, new SeededRandom(seed));
   const ending = await new Promise<Verdict>((resolve) => {
     end = resolve;

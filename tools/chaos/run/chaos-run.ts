@@ -9,6 +9,7 @@ import { Cluster } from '../cluster/cluster.ts';
 import { makeSchedule } from '../nemesis/fault.ts';
 import { type InjectedFault, runFaults } from '../nemesis/fault-runner.ts';
 import type { CheckReport, Finding, ReplicaReport } from '../report/result.ts';
+import { alternateLeaseReads } from '../support/lease-reads.ts';
 import { monotonicMs } from '../support/monotonic.ts';
 import type { CheckCommands } from './check-process.ts';
 import { ClientsHandle } from './clients-handle.ts';
@@ -77,6 +78,7 @@ export class ChaosRun {
       launcher,
       dataDirectory,
       logDirectory: reportDirectory,
+      nextLeaseReads: alternateLeaseReads(args.seed),
       isStateOnDisk: args.state === 'disk',
       workload: args.workload,
       environmentOf: (slot) => clocks?.environmentOf(slot) ?? {},
