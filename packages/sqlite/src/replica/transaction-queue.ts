@@ -449,7 +449,8 @@ export class TransactionQueue {
     leaseDoublings = 0,
   ): void {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
-    this.#hasFollowUp = false;
+    // The entry that opens a transaction leaves the flag set, because the commit needs it to decide on keeping the lease.
+    this.#hasFollowUp &&= batch[0]?.isBegin === true;
     this.#batch = batch;
     this.#outcomes = outcomes;
     const [sender, commitMs] = [this.#token.ownId, this.#token.onAppend()];

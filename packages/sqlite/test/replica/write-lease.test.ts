@@ -130,6 +130,29 @@ describe('the write lease', () => {
     assert.equal(holder.logLength - before, 41);
   });
 
+  test('is kept if each transaction begins after the previous commit, and is released after the last', async (t) => {
+    const { nodes, holder, other, step } = await openTwo(t);
+    const before = holder.logLength;
+    let count = 0;
+    const run = async (): Promise<void> => {
+      for (; count < 40; count += 1) {
+        await (await holder.startOpen(HOUR_MS).done).commit().done;
+      }
+    };
+    const apply = async (): Promise<void> => {
+      while (count < 40) {
+        await applyAll(nodes);
+      }
+    };
+    await Promise.all([run(), apply()]);
+    await step(nodes);
+    // The first two transactions take the lease, and one entry releases it.
+    assert.equal(holder.logLength - before, 43);
+    other.send(INSERT);
+    await applyAll(nodes);
+    assert.equal(countOf(other), 1);
+  });
+
   for (const end of ['commit', 'rollBack'] as const) {
     test(`passes to a waiting node at the next ${end}, although more transactions are queued`, async (t) => {
       const { nodes, holder, other, begin } = await openTwo(t);
