@@ -7,9 +7,13 @@
 /** Maximum size of the arena. Allocations beyond it get their own buffer. */
 const RETAINED_BYTES_MAX = 8 * 1024 * 1024;
 
+/** The arena stays empty for this many batches, because most of a host's thousands of databases see only a few. */
+const BATCHES_MIN = 32;
+
 export class BufferArena {
   #buffer = new ArrayBuffer(0);
   #allocatedBytes = 0;
+  #batchCount = 0;
 
   /** Returns bytes with arbitrary content, which the caller owns until `reset`. */
   allocate(byteCount: number): Uint8Array {
@@ -21,7 +25,11 @@ export class BufferArena {
 
   /** Invalidates all allocations, and grows the arena if they did not fit. */
   reset(): void {
-    if (this.#buffer.byteLength < Math.min(this.#allocatedBytes, RETAINED_BYTES_MAX)) {
+    this.#batchCount += 1;
+    if (
+      this.#batchCount > BATCHES_MIN &&
+      this.#buffer.byteLength < Math.min(this.#allocatedBytes, RETAINED_BYTES_MAX)
+    ) {
       this.#buffer = new ArrayBuffer(Math.min(2 * this.#allocatedBytes, RETAINED_BYTES_MAX));
     }
     this.#allocatedBytes = 0;

@@ -30,6 +30,9 @@ export class WriteLock {
     // so commits need no sync of their own. Automatic checkpoints are off because they could make a pending batch
     // permanent.
     this.database.exec('PRAGMA journal_mode = wal; PRAGMA synchronous = normal; PRAGMA wal_autocheckpoint = 0');
+    // SQLite allocates 20 pages when it first uses a cache, which adds up over thousands of tenants. Free them, and use
+    // the cache while it is small, so that it grows page by page.
+    this.database.exec('PRAGMA cache_size = 2; PRAGMA shrink_memory; SELECT 1 FROM sqlite_schema LIMIT 1');
     // With SQLite's default cache of 2 MB, a batch of 256 random writes evicts the pages that the next batch needs.
     this.database.exec('PRAGMA cache_size = -16384');
     this.#connection.counters.enableReset();

@@ -34,7 +34,10 @@ export class ChangeCounters {
 
   /** Call once on the write connection, outside a transaction. */
   enableReset(): void {
+    // SQLite allocates 20 pages when it first uses a cache, unless the cache is smaller than that at the time.
+    this.#database.exec('PRAGMA temp.cache_size = 2');
     this.#database.exec(`CREATE TEMP TABLE ${COUNTERS_TABLE} (id INTEGER PRIMARY KEY)`);
+    this.#database.exec('PRAGMA temp.cache_size = -2000');
     this.#reset = this.#database.prepare(`REPLACE INTO temp.${COUNTERS_TABLE} VALUES (${NO_ROW_ID})`);
   }
 
