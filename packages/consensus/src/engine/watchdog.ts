@@ -12,9 +12,11 @@ export interface WatchdogDeps {
   readonly group: Pick<Group, 'stepDown'> & { readonly applyQueue: Pick<ApplyQueue, 'startedMs'> };
   readonly persister: Pick<Persister, 'oldestWriteMs'>;
   readonly builder: Pick<SnapshotBuilder, 'isBuilding'>;
+  /** Returns the time until the next tick. While a log write is in flight, it must be the heartbeat interval. */
+  readonly nextIntervalMs: () => number;
 }
 
-/** Ticks once per heartbeat interval. An operation that takes longer than that counts as slow. */
+/** An operation that takes longer than a heartbeat interval counts as slow. */
 export class Watchdog {
   readonly #env: Environment;
   readonly #deps: WatchdogDeps;
@@ -32,9 +34,10 @@ export class Watchdog {
 
   /** @param runChecks - Called at the end of each tick. */
   start(runChecks: () => void): void {
-    const { clock, timers, config } = this.#env;
-    const dueMs = clock.nowMs() + config.heartbeatIntervalMs;
-    this.#timer = timers.setTimer(config.heartbeatIntervalMs, () => this.#tick(dueMs, runChecks));
+    const { clock, timers } = this.#env;
+    const intervalMs = this.#deps.nextIntervalMs();
+    const dueMs = clock.nowMs() + intervalMs;
+    this.#timer = timers.setTimer(intervalMs, () => this.#tick(dueMs, runChecks));
   }
 
   stop(): void {

@@ -41,6 +41,7 @@ function makeKit() {
       },
     },
     builder: { isBuilding: false },
+    nextIntervalMs: () => env.config.heartbeatIntervalMs,
   });
   watchdog.start(() => watchdog.reportDelays());
   return Object.assign(kit, { watchdog });

@@ -19,6 +19,14 @@ describe('a replica', () => {
     assert.deepEqual([group.hibernatedIds, group.logger.lines], [[1, 2, 3], []]);
   });
 
+  test('runs its checks three times per election timeout while it is idle', async (t) => {
+    const group = await new ReplicaGroup().found();
+    await group.time.advance(group.config.electionTimeoutMinMs);
+    const tick = t.mock.method(group.runtime(2).forwarder, 'tick');
+    await group.time.advance(group.config.electionTimeoutMinMs);
+    assert.equal(tick.mock.callCount(), 3);
+  });
+
   test('detects that its state has diverged, and has it replaced', async () => {
     const group = await new ReplicaGroup([1, 2, 3], { snapshotLogsSinceLast: 4 }).found();
     group.parts(3).stateMachine.state.push('wrong');
@@ -31,7 +39,7 @@ describe('a replica', () => {
   test('rejects writes while the hosts of a quorum have no disk space', async () => {
     const group = await new ReplicaGroup().found();
     group.fullDisks.add(2).add(3);
-    await group.time.advance(2 * group.config.heartbeatIntervalMs);
+    await group.time.advance(group.config.electionTimeoutMinMs / 2);
     await assert.rejects(drive(group.time, group.propose(1, 'a')), { code: 'NO_SPACE' });
   });
 });

@@ -3,6 +3,7 @@
  */
 
 import { logId, type NodeId } from '../ids.ts';
+import type { CoreOptions } from '../options.ts';
 import { clusterClockMs } from '../role/log-time.ts';
 import type { Core } from '../state.ts';
 import type { Leader } from './leader.ts';
@@ -12,12 +13,28 @@ import type { Progress } from './progress.ts';
 export function startRound(core: Core, leader: Leader): number {
   leader.reads.preferredPeers = null;
   const { nowMs } = core.time;
+  const intervalMs = isIdleReplica(core, leader) ? idleIntervalMs(core.options) : core.options.heartbeatIntervalMs;
   const round = leader.rounds.start(nowMs);
-  leader.nextHeartbeatMs = nowMs + core.options.heartbeatIntervalMs;
+  leader.nextHeartbeatMs = nowMs + intervalMs;
   for (const progress of leader.progress.values()) {
     sendHeartbeat(core, leader, progress);
   }
   return round;
+}
+
+/**
+ * Returns the interval of an idle replica's heartbeats and checks, which would otherwise take most of a host's time. A
+ * third of the election timeout leaves time to repeat a lost heartbeat.
+ */
+export function idleIntervalMs(options: Pick<CoreOptions, 'heartbeatIntervalMs' | 'electionTimeoutMinMs'>): number {
+  return Math.max(options.heartbeatIntervalMs, options.electionTimeoutMinMs / 3);
+}
+
+/** True on a replica whose peers all have the whole log, and have responded to the latest round. */
+function isIdleReplica({ options, state }: Core, { progress, rounds }: Leader): boolean {
+  const isCurrent = (peer: Progress): boolean =>
+    peer.matchIndex === state.log.lastIndex && peer.ackedRound === rounds.current;
+  return options.canHibernate === true && [...progress.values()].every(isCurrent);
 }
 
 /** Starts a round with only `peers`. The heartbeat timer keeps running, so the other peers miss no heartbeat. */

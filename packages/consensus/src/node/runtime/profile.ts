@@ -14,7 +14,7 @@ import type { RuntimeDeps } from './runtime-deps.ts';
 import type { Components, WiringOptions } from './wiring.ts';
 
 export interface Profile extends WiringOptions {
-  /** Starts logging and counting events. Returns the checks that the watchdog runs once per heartbeat interval. */
+  /** Starts logging and counting events. Returns the checks that the watchdog runs at each tick. */
   monitor(env: Environment, components: Components): () => void;
 }
 
@@ -27,6 +27,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     diskSpace,
     turn: deps.timers,
     routineReportIntervalMs: 0,
+    idleCheckIntervalMs: deps.config.heartbeatIntervalMs,
     repairsMax: 1,
     applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,
     monitor(env, components) {

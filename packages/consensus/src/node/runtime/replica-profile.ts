@@ -12,6 +12,7 @@ import type { Observer } from '../../base/ports/telemetry.ts';
 import type { NodeEvent } from '../../base/telemetry/events.ts';
 import type { HealthCode } from '../../base/telemetry/health-reason.ts';
 import type { DiskStatus } from '../../cluster/disk-space.ts';
+import { idleIntervalMs } from '../../core/leader/heartbeat-round.ts';
 import type { ChecksumBudget } from '../../engine/apply/checksum-scheduler.ts';
 import type { HibernationHooks } from '../../engine/hibernation.ts';
 import type { Turn } from '../../engine/step-scheduler.ts';
@@ -48,7 +49,7 @@ export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
   readonly observer: Observer;
   /** Runs the steps. */
   readonly turn: Turn;
-  /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it once per heartbeat interval. */
+  /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it in its periodic checks. */
   readonly hasDiskSpace: () => boolean;
 }
 
@@ -90,6 +91,7 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     hibernation,
     routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
     checksumBudget: shared.checksumBudget,
+    idleCheckIntervalMs: idleIntervalMs(config),
     // A replica has no process of its own that an operator could restart.
     repairsMax: Number.POSITIVE_INFINITY,
     // The durations in the registry are those of all replicas.

@@ -63,6 +63,8 @@ export interface WiringOptions {
   readonly turn: Turn;
   /** See `ReporterDeps.routineIntervalMs`. */
   readonly routineReportIntervalMs: number;
+  /** The interval of the periodic checks while no call, wait or log write is pending. */
+  readonly idleCheckIntervalMs: number;
   /** The total time that this node has spent applying entries. */
   readonly applyTimeMs: () => number;
   /** See `StateCheckDeps.repairsMax`. */
@@ -253,7 +255,11 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
     leaderWork,
   });
   const activity = new Activity(env, { group, latencyCounts });
-  const watchdog = new Watchdog(env, { group, persister, builder: snapshots.builder });
+  const nextIntervalMs = (): number => {
+    const isIdle = group.calls.size === 0 && !waiters.hasWaits && persister.oldestWriteMs === null;
+    return isIdle ? options.idleCheckIntervalMs : env.config.heartbeatIntervalMs;
+  };
+  const watchdog = new Watchdog(env, { group, persister, builder: snapshots.builder, nextIntervalMs });
   const checks = { diskSpace, healthChecks, movedMembers, copiedStore, watchdog };
   return { ...parts, ...checks, leaderWork, reporter, coordinator, activity };
 }

@@ -211,3 +211,31 @@ describe('a replica that is woken beside a live leader', () => {
     assert.deepEqual(cluster.messagesInFlight('pre-vote-request'), []);
   });
 });
+
+test('only an idle replica whose peers all respond sends fewer heartbeats', () => {
+  const countHeartbeats = (canHibernate: boolean, prepare?: (cluster: CoreCluster) => void): number => {
+    const timing = { heartbeatIntervalMs: 200, electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 3000 };
+    const cluster = new CoreCluster({ voters: [1, 2, 3], options: { ...timing, canHibernate } });
+    cluster.elect(1);
+    prepare?.(cluster);
+    cluster.advance(1000);
+    let count = 0;
+    cluster.onArrival = ({ to }) => {
+      count += Number(to === 2);
+    };
+    cluster.advance(2000);
+    return count;
+  };
+  const withholdEntry = (cluster: CoreCluster): void => {
+    cluster.filter = ({ to, cargo }) =>
+      to !== 3 || (cargo.type === 'message' && cargo.message.type !== 'append-request');
+    cluster.node(1).propose('a');
+  };
+  assert.equal(countHeartbeats(true), 4);
+  assert.equal(countHeartbeats(false), 10);
+  assert.equal(
+    countHeartbeats(true, (cluster) => cluster.crash(3)),
+    10,
+  );
+  assert.equal(countHeartbeats(true, withholdEntry), 10);
+});
