@@ -32,6 +32,9 @@ const INTENSITY = 2;
 /** The fraction of runs with a deployment, which makes a run about twice as expensive. */
 const DEPLOYMENT_SHARE = 0.2;
 
+/** The same share of the election timeout as by default, so that idle replicas switch to a longer interval. */
+const SHORT_HEARTBEAT_MS = 16;
+
 /** Exceeds the sum of all limits of the healed phase. */
 const HEALED_MAX_MS = 600_000;
 
@@ -74,8 +77,11 @@ class GroupsRun {
     const oracles = new ReplicaOracles(trace, onViolation);
     const first = this.#hasDeployment ? 'old' : random.fork('release').pick(['old', 'old', 'both', 'new'] as const);
     const releases = new HostReleases(first, kinds, onViolation);
+
+    const hasIdleInterval = settings.config.heartbeatIntervalMs === SHORT_HEARTBEAT_MS;
     const own = {
-      hibernateAfterMs: random.pick([5, 5, 5, 100]),
+      // Groups must stay awake for a while to reach the longer interval.
+      hibernateAfterMs: random.pick(hasIdleInterval ? [5, 100, 300, 300] : [5, 5, 5, 100]),
       maxAwakeGroups: random.pick([2, 2000, 2000, 2000]),
       replicationFactor: Math.min(settings.nodes, random.pick([1, 3, 3, 3, 3, 3, 3, 5])),
     };
@@ -189,7 +195,7 @@ function drawHostSettings(random: SeededRandom, { nodes, settings }: SimOptions)
     ...drawn.config,
     electionTimeoutMinMs: 120,
     electionTimeoutMaxMs: 240,
-    heartbeatIntervalMs: 40,
+    heartbeatIntervalMs: random.fork('heartbeat').chance(0.25) ? SHORT_HEARTBEAT_MS : 40,
     rpcTimeoutMs: random.pick([120, 600]),
     snapshotTimeoutMs: 600,
     snapshotChunkBytes: random.pick([100, 262_144]),
