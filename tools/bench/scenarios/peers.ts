@@ -1,9 +1,10 @@
 /** Compares the library with other Raft implementations, the raw disk and bare Node.js, in alternating runs. */
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { BASELINE, findPeers, OURS, type System, withCluster } from '../peers/systems.ts';
 import { makeScratch, measureDisk } from '../support/disk.ts';
 import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
-import type { HttpCluster } from '../support/http-cluster.ts';
+import type { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import type { LoadResult } from '../support/load.ts';
 import {
@@ -29,6 +30,14 @@ const WARM_UP_MS = new Map([
   [OURS.name, 20_000],
   [BASELINE.name, 5000],
 ]);
+
+const FAILURES = [
+  { name: 'dead process (kill -9)', inject: (leader: NodeHandle) => leader.kill() },
+  { name: 'lost machine (SIGSTOP)', inject: (leader: NodeHandle) => leader.freeze() },
+] as const;
+
+/** The time that a new cluster gets to open all its connections before its leader fails. */
+const SETTLE_MS = 1000;
 
 type Case = (typeof CASES)[number];
 
@@ -63,9 +72,11 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
       await scratch.remove();
     }
   }
-  const failovers = systems.map((system) => ({ ...system, name: `failover after kill -9: ${system.name}` }));
-  for (const system of chosenCases(settings, failovers)) {
-    yield plainFigure(system.name, 'ms', await repeat(settings.repeats, () => failover(system)));
+  const failovers = FAILURES.flatMap(({ name, inject }) =>
+    systems.map((system) => ({ system, inject, name: `failover, ${name}: ${system.name}` })),
+  );
+  for (const { name, system, inject } of chosenCases(settings, failovers)) {
+    yield plainFigure(name, 'ms', await repeat(settings.repeats, () => failover(system, inject)));
   }
 }
 
@@ -96,13 +107,14 @@ async function measureAlternately(
   return figures;
 }
 
-/** Kills the leader, and returns the time until a write on either remaining node is acknowledged. */
-function failover({ open }: System): Promise<number> {
+/** Makes the leader fail, and returns the time until a write on either remaining node is acknowledged. */
+function failover({ open }: System, inject: (leader: NodeHandle) => unknown): Promise<number> {
   return withCluster(open, async ({ leader, nodes }) => {
     const request = { bytes: 256 };
+    await sleep(SETTLE_MS);
     await leader.call('propose-until-done', request);
     return await timeMs(async () => {
-      await leader.kill();
+      await inject(leader);
       await Promise.any(nodes.slice(1).map((node) => node.call('propose-until-done', request)));
     });
   });

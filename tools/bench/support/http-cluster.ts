@@ -1,6 +1,7 @@
 /** A cluster with one process per node, connected by HTTP on the loopback interface. */
 
 import { type ChildProcess, fork } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { RpcClient } from '../../shared/rpc.ts';
 import type { LoadResult } from './load.ts';
@@ -56,6 +57,15 @@ export class NodeHandle {
   async kill(): Promise<void> {
     if (this.#child.exitCode === null && this.#child.signalCode === null) {
       await this.#end(() => this.#child.kill('SIGKILL'));
+    }
+  }
+
+  /** Suspends the process and its children. Its connections stay open and silent, like those of a lost machine. */
+  freeze(): void {
+    const { pid } = this.#child;
+    const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];
+    for (const each of [pid, ...children]) {
+      process.kill(Number(each), 'SIGSTOP');
     }
   }
 
