@@ -3,7 +3,8 @@ import { type AnyMutant, repeatedFaults } from '../mutant.ts';
 
 const HIBERNATE = 'packages/consensus/src/core/handler/hibernate.ts';
 
-const options = { workload: 'groups' } as const;
+/** These bugs need leases, or frequent hibernation, which seeds with a shorter heartbeat interval do not have. */
+const options = { workload: 'groups', settings: { config: { leaseReads: true, heartbeatIntervalMs: 40 } } } as const;
 
 export const GROUP_MUTANTS: readonly AnyMutant[] = [
   {
@@ -100,7 +101,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
       ...options,
       nodes: 4,
       durationMs: 1000,
-      settings: { registers: 1, thinkMs: 5 },
+      settings: { ...options.settings, registers: 1, thinkMs: 5 },
       schedule: repeatedFaults({
         everyMs: 100,
         times: 10,
