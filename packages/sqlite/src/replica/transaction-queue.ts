@@ -449,7 +449,7 @@ export class TransactionQueue {
     leaseDoublings = 0,
   ): void {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
-    // The entry that opens a transaction leaves the flag set, because the commit needs it to decide on keeping the lease.
+    // The entry that opens a transaction leaves the flag set, so that its commit can keep the lease.
     this.#hasFollowUp &&= batch[0]?.isBegin === true;
     this.#batch = batch;
     this.#outcomes = outcomes;

@@ -95,7 +95,7 @@ export function handlePreVoteRequest(core: Core, from: NodeId, request: PreVoteR
   const { hardState, log } = core.state;
   const isLive = isLeaderLive(core) || isLeadingQuorum(core);
   const mayVote = request.term > hardState.term || (request.term === hardState.term && hardState.votedFor === null);
-  // All followers start an early pre-vote at about the same time. Only the best continues, or they would split the vote.
+  // All followers start an early pre-vote at about the same time. Only the best continues, to avoid a split vote.
   const isRival = mayVote && earlyRetryMs(core) !== null && core.state.membership.hasVoter(from);
   const isEligible = isRival ? isBetterCandidate(core, from, request) : isUpToDate(core, request.lastLogId);
   const granted = !isLive && mayVote && isEligible;

@@ -18,7 +18,7 @@ function hint(cluster: CoreCluster, ...ids: readonly NodeId[]): void {
   }
 }
 
-/** Kills a leader whose last entry has reached only some followers, and delivers hints and messages in a random order. */
+/** Kills a leader whose last entry only some followers have, and delivers hints and messages in a random order. */
 function electsAtOnce(voters: readonly NodeId[], seed: number): boolean {
   const random = seededRandom(seed);
   const cluster = ledByNode1({ voters });

@@ -26,7 +26,7 @@ export interface VirtualNetworkDeps {
   /** The maximum time to detect that a peer is unreachable. */
   readonly detectionMaxMs: number;
   /**
-   * The probability that a connection calls `PeerEvents.onGone` when its peer's process ends, and, falsely, when a fault
+   * The probability that a connection calls `PeerEvents.onGone` when its peer's process ends, and falsely when a fault
    * of its link begins. Default 0, as if every crash were the loss of a machine.
    */
   readonly goneHintRate?: number;
