@@ -78,7 +78,7 @@ export interface LocalReplica {
 /** A replica of the same group on another host. */
 export interface PeerReplica {
   readonly hostId: NodeId;
-  /** Wakes the replica and calls its `onCall` handler, once. */
+  /** Wakes the replica and calls its `onCall` handler, once. It stays awake until the handler has finished. */
   call(argument: unknown, limit: { readonly signal: AbortSignal; readonly timeoutMs: number }): Promise<unknown>;
 }
 

@@ -230,3 +230,16 @@ test('a snapshot that fails before hibernation is logged, and the group keeps it
   assert.match(hosts.logLines.join('\n'), /list\/"a": a snapshot could not be built.*a bug in snapshot/);
   assert.equal(await hosts.run(group.propose('x')), 101);
 });
+
+test('a replica stays awake while it handles the call of another replica', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
+  const { replicas } = hosts.host(2).parts;
+  const [callee] = replicas.awake.values();
+  assert.ok(callee !== undefined);
+  callee.node.onCall(() => sleep(replicas.timers, 30_000).then(() => callee.handle.stopped === null));
+  const id = { group: callee.group, generation: callee.generation };
+  assert.equal(await hosts.run(hosts.host(1).parts.replicas.call(2, id, null, { timeoutMs: 60_000 })), true);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+});

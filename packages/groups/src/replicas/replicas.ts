@@ -386,6 +386,15 @@ export class Replicas {
     if (request.method === STATE_CHECKSUM) {
       return await replica.comparison.handle(request, signal);
     }
+    if (request.method === 'call') {
+      // The handler may begin something that later calls continue, such as a copy of the replica's files.
+      replica.retain();
+      try {
+        return await replica.handle.inbound.request(from, request, { signal });
+      } finally {
+        replica.release();
+      }
+    }
     if (request.method !== 'report') {
       replica.onCall();
     }
