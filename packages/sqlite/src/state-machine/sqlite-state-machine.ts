@@ -186,12 +186,20 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /**
    * Reads those of the requested pages that exist, without verifying them. A copy skips the pages that already match.
+   * Returns no pages if the disk cannot read one of them, so that the donor sends all of them.
    */
   readPages(first: number, count: number): Uint8Array {
     this.#flush.tryNow();
     const file = this.#openFile();
     const length = file.isUsable ? Math.min(count, file.pageCount - first + 1) : 0;
-    return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
+    try {
+      return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
+    } catch (error) {
+      if (Object(error).code !== 'EIO') {
+        throw error;
+      }
+      return new Uint8Array(0);
+    }
   }
 
   /** Sets the node that proposes entries. Call it before the first transaction. */

@@ -3,6 +3,7 @@ import { type TestContext, test } from 'node:test';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
 import { type ChangedPages, Donor } from '../../src/copy/donor.ts';
 import { type DonorConnection, Fetcher } from '../../src/copy/fetcher.ts';
+import { PageReader } from '../../src/file/page-reader.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { NOTHING_APPLIED } from '../../src/state-machine/entries.ts';
 import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
@@ -67,5 +68,27 @@ test('rejects the copy of a damaged donor, and one that is damaged on its way, a
     warnings.sort().join('\n'),
     /from damaged: .* page \d+ .* is damaged.*\n.*faulty sender: .*copy is damaged/,
   );
+  await file.close();
+});
+
+test('replaces a file with a page that the disk cannot read', async (t) => {
+  const donors = [await newDonor(t, 'intact')];
+  const { state, file } = await open(newPath(t));
+  await state.transaction((writer) => writer.exec('CREATE TABLE old (text)'));
+  const spy = t.mock.method(PageReader.prototype, 'readPage');
+  state.readPages(1, 1);
+  const ownPages = spy.mock.calls.at(-1)?.this;
+  spy.mock.restore();
+  assert.ok(ownPages instanceof PageReader);
+  const readPage = ownPages.readPage.bind(ownPages);
+  ownPages.readPage = (number, into) => {
+    if (number === 2) {
+      throw Object.assign(new Error('i/o error'), { code: 'EIO' });
+    }
+    return readPage(number, into);
+  };
+  const deps = { config: DEFAULT_CONFIG, requester: IDENTITY, onBegin: () => undefined, signal: t.signal };
+  await new Fetcher({ ...deps, donors, file, logger: SILENT }).fetch({ atLeast: 0, membership: MEMBERSHIP });
+  assert.equal(state.view.get(sql`SELECT text FROM account`)?.['text'], 'balance=1000');
   await file.close();
 });
