@@ -22,7 +22,7 @@ export interface RecoveryPlan {
   readonly segments: readonly Segment[];
   /** The last moment to restore from the last segment. The earlier ones are applied whole. */
   readonly limit: Target;
-  /** Places an entry of the last object. */
+  /** Returns the position and the time of an entry in the last segment, or of the snapshot if there is no segment. */
   readonly momentOf: (entry: Omit<Point, 'checksum'>) => Moment;
   /** True if the backup has nothing after the target. */
   readonly isLatest: boolean;

@@ -67,7 +67,7 @@ interface Cursor {
 /** `gap` lasts from a break in the chain until a new snapshot is complete. */
 type Task = 'log' | 'check' | 'snapshot' | 'expire' | 'gap';
 
-/** Serves one term, in one role. */
+/** Writes the backup during one term, either as the leader or as a follower. */
 export class Uploader {
   readonly #deps: UploaderDeps;
   readonly leadership: Leadership;
@@ -90,7 +90,7 @@ export class Uploader {
 
   get status(): BackupStatus {
     const lagMs = this.#deps.clock.nowMs() - this.#completeAtMs;
-    // A call that never returns is no failure of any task.
+    // If the store hangs, no task fails, so the lag must be reported as a problem too.
     const isBehind = this.leadership.isLeader && lagMs > CHECK_INTERVAL_MS + this.#deps.config.intervalMs;
     const [problem = isBehind ? BEHIND : null] = this.#problems.values();
     return { lagMs, problem };

@@ -82,7 +82,8 @@ function createOptions(): Option[] {
 /** Resolves once the node serves SQL, which keeps the process alive until a signal or a fatal error. */
 async function serve(flags: Flags, print: (line: string) => void): Promise<void> {
   const options = { ...nodeOptionsOf(flags), ...accessOptionsOf(flags), backup: await backupOptionsOf(flags) };
-  // The first start waits for the peers, and a migration may be slow. Process 1 would ignore a signal until then.
+  // The first start waits for the peers, and a migration may be slow. The handlers are installed first, because
+  // PID 1 in a container ignores a signal that has no handler.
   const signal = stopOnSignals(async () => {
     const database = await opening.catch(() => null);
     await database?.close();

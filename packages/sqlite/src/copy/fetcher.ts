@@ -19,7 +19,7 @@ export interface CopyTarget {
   readonly membership: Membership;
 }
 
-/** The way to one other member. */
+/** A connection to one other member. */
 export interface DonorConnection {
   /** Names the member in log lines and errors. */
   readonly name: string;
@@ -33,7 +33,7 @@ export interface DonorConnection {
 
 export interface FetcherDeps {
   readonly config: Pick<ConsensusConfig, 'rpcTimeoutMs' | 'storageTimeoutMs'>;
-  /** They are closed when the attempt ends. */
+  /** The connections are closed when the attempt ends. */
   readonly donors: readonly DonorConnection[];
   readonly file: RemoteFile;
   readonly requester: Requester;

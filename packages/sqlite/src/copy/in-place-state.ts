@@ -106,7 +106,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     const found = this.#markers.load();
     if (found !== 'intact') {
       this.#markers.markSuspect(found);
-      // Without them, the file is read whole, and so compared with the checksum of its state.
+      // Without the saved page hashes, `open` hashes the whole file and compares the result with the saved checksum.
       rmSync(checksumsPathOf(this.#path), { force: true });
     }
     await this.#file.open(identity);

@@ -19,7 +19,7 @@ import type { Backend } from './transaction.ts';
 
 /** How long a stream without a transaction is kept. It blocks nobody, and connection pools keep such streams. */
 const IDLE_STREAM_MS = 300_000;
-/** The words with which a baton describes its stream. */
+/** Prefixes of a baton, which record the state of its stream. */
 const TRANSACTION = 'transaction-';
 const WITHOUT_FOREIGN_KEYS = 'without-foreign-keys-';
 

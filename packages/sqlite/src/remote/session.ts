@@ -63,7 +63,7 @@ export class RemoteSession {
     return this.#enforcesForeignKeys;
   }
 
-  /** Makes a new session stand for one that this node does not have. */
+  /** Initializes a new session from the baton of a stream that has expired or is on another node. */
   continueMissing(missing: { readonly hasTransaction: boolean; readonly enforcesForeignKeys: boolean }): void {
     this.#transaction = missing.hasTransaction ? RemoteTransaction.missing(this.#backend) : null;
     this.#enforcesForeignKeys = missing.enforcesForeignKeys;
