@@ -19,7 +19,8 @@ function measure(name: string): string {
       `--test-coverage-include=packages/${name}/src/**`,
       '--test-reporter=spec',
       `--test-reporter-destination=${reportFile}`,
-      `packages/${name}/test/**/*.test.ts`,
+      '--full',
+      `packages/${name}`,
     ],
     // V8 reports less precise coverage for functions from the compile cache.
     { stdio: 'inherit', env: { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' } },

@@ -5,12 +5,14 @@
  * - `npm run test:full` also runs the files named `*.slow.test.ts`. These take long, or need root, the npm registry or
  *   system packages. With `-- --slow-only` it runs only those.
  * - `--track-promises` is slower, but names the test that caused an uncaught error.
- * - Both accept files and flags of `node --test`: `npm test -- path/to/vote.test.ts --test-name-pattern=joint`.
+ * - Both accept files, folders and flags of `node --test`: `npm test -- path/to/vote.test.ts --test-name-pattern=joint`.
+ *   Paths are relative to the working directory, which is the package's folder in `npm test -w PACKAGE`.
+ * - Every test is listed if a single file is run. Otherwise only failed and skipped tests are.
  */
 import { spawn } from 'node:child_process';
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { COMPILE_CACHE, SOURCE_FLAGS } from './shared/source-flags.ts';
 import { groupTestFiles } from './shared/test-groups.ts';
@@ -18,17 +20,32 @@ import { groupTestFiles } from './shared/test-groups.ts';
 const OWN_FLAGS = ['--full', '--slow-only', '--track-promises'];
 
 const args = process.argv.slice(2);
-const namedFiles = args.filter((arg) => !arg.startsWith('-'));
+const namedPaths = args.filter((arg) => !arg.startsWith('-'));
 const nodeFlags = args.filter((arg) => arg.startsWith('-') && !OWN_FLAGS.includes(arg));
 
-function findFiles(): string[] {
-  const all = globSync(['{packages/*/,}test/**/*.test.ts', 'tools/**/*.test.ts']).toSorted();
-  const slow = all.filter((path) => path.endsWith('.slow.test.ts'));
-  if (args.includes('--slow-only')) {
-    return slow;
-  }
-  return args.includes('--full') ? all : all.filter((path) => !slow.includes(path));
+const ROOT = resolve(import.meta.dirname, '..');
+const paths = (namedPaths.length > 0 ? namedPaths : ['.']).map((path) => resolve(path));
+process.chdir(ROOT);
+
+function isSelected(file: string): boolean {
+  const isSlow = file.endsWith('.slow.test.ts');
+  return args.includes('--slow-only') ? isSlow : !isSlow || args.includes('--full');
 }
+
+/** Returns the file at an absolute path, or the selected tests in that folder. Exits if there are none. */
+function filesAt(path: string): string[] {
+  if (statSync(path, { throwIfNoEntry: false })?.isFile()) {
+    return [relative(ROOT, path)];
+  }
+  const all = globSync('{packages/*/test,test,tools}/**/*.test.ts').filter((file) => resolve(file).startsWith(path + sep));
+  if (!all.some(isSelected)) {
+    console.error(all.length === 0 ? `no tests in ${path}` : `the tests in ${path} need npm run test:full`);
+    process.exit(1);
+  }
+  return all.filter(isSelected).toSorted();
+}
+
+const files = [...new Set(paths.flatMap(filesAt))].map((file) => file.replaceAll(sep, '/'));
 
 const entryDirectory = mkdtempSync(join(tmpdir(), 'zlayer-test-groups-'));
 process.on('exit', () => rmSync(entryDirectory, { recursive: true }));
@@ -44,10 +61,8 @@ function entryOf(group: readonly string[]): string {
   return entry;
 }
 
-// A name may be a pattern, which Node.js expands.
-const groups = groupTestFiles(namedFiles.length > 0 ? namedFiles : findFiles(), (path) =>
-  existsSync(path) ? readFileSync(path, 'utf8') : null,
-);
+const groups = groupTestFiles(files, (path) => readFileSync(path, 'utf8'));
+const reporter = files.length === 1 ? 'spec' : import.meta.resolve('./shared/summary-reporter.ts');
 
 const flags = [
   ...SOURCE_FLAGS,
@@ -56,7 +71,7 @@ const flags = [
   '--test-timeout=300000',
   // Some tests wait for timeouts, so one process more than cores keeps them all busy.
   `--test-concurrency=${availableParallelism() + 1}`,
-  ...(nodeFlags.some((flag) => flag.startsWith('--test-reporter')) ? [] : ['--test-reporter=spec']),
+  ...(nodeFlags.some((flag) => flag.startsWith('--test-reporter')) ? [] : [`--test-reporter=${reporter}`]),
   ...nodeFlags,
 ];
 

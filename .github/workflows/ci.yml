@@ -4,23 +4,31 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
-  test:
+  stage:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: >-
+          ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' ||
+          '["test", "slow", "versions", "simulations", "chaos", "fuzz", "check"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ matrix.stage == 'nightly' && 360 || 45 }}
     # .ci/run installs Debian's packages with apt-get, so it needs Debian and root.
     container:
       image: node:24-bookworm
-      # Some tests create namespaces and mount file systems. --init reaps the processes that they kill.
-      options: --init --privileged
+      # These stages create namespaces and mount file systems. --init reaps the processes that they kill.
+      options: --init ${{ contains('slow chaos nightly', matrix.stage) && '--privileged' || '' }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,7 +36,11 @@ jobs:
       # The checkout belongs to another user than root, and .ci/run calls git.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: npm install --global npm@11.19.1
-      - run: bash .ci/run
+      - if: matrix.stage == 'nightly'
+        uses: actions/setup-go@v6
+        with:
+          go-version: stable
+      - run: bash .ci/run ${{ matrix.stage }}
 
   # A job of its own, so that it adds nothing to the time of .ci/run.
   site:

@@ -20,11 +20,11 @@ const NEEDS_OWN_PROCESS: readonly RegExp[] = [
 
 /**
  * Partitions `paths`, which are relative to the repository, into the lists of files that share a process.
- * @param read Returns the text of a file, or `null` if there is no such file.
+ * @param read Returns the text of a file.
  */
 export function groupTestFiles(
   paths: readonly string[],
-  read: (path: string) => string | null,
+  read: (path: string) => string,
 ): readonly (readonly string[])[] {
   const groups = Map.groupBy(paths, (path) => {
     const folder = SHARED_FOLDER.exec(path)?.[0];
@@ -32,7 +32,7 @@ export function groupTestFiles(
       return path;
     }
     const source = read(path);
-    return source === null || NEEDS_OWN_PROCESS.some((sign) => sign.test(source)) ? path : folder;
+    return NEEDS_OWN_PROCESS.some((sign) => sign.test(source)) ? path : folder;
   });
   return [...groups.values()];
 }

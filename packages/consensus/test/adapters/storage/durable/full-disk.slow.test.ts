@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { describe, type TestContext, test } from 'node:test';
 import type { LogTask } from './log-process.ts';
 import {
   canMount,
@@ -41,7 +41,7 @@ test('fails writes at the file size limit and keeps every acknowledged entry', a
   assertNothingLost(end);
 });
 
-if (canMount()) {
+describe('in a mount namespace', { skip: !canMount() && 'needs permission to mount file systems' }, () => {
   test('fails writes on a full disk and keeps every acknowledged entry', async (t) => {
     const { task, start } = onSmallDisk(t, '8m', 'bs=1M count=2');
     const end = await runLogProcess(task, start);
@@ -53,4 +53,4 @@ if (canMount()) {
     const { task, start } = onSmallDisk(t, '4m', 'bs=1k');
     assertStorageError(await runLogProcess(task, start), /the disk is full \(ENOSPC\): free up disk space/);
   });
-}
+});

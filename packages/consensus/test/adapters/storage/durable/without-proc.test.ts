@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { describe, test } from 'node:test';
 import { lockDirectory } from '../../../../src/adapters/system/directory-lock.ts';
 import { canMount, runLogProcess, temporaryDirectory } from './run-log-process.ts';
 
-if (canMount()) {
+describe('in a mount namespace', { skip: !canMount() && 'needs permission to mount file systems' }, () => {
   test('respects and acquires the directory lock without /proc, as in a chroot', async (t) => {
     const directory = temporaryDirectory(t);
     const start = { before: 'mount -t tmpfs tmpfs /proc', mayMount: true };
@@ -14,4 +14,4 @@ if (canMount()) {
     const { report } = await runLogProcess({ type: 'read', directory }, start);
     assert.equal(report?.code, null, report?.message);
   });
-}
+});
