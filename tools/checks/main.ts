@@ -8,7 +8,6 @@ import { Argument, Option, program } from 'commander';
 const parts: ReadonlyMap<string, string> = new Map([
   ['format', 'check:format'],
   ['layers', 'check:layers'],
-  ['determinism', 'check:determinism'],
   ['types', 'check:types'],
   ['dead', 'check:dead'],
   ['reference', 'check:reference'],
