@@ -37,7 +37,9 @@ function filesAt(path: string): string[] {
   if (statSync(path, { throwIfNoEntry: false })?.isFile()) {
     return [relative(ROOT, path)];
   }
-  const all = globSync('{packages/*/test,test,tools}/**/*.test.ts').filter((file) => resolve(file).startsWith(path + sep));
+  const all = globSync('{packages/*/test,test,tools}/**/*.test.ts').filter((file) =>
+    resolve(file).startsWith(path + sep),
+  );
   if (!all.some(isSelected)) {
     console.error(all.length === 0 ? `no tests in ${path}` : `the tests in ${path} need npm run test:full`);
     process.exit(1);

@@ -43,14 +43,15 @@ export class DemoCluster {
     return [...this.#nodes.values()].sort((a, b) => a.id - b.id);
   }
 
-  /** Starts three nodes. They form a cluster unless their data already belongs to one. */
-  async form(): Promise<void> {
+  /** Starts three nodes. Returns true if they formed a cluster, and false if their data already belongs to one. */
+  async form(): Promise<boolean> {
     const known = await this.#readPorts();
     for (const [id, port] of known.length > 0 ? known : await freePorts(INITIAL_IDS)) this.#ports.set(id, port);
     await this.#writePorts();
     await Promise.all(INITIAL_IDS.map((id) => this.start(id)));
     await this.leader();
     if (known.length === 0) await this.#waitForVoters();
+    return known.length === 0;
   }
 
   /** A new cluster elects its leader a moment before all nodes have learned who the voters are. */

@@ -1,4 +1,4 @@
-/** The unattended in-memory demo: writes, kills and replaces the leader, and checks every key. */
+/** The in-memory demo: writes, kills and replaces the leader, and checks every key. */
 import { type DemoCluster, type DemoNode, retrying } from './cluster.ts';
 import { differencesOn, writeKeys } from './writes.ts';
 

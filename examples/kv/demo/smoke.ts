@@ -1,4 +1,4 @@
-/** The unattended demo: writes while each node in turn, and then all at once, are killed and restarted. */
+/** Writes while each node in turn, and then all at once, are killed and restarted. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DemoCluster } from './cluster.ts';
 import { differencesOn, writeKeys } from './writes.ts';
@@ -41,8 +41,9 @@ async function killInTurn(
   for (const [turn, share] of KILL_AT.entries()) {
     const id = ids[turn % ids.length] ?? 1;
     await untilWritten(written, share * keys);
+    const role = (await cluster.leader()).id === id ? 'the leader' : 'a follower';
     await cluster.kill(id);
-    print(`kill -9 node ${id} after ${written.size} acknowledged writes`);
+    print(`kill -9 node ${id}, ${role}, after ${written.size} acknowledged writes`);
     await untilWritten(written, (share + SHARE_WHILE_DOWN) * keys);
     const { pid } = await cluster.start(id);
     print(`node ${id} is back with its data, pid ${pid}, after ${written.size}`);

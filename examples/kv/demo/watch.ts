@@ -20,7 +20,7 @@ export async function printInstructions(
   for (const { id, client, pid } of cluster.nodes) {
     print(`  node ${id}  ${client.url}  pid ${pid}  ${id === leader.id ? 'leader' : 'follower'}`);
   }
-  print('\nTry, in another terminal:\n');
+  print(`\nOpen ${other.client.url}/raft/ui, and try in another terminal:\n`);
   const commands = [
     [`curl -X PUT ${follower.client.url}/kv/hello -d '"world"'`, 'write through a follower'],
     [`curl ${other.client.url}/kv/hello`, 'read it elsewhere, linearizably'],
