@@ -2,6 +2,8 @@
 const DEMOS = new Map([
   ['sqlite', () => import('../packages/sqlite/examples/demo/main.ts')],
   ['groups', () => import('../examples/groups-demo/main.ts')],
+  ['orchestrator', () => import('../packages/coordination/examples/orchestrator/main.ts')],
+  ['etcd', () => import('../packages/etcd/src/cli/main.ts')],
 ]);
 const demo = DEMOS.get(process.argv[2] ?? '');
 if (demo !== undefined) {

@@ -52,7 +52,7 @@ jobs:
         with:
           persist-credentials: false
       - run: npm install --global npm@11.19.1
-      - run: npm ci && npm run docs:build
+      - run: npm ci && npm run docs -- build
 
   # The test suites need Linux. This job checks that a user of another system can create a project and run the packages.
   platforms:

@@ -1,6 +1,6 @@
 /**
  * Kills and restarts the leader of the example service while its webhooks are in flight. As a test it does so once with
- * SIGKILL and once with SIGTERM. `npm run test:service` passes the argument 20, for that many of each.
+ * SIGKILL and once with SIGTERM. `SERVICE_ROUNDS=20` gives that many of each.
  */
 import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
@@ -19,7 +19,7 @@ import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../tools/shared/node-process.ts';
 
 const SERVICE = new URL('../../examples/service/service.ts', import.meta.url);
-const ROUNDS = Number(process.argv[2] ?? 1);
+const ROUNDS = Number(process.env['SERVICE_ROUNDS'] ?? 1);
 const JOBS = ['a', 'b', 'c'];
 
 /** How long the receiver takes, so that a fault finds webhooks in flight. */

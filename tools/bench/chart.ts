@@ -1,10 +1,10 @@
-/** `npm run bench:chart`: draws the README's chart from one run of `npm run bench -- --peers`, and prints its table. */
+/** `npm run bench -- chart`: draws the README's chart from one run of `npm run bench -- --peers`, and prints its table. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createCommand, runCommand } from '../shared/command.ts';
 import { drawChart, formatMarkdown, type PeerResults } from './support/peer-chart.ts';
 
 await runCommand(async (argv) => {
-  const command = createCommand('bench:chart', 'Draws the medians of `npm run bench -- --peers`.')
+  const command = createCommand('bench -- chart', 'Draws the medians of `npm run bench -- --peers`.')
     .option('--json <file>', 'the results of that run', '.bench/results.json')
     .option('--svg <file>', 'where to write the chart', 'docs/pictures/benchmark.svg')
     .parse(argv, { from: 'user' });

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:compare -- BEFORE AFTER`: runs the same loads on two commits alternately, and prints the ratios.
+ * `npm run bench -- compare BEFORE AFTER`: runs the same loads on two commits alternately, and prints the ratios.
  *
  * By default it runs the loads of `support/standard-loads.ts`. With `--only`, each commit runs its own scenario of that
  * name instead. BEFORE then runs twice in each round, and the ratio of those runs is the noise.
@@ -26,7 +26,7 @@ const scratch = mkdtempSync(join(tmpdir(), 'compare-'));
 const worktrees: string[] = [];
 
 await runCommand(async (argv) => {
-  const command = createCommand('bench:compare', 'Benchmarks two commits alternately, and prints the ratios.')
+  const command = createCommand('bench -- compare', 'Benchmarks two commits alternately, and prints the ratios.')
     .argument('<before>', 'a commit, or a checkout with its dependencies installed')
     .argument('<after>', 'the commit or checkout to compare with it')
     .addOption(repeatable('--only <scenario>', 'a scenario of npm run bench, instead of the standard loads', String))

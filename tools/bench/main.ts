@@ -3,7 +3,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runCommand } from '../shared/command.ts';
 import { DEFAULT_SCENARIOS, findScenario } from './scenarios.ts';
-import { type BenchArguments, parseArguments } from './support/arguments.ts';
+import { type BenchArguments, PROGRAMS, parseArguments } from './support/arguments.ts';
 import { printProfiles } from './support/cpu-profile.ts';
 import { busyCores, describeMachine } from './support/machine.ts';
 import { type MeasuredScenario, tableHeading, tableRow, writeResults } from './support/report.ts';
@@ -61,4 +61,10 @@ async function runOne(
   return { ...outcome, busyCoresBefore };
 }
 
-await runCommand((argv) => runAll(parseArguments(argv)));
+const program = PROGRAMS.get(process.argv[2] ?? '');
+if (program === undefined) {
+  await runCommand((argv) => runAll(parseArguments(argv)));
+} else {
+  process.argv.splice(2, 1);
+  await import(new URL(`../../${program}`, import.meta.url).href);
+}

@@ -4,15 +4,17 @@ import { exec } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { Argument, Option, program } from 'commander';
 
-/** The npm script of each part, cheapest first. One part runs per core. */
+const TSC = 'node node_modules/typescript-native/bin/tsc';
+
+/** The command of each part, cheapest first. One part runs per core. */
 const parts: ReadonlyMap<string, string> = new Map([
-  ['format', 'check:format'],
-  ['layers', 'check:layers'],
-  ['types', 'check:types'],
-  ['dead', 'check:dead'],
-  ['reference', 'check:reference'],
-  ['exports', 'check:exports'],
-  ['test', 'test'],
+  ['format', 'biome check --error-on-warnings'],
+  ['layers', 'depcruise --config .dependency-cruiser.mjs packages tools test examples'],
+  ['types', `${TSC} -p . && ${TSC} -p tsconfig.core.json && ${TSC} -p packages/dashboard`],
+  ['dead', 'knip'],
+  ['reference', 'typedoc --emit none'],
+  ['exports', 'npm run build && node tools/package/check-exports.ts'],
+  ['test', 'npm test'],
 ]);
 
 /** These run one at a time: building replaces the `dist` folders, and the tests use all cores. */
@@ -42,9 +44,9 @@ if (failed.length > 0) {
 /** Runs parts from a shared queue until it is empty. */
 async function runAll(list: [string, string][]): Promise<void> {
   for (let part = list.shift(); part !== undefined; part = list.shift()) {
-    const [name, script] = part;
+    const [name, command] = part;
     const startedAtMs = performance.now();
-    const { isOk, output } = await run(script);
+    const { isOk, output } = await run(command);
     const seconds = ((performance.now() - startedAtMs) / 1000).toFixed(1);
     console.log(`${isOk ? 'ok    ' : 'FAILED'} ${seconds.padStart(6)} s  ${name}`);
     if (!isOk) {
@@ -54,9 +56,9 @@ async function runAll(list: [string, string][]): Promise<void> {
   }
 }
 
-function run(script: string): Promise<{ readonly isOk: boolean; readonly output: string }> {
+function run(command: string): Promise<{ readonly isOk: boolean; readonly output: string }> {
   return new Promise((resolve) => {
-    exec(`npm run --silent ${script}`, { maxBuffer: 2 ** 28 }, (error, stdout, stderr) => {
+    exec(command, { maxBuffer: 2 ** 28 }, (error, stdout, stderr) => {
       resolve({ isOk: error === null, output: `${stdout}${stderr}` });
     });
   });

@@ -26,7 +26,7 @@ async function checkPackage(path: string): Promise<void> {
 async function checkDeclarations(paths: readonly string[]): Promise<void> {
   const files = paths.map((path) => join(path, 'dist/index.d.ts')).filter(existsSync);
   const options = ['--ignoreConfig', '--noEmit', '--module', 'nodenext', '--types', 'node'];
-  await run('npm', 'run', '-s', 'tsc', '--', ...options, ...files);
+  await run(process.execPath, 'node_modules/typescript-native/bin/tsc', ...options, ...files);
 }
 
 /** Returns the standard output of a command. The output is printed only if the command fails. */

@@ -17,7 +17,7 @@ export interface Range {
 
 /** Creates the command for an npm script. Parsing throws a `UsageError` instead of exiting, except for `--help`. */
 export function createCommand(script: string, description: string): Command {
-  return new Command(`npm run ${script} --`)
+  return new Command(`npm run ${script.includes(' -- ') ? script : `${script} --`}`)
     .description(description)
     .configureOutput({ outputError: () => undefined })
     .exitOverride(({ exitCode, message }) => {

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:etcd`: runs the same load against etcd and zlayer-etcd alternately, so that background noise affects
+ * `npm run bench -- etcd`: runs the same load against etcd and zlayer-etcd alternately, so that background noise affects
  * both. This process is the client.
  */
 
@@ -138,7 +138,7 @@ function rank(values: readonly number[], share: number): number {
 }
 
 await runCommand(async (argv) => {
-  const command = createCommand('bench:etcd', DESCRIPTION)
+  const command = createCommand('bench -- etcd', DESCRIPTION)
     .addOption(repeatable('--etcd <program>', 'an etcd binary; ratios are relative to the first', String, ['etcd']))
     .option('--members <n>', 'members per cluster', integer({ min: 1 }), 3)
     .addOption(new Option('--only <operation>', 'measure only this operation').choices(OPERATIONS))

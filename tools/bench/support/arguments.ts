@@ -23,7 +23,24 @@ interface Options {
   readonly profile?: true;
 }
 
-const EPILOG = `\nScenarios:\n${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}`;
+/** Benchmarks with options of their own, as paths from the root of the repository. */
+export const PROGRAMS: ReadonlyMap<string, string> = new Map([
+  ['compare', 'tools/bench/compare.ts'],
+  ['chart', 'tools/bench/chart.ts'],
+  ['etcd', 'packages/etcd/bench/main.ts'],
+  ['groups', 'packages/groups/test/bench/main.ts'],
+  ['sqlite', 'packages/sqlite/test/bench/main.ts'],
+  ['sqlite-backup', 'packages/sqlite/test/backup/bench-main.ts'],
+  ['sqlite-remote', 'packages/sqlite/test/remote/bench-main.ts'],
+  ['sqlite-tenants', 'packages/sqlite/test/tenant/bench-main.ts'],
+]);
+
+const EPILOG = `
+Scenarios:
+${SCENARIOS.map(({ name, title }) => `  ${name.padEnd(21)}${title}`).join('\n')}
+
+These run alone, and have their own --help:
+  ${[...PROGRAMS.keys()].join(', ')}`;
 
 /** @throws UsageError */
 export function parseArguments(argv: readonly string[]): BenchArguments {

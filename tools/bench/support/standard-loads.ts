@@ -1,5 +1,5 @@
 /**
- * The default of `npm run bench:compare`: the standard loads on two checkouts. Both clusters stay up and take turns, so
+ * The default of `npm run bench -- compare`: the standard loads on two checkouts. Both clusters stay up and take turns, so
  * that both are warmed up and see the same drift of the machine.
  */
 import { fork } from 'node:child_process';

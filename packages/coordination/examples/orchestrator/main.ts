@@ -1,4 +1,4 @@
-/** `npm run orchestrator`: starts three local members, runs tasks on them, and kills the scheduler's process. */
+/** `npm run demo -- orchestrator`: starts three local members, runs tasks on them, and kills the scheduler's process. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';

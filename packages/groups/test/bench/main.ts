@@ -1,4 +1,4 @@
-/** `npm run bench -w zlayer-groups`: measures three hosts, beside dragonboat with `--dragonboat`. Linux only. */
+/** `npm run bench -- groups`: measures three hosts, beside dragonboat with `--dragonboat`. Linux only. */
 
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
@@ -135,7 +135,7 @@ async function measure(system: System, cluster: Cluster, base: { heap: number; r
 }
 
 await runCommand(async (argv) => {
-  const { groups, rounds, dragonboat } = createCommand('bench -w zlayer-groups', 'Measures many groups on three hosts.')
+  const { groups, rounds, dragonboat } = createCommand('bench -- groups', 'Measures many groups on three hosts.')
     .option('--groups <count>', 'the number of groups', integer({ min: 3 }), 1000)
     .option('--rounds <count>', 'alternating rounds; the table has their medians', integer({ min: 1 }), 3)
     .option('--dragonboat', 'also measure dragonboat; needs Go, 3 GB of memory and 7 GB of disk', false)

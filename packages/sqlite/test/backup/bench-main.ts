@@ -1,4 +1,4 @@
-/** Write throughput with and without continuous backup, in alternating rounds: `npm run bench:backup -w zlayer-sqlite`. */
+/** Write throughput with and without continuous backup, in alternating rounds: `npm run bench -- sqlite-backup`. */
 import assert from 'node:assert/strict';
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,6 +1,6 @@
 /**
  * Inserts of 200 bytes into a table with an index, and linearizable reads by key, on three processes:
- * `npm run bench -w zlayer-sqlite -- --callers leader,follower,all --seconds 1`.
+ * `npm run bench -- sqlite --callers leader,follower,all --seconds 1`.
  */
 
 import { type ChildProcess, fork } from 'node:child_process';

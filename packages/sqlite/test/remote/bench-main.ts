@@ -1,4 +1,4 @@
-/** Statements per second over Hrana, on the leader of three processes: `npm run bench:remote -w zlayer-sqlite`. */
+/** Statements per second over Hrana, on the leader of three processes: `npm run bench -- sqlite-remote`. */
 import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { text } from 'node:stream/consumers';

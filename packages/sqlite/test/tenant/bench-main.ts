@@ -1,4 +1,4 @@
-/** The resource usage of awake and hibernating databases: `npm run bench:tenants -w zlayer-sqlite`. Linux only. */
+/** The resource usage of awake and hibernating databases: `npm run bench -- sqlite-tenants`. Linux only. */
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { program } from 'commander';
