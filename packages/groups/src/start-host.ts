@@ -137,7 +137,7 @@ async function startHere(options: HostOptions): Promise<Host> {
 
 /** Assembles a host from any ports: build a node with `instantiate`, then call `open` and `register`. @internal */
 export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> {
-  readonly #settings: HostSettings<Of> & Pick<HostOptions, 'autopilot'>;
+  readonly #settings: HostSettings<Of> & Partial<Pick<HostOptions, 'autopilot' | 'peers'>>;
   readonly #stateDirectory: string | undefined;
   #state: () => CatalogueState = initialCatalogue;
   #service: HostService | null = null;
@@ -246,7 +246,8 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     }
     if (this.#settings.autopilot === undefined) {
       const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
-      startAutopilot(node, { voters, stableMs: gracePeriodMs(handleOf(node).env.config), replaceAfterMs: NEVER_MS });
+      const stableMs = gracePeriodMs(handleOf(node).env.config);
+      startAutopilot(node, { voters, stableMs, replaceAfterMs: NEVER_MS, peers: this.#settings.peers });
     }
   }
 }

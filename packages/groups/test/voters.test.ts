@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from 'zlayer-consensus';
+import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
 import { addHost, type ListHosts, leaderOf, loseHost, startWithGroups } from './support/placement.ts';
 
 async function healthOf(hosts: ListHosts): Promise<[string, boolean]> {
@@ -27,6 +28,19 @@ test('the catalogue keeps three voters while all hosts and a disk are replaced',
   hosts.crash(leaderOf(hosts).id);
   await hosts.until(() => hosts.running.some(({ node }) => node.isLeader()), 'a leader');
   assert.equal(await hosts.run(leaderOf(hosts).group('list', 'new').propose('x')), 1);
+});
+
+test('a host in peers takes its vote back from a standby, and is ready only then', async () => {
+  const hosts = await startWithGroups(1, { peers: [1, 2, 3].map((id) => addressOf(id)) });
+  await addHost(hosts, 4);
+  await loseHost(hosts, 2);
+  await whenVoters(hosts, [1, 3, 4]);
+  await addHost(hosts, 2);
+  const { node } = hosts.host(2);
+  await hosts.until(() => node.health().ready, 'host 2 to be ready');
+  assert.deepEqual(node.voterIds(), [1, 2, 3]);
+  await hosts.advance(3000);
+  assert.ok(hosts.host(4).node.health().ready);
 });
 
 test('a cluster that was formed with five hosts keeps five voters', async () => {

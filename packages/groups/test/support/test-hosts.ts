@@ -17,6 +17,8 @@ import { HostBuilder } from '../../src/start-host.ts';
 export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
   /** Default 3. */
   readonly hostCount?: number;
+  /** The addresses to which the autopilot returns votes. Default: none. */
+  readonly peers?: readonly string[];
   readonly seed?: number;
   readonly config?: Partial<ConsensusConfig>;
   /** Returns the configuration of one process, in place of `config`. */
