@@ -304,6 +304,51 @@ test('a snapshot that the kind cannot load, or an unknown kind, replaces nothing
   assert.deepEqual(await itemsOf(site, 'a'), ['kept']);
 });
 
+const migratedList: typeof list = memoryKind({
+  versions: { min: 1, max: 2 },
+  migrations: { 2: (items) => void items.push('migrated') },
+  initialState: (): string[] => [],
+  apply: (items, item: string) => items.push(item),
+  query: (items, _query: null) => [...items],
+});
+
+test('a backup with a newer version is refused at once, until all hosts support that version', async () => {
+  const kinds = { list: migratedList };
+  const source = await Site.start({ kinds, hostCount: 1 });
+  await source.hosts.run(source.hosts.host(1).group('list', 'a').propose('saved'));
+  await source.backup();
+  const site = await source.copyTo(await Site.start({ kinds: { list }, replicationFactor: 1 }));
+  const { hosts } = site;
+  await hosts.run(hosts.host(1).group('list', 'a').propose('kept'));
+  // Host 3 then receives no backup, but still holds back the version.
+  await hosts.run(hosts.host(1).drain(3));
+  const restore = () => site.restore({ kind: 'list', key: 'a', replace: true });
+  for (const [message, upgradedNext] of [
+    [/supports only up to 1/, [1, 2]],
+    [/upgrade all hosts first/, [3]],
+  ] as const) {
+    const startedMs = hosts.nowMs;
+    await assert.rejects(restore(), { code: 'NO_REPLICA', message });
+    assert.ok(hosts.nowMs - startedMs < 5000);
+    assert.deepEqual(await itemsOf(site, 'a'), ['kept']);
+    for (const id of upgradedNext) {
+      await hosts.stop(id);
+      const { node } = await hosts.restart(id, { kinds });
+      await hosts.until(() => node.health().ready, `host ${id} to be ready`);
+    }
+  }
+  await restore();
+  assert.deepEqual(await itemsOf(site, 'a'), ['migrated', 'saved']);
+});
+
+test('a backup with an older version is migrated before its first call', async () => {
+  const source = await startWith({ a: 'saved' });
+  await source.backup();
+  const site = await source.copyTo(await Site.start({ kinds: { list: migratedList } }));
+  await site.restore();
+  assert.deepEqual(await itemsOf(site, 'a'), ['saved', 'migrated']);
+});
+
 test('a timer of a restored group fires without a call, and its log continues above that of the original', async () => {
   const rung: string[] = [];
   const { command, effect, define } = appBuilder(() => ({}));

@@ -70,7 +70,7 @@ export class Restores {
     return 'restored';
   }
 
-  /** @throws NoSpaceError, CorruptionError, and the error of a state machine that cannot load the snapshot */
+  /** @throws NoSpaceError, CorruptionError, and NoReplicaError if the state machine cannot load the snapshot */
   async write(args: ArgumentsOf<'write-restore'>, deadline: Deadline): ResultOf<'write-restore'> {
     const { node, log, catalogue, replicas } = this.#deps;
     await catalogue.sync(deadline);

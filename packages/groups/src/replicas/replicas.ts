@@ -4,7 +4,7 @@
  */
 
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
-import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, SnapshotError, StoppedError } from 'zlayer-consensus';
+import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import { type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
 import type {
@@ -267,11 +267,7 @@ export class Replicas {
         throw this.#absentError();
       }
       await writeRestoredReplica(this.#storageOf(id, spec), node.env, source);
-      const { handle } = await this.#start(id, spec);
-      await handle.stop();
-      if (handle.requestVersion > spec.requiredVersion()) {
-        throw new SnapshotError(`the backup uses request version ${handle.requestVersion}; upgrade all hosts first`);
-      }
+      await this.#checkRestored(id, spec);
       await log.setWakeTime(id.group, WAKE_AT_ONCE);
       this.#wakeTimes.set(id.group, WAKE_AT_ONCE);
     });
@@ -303,6 +299,23 @@ export class Replicas {
   /** A group is woken this long before its timer is due, which covers the next `wakeDue` and the election. */
   get #wakeLeadMs(): number {
     return 2 * this.#config.heartbeatIntervalMs;
+  }
+
+  /** @throws NoReplicaError if the backup is unusable. A client would retry most other errors until its deadline. */
+  async #checkRestored(id: ReplicaId, spec: ReplicaSpec): Promise<void> {
+    const { node } = this.#deps;
+    const problem = `host ${node.env.nodeId} cannot load the backup`;
+    const { handle } = await this.#start(id, spec).catch((cause: unknown) => {
+      // If the host itself is stopping, the client continues on another one.
+      this.#assertOpen();
+      node.assertRunning();
+      throw new NoReplicaError(`${problem}: ${isError(cause) ? cause.message : String(cause)}`, [], cause);
+    });
+    await handle.stop();
+    if (handle.requestVersion > spec.requiredVersion()) {
+      const reason = `it uses request version ${handle.requestVersion}; upgrade all hosts first`;
+      throw new NoReplicaError(`${problem}: ${reason}`, []);
+    }
   }
 
   #reportLateTimers(areWaiting: boolean): void {
