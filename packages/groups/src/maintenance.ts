@@ -68,6 +68,11 @@ export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutM
   const { nodeId, clock } = handle.env;
   const instruction = is.decodeBody(moveInstruction, body);
   const deadline = new Deadline(clock, { signal }, timeoutMs);
+  // After a graceful stop, the log still has the requests of the previous release. If a new replica applied them
+  // differently and then replaced the only other one, no comparison would notice. It must receive the snapshot.
+  if (instruction.before.length === 1 && handle.hasChecksum) {
+    handle.purgeLog();
+  }
   let hasCaughtUp = false;
   for (;;) {
     await handle.waitUntil(() => !handle.status.isChanging, deadline.rest);

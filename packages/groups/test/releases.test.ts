@@ -156,6 +156,18 @@ test('new code applies no request of a group that was awake at a graceful stop',
   assert.deepEqual(await readAll(), Array(3).fill('a1'));
 });
 
+test('new code applies no old request when the only replica of a group moves', async () => {
+  const { hosts, write, read, deploy } = await start(release(1, 1), 1);
+  await write('a');
+  const next = { ...release(1, 1, '!'), replicationFactor: 1 };
+  await deploy(next, [1]);
+  const launching = hosts.launch(2, next, [1, 2]);
+  await hosts.until(() => hosts.network.isListening(2), 'host 2 to listen');
+  await hosts.run(Promise.all([launching, hosts.host(1).node.addLearner(2, hosts.addressOf(2))]));
+  await hosts.run(hosts.host(1).drain(1));
+  assert.equal(await read(2), 'a1');
+});
+
 for (const [role, id] of [
   ['leader', 1],
   ['follower', 2],
