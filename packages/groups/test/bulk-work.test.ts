@@ -3,7 +3,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
+import type { Message } from 'zlayer-consensus/ports';
 import { REPLICA_MESSAGES } from '../src/replicas/shared-network.ts';
+import { list } from './support/kinds.ts';
 import { addHost, assertIntact, catalogueOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
 
 async function mostMovesOfDrain(syncMaxMs: number): Promise<number> {
@@ -44,17 +46,35 @@ test('the first leader of a group does not probe the logs of the other founders'
   await hosts.run(writing);
 });
 
-test('a rebuild sends the whole log at once, and hibernates without waiting for the host that is down', async () => {
-  const hosts = await startWithGroups(1);
+test('a rebuild sends the whole log at once, and hibernates without waiting for the host that is down', async (t) => {
+  // A state with a checksum keeps no log when it hibernates, and would be sent as a snapshot.
+  const withoutChecksum: typeof list = {
+    async instantiate(host, replica) {
+      const instance = await list.instantiate(host, replica);
+      Object.assign(instance.stateMachine, { checksum: undefined });
+      return instance;
+    },
+  };
+  const hosts = await startWithGroups(1, { kinds: { list: withoutChecksum } });
   await addHost(hosts, 4);
   hosts.crash(3);
   await hosts.advance(7000);
-  const draining = hosts.host(1).drain(3);
+  const received: Message[] = [];
+  const { replicas } = hosts.host(4).parts;
+  const wake = replicas.wake.bind(replicas);
+  t.mock.method(replicas, 'wake', async (...args: Parameters<typeof wake>) => {
+    const replica = await wake(...args);
+    const { inbound } = replica.handle;
+    const receive = inbound.receive.bind(inbound);
+    inbound.receive = (from, message, reply) => {
+      received.push(message);
+      receive(from, message, reply);
+    };
+    return replica;
+  });
   const { id } = recordOf(hosts, '0');
-  const { awake } = hosts.host(4).parts.replicas;
-  await hosts.until(() => awake.get(id)?.hasLeader === true, 'the first append');
-  assert.ok(Number(awake.get(id)?.handle.status.last.index) > 1);
-  await hosts.run(draining);
+  await hosts.run(hosts.host(1).drain(3));
+  assert.equal(received.find((message) => message.type === 'append-request')?.prevLogId.index, 0);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 1500);
   assert.deepEqual(hosts.host(4).parts.log.summary(id)?.lastLogId, hosts.host(1).parts.log.summary(id)?.lastLogId);
 });
