@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setImmediate } from 'node:timers/promises';
+import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
 import { findCodeBlocks, readRepositoryFile } from '../../../test/docs/markdown.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
@@ -179,6 +179,57 @@ describe('zlayer-groups', () => {
     assert.equal(code, 1);
     assert.match(output, /\n {2}2 .* unreachable.* \? +\? +\? +\?\n/);
   });
+});
+
+test('status shows the versions during a release, and upgrade shows its progress', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'groups-cli-'));
+  const [authToken, tokenFile] = ['the-long-secret-of-the-cluster', join(directory, 'token')];
+  writeFileSync(tokenFile, authToken);
+  const peers = await freeAddresses(2);
+  const hosts = new Map<number, Host>();
+  t.after(async () => {
+    await Promise.all([...hosts.values()].map((host) => host.shutdown()));
+    rmSync(directory, { recursive: true });
+  });
+  const deploy = async (id: number, max: number) => {
+    await hosts.get(id)?.shutdown();
+    const host = await startHost({
+      id,
+      address: peers[id - 1] ?? '',
+      peers,
+      directory: join(directory, `host-${id}`),
+      authToken,
+      logger: SILENT,
+      replicationFactor: 1,
+      hibernateAfterMs: 100,
+      kinds: { cart: memoryKind({ versions: { min: 1, max }, initialState: () => ({}), apply: (_, n: number) => n }) },
+    });
+    hosts.set(id, host);
+    return host;
+  };
+  const connection = ['--url', peers[0] ?? '', '--token-file', tokenFile];
+  const run = (line: string) => runCommand([...line.split(' '), ...connection], {}, createGroupsProgram);
+  const untilStatus = async (pattern: RegExp): Promise<void> => {
+    while (!pattern.test((await run('status')).output)) {
+      await setTimeout(100, undefined, { signal: t.signal });
+    }
+  };
+
+  const [first] = await Promise.all([deploy(1, 1), deploy(2, 1)]);
+  // All groups are then on host 1, so no move wakes one of them.
+  await first.drain(2);
+  // The bar appears for more than 100 groups.
+  const groups = Array.from({ length: 101 }, (_, key) => first.group('cart', String(key)));
+  await Promise.all(groups.map((group) => group.propose(1, { timeoutMs: 60_000 })));
+  assert.doesNotMatch((await run('status')).output, /version/);
+  await deploy(2, 2);
+  await untilStatus(/\nThe kind cart uses version 1; hosts without a newer one: 1\n/);
+  await deploy(1, 2);
+  await untilStatus(/\nThe kind cart uses version 2\nGroups on old versions: 101; run zlayer-groups upgrade\n/);
+  const { output, errors } = await run('upgrade --rate 1000');
+  assert.equal(output, 'upgraded 101 groups\n');
+  assert.match(errors, /upgrade \[.*\] \d+ % of 101 groups/);
+  await untilStatus(/\nThe kind cart uses version 2\n(?!Groups on old)/);
 });
 
 test('a key is quoted if a terminal would interpret or hide a part of it', () => {
