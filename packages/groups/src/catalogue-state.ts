@@ -294,7 +294,7 @@ function nextVersion({ versions }: CatalogueState, hosts: Iterable<HostInfo>, ki
   return Math.max(versions.get(kind) ?? 1, supported.length === 0 ? 1 : Math.min(...supported));
 }
 
-/** Follows a change of the hosts, and passes its response on. */
+/** Updates the active versions after a change of the hosts. Returns `response`, the result of that change. */
 function raiseVersions(state: CatalogueState, response: CatalogueResponse): CatalogueResponse {
   for (const kind of [...state.versions.keys()]) {
     state.versions.set(kind, nextVersion(state, state.hosts.values(), kind));

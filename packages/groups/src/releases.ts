@@ -85,14 +85,14 @@ export class Releases {
   async handle(body: Uint8Array): Promise<Uint8Array> {
     const { catalogue, replicas } = this.#deps;
     const after = is.decodeBody(is.counter, body);
-    // With an older copy, the replicas would seem to be up to date.
+    // With an older copy of the catalogue, the replicas would seem to be up to date.
     await catalogue.sync(catalogue.newDeadline());
     const isPending = (stored: Stored): boolean =>
       this.#isOutdated(stored) || (stored.summary.needsReplay && !replicas.awake.has(stored.record.id));
     return is.encodeBody(groupIds, firstPage((await this.#find(isPending, after)).map(({ id }) => id)));
   }
 
-  /** Retries for half of the time, because an upgrade follows the restart of a host. */
+  /** Retries for half of the remaining time, because the host may still be starting after the deployment. */
   async #ask(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
     const { node, replicas } = this.#deps;
     const { nodeId, clock, timers, config } = node.env;

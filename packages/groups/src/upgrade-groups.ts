@@ -78,7 +78,7 @@ async function wakeAll(
       await sleep(timers, dueMs - nowMs, signal);
       await operate('upgrade', { id }, newDeadline()).catch((error: unknown) => {
         errors.push(error);
-        // If this fails too, every other group would wait for its timeout in vain.
+        // This call ends the upgrade if the cluster is unavailable. Otherwise every group would wait for its timeout.
         return operate('list-upgrades', { after: ids.at(-1) ?? 0 }, newDeadline());
       });
       done += 1;
