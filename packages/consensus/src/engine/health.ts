@@ -44,6 +44,11 @@ export class Health {
     }
   }
 
+  /** True between `state` and `withdraw` of this code. */
+  isStated(code: HealthReason['code']): boolean {
+    return this.#stated.has(code);
+  }
+
   /** True if a reason with this code leaves the node ready. */
   isWarning(code: string): boolean {
     return HEALTH_WARNINGS.has(code) || this.#deps.extensions.current.healthWarnings?.includes(code) === true;

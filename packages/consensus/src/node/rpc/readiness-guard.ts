@@ -48,9 +48,9 @@ export class ReadinessGuard {
   }
 
   #assertMember(): void {
-    const { status, env } = this.#raft.runtime;
-    // Computing the health for every call would be slow.
-    if (status.membership.membership.nodes.has(env.nodeId)) {
+    const { status, env, health } = this.#raft.runtime;
+    // Computing the health for every call would be slow. A node whose log lacks its removal learns of it from a peer.
+    if (status.membership.membership.nodes.has(env.nodeId) && !health.isStated('NOT_MEMBER')) {
       return;
     }
     const removed = this.#raft.health().reasons.find(({ code }) => code === 'NOT_MEMBER');

@@ -114,6 +114,18 @@ describe('a client fails over from a node that is not ready', () => {
     await time.until(() => cluster.node(1).leaderId() === null);
     assert.notEqual(await run(client.query('who', { consistency: 'stale' })), 1);
   });
+
+  test('even for stale queries, if the node knows of its removal only from a peer', async (t) => {
+    const { cluster, client, time, run } = await startVirtualCluster(t, [3]);
+    cluster.isolate(3);
+    await run(cluster.node(1).removeMember(3));
+    await time.advance(30_000);
+    cluster.hub.heal();
+    const node = cluster.node(3);
+    await time.until(() => node.health().reasons.some(({ code }) => code === 'NOT_MEMBER'));
+    assert.ok(node.raft.runtime.status.membership.membership.nodes.has(3));
+    assert.notEqual(await run(client.query('who', { consistency: 'stale' })), 3);
+  });
 });
 
 test('freshness reports how long a watch has been retrying, and the error', async (t) => {
