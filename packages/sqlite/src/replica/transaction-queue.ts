@@ -27,7 +27,7 @@ import {
   WaitQueue,
   type WaitQueueOptions,
 } from './waiting-transaction.ts';
-import { doublingsFor, LIMIT_MAX_MS, WriteToken } from './write-token.ts';
+import { doublingsFor, KEPT_LEASE_MS, LIMIT_MAX_MS, WriteToken } from './write-token.ts';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
@@ -75,6 +75,8 @@ export class TransactionQueue {
   #needsLease = false;
   /** True if the latest batch took the lease for this node, and no transaction has run under it yet. */
   #hasUnusedLease = false;
+  /** When this node appended its latest batch, if that was the commit of an open transaction. */
+  #commitAppendedMs: number | null = null;
   /** True if the latest batch was this node's, and did nothing but take the lease. */
   #isLatestEmpty = false;
   /** True from the start of a transaction under the lease until its outcome is known. */
@@ -394,6 +396,11 @@ export class TransactionQueue {
 
   #execute(replica: Replica, batch: readonly WaitingTransaction[]): void {
     const [first] = batch;
+    if (this.#commitAppendedMs !== null) {
+      // A lease that a commit has kept is not renewed, so it may have expired while this thread was blocked. Only an
+      // open transaction uses it, because a batch that loses under the lease is not retried.
+      this.#hasUnusedLease &&= first?.isBegin === true && nowMs() - this.#commitAppendedMs < KEPT_LEASE_MS;
+    }
     const hasLease = this.#hasUnusedLease && this.#token.hasLease;
     const takesLease = first?.kind.takesLease === true;
     if (hasLease && first?.isBegin) {
@@ -451,6 +458,7 @@ export class TransactionQueue {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
     // The entry that opens a transaction leaves the flag set, so that its commit can keep the lease.
     this.#hasFollowUp &&= batch[0]?.isBegin === true;
+    this.#commitAppendedMs = this.#open === null ? null : nowMs();
     this.#batch = batch;
     this.#outcomes = outcomes;
     const [sender, commitMs] = [this.#token.ownId, this.#token.onAppend()];

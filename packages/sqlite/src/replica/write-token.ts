@@ -33,6 +33,8 @@ export const RENEWAL_INTERVAL_MS = 250;
 export const REQUEST_INTERVAL_MS = 500;
 /** With `REQUEST_INTERVAL_MS`, the lease of a crashed node delays a write by 1.5 to 2 seconds. */
 export const REQUESTS_MAX = 4;
+/** How long a lease that a commit has kept can be used. The first renewal then still precedes its earliest expiry. */
+export const KEPT_LEASE_MS: number = (REQUESTS_MAX - 2) * REQUEST_INTERVAL_MS;
 /** A commit that took longer, as during an election, says nothing about distance. It bounds the wait for a crashed node. */
 const COMMIT_MAX_MS = 1000;
 /** Upper bound on the duration of a transaction under the lease. */

@@ -8,7 +8,7 @@ import { sql } from '../../src/sql/sql.ts';
 import { LeaseRenewer } from '../../src/thread/lease-renewer.ts';
 import { SILENT } from '../support/databases.ts';
 import { mockTime } from '../support/mock-time.ts';
-import { applyAll, openNodes, type SharedLogNode } from './shared-log.ts';
+import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
 const INSERT = sql`INSERT INTO account (balance) VALUES (1)`;
 const HOUR_MS = 3_600_000;
@@ -30,7 +30,14 @@ async function openTwo(t: TestContext, blocksRenewals = false) {
     await applyAll(nodes);
     return await open;
   };
-  return { nodes, holder, other, advance, step, begin };
+  /** Commits two consecutive transactions. The second commit keeps the lease for a third. */
+  const keepLease = async (): Promise<void> => {
+    for (let count = 0; count < 2; count += 1) {
+      (await begin()).commit();
+      await applyAll(nodes);
+    }
+  };
+  return { nodes, holder, other, advance, step, begin, keepLease };
 }
 
 const countOf = ({ file }: SharedLogNode): unknown =>
@@ -151,6 +158,38 @@ describe('the write lease', () => {
     other.send(INSERT);
     await applyAll(nodes);
     assert.equal(countOf(other), 1);
+  });
+
+  test('is taken again if the thread was blocked for so long after a commit that the kept lease expired', async (t) => {
+    const { nodes, holder, other, step, keepLease } = await openTwo(t);
+    await keepLease();
+    // A blocked thread runs no timer, so it does not release the lease.
+    t.mock.timers.reset();
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    other.send(INSERT);
+    while (countOf(other) === 0) {
+      await step([other]);
+    }
+    const opening = holder.startOpen(HOUR_MS).done;
+    await setImmediate();
+    const open = await applyUntil(nodes, opening);
+    assert.equal(open.writer.prepare('SELECT * FROM account').all().length, 1);
+    await applyUntil(nodes, open.commit().done);
+  });
+
+  test('is not used by a plain write that follows the commit, which is therefore retried if it loses', async (t) => {
+    const { nodes, holder, other, step, keepLease } = await openTwo(t);
+    await keepLease();
+    const { done } = holder.send(INSERT);
+    await setImmediate();
+    const deliver = holder.withholdNewest();
+    other.send(INSERT);
+    while (countOf(other) === 0) {
+      await step([other]);
+    }
+    deliver();
+    await applyUntil(nodes, done);
+    assert.equal(countOf(other), 2);
   });
 
   for (const end of ['commit', 'rollBack'] as const) {
