@@ -2,7 +2,7 @@
 import { BusyError, UnreachableError } from 'zlayer-consensus';
 import type { Envelope, Message, Random, Timers } from 'zlayer-consensus/ports';
 import { type CallPacket, MemRouter, type MessagePacket, type SendResult } from 'zlayer-consensus/test-support';
-import { entryBytes } from 'zlayer-consensus/toolkit';
+import { entryBytes, whenAborted } from 'zlayer-consensus/toolkit';
 
 interface FaultRouterOptions {
   readonly timers: Timers | null;
@@ -123,11 +123,10 @@ export class FaultRouter extends MemRouter {
 
   async #transmit({ from, to, bytes, signal }: CallPacket): Promise<void> {
     signal.throwIfAborted();
-    let onAbort = (): void => undefined;
+    let stopListening = (): void => undefined;
     try {
       await new Promise<void>((resolve, reject) => {
-        onAbort = (): void => reject(signal.reason);
-        signal.addEventListener('abort', onAbort, { once: true });
+        stopListening = whenAborted(signal, () => reject(signal.reason));
         const result = this.#route(from, to, bytes, resolve);
         if (result === 'lost') {
           reject(new UnreachableError(to, `the hub dropped a packet from ${from}`));
@@ -136,7 +135,7 @@ export class FaultRouter extends MemRouter {
         }
       });
     } finally {
-      signal.removeEventListener('abort', onAbort);
+      stopListening();
     }
   }
 

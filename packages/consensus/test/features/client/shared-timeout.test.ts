@@ -1,6 +1,7 @@
 /** Concurrent calls may share a signal and a timer, but each ends by its own limits. */
 
 import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { startVirtualCluster } from './virtual-cluster.ts';
 
@@ -28,4 +29,15 @@ test('aborts only the calls that have the aborted signal', async (t) => {
   const outcomes = signals.map((signal) => client.query(null, { signal }).catch((reason) => reason));
   controller.abort('aborted');
   assert.deepEqual(await run(Promise.all(outcomes)), [1, 'aborted', 'aborted', 1]);
+});
+
+test('adds few listeners to a shared signal, because Node.js 22 warns about more than ten', async (t) => {
+  const { client, time, run } = await startVirtualCluster(t);
+  await run(client.query(null));
+  const { mock } = t.mock.method(EventTarget.prototype, 'addEventListener');
+  const calls = Array.from({ length: 20 }, () => client.query(null, { consistency, timeoutMs: 100 }));
+  await time.advance(50);
+  const counts = mock.calls.map((call) => getEventListeners(call.this as AbortSignal, 'abort').length);
+  await run(Promise.allSettled(calls));
+  assert.ok(counts.length > 0 && Math.max(...counts) <= 10, `${counts}`);
 });

@@ -2,6 +2,7 @@
  * Routes packets between the nodes of a `MemHub`, unless their link is cut. While no link is cut, a message bypasses
  * the router after checking one flag. The testing package adds other faults in a subclass.
  */
+import { whenAborted } from '../../../base/abort.ts';
 import { ConfigError, IndeterminateError, UnreachableError } from '../../../base/errors.ts';
 import type { Envelope, InboundHandler } from '../../../base/ports/network.ts';
 import type { Message } from '../../../core/message.ts';
@@ -148,17 +149,16 @@ export class PendingCalls {
   /** Settles like `work`, unless the signal aborts or `failAll` is called first. */
   run<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      const onAbort = (): void => fail(signal.reason);
+      const stopListening = whenAborted(signal, () => fail(signal.reason));
       const release = (): void => {
         this.#fails.delete(fail);
-        signal.removeEventListener('abort', onAbort);
+        stopListening();
       };
       const fail = (reason: unknown): void => {
         release();
         reject(reason);
       };
       this.#fails.add(fail);
-      signal.addEventListener('abort', onAbort, { once: true });
       work.then((value) => {
         release();
         resolve(value);
