@@ -77,7 +77,8 @@ export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusE
       return new QuorumNotEnoughError(rejection.voters, rejection.confirmed);
     case 'lease-expired':
       return new LeaseExpiredError(
-        'the read lease expired; read with consistency "linearizable", or retry after a heartbeat',
+        'the read lease expired; read with consistency "linearizable", or retry after a heartbeat. ' +
+          'If this persists, check that a majority of the voters has leaseReads: true',
       );
     case 'lease-reads-disabled':
       return new LeaseExpiredError(
