@@ -31,6 +31,8 @@ export interface NodeView {
 }
 
 export interface MessageView {
+  /** Identifies the message for as long as it is in flight. */
+  readonly key: symbol;
   readonly envelope: Envelope;
   readonly text: string;
 }
@@ -45,6 +47,7 @@ export class PlaygroundModel {
   readonly #cluster: CoreCluster;
   readonly #oracle: SafetyOracle;
   readonly #cutOff = new Set<NodeId>();
+  readonly #keys = new WeakMap<Envelope, symbol>();
   #proposals = 0;
 
   /** @param seed Determines the election timeouts. */
@@ -72,7 +75,9 @@ export class PlaygroundModel {
   get messages(): readonly MessageView[] {
     return this.#cluster.pool.map((envelope) => {
       const { cargo } = envelope;
-      return { envelope, text: cargo.type === 'message' ? describeMessage(cargo.message) : cargo.type };
+      const key = this.#keys.get(envelope) ?? Symbol('message');
+      this.#keys.set(envelope, key);
+      return { key, envelope, text: cargo.type === 'message' ? describeMessage(cargo.message) : cargo.type };
     });
   }
 

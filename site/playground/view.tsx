@@ -1,18 +1,19 @@
 /** Shows a `PlaygroundModel`. */
 import { defineComponent, onUnmounted, ref, shallowRef, triggerRef, type VNode } from 'vue';
 import { type EntryView, type MessageView, type NodeView, PlaygroundModel } from './model.ts';
+import { networkDiagram } from './network.tsx';
 import './playground.css';
 
 /** Runs an action on the model and updates the page. */
 type Act = (action: (model: PlaygroundModel) => void) => void;
 
-const ROUND_INTERVAL_MS = 350;
+const ROUND_INTERVAL_MS = 600;
 const TERM_COLOURS = 6;
 
 export const Playground = defineComponent(() => {
   let seed = 1;
   const model = shallowRef(new PlaygroundModel(seed));
-  const isRunning = ref(false);
+  const isRunning = ref(true);
   const failure = ref<string | null>(null);
   const act: Act = (action) => {
     try {
@@ -34,19 +35,20 @@ export const Playground = defineComponent(() => {
     failure.value = null;
   };
   return () => (
-    <div class="playground">
+    <div class={['playground', { paused: !isRunning.value }]} style={{ '--round': `${ROUND_INTERVAL_MS}ms` }}>
       <div class="controls">
         {button(isRunning.value ? 'Pause' : 'Run', toggleRunning)}
-        {button('Step', () => act((current) => current.step()))}
+        {button('Step', () => act((current) => current.step()), isRunning.value)}
         {button('Reset', reset)}
         <span class="detail">virtual time: {(model.value.nowMs / 1000).toFixed(1)} s</span>
       </div>
       {failure.value !== null && <p role="alert">This is a bug; please report it. {failure.value}</p>}
+      {networkDiagram(model.value.nodes, model.value.messages)}
       {model.value.nodes.map((node) => nodeRow(node, act))}
       <strong>Messages in flight</strong>
       <div class="messages">
         {model.value.messages.map((message) => messageRow(message, act))}
-        {model.value.messages.length === 0 && <span class="detail">None. Step advances time to the next timer.</span>}
+        {model.value.messages.length === 0 && <span class="detail">None until the next timer fires.</span>}
       </div>
     </div>
   );
