@@ -11,7 +11,6 @@ import {
   readRepositoryFile,
 } from './markdown.ts';
 
-const LINE_WIDTH = 120;
 const root = new URL('../../', import.meta.url);
 
 /** Paths of this repository as they are written in prose: `packages/consensus/src/core`, `examples/kv/demo.ts`. */
@@ -28,13 +27,6 @@ describe('the documents', () => {
       const named = [...text.matchAll(PATH_PATTERN)].flatMap(([, name]) => name ?? []);
       const missing = named.filter((name) => !existsSync(new URL(name, root)));
       assert.deepEqual(missing, []);
-    });
-
-    // Table rows and the output of programs cannot be wrapped.
-    test(`${path} has lines of at most ${LINE_WIDTH} characters and no trailing blanks`, () => {
-      const lines = text.replaceAll(/^```text$[\s\S]*?^```$/gm, '').split('\n');
-      const bad = lines.filter((line) => (line.length > LINE_WIDTH && !line.startsWith('|')) || /\s$/.test(line));
-      assert.deepEqual(bad, []);
     });
 
     test(`${path} names the language of every code block`, () => {

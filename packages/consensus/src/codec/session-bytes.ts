@@ -6,7 +6,7 @@
  *   in a session  = 1 : u8 | owner : u32 | session : u64 | number : u64 | unacknowledged : u16 | request
  *   registration  = 2 : u8 | owner : u32 | ttl in ms : u64
  *   activation    = 3 : u8 | version : u32           later requests have this version
- *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bump-index.ts`
+ *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bumpState`
  *   discarded     = 5 : u8                           replaces a request that an operator has skipped
  *   close         = 6 : u8 | owner : u32 | session : u64
  * ```

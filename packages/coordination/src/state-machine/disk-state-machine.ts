@@ -1,4 +1,4 @@
-/** Stores the keys in LMDB, where they may exceed memory. Requires the packages `lmdb` and `fs-native-extensions`. */
+/** Stores the keys in LMDB, where they may exceed memory. */
 import type { LockOptions } from 'zlayer-consensus/storage/files';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
