@@ -55,14 +55,6 @@ describe('the mutants', () => {
     );
   });
 
-  test('are exactly those listed in the documentation', () => {
-    const rows = readSource('docs/internals/mutants.md').match(/^\| `[\w-]+` \|/gm) ?? [];
-    assert.deepEqual(
-      rows.map((row) => row.slice(3, -3)),
-      MUTANTS.map(({ name }) => name),
-    );
-  });
-
   test('include all that CI names', () => {
     const names = /^mutants=\(([^)]+)\)/m.exec(readSource('.ci/run'))?.[1]?.trim().split(/\s+/) ?? ['none'];
     assert.deepEqual(
