@@ -1,4 +1,4 @@
-/** Derives the sidebar from the links in docs/README.md, the packages' READMEs and the generated API reference. */
+/** Derives the sidebar from the links in docs/README.md and the generated API reference. */
 import { globSync } from 'node:fs';
 import { findLinks, findSections, readRepositoryFile } from '../../test/docs/markdown.ts';
 import { DOCUMENTS, GENERATED, ROOT, targetOf, urlOf } from './pages.ts';
@@ -15,12 +15,11 @@ export function makeSidebar(): SidebarGroup[] {
   const sections = findSections(readRepositoryFile(INDEX), 2).map(({ heading, text }) =>
     groupOf(heading, [...new Set(findLinks(text).flatMap((link) => targetOf(INDEX, link) ?? []))]),
   );
-  const packages = DOCUMENTS.filter((path) => path.startsWith('packages/'));
   const modules = globSync(`${GENERATED}/api/**/*.md`, { cwd: ROOT }).filter((path) => !path.endsWith('README.md'));
   const api = groupOf('API', modules);
   api.items.sort((a, b) => a.text.localeCompare(b.text, 'en'));
   const project = DOCUMENTS.filter((path) => !path.includes('/') && path !== 'README.md');
-  return [...sections, groupOf('Packages', packages), api, groupOf('Project', project)];
+  return [...sections, api, groupOf('Project', project)];
 }
 
 /** A collapsed group opens by itself when it contains the current page. */

@@ -12,12 +12,13 @@ import { describe, test } from 'node:test';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { parseSchedule } from '../../tools/simulator/schedule/check-schedule.ts';
 import { problemsOf } from './compile.ts';
+import { readHelpTexts } from './help.ts';
 import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
 
 /** Tests of their own run the programs of these pages. */
-const EXECUTED = /\/(frameworks|sqlite|sqlite-libraries)\.md$/;
+const EXECUTED = /\/(frameworks|sqlite)\.md$/;
 
-/** The programs whose help is not in the reference. */
+/** The programs that `readHelpTexts` does not cover. */
 const MAIN_FILES = new Map([
   ['zlayer-etcd', 'packages/etcd/src/cli/main.ts'],
   ['zlayer-sqlite', 'packages/sqlite/src/cli/main.ts'],
@@ -51,7 +52,7 @@ const scripts = blocks.flatMap(({ language, code }) => {
   const typed = language === 'console' ? (code.match(/(?<=^\$ ).*\n/gm) ?? []) : [];
   return language === 'sh' ? code : typed;
 });
-const helps = new Map<string, string>();
+const helps = await readHelpTexts();
 const commands = scripts.flatMap((code) => code.replaceAll('\\\n', '').split(/\n|&&|\|/));
 
 test('the JavaScript fragments in the documents compile', () => {
@@ -111,9 +112,7 @@ function helpOf(call: string): string | undefined {
   const [program = '', first = ''] = call.split(' ');
   const main = MAIN_FILES.get(program);
   if (main === undefined) {
-    // Tests of the command line compare the help texts in the reference with the programs.
-    const usage = `Usage: ${program} ${first === 'help' ? '[options]' : first} `;
-    return blocks.find(({ code }) => code.startsWith(usage))?.code;
+    return helps.get(first === 'help' ? program : `${program} ${first}`);
   }
   // zlayer-etcd has one help text for everything.
   const words = program === 'zlayer-etcd' ? [] : [first];

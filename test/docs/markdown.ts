@@ -30,9 +30,11 @@ export function readRepositoryFile(path: string): string {
   return readFileSync(new URL(path, root), 'utf8');
 }
 
-/** Returns the documents in the repository root and in `docs/`, and the READMEs of the packages. */
+/** Returns the documents in the repository root and in `docs/`, and the READMEs of the examples and the packages. */
 export function readDocuments(): readonly Document[] {
-  const paths = globSync(['*.md', 'docs/**/*.md', 'packages/*/README.md'], { cwd: fileURLToPath(root) });
+  const paths = globSync(['*.md', 'docs/**/*.md', 'examples/README.md', 'packages/*/README.md'], {
+    cwd: fileURLToPath(root),
+  });
   return paths.toSorted().map((path) => ({ path, text: readRepositoryFile(path) }));
 }
 

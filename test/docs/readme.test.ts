@@ -29,7 +29,7 @@ describe('the README', () => {
   });
 
   test('has a reference page that lists every entry point', () => {
-    const page = readRepositoryFile('docs/reference/entry-points.md');
+    const page = readRepositoryFile('docs/reference/platforms.md');
     const listed = page.match(/^\| `zlayer-[^|]+/gm)?.flatMap((cell) => cell.match(/zlayer-[\w/-]+/g) ?? []);
     const exported = publishedWorkspaces()
       .map(({ folder }) => JSON.parse(readRepositoryFile(`${folder}/package.json`)))

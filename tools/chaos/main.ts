@@ -1,4 +1,4 @@
-/** `npm run chaos`: see `--help` and docs/internals/chaos.md. */
+/** `npm run chaos`: see `--help` and docs/internals/verification.md. */
 import { randomInt } from 'node:crypto';
 import { join } from 'node:path';
 import { runCommand } from '../shared/command.ts';

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: feeds mutated bytes to every decoder. See docs/internals/fuzzing.md. */
+/** `npm run fuzz`: feeds mutated bytes to every decoder. See docs/internals/verification.md. */
 import { runCommand } from '../shared/command.ts';
 import { formatRow } from '../shared/table.ts';
 import { parseArguments } from './fuzz-arguments.ts';

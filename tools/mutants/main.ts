@@ -1,4 +1,4 @@
-/** `npm run mutants`: checks that the simulator and the tests catch known bugs. See docs/internals/mutants.md. */
+/** `npm run mutants`: checks that the simulator and the tests catch known bugs. See docs/internals/verification.md. */
 
 import { availableParallelism } from 'node:os';
 import process from 'node:process';

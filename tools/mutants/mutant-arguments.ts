@@ -5,7 +5,7 @@ import { createCommand, integer, UsageError } from '../shared/command.ts';
 
 const DESCRIPTION =
   'Injects known bugs into the library, one at a time and only in memory, and runs the simulator until it ' +
-  'catches each, or the test file that the mutant names. See docs/internals/mutants.md.';
+  'catches each, or the test file that the mutant names. See docs/internals/verification.md.';
 
 const EPILOG = `
 Exit codes: 0 all mutants were caught and the unmodified library passes the same seeds, 1 usage error, 2 a mutant was

@@ -1,4 +1,4 @@
-/** `npm run release`: versions and packs all packages, and rehearses their release. See docs/internals/releasing.md. */
+/** `npm run release`: versions and packs all packages, and rehearses their release. See docs/internals/development.md. */
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { createCommand, EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
@@ -15,7 +15,7 @@ await runCommand(async (argv) => {
     .parse(argv, { from: 'user' }).args;
   // Without it, zlayer-sqlite would have its extension for this machine at most.
   if (spawnSync('zig', ['version']).status !== 0) {
-    throw new UsageError('a release needs zig on the PATH: see docs/internals/releasing.md');
+    throw new UsageError('a release needs zig on the PATH: see docs/internals/development.md');
   }
   if (version !== undefined) {
     setVersion(ROOT, version);

@@ -29,7 +29,7 @@ export function packWorkspaces(workspaces: readonly Workspace[], destination: st
       writeFileSync(join(folder, 'package.json'), `${manifests[position]}\n`);
       return folder;
     });
-    for (const path of globSync(['*/*.md', `${LIBRARY}/docs/**/*.md`], { cwd: stage })) {
+    for (const path of globSync(['*/*.md', `${LIBRARY}/docs/**/*.md`, `${LIBRARY}/examples/*.md`], { cwd: stage })) {
       rewriteLinks(join(stage, path), join(stage, LIBRARY));
     }
     mkdirSync(destination, { recursive: true });

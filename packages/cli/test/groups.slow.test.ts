@@ -6,12 +6,10 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
-import { findCodeBlocks, readRepositoryFile } from '../../../test/docs/markdown.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { Context } from '../src/context.ts';
 import { formatName } from '../src/groups/format-status.ts';
 import { createGroupsProgram } from '../src/groups/program.ts';
-import { type CommandResult, type FakeTerminalOptions, fakeTerminal, runCommand } from './fake-terminal.ts';
+import { type CommandResult, type FakeTerminalOptions, runCommand } from './fake-terminal.ts';
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 const ROLES = { operator: 'admin', alice: 'read', prometheus: 'monitor' } as const;
@@ -237,16 +235,5 @@ test('a key is quoted if a terminal would interpret or hide a part of it', () =>
   assert.deepEqual(
     keys.map((key) => formatName({ kind: 'k', key })),
     ['k/müller@example.com', 'k/"a b"', 'k/"a\\n\\u{9b}\\u{202e}"'],
-  );
-});
-
-test('docs/reference/groups-cli.md contains the help of the program and of every command', async () => {
-  const context = new Context({ terminal: fakeTerminal(), signal: new AbortController().signal, json: false });
-  const words = [[], ...createGroupsProgram(context).commands.map((command) => [command.name()])];
-  const results = await Promise.all(words.map((each) => runCommand([...each, '--help'], {}, createGroupsProgram)));
-  const blocks = findCodeBlocks(readRepositoryFile('docs/reference/groups-cli.md')).map(({ code }) => code);
-  assert.deepEqual(
-    blocks.filter((code) => code.startsWith('Usage: ')).sort(),
-    results.map(({ output }) => output).sort(),
   );
 });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { findCodeBlocks, findSections, readRepositoryFile } from '../../../test/docs/markdown.ts';
+import { readHelpTexts } from '../../../test/docs/help.ts';
+import { findCodeBlocks, readRepositoryFile } from '../../../test/docs/markdown.ts';
 import manifest from '../package.json' with { type: 'json' };
 import { Context } from '../src/context.ts';
 import { createProgram } from '../src/run-cli.ts';
@@ -18,18 +19,10 @@ async function helpOf(...words: readonly string[]): Promise<string> {
 }
 
 describe('docs/reference/cli.md', () => {
-  test('contains the help of the program and of every command', async () => {
-    const shown = findCodeBlocks(document).filter(({ code }) => code.startsWith('Usage: '));
-    const actual = await Promise.all([helpOf(), ...NAMES.map((name) => helpOf(name))]);
-    assert.deepEqual(shown.map(({ code }) => code).sort(), actual.sort());
-  });
-
-  test('has a section for every command', () => {
-    const headings = findSections(document, 2).map(({ heading }) => heading);
-    assert.deepEqual(
-      NAMES.filter((name) => !headings.includes(name)),
-      [],
-    );
+  test('contains the help of both programs, and refers to that of every command', async () => {
+    for (const [name, help] of await readHelpTexts()) {
+      assert.ok(document.includes(name.includes(' ') ? `\nRun \`${name} --help\`` : help), name);
+    }
   });
 
   test('shows every section of the output of inspect and recover-quorum', () => {

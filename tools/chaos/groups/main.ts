@@ -1,4 +1,4 @@
-/** `npm run chaos:groups`: see `--help` and docs/internals/chaos.md. */
+/** `npm run chaos:groups`: see `--help` and docs/internals/verification.md. */
 
 import { randomInt } from 'node:crypto';
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** The storage that all groups on a host share. `docs/internals/shared-log.md` describes how it works. */
+/** The storage that all groups on a host share. `docs/internals/groups.md` describes how it works. */
 import { join } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';

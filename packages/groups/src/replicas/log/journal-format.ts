@@ -1,5 +1,5 @@
 /**
- * The records of the journal, as described in `docs/internals/shared-log.md`. The payload of each entry of the
+ * The records of the journal, as described in `docs/internals/groups.md`. The payload of each entry of the
  * underlying store is a format version followed by records. That store provides the checksums.
  *
  * ```text
