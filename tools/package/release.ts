@@ -1,4 +1,4 @@
-/** `npm run release`: versions and packs all packages, and rehearses their release. See docs/internals/development.md. */
+/** `npm run release`: versions and packs the packages, and rehearses a release. See docs/internals/development.md. */
 import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { createCommand, EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
