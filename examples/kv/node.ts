@@ -12,6 +12,7 @@ import type { AddressInfo } from 'node:net';
 import { parseArgs } from 'node:util';
 import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
+import { operationsService } from 'zlayer-consensus/operations';
 import { MemStorage } from 'zlayer-consensus/storage/memory';
 import { KvService } from './kv-service.ts';
 import { type KvRequest, type KvResponse, kvStateMachine } from './kv-state.ts';
@@ -55,9 +56,10 @@ const node = await new ConsensusNodeBuilder<KvRequest, KvResponse>(id, address)
   .buildWith(storage, stateMachine, new HttpNetwork());
 
 const raft = raftService(node.raft);
+const operations = operationsService(node);
 const kv = new KvService(node, stateMachine);
 server.on('request', (request, response) => {
-  if (request.url?.startsWith('/raft/') === true) raft(request, response);
+  if (request.url?.startsWith('/raft/') === true) operations(request, response, () => raft(request, response));
   else void kv.handle(request, response);
 });
 raft.attach(server);
