@@ -6,7 +6,11 @@ import { type TestContext, test } from 'node:test';
 import { neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
-import type { HttpNetworkOptions, HttpTuning, RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';
+import type {
+  HttpNetworkOptions,
+  HttpTuning,
+  RaftServiceOptions,
+} from '../../../../src/adapters/network/http/options.ts';
 import { ProtocolError } from '../../../../src/base/errors.ts';
 import { MAX_FRAME_BYTES, type PeerRequest, type PeerResponse } from '../../../../src/base/ports/network.ts';
 import { withTuning } from '../../../../src/base/tuning.ts';
