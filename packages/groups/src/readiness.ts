@@ -40,7 +40,7 @@ const LEADERLESS_TIMEOUTS = 10;
 
 export class Readiness {
   readonly #deps: ReadinessDeps;
-  /** What the start is waiting for; `null` once it is complete. */
+  /** The condition that the start is waiting for; `null` once it is complete. */
   #awaited: string | null = 'its registration in the catalogue';
   /** The groups whose replica on this host has not recovered since the start; `null` until the first check. */
   #unrecovered: number[] | null = null;

@@ -1,4 +1,4 @@
-/** What every component of a running node may use. It holds no component: collaborators are passed separately. */
+/** The ports and settings of a running node. It holds no component: collaborators are passed separately. */
 
 import type { NodeId } from '../core/ids.ts';
 import type { NodeConfig } from './config.ts';

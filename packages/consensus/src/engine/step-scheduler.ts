@@ -7,7 +7,7 @@ import type { Group, StepOutput } from './group.ts';
 /** Runs a callback after the event loop has read pending I/O. Several groups may share one. */
 export type Turn = Pick<Timers, 'scheduleImmediate'>;
 
-/** What runs in a step. */
+/** The components that a step runs. */
 export interface Stepped {
   readonly group: Pick<Group, 'step' | 'core'>;
   readonly output: StepOutput;

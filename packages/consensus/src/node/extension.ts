@@ -11,7 +11,7 @@ import type { LeaderJob } from '../cluster/leader-work.ts';
 import type { NodeId } from '../core/ids.ts';
 
 /**
- * What a feature adds to a node. Every member is optional. A node may have several extensions: their `checkProposal`,
+ * A feature's hooks into a node. Every member is optional. A node may have several extensions: their `checkProposal`,
  * `leaderJob`, `metrics`, `healthWarnings` and `startupProblem` all apply, and for any other member, the extension added
  * last wins.
  */

@@ -1,4 +1,4 @@
-/** What features and other packages may do with a running node, beyond its public API. They never see its components. */
+/** The interface of a running node for features and packages, beyond its public API. They never see its components. */
 
 import type { Deadline, TimeLimit } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';

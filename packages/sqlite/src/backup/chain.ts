@@ -56,7 +56,7 @@ export class Chain {
         routes.set(nameOf(segment.to), route);
       }
     }
-    // Of the routes to one state, that from the later snapshot is shorter.
+    // If two routes lead to one state, the route from the later snapshot is shorter.
     this.spans = spans.sort(
       (left, right) => left.to.index - right.to.index || startOf(left.route) - startOf(right.route),
     );

@@ -137,7 +137,7 @@ function accessOptionsOf(flags: Flags): Pick<DatabaseOptions, 'authToken' | 'cre
   if (!arePeersKnown && (!isLoopback(address) || (clients.length > 0 && !isAlone))) {
     throw new TypeError('the nodes must authenticate each other: set --peer-token-file, or the TLS files');
   }
-  // The library requires a token for the nodes, although a single node has nobody to share it with.
+  // The library requires a token for the nodes, although a single node has no peers.
   const authToken = clients.length > 0 && !arePeersKnown ? randomId(32) : peerToken;
   return {
     tls,

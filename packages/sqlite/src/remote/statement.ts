@@ -23,7 +23,7 @@ export interface Executed {
   readonly result: WireResult;
   /** The approximate size of the result in JSON. */
   readonly bytes: number;
-  /** What an INSERT, UPDATE or DELETE leaves for `changes()` and `last_insert_rowid()`. */
+  /** The values that an INSERT, UPDATE or DELETE leaves for `changes()` and `last_insert_rowid()`. */
   readonly counts?: StatementResultingChanges | null;
 }
 

@@ -11,7 +11,7 @@ import type { RemoteConfig } from './options.ts';
 import { RemoteError } from './protocol.ts';
 import type { Turns } from './statement-limits.ts';
 
-/** What all sessions of a node share. */
+/** The state that all sessions of a node share. */
 export interface Backend {
   readonly database: Database;
   readonly config: RemoteConfig;

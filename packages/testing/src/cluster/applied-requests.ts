@@ -119,7 +119,7 @@ export class AppliedRequests {
   }
 }
 
-/** The wording of an error is no difference, also where an idempotency key repeats it. */
+/** The wording of an error is not compared, also where an idempotency key repeats it. */
 function comparable(response: unknown): unknown {
   return response instanceof FailedRequest || Object(response).failure === 'threw' ? 'threw' : copyOfData(response);
 }

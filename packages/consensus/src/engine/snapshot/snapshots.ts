@@ -95,7 +95,7 @@ export class Snapshots implements SnapshotBarrier {
     applier.finish();
     // An incoming snapshot would preempt the build, and then be aborted by the shutdown.
     await this.receiver.stop();
-    // A build in progress may have captured an earlier state. Its failure is reported to whoever started it.
+    // A build in progress may have captured an earlier state. Its failure is reported to its own caller.
     if (this.builder.isBuilding) {
       await Promise.allSettled([this.builder.build()]);
     }

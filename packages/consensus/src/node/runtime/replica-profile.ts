@@ -53,7 +53,7 @@ export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
   readonly hasDiskSpace: () => boolean;
 }
 
-/** What the replicas of one host share. */
+/** The resources that the replicas of one host share. */
 export class SharedResources {
   readonly registry: MetricsRegistry;
   readonly turn: Turn;

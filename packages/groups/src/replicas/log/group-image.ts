@@ -32,7 +32,7 @@ export type SnapshotLocation =
   /** In a snapshot store of the group's own. */
   | { readonly type: 'large'; readonly sizeBytes: number };
 
-/** What a release needs in order to start a replica. */
+/** The requirements that a release must meet to start a replica. */
 export interface SavedState {
   /** The log has no request of an older version. */
   readonly version: number;
