@@ -52,7 +52,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [4],
+    pinned: [116],
   },
   {
     name: 'joint-commit-with-one-majority',
@@ -65,7 +65,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         replace: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs.slice(-1)) {',
       },
     ],
-    pinned: [9],
+    pinned: [22],
   },
   {
     name: 'membership-effective-on-commit',
@@ -106,7 +106,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: CHURN,
-    pinned: [36],
+    pinned: [101],
   },
   {
     name: 'removal-rollback-forgotten',
@@ -194,7 +194,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [57],
+    pinned: [231],
   },
   {
     name: 'instance-id-ignored',

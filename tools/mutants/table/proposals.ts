@@ -65,7 +65,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'if (batch.term > core.term)',
       },
     ],
-    pinned: [95],
+    pinned: [34],
   },
   {
     name: 'batch-overtakes-predecessor',

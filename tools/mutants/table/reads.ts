@@ -94,7 +94,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [12],
+    pinned: [8],
   },
   {
     name: 'vote-despite-live-leader',
@@ -222,7 +222,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.max(core.state.commitIndex, Math.min(leader.blankIndex, 0));',
       },
     ],
-    pinned: [5],
+    pinned: [41],
   },
   {
     name: 'read-index-by-earlier-round',

@@ -93,7 +93,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           'out.truncate(state.sizes.isWithinEntry(fromIndex + 1) ? fromIndex + 1 : fromIndex);\n  state.sizes.truncateFrom(fromIndex);',
       },
     ],
-    pinned: [45],
+    pinned: [153],
   },
   {
     name: 'commit-by-earlier-leader',
@@ -109,7 +109,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           '  commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],
-    pinned: [7],
+    pinned: [92],
   },
   {
     name: 'log-time-by-one-clock',

@@ -69,7 +69,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [17],
+    pinned: [19],
   },
   {
     name: 'session-responses-evicted-early',
@@ -83,7 +83,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [17],
+    pinned: [19],
   },
   {
     name: 'client-calls-share-any-deadline',

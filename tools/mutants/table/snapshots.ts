@@ -28,7 +28,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       intensity: 4,
       settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
     },
-    pinned: [10],
+    pinned: [32],
   },
   {
     name: 'membership-of-snapshot-ignored',
