@@ -38,7 +38,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options: { ...options, faults: ['duplicate'], intensity: 8 },
-    pinned: [5],
+    pinned: [26],
   },
   {
     name: 'promise-dropped-without-hibernation',
@@ -64,7 +64,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [6],
+    pinned: [4],
   },
   {
     name: 'group-id-reused',
