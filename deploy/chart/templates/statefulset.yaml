@@ -68,7 +68,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           {{- end }}
-          # Longer than an election, so that the failure of the leader leaves the other pods ready.
+          # Longer than an election, during which etcd's probe waits for a read.
           readinessProbe:
             httpGet: { path: /readyz, port: operations }
             periodSeconds: 2

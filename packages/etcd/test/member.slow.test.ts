@@ -191,6 +191,11 @@ describe('a member', () => {
     assert.deepEqual(await replies[0]?.json(), { health: 'false', reason: 'NOT READY:CATCHING_UP' });
   });
 
+  test('fails /health, but not /readyz, during an election that ends in time for a read', async (t) => {
+    t.mock.method(etcd.keys.node, 'leaderId', () => null);
+    assert.deepEqual([(await fetch(`${url}/health`)).status, (await fetch(`${url}/readyz`)).status], [503, 200]);
+  });
+
   test('serves each readiness check at its own path, and can exclude it', async (t) => {
     t.mock.method(etcd.keys.node, 'learnerIds', () => [etcd.keys.node.nodeId]);
     const get = async (path: string) => {

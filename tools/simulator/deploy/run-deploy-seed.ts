@@ -283,7 +283,7 @@ class DeployRun {
       const indexes = nodes.flatMap((node) => [node.metrics().lastLogIndex, node.metrics().lastApplied?.index]);
       return (
         new Set(indexes).size === 1 &&
-        nodes.every((node) => node.health().ready && node.metrics().pendingProposals === 0)
+        nodes.every((node) => node.raft.runtime.health.read().ready && node.metrics().pendingProposals === 0)
       );
     };
     for (const endMs = this.#time.timeline.nowMs + WAIT_MS; !hasConverged() && this.#alarm === null; ) {

@@ -53,7 +53,7 @@ async function afterLoss(t: TestContext, fault: 'flip' | 'zero'): Promise<FaultC
 async function assertRecovers(cluster: FaultCluster): Promise<void> {
   await cluster.write(1);
   await cluster.settle();
-  await cluster.time.until(() => cluster.running.every(({ node }) => node.health().ready));
+  await cluster.time.until(() => cluster.running.every(({ node }) => node.raft.runtime.health.read().ready));
   assert.deepEqual(cluster.lost(), []);
 }
 

@@ -6,6 +6,9 @@ import { HEALTH_WARNINGS, type HealthReason, type NodeHealth } from '../base/tel
 import type { Group } from './group.ts';
 import { noClusterError } from './group.ts';
 
+/** How long a ready node may wait for a new leader, in units of `electionTimeoutMaxMs`. It allows for a split vote. */
+const ELECTION_TIMEOUTS = 3;
+
 export interface HealthDeps {
   readonly group: Group;
   readonly extensions: {
@@ -21,7 +24,8 @@ export class Health {
   readonly #env: Environment;
   readonly #deps: HealthDeps;
   readonly #stated = new Map<string, HealthReason>();
-  #hasBeenReady = false;
+  /** When `read` last found the node ready. The periodic checks of a node call it once per heartbeat interval. */
+  #lastReadyMs: number | null = null;
 
   constructor(env: Environment, deps: HealthDeps) {
     this.#env = env;
@@ -58,11 +62,29 @@ export class Health {
     const current = this.#current();
     // Listed last, because a stated reason may explain why the node is behind.
     const behind = current === null && !this.#stated.has('CATCHING_UP') ? this.#notCaughtUp() : null;
-    const starting = current === null && !this.#hasBeenReady ? this.#starting() : null;
+    const starting = current === null && this.#lastReadyMs === null ? this.#starting() : null;
     const reasons = [current, ...this.#stated.values(), behind, starting].filter((reason) => reason !== null);
     const ready = reasons.every(({ code }) => this.isWarning(code));
-    this.#hasBeenReady ||= ready;
+    if (ready) {
+      this.#lastReadyMs = this.#env.clock.nowMs();
+    }
     return { ready, reasons };
+  }
+
+  /**
+   * Like `read`, but a ready node stays ready during an election, in which its calls wait for the new leader. The
+   * failure of the leader would otherwise take all nodes out of service.
+   */
+  readForProbe(): NodeHealth {
+    const { clock, config } = this.#env;
+    const { reasons } = this.read();
+    const wasReady =
+      this.#lastReadyMs !== null &&
+      clock.nowMs() - this.#lastReadyMs <= ELECTION_TIMEOUTS * config.electionTimeoutMaxMs;
+    // CATCHING_UP is stated only if the node itself is too slow.
+    const isElection = (code: string): boolean =>
+      code === 'NO_LEADER' || (code === 'CATCHING_UP' && !this.isStated(code));
+    return { ready: reasons.every(({ code }) => this.isWarning(code) || (wasReady && isElection(code))), reasons };
   }
 
   #starting(): HealthReason | null {

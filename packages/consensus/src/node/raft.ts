@@ -313,7 +313,7 @@ export class Raft<Request, Response> {
 
   /** Reports whether this node should receive traffic, and why not. It also works after the node has stopped. */
   health(): NodeHealth {
-    const health = this.#runtime.health.read();
+    const health = this.#runtime.health.readForProbe();
     return this.#runtime.extensions.current.adjustHealth?.(health) ?? health;
   }
 

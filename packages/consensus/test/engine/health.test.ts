@@ -4,6 +4,7 @@ import { describe, test } from 'node:test';
 import { StorageError } from '../../src/base/errors.ts';
 import type { NodeEvent } from '../../src/base/telemetry/events.ts';
 import { type KvNode, startCluster } from '../support/cluster.ts';
+import { FakeCluster } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
 const codes = (node: { health(): ReturnType<KvNode['health']> }): readonly string[] => {
@@ -26,11 +27,33 @@ describe('health', () => {
   test('reports no node as ready without a quorum', async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await Promise.all([2, 3].map((id) => cluster.stop(id)));
-    await cluster
-      .node(1)
-      .wait()
-      .metrics(() => !cluster.node(1).health().ready, 'this node to lose its quorum');
+    const node = cluster.node(1);
+    await node.wait().metrics(() => node.health().reasons.length > 0, 'this node to lose its quorum');
+    assert.equal(node.health().ready, true, 'an election may still succeed');
+    await node.wait().metrics(() => !node.health().ready, 'this node to become unready');
     assert.deepEqual(codes(cluster.node(1)), ['NO_LEADER']);
+  });
+
+  test('keeps a node ready while it waits for a new leader, for three election timeouts', async () => {
+    const cluster = await new FakeCluster().form();
+    const { time, hub, leader } = cluster;
+    const { health, env } = cluster.node(2).runtime;
+    const timeoutMs = env.config.electionTimeoutMaxMs;
+    await time.advance(timeoutMs);
+    hub.delay({ minMs: 20, maxMs: 20 });
+    hub.isolate(leader.runtime.address);
+    const seen = new Set<string>();
+    for (let ms = 0; ms < 3 * timeoutMs; ms += 5) {
+      const { ready, reasons } = health.readForProbe();
+      seen.add(`${ready} ${reasons.map(({ code }) => code)}`);
+      await time.advance(5);
+    }
+    assert.deepEqual([...seen], ['true ', 'true NO_LEADER', 'true CATCHING_UP']);
+    await time.advance(timeoutMs + 1);
+    assert.equal(leader.runtime.health.readForProbe().ready, false, 'the isolated node');
+    health.state('CATCHING_UP', 'apply is too slow');
+    assert.equal(health.readForProbe().ready, false, 'a slow node');
+    await cluster.close();
   });
 
   test('reports NOT_MEMBER on a removed member', async (t) => {

@@ -109,10 +109,13 @@ export function serveClients(served: ServedNode): void {
   node.onCall(handleCall, { needsLeader: true, roleOf: ({ type }) => (READ_CALLS.has(type) ? 'read' : 'write') });
 }
 
-/** Checks health directly, because a short poll can end before an unready node aborts the call's signal. */
+/**
+ * Checks health directly, because a short poll can end before an unready node aborts the call's signal. A node stays
+ * ready during an election, but its keys may be stale.
+ */
 function assertReady(node: ServedNode['node']): void {
   const { ready, reasons } = node.health();
-  if (!ready) {
+  if (!ready || reasons.some(({ code }) => code === 'NO_LEADER' || code === 'CATCHING_UP')) {
     const message = reasons.map((reason) => reason.message).join('; ');
     throw Object.assign(new NotLeaderError(node.nodeId, null, null), { message });
   }

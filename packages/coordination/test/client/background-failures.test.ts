@@ -144,14 +144,14 @@ test('follow continues when the history was compacted while its reader was busy'
   await lists.return();
 });
 
-test('rejects a watch poll instead of returning an empty result when the node is not ready', SOON, async (t) => {
+test('rejects a watch poll instead of returning an empty result when the node has no leader', SOON, async (t) => {
   const cluster = await Cluster.start(t);
   const [, { node, time }] = await cluster.roles();
   const { client } = clientOf(t, cluster);
   const revision = await client.call<number>({ type: 'revision' });
   const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
   // Only the poll's own check sees this mock. The periodic check uses the health of `node.raft`.
-  t.mock.method(node, 'health', () => ({ ready: false, reasons }));
+  t.mock.method(node, 'health', () => ({ ready: true, reasons }));
   const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
   const ticking = setInterval(() => time.tick(1000), 5);
   t.after(() => clearInterval(ticking));

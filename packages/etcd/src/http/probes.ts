@@ -8,9 +8,13 @@ type Check = (member: Member) => Promise<string | null> | string | null;
 
 const serializableRead: Check = (member) => failureOfRead(member, 'stale');
 
-/** Requires a quorum. A read can also succeed on a member that must get no traffic, so the node must be ready too. */
+/**
+ * Requires a quorum. On a ready member, the read waits for an election to end. A read can also succeed on a member that
+ * must get no traffic, so the node must be ready too.
+ */
 const linearizableRead: Check = async (member) => {
-  const failure = member.node.leaderId() === null ? 'RAFT NO LEADER' : await failureOfRead(member, 'linearizable');
+  const isLeaderless = member.node.leaderId() === null && !member.node.health().ready;
+  const failure = isLeaderless ? 'RAFT NO LEADER' : await failureOfRead(member, 'linearizable');
   const { ready, reasons } = member.node.health();
   return failure ?? (ready ? null : `NOT READY:${reasons.map(({ code }) => code).join()}`);
 };
@@ -33,7 +37,11 @@ export async function health(member: Member, query: URLSearchParams): Promise<{ 
   if (member.setting('alarms').length > 0 && !query.getAll('exclude').includes('NOSPACE')) {
     return { health: 'false', reason: 'ALARM NOSPACE' };
   }
-  const failure = await (query.get('serializable') === 'true' ? serializableRead : linearizableRead)(member);
+  const isSerializable = query.get('serializable') === 'true';
+  if (!isSerializable && member.node.leaderId() === null) {
+    return { health: 'false', reason: 'RAFT NO LEADER' };
+  }
+  const failure = await (isSerializable ? serializableRead : linearizableRead)(member);
   return { health: `${failure === null}`, reason: failure ?? '' };
 }
 

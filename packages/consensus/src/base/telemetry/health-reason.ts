@@ -58,7 +58,10 @@ export interface HealthReason {
 
 /** The result of `health()`, for readiness probes and dashboards. */
 export interface NodeHealth {
-  /** True if the node should receive requests, and the next one may stop: every reason, if any, is only a warning. */
+  /**
+   * True if the node should receive requests, and the next one may stop. Warnings leave a node ready, and so does an
+   * election, for up to three times `electionTimeoutMaxMs`.
+   */
   readonly ready: boolean;
   readonly reasons: readonly HealthReason[];
 }
