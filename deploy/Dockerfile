@@ -1,4 +1,4 @@
-# The image with zlayer-sqlite, zlayer-etcd, zlayer-consensus and zlayer-groups. In the root of the repository:
+# The image with zlayer-sqlite, zlayer-etcd and zlayer-consensus. In the root of the repository:
 #   docker build --file deploy/Dockerfile --tag zlayer:0.1.0 .
 FROM node:24-bookworm-slim AS build
 # The compiler builds the extension that limits the statements of remote SQL.

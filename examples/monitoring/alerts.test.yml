@@ -152,7 +152,7 @@ tests:
           - exp_labels: { cluster: shops, severity: warning }
             exp_annotations:
               summary: At least 70 groups of shops have lacked a replica for 10 minutes.
-              action: Run zlayer-groups status. Start the hosts that are down, or drain them.
+              action: Run zlayer-consensus groups status. Start the hosts that are down, or drain them.
       - { eval_time: 20m, alertname: ConsensusGroupsUnderReplicated, exp_alerts: [] }
       - eval_time: 4m
         alertname: ConsensusReplicasFailed
@@ -160,7 +160,7 @@ tests:
           - exp_labels: { cluster: shops, node: 2, severity: warning }
             exp_annotations:
               summary: On host 2 of shops, 2 replicas have failed.
-              action: The host's log and zlayer-groups status have the groups and their errors.
+              action: The host's log and zlayer-consensus groups status have the groups and their errors.
       - { eval_time: 7m, alertname: ConsensusReplicasFailed, exp_alerts: [] }
   - name: the scrub finds one corrupt replica
     interval: 1m

@@ -78,14 +78,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: At least {{ $value }} groups of {{ $labels.cluster }} have lacked a replica for 10 minutes.
-          action: Run zlayer-groups status. Start the hosts that are down, or drain them.
+          action: Run zlayer-consensus groups status. Start the hosts that are down, or drain them.
       - alert: ConsensusReplicasFailed
         expr: zlayer_consensus_replicas_failed > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: On host {{ $labels.node }} of {{ $labels.cluster }}, {{ $value }} replicas have failed.
-          action: The host's log and zlayer-groups status have the groups and their errors.
+          action: The host's log and zlayer-consensus groups status have the groups and their errors.
       - alert: ConsensusScrubFailed
         expr: increase(zlayer_consensus_scrub_failures_total[1h]) > 0
         labels: { severity: warning }

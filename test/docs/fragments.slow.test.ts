@@ -109,10 +109,11 @@ test('the simulator accepts the schedule that its page shows', () => {
 
 /** Returns the help of the command that a command line calls, or `undefined` if there is no such command. */
 function helpOf(call: string): string | undefined {
-  const [program = '', first = ''] = call.split(' ');
+  const [program = '', first = '', second] = call.split(' ');
   const main = MAIN_FILES.get(program);
   if (main === undefined) {
-    return helps.get(first === 'help' ? program : `${program} ${first}`);
+    const command = first === 'groups' ? `groups ${second}` : first;
+    return helps.get(command === 'help' ? program : `${program} ${command}`);
   }
   // zlayer-etcd has one help text for everything.
   const words = program === 'zlayer-etcd' ? [] : [first];

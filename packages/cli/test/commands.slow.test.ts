@@ -5,8 +5,7 @@ import { startNode } from 'zlayer-consensus';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/features/offline/durable-cluster.ts';
 import { addressOf, SILENT } from '../../consensus/test/support/cluster.ts';
-import { runCli } from '../src/run-cli.ts';
-import { InterruptedError } from '../src/run-program.ts';
+import { InterruptedError, runCli } from '../src/run-cli.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
 import { runProgram } from './program.ts';
 

@@ -1,8 +1,7 @@
 /** Runs the command line in this process, on streams that record the output. */
 import { Readable, Writable } from 'node:stream';
 import type { Terminal } from '../src/context.ts';
-import { createProgram } from '../src/run-cli.ts';
-import { type CreateProgram, runProgram } from '../src/run-program.ts';
+import { runCli } from '../src/run-cli.ts';
 
 export interface FakeTerminal extends Terminal {
   readonly output: () => string;
@@ -36,13 +35,9 @@ export interface CommandResult {
   readonly errors: string;
 }
 
-export async function runCommand(
-  args: readonly string[],
-  options: FakeTerminalOptions = {},
-  program: CreateProgram = createProgram,
-): Promise<CommandResult> {
+export async function runCommand(args: readonly string[], options: FakeTerminalOptions = {}): Promise<CommandResult> {
   const terminal = fakeTerminal(options);
-  const code = await runProgram(program, args, { terminal, signal: new AbortController().signal });
+  const code = await runCli(args, { terminal, signal: new AbortController().signal });
   return { code, output: terminal.output(), errors: terminal.errors() };
 }
 

@@ -1,4 +1,4 @@
-/** Runs `zlayer-groups` against real hosts. */
+/** Runs `zlayer-consensus groups` against real hosts. */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,7 +8,6 @@ import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { formatName } from '../src/groups/format-status.ts';
-import { createGroupsProgram } from '../src/groups/program.ts';
 import { type CommandResult, type FakeTerminalOptions, runCommand } from './fake-terminal.ts';
 
 const SILENT = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
@@ -27,7 +26,7 @@ const filed: typeof counter = {
 
 const kinds = { counter, filed };
 
-describe('zlayer-groups', () => {
+describe('zlayer-consensus groups', () => {
   const directory = mkdtempSync(join(tmpdir(), 'groups-cli-'));
   const tokenOf = (name: string): string => `the-long-secret-of-${name}`;
   let peers: readonly string[] = [];
@@ -35,7 +34,7 @@ describe('zlayer-groups', () => {
 
   function run(name: keyof typeof ROLES, line: string, terminal: FakeTerminalOptions = {}): Promise<CommandResult> {
     const connection = ['--url', peers[0] ?? '', '--token-file', join(directory, name)];
-    return runCommand([...line.split(' '), ...connection], terminal, createGroupsProgram);
+    return runCommand(['groups', ...line.split(' '), ...connection], terminal);
   }
 
   async function fetchStatus(name: keyof typeof ROLES): Promise<GroupsStatus> {
@@ -206,7 +205,7 @@ test('status shows the versions during a release, and upgrade shows its progress
     return host;
   };
   const connection = ['--url', peers[0] ?? '', '--token-file', tokenFile];
-  const run = (line: string) => runCommand([...line.split(' '), ...connection], {}, createGroupsProgram);
+  const run = (line: string) => runCommand(['groups', ...line.split(' '), ...connection]);
   const untilStatus = async (pattern: RegExp): Promise<void> => {
     while (!pattern.test((await run('status')).output)) {
       await setTimeout(100, undefined, { signal: t.signal });
@@ -223,7 +222,9 @@ test('status shows the versions during a release, and upgrade shows its progress
   await deploy(2, 2);
   await untilStatus(/\nThe kind cart uses version 1; hosts without a newer one: 1\n/);
   await deploy(1, 2);
-  await untilStatus(/\nThe kind cart uses version 2\nGroups on old versions: 101; run zlayer-groups upgrade\n/);
+  await untilStatus(
+    /\nThe kind cart uses version 2\nGroups on old versions: 101; run zlayer-consensus groups upgrade\n/,
+  );
   const { output, errors } = await run('upgrade --rate 1000');
   assert.equal(output, 'upgraded 101 groups\n');
   assert.match(errors, /upgrade \[.*\] \d+ % of 101 groups/);

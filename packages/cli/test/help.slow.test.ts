@@ -4,7 +4,7 @@ import { readHelpTexts } from '../../../test/docs/help.ts';
 import { findCodeBlocks, readRepositoryFile } from '../../../test/docs/markdown.ts';
 import manifest from '../package.json' with { type: 'json' };
 import { Context } from '../src/context.ts';
-import { createProgram } from '../src/run-cli.ts';
+import { createProgram } from '../src/program.ts';
 import { fakeTerminal, runCommand } from './fake-terminal.ts';
 import { runProgram } from './program.ts';
 
@@ -19,9 +19,9 @@ async function helpOf(...words: readonly string[]): Promise<string> {
 }
 
 describe('docs/reference/cli.md', () => {
-  test('contains the help of both programs, and refers to that of every command', async () => {
+  test('contains the lists of commands, and refers to the help of every command', async () => {
     for (const [name, help] of await readHelpTexts()) {
-      assert.ok(document.includes(name.includes(' ') ? `\nRun \`${name} --help\`` : help), name);
+      assert.ok(document.includes(help.includes('[command]') ? help : `\nRun \`${name} --help\``), name);
     }
   });
 
@@ -61,9 +61,7 @@ test('--version prints the version of the package', async () => {
   assert.deepEqual([code, stdout], [0, `${manifest.version}\n`]);
 });
 
-test('the package installs the command as zlayer-consensus, beside zlayer-groups', () => {
-  assert.deepEqual(manifest.bin, { 'zlayer-consensus': './dist/main.js', 'zlayer-groups': './dist/groups/main.js' });
-  for (const file of ['main.ts', 'groups/main.ts']) {
-    assert.ok(readRepositoryFile(`packages/cli/src/${file}`).startsWith('#!/usr/bin/env node\n'));
-  }
+test('the package installs the command as zlayer-consensus', () => {
+  assert.deepEqual(manifest.bin, { 'zlayer-consensus': './dist/main.js' });
+  assert.ok(readRepositoryFile('packages/cli/src/main.ts').startsWith('#!/usr/bin/env node\n'));
 });

@@ -11,8 +11,7 @@ import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { closeServer, listen } from '../../consensus/test/adapters/network/http/http-fixture.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { SILENT } from '../../consensus/test/support/cluster.ts';
-import { runCli } from '../src/run-cli.ts';
-import { InterruptedError } from '../src/run-program.ts';
+import { InterruptedError, runCli } from '../src/run-cli.ts';
 import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 
 type Node = ConsensusNode<string, number, string[]>;

@@ -33,6 +33,8 @@ const INVALID: readonly (readonly [string, RegExp])[] = [
   ['recover-quorum a', /required option '--node-id /],
   ['recover-quorum a --node-id 1', /cannot ask for confirmation without a terminal/],
   ['recover-quorum a --node-id 1 --yes --address --dry-run', /--address .* start with a dash/],
+  ['groups', /^Usage: zlayer-consensus groups /],
+  ['groups status', /^zlayer-consensus groups status: required option '--url /],
 ];
 
 describe('an invalid command line', () => {

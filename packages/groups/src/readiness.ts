@@ -185,7 +185,10 @@ export class Readiness {
     if (count > 0) {
       const records = examples.slice(0, NOTABLE_MAX).flatMap((id) => catalogue.state.groups.get(id) ?? []);
       const problem = `${count} groups cannot recover through it, such as ${records.map(labelOf).join(', ')}`;
-      logger.warn({ nodeId, count }, `host ${nodeId} has started, but ${problem}; run \`zlayer-groups status\``);
+      logger.warn(
+        { nodeId, count },
+        `host ${nodeId} has started, but ${problem}; run \`zlayer-consensus groups status\``,
+      );
     }
   }
 }

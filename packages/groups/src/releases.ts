@@ -55,7 +55,7 @@ export class Releases {
         throw new StorageError(
           `host ${node.env.nodeId} does not start, because ${stranded.length} of its replicas, such as ` +
             `${labelOf(stranded[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
-            'release with both versions on all hosts, and then `zlayer-groups upgrade`',
+            'release with both versions on all hosts, and then `zlayer-consensus groups upgrade`',
         );
       }
     }

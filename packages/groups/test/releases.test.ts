@@ -91,7 +91,7 @@ test('versions.min can be raised after an upgrade, and is refused before it', as
   assert.equal((await status()).outdatedCount, 5);
 
   const { client } = hosts.connect();
-  await assert.rejects(deploy(release(2, 3), [2]), { code: 'STORAGE', message: /zlayer-groups upgrade/ });
+  await assert.rejects(deploy(release(2, 3), [2]), { code: 'STORAGE', message: /zlayer-consensus groups upgrade/ });
   assert.deepEqual((await status()).hosts[1]?.versions, { shop: { min: 1, max: 2 } });
   await assert.rejects(hosts.run(client.upgrade({ timeoutMs: 2000 })), { code: 'MEMBERSHIP', message: /host 2/ });
   await deploy(release(1, 2), [2], 'kill');

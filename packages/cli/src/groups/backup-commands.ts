@@ -23,7 +23,7 @@ type Selection = Pick<BackupOptions, 'directory' | 'kind' | 'key'>;
 /** `--json` lists all. */
 const PRINTED_FAILURES_MAX = 20;
 
-export function addBackupCommands(program: Command, context: Context): void {
+export function addGroupBackupCommands(program: Command, context: Context): void {
   batchCommand(program, 'backup')
     .summary('copy one group or all into a directory')
     .description('Copies groups into an empty directory, a few at a time. Writes continue meanwhile.')

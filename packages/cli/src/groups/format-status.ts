@@ -42,7 +42,7 @@ function formatSummary(status: GroupsStatus): string {
     underReplicatedCount > 0 && `Under-replicated groups: at least ${formatNumber(underReplicatedCount)}`,
     ...formatVersions(status),
     status.outdatedCount > 0 &&
-      `Groups on old versions: ${formatNumber(status.outdatedCount)}; run zlayer-groups upgrade`,
+      `Groups on old versions: ${formatNumber(status.outdatedCount)}; run zlayer-consensus groups upgrade`,
     moveCount > 0 && `Replicas being moved: ${formatNumber(moveCount)}`,
   ];
   return findings.filter((finding) => finding !== false).join('\n');

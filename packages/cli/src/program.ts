@@ -1,0 +1,65 @@
+/** Defines the `zlayer-consensus` program. */
+
+import { readFileSync } from 'node:fs';
+import { Command } from 'commander';
+import { addBackupCommands } from './commands/backup.ts';
+import { addCertificatesCommand } from './commands/certificates.ts';
+import { addClusterCommands } from './commands/cluster.ts';
+import { addInspectCommands } from './commands/inspect.ts';
+import { addRecoveryCommands } from './commands/recover.ts';
+import type { Context } from './context.ts';
+import { addGroupBackupCommands } from './groups/backup-commands.ts';
+import { addGroupCommands } from './groups/group-commands.ts';
+import { addHostCommands } from './groups/host-commands.ts';
+
+const EXIT_CODES_HELP = `
+Exit codes:
+  0         success; verified data is intact
+  1         the command failed or was not confirmed; see stderr
+  2         corruption was found
+  64        invalid command line
+  130, 143  interrupted by SIGINT or SIGTERM; no partial output is left behind`;
+
+/** Defines all commands and their options. */
+export function createProgram(context: Context): Command {
+  const { stdout, stderr } = context.terminal;
+  const program = new Command('zlayer-consensus')
+    .description('Inspects, backs up and recovers data directories, and administers running clusters.')
+    .version(packageVersion(), '--version', 'print the version')
+    .addHelpText('after', EXIT_CODES_HELP)
+    .helpCommand(false)
+    .enablePositionalOptions()
+    .exitOverride()
+    .configureHelp({ subcommandTerm: (command) => command.name() })
+    .configureOutput({
+      writeOut: (text) => stdout.write(text),
+      writeErr: (text) => stderr.write(text),
+      getOutHelpWidth: () => Math.min(stdout.columns ?? 100, 100),
+      // `reportError` prints parse errors like all others.
+      outputError: () => undefined,
+    });
+  program.commandsGroup('Commands for data directories and backups:');
+  addInspectCommands(program, context);
+  addBackupCommands(program, context);
+  addRecoveryCommands(program, context);
+  program.commandsGroup('Commands for running clusters:');
+  addClusterCommands(program, context);
+  const groups = program
+    .command('groups')
+    .summary('inspect and administer hosts of many groups')
+    .description('Inspects and administers a running cluster of zlayer-groups hosts.');
+  addHostCommands(groups, context);
+  addGroupCommands(groups, context);
+  addGroupBackupCommands(groups, context);
+  program.commandsGroup('Other commands:');
+  addCertificatesCommand(program, context);
+  for (const command of program.commands.flatMap((each) => (each === groups ? groups.commands : each))) {
+    command.option('--json', 'print the result as JSON');
+  }
+  return program.helpCommand(true);
+}
+
+function packageVersion(): string {
+  const manifest: { version: string } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
+  return manifest.version;
+}
