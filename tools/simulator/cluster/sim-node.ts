@@ -4,6 +4,7 @@ import type { ConsensusConfig } from '../../../packages/consensus/src/base/confi
 import {
   ACCEPT_REPLAY_VARIABLE,
   CorruptionError,
+  IdentityError,
   ReplayDiffersError,
 } from '../../../packages/consensus/src/base/errors.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
@@ -471,6 +472,8 @@ export class SimNode implements NodeView {
       (this.#journal.hasLostTail && this.log.purged.index > 0) ||
       (this.#hasHadFailedWrite && this.#disk.isHighWaterMarkCorrupt());
     this.#isCorrupt ||= mayFailToOpen && error instanceof CorruptionError;
+    // A node that has lost every write since it joined has no cluster ID, and refuses its own state or snapshot.
+    this.#isCorrupt ||= this.#tailLosses > 0 && this.disk.lastLogId.index === 0 && error instanceof IdentityError;
     this.#end('failed');
     onFailed(this, error);
   }

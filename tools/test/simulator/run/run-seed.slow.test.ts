@@ -42,6 +42,11 @@ test('does not wipe a disk that is needed by a membership which survives only in
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
+test('replaces a node that refuses to start because a disk fault has erased its cluster ID', async () => {
+  const { outcome, message } = await runSeed({ seed: 2_001_072, durationMs: 6000 });
+  assert.deepEqual([outcome, message], ['ok', null]);
+});
+
 test('finds the history linearizable, and finds a violation if one result is altered', async (t) => {
   const result = await runSeed({ seed: 5, durationMs: 3000, nodes: 3, checksLinearizability: true });
   const { history } = result;
