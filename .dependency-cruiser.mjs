@@ -50,13 +50,13 @@ const layers = [
   },
   {
     name: 'packages',
-    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd|groups)/src/)([^/]+)/(src|bench|examples)/',
+    from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd|groups)/src/)([^/]+)/src/',
     mayImport: [entryPoints, '^packages/$1/'],
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },
-  { name: 'bench', from: '^tools/bench/', mayImport: [entryPoints, internal, testSupport] },
-  { name: 'chaos', from: '^tools/chaos/', mayImport: [entryPoints, shared] },
-  { name: 'mutants', from: '^tools/mutants/', mayImport: [] },
+  { name: 'bench', from: '^tools/bench/(?!packages/|test/)', mayImport: [entryPoints, internal, testSupport] },
+  { name: 'chaos', from: '^tools/chaos/(?!test/)', mayImport: [entryPoints, shared] },
+  { name: 'mutants', from: '^tools/mutants/(?!test/)', mayImport: [] },
 ];
 
 const layerRules = layers.map(({ name, from, mayImport }) => ({
@@ -103,7 +103,7 @@ export default {
       from: { path: '^packages/[^/]+/src/' },
       to: { path: '^(test|examples|tools)/|^packages/[^/]+/(?!src/)' },
     },
-    ...['^(examples|tools/(bench|chaos))/', '^packages/([^/]+)/(src|bench|examples)/'].map((path) => ({
+    ...['^(examples|tools/(bench|chaos))/(?!packages/|test/)', '^packages/([^/]+)/src/'].map((path) => ({
       name: 'packages-use-the-package-name',
       severity: 'error',
       comment: 'import a package by its name, as a user does',

@@ -3,7 +3,7 @@
  * ones. A package is named by its folder. Exits with 1 if a test fails or Node.js reports no coverage.
  */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 
 const REPORTS = 'node_modules/.cache/coverage';
 
@@ -20,7 +20,7 @@ function measure(name: string): string {
       '--test-reporter=spec',
       `--test-reporter-destination=${reportFile}`,
       '--full',
-      `packages/${name}`,
+      ...[`packages/${name}`, `test/system/${name}`].filter((folder) => existsSync(folder)),
     ],
     // V8 reports less precise coverage for functions from the compile cache.
     { stdio: 'inherit', env: { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' } },

@@ -1,8 +1,8 @@
 /** `npm run demo` runs the key-value demo, and `npm run demo -- NAME` one of these. Other arguments are passed on. */
 const DEMOS = new Map([
-  ['sqlite', () => import('../packages/sqlite/examples/demo/main.ts')],
+  ['sqlite', () => import('../examples/sqlite-demo/main.ts')],
   ['groups', () => import('../examples/groups-demo/main.ts')],
-  ['orchestrator', () => import('../packages/coordination/examples/orchestrator/main.ts')],
+  ['orchestrator', () => import('../examples/orchestrator/main.ts')],
   ['etcd', () => import('../packages/etcd/src/cli/main.ts')],
 ]);
 const demo = DEMOS.get(process.argv[2] ?? '');

@@ -3,9 +3,9 @@
 export type TargetName = 'codec' | 'disk' | 'sockets';
 
 export const TARGETS: Readonly<Record<TargetName, string>> = {
-  codec: new URL('codec/codec-target.ts', import.meta.url).href,
-  disk: new URL('disk/disk-target.ts', import.meta.url).href,
-  sockets: new URL('sockets/sockets-target.ts', import.meta.url).href,
+  codec: new URL('targets/codec-target.ts', import.meta.url).href,
+  disk: new URL('targets/disk-target.ts', import.meta.url).href,
+  sockets: new URL('targets/sockets-target.ts', import.meta.url).href,
 };
 
 /** Safe: the keys of `TARGETS` are the target names. */

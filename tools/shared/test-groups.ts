@@ -5,7 +5,7 @@
  */
 
 /** The tests of one package, or one folder of the tests of the library, the tools or the repository. */
-const SHARED_FOLDER = /^((packages\/consensus\/|tools\/)?test\/[^/]+|packages\/[^/]+\/test)\//;
+const SHARED_FOLDER = /^((packages\/consensus\/)?test\/[^/]+|tools\/[^/]+|packages\/[^/]+\/test)\//;
 
 /** Signs that a file could affect another one, or be affected by it. */
 const NEEDS_OWN_PROCESS: readonly RegExp[] = [

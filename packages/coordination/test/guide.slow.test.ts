@@ -3,13 +3,15 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { ExamplesCluster } from './support/examples-cluster.ts';
 
-const read = (path: string): string => readFileSync(new URL(`../${path}`, import.meta.url), 'utf8');
+const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 
 describe('the guide', () => {
   test('contains the examples verbatim', () => {
-    const shown = [...read('../../docs/guide/coordination.md').matchAll(/```ts\n(.*?)```/gs)].map(([, code]) => code);
-    const files = readdirSync(new URL('../examples', import.meta.url)).filter((name) => name.endsWith('.ts'));
-    assert.deepEqual(new Set(shown), new Set(files.map((name) => read(`examples/${name}`))));
+    const shown = [...read('docs/guide/coordination.md').matchAll(/```ts\n(.*?)```/gs)].map(([, code]) => code);
+    const files = readdirSync(new URL('../../../examples/coordination', import.meta.url)).filter((name) =>
+      name.endsWith('.ts'),
+    );
+    assert.deepEqual(new Set(shown), new Set(files.map((name) => read(`examples/coordination/${name}`))));
   });
 
   test('has examples that keep working when processes are killed', async (t) => {

@@ -3,11 +3,11 @@ import { execFile } from 'node:child_process';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { movesFor } from '../../../examples/orchestrator/scheduler.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { movesFor } from '../examples/orchestrator/scheduler.ts';
 import type { Item } from '../src/client/items.ts';
 
-const MAIN = fileURLToPath(new URL('../examples/orchestrator/main.ts', import.meta.url));
+const MAIN = fileURLToPath(new URL('../../../examples/orchestrator/main.ts', import.meta.url));
 const DEADLINE_MS = 120_000;
 
 describe('the orchestrator', () => {

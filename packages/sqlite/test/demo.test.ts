@@ -8,7 +8,7 @@ import {
   MIGRATIONS,
   readBooks,
   sell,
-} from '../examples/demo/shop.ts';
+} from '../../../examples/sqlite-demo/shop.ts';
 import { openAlone } from './support/databases.ts';
 
 test('the demo shop sells only available stock, deduplicates orders and detects wrong totals', async (t) => {

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../tools/shared/node-process.ts';
 
-const PROGRAM = fileURLToPath(new URL('../examples/shop.ts', import.meta.url));
+const PROGRAM = fileURLToPath(new URL('../../../examples/shop/shop.ts', import.meta.url));
 const IDS = [1, 2, 3];
 /** Number of sales between a kill and a restart. */
 const SALES_BETWEEN = 15;
@@ -81,7 +81,7 @@ class Shop {
 }
 
 describe("the README's first program", () => {
-  test('is identical to examples/shop.ts', () => {
+  test('is identical to examples/shop/shop.ts', () => {
     const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
     assert.ok(readme.includes(`\`\`\`ts\n${readFileSync(PROGRAM, 'utf8')}\`\`\``));
   });

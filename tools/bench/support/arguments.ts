@@ -27,12 +27,12 @@ interface Options {
 export const PROGRAMS: ReadonlyMap<string, string> = new Map([
   ['compare', 'tools/bench/compare.ts'],
   ['chart', 'tools/bench/chart.ts'],
-  ['etcd', 'packages/etcd/bench/main.ts'],
-  ['groups', 'packages/groups/test/bench/main.ts'],
-  ['sqlite', 'packages/sqlite/test/bench/main.ts'],
-  ['sqlite-backup', 'packages/sqlite/test/backup/bench-main.ts'],
-  ['sqlite-remote', 'packages/sqlite/test/remote/bench-main.ts'],
-  ['sqlite-tenants', 'packages/sqlite/test/tenant/bench-main.ts'],
+  ['etcd', 'tools/bench/packages/etcd.ts'],
+  ['groups', 'tools/bench/groups/main.ts'],
+  ['sqlite', 'tools/bench/packages/sqlite.ts'],
+  ['sqlite-backup', 'tools/bench/packages/sqlite-backup.ts'],
+  ['sqlite-remote', 'tools/bench/packages/sqlite-remote.ts'],
+  ['sqlite-tenants', 'tools/bench/packages/sqlite-tenants.ts'],
 ]);
 
 const EPILOG = `

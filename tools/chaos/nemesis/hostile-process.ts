@@ -4,8 +4,8 @@ import process from 'node:process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { recordCluster } from '../../fuzz/recording/record-cluster.ts';
-import { attack, requestHandshake } from '../../fuzz/sockets/attack.ts';
-import { hostileFrames } from '../../fuzz/sockets/hostile-frames.ts';
+import { attack, requestHandshake } from '../../fuzz/targets/attack.ts';
+import { hostileFrames } from '../../fuzz/targets/hostile-frames.ts';
 import { tokenOf } from '../cleanup/run-id.ts';
 
 /** The number of frames per stream. The largest value is a flood. */

@@ -63,7 +63,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
         replace: "key !== '' || this.#removed.keys.has(key)",
       },
     ],
-    test: 'test/app/effect-outcomes.test.ts',
+    test: 'packages/consensus/test/features/app/effect-outcomes.test.ts',
   },
   {
     name: 'migration-of-skipped-version-omitted',
@@ -72,7 +72,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       { file: 'packages/consensus/src/base/migrations.ts', search: 'version <= to', replace: 'version === to' },
     ],
-    test: 'test/app/versions.test.ts',
+    test: 'packages/consensus/test/features/app/versions.test.ts',
   },
   {
     name: 'changed-initial-state-starts',
@@ -85,7 +85,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
         replace: "own.value === ''",
       },
     ],
-    test: 'test/app/versions.test.ts',
+    test: 'packages/consensus/test/features/app/versions.test.ts',
   },
   {
     name: 'command-named-before-its-version',
@@ -94,6 +94,6 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       { file: 'packages/consensus/src/features/app/registry.ts', search: '<= version ?', replace: '<= version + 1 ?' },
     ],
-    test: 'test/app/versions.test.ts',
+    test: 'packages/consensus/test/features/app/versions.test.ts',
   },
 ];

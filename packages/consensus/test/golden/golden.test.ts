@@ -51,7 +51,7 @@ for (const version of VERSIONS) {
   });
 }
 
-test('the newest golden directory has the current formats (if not, add one with tools/proofs/make-golden.ts)', () => {
+test('the newest golden directory has the current formats (if not, add one with tools/package/make-golden.ts)', () => {
   assert.deepEqual(readJson(join(PLACE, VERSIONS.at(-1) ?? '', 'formats.json')), CHECKSUMMED_FORMATS);
   for (const store of GOLDEN_STORES) {
     assert.ok(existsSync(dataPath(join(PLACE, VERSIONS.at(-1) ?? ''), store)), `${store.name} is missing`);

@@ -1,0 +1,72 @@
+/** Starts nodes on a data directory and on a copy of it, with real sockets and disks. */
+import assert from 'node:assert/strict';
+import { cp, mkdtemp, rm } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
+import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts';
+import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
+import type { ConsensusNode } from '../../src/node/consensus-node.ts';
+import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
+import { listen } from '../adapters/network/http/http-fixture.ts';
+
+type CounterNode = ConsensusNode<'add', number>;
+
+/** Listens on a free port unless `port` is given. */
+async function start(t: TestContext, id: number, directory: string, port = 0): Promise<CounterNode> {
+  const storage = await openDurableStorage({ directory });
+  const counter = new MemStateMachine<{ count: number }, 'add', number>({
+    initialState: () => ({ count: 0 }),
+    apply: (state) => {
+      state.count += 1;
+      return state.count;
+    },
+  });
+  const server = createServer();
+  const address = await listen(server, port);
+  const node = await new ConsensusNodeBuilder<'add', number>(id, address).buildWith(
+    storage,
+    counter,
+    new HttpNetwork(),
+  );
+  const service = raftService(node.raft);
+  server.on('request', service);
+  service.attach(server);
+  node.signal.addEventListener('abort', () => server.close());
+  t.after(() => node.raft.shutdown());
+  return node;
+}
+
+/** Resolves with the node's health message about the other process. */
+async function knowsOfCopy(node: CounterNode): Promise<string> {
+  const events = node.events();
+  for (;;) {
+    const reason = node.health().reasons.find(({ code }) => code === 'COPIED_STORE');
+    if (reason !== undefined) {
+      return reason.message;
+    }
+    assert.equal((await events.next()).done, false);
+  }
+}
+
+test('two processes with copies of one store detect each other, and the copy neither leads nor campaigns', async (t) => {
+  const place = await mkdtemp(join(tmpdir(), 'zlayer-copied-'));
+  t.after(() => rm(place, { recursive: true, force: true }));
+  const directory = (name: string): string => join(place, name);
+  const first = await start(t, 1, directory('1'));
+  const second = await start(t, 2, directory('2'));
+  await first.bootstrap();
+  await first.addVoter(2, second.address);
+  await second.propose('add');
+  await second.raft.shutdown();
+  await cp(directory('2'), directory('copy'), { recursive: true });
+
+  const original = await start(t, 2, directory('2'), Number(second.address.split(':')[1]));
+  const copy = await start(t, 2, directory('copy'));
+  await knowsOfCopy(original);
+  assert.ok((await knowsOfCopy(copy)).includes(original.address));
+  assert.equal(copy.metrics().state, 'follower');
+  await first.ensureLinearizable();
+});

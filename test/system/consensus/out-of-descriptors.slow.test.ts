@@ -1,0 +1,114 @@
+import assert from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { openSync, writeFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { devNull } from 'node:os';
+import { join } from 'node:path';
+import { describe, type TestContext, test } from 'node:test';
+import { setTimeout } from 'node:timers/promises';
+import { readJsonFile, writeJsonFile } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
+import { lockDirectory } from '../../../packages/consensus/src/adapters/system/directory-lock.ts';
+import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
+import { backupStorage } from '../../../packages/consensus/src/features/offline/index.ts';
+import { type ConsensusConfig, startNode } from '../../../packages/consensus/src/index.ts';
+import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
+import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+
+const hasLimit = spawnSync('prlimit', ['--pid', String(process.pid), '--nofile=1024:']).status === 0;
+const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
+
+/** Lowers this process's limit so that it cannot open anything. Resolves with a function that restores the limit. */
+async function exhaustDescriptors(): Promise<() => Promise<unknown>> {
+  const script = 'prlimit --pid $PPID --nofile=3: && echo && read _; prlimit --pid $PPID --nofile=1024:';
+  const shell = spawn('sh', ['-c', script]);
+  await once(shell.stdout, 'data');
+  assert.throws(() => openSync(devNull, 'r'), /EMFILE/);
+  return () => {
+    shell.stdin.end();
+    return once(shell, 'exit');
+  };
+}
+
+/** Starts `work` during a shortage of 100 ms. */
+async function duringShortage<T>(work: () => Promise<T>): Promise<T> {
+  const released = setTimeout(100, await exhaustDescriptors()).then((release) => release());
+  return await work().finally(() => released);
+}
+
+async function start(t: TestContext, directory: string, config: Partial<ConsensusConfig> = {}) {
+  const [address = ''] = await freeAddresses(1);
+  const counter = { initialState: () => ({ count: 0 }), apply: (state: { count: number }, _: string) => ++state.count };
+  const node = await startNode({ id: 1, address, peers: [address], directory, config, logger, ...counter });
+  t.after(async () => {
+    await node.shutdown();
+    process.exitCode = undefined;
+  });
+  return node;
+}
+
+/** Does not fit into the first segment. */
+const LARGE = 'x'.repeat(2 * 1024 * 1024);
+
+describe('while the process is out of file descriptors', { skip: !hasLimit }, () => {
+  const calls: Record<string, (directory: string) => Promise<unknown>> = {
+    'creating a directory': (directory) => systemFileSystem.makeDirectory(join(directory, 'a/b')),
+    'listing a directory': (directory) => systemFileSystem.list(directory),
+    'syncing a directory': (directory) => systemFileSystem.syncDirectory(directory),
+    'removing a directory': (directory) => systemFileSystem.remove(directory),
+    'locking a directory': async (directory) => (await lockDirectory(directory)).release(),
+    'opening for reading': async (directory) => (await systemFileSystem.openForReading(`${directory}/file`)).close(),
+    'opening a segment': async (directory) =>
+      (await systemFileSystem.openForDurableWriting(`${directory}/file`)).close(),
+    'reading a JSON file': (directory) => readJsonFile(directory, 'file'),
+    'writing a JSON file': (directory) => writeJsonFile(directory, 'file', 2),
+    'opening LMDB': async (directory) => (await StateEnvironment.create(directory)).close(),
+  };
+  for (const [name, call] of Object.entries(calls)) {
+    test(`${name} is retried until it succeeds`, async (t) => {
+      // A node loads the package `lmdb` when it starts. Like any import, that is not retried.
+      await (await StateEnvironment.create(temporaryDirectory(t))).close();
+      const directory = temporaryDirectory(t);
+      writeFileSync(join(directory, 'file'), '1');
+      await assert.doesNotReject(duringShortage(() => call(directory)));
+    });
+  }
+
+  test('a node completes a new segment, a snapshot and a backup', async (t) => {
+    const root = temporaryDirectory(t);
+    const directory = join(root, 'data');
+    const node = await start(t, directory);
+    assert.equal(await duringShortage(() => node.propose(LARGE)), 1);
+    const snapshot = await duringShortage(() => node.raft.trigger().snapshot());
+    const current = { minIndex: node.metrics().lastApplied.index, clusterId: node.metrics().clusterId };
+    const backup = await duringShortage(() => backupStorage({ directory, file: join(root, 'backup'), ...current }));
+    assert.deepEqual(backup.header.lastLogId, snapshot?.meta.lastLogId);
+    assert.equal(await node.propose(''), 2);
+    await node.shutdown();
+  });
+
+  test('a node stops after storageTimeoutMs, and names the cause', async (t) => {
+    const node = await start(t, temporaryDirectory(t), { storageTimeoutMs: 3000 });
+    const release = await exhaustDescriptors();
+    await Promise.allSettled([node.propose(LARGE), once(node.signal, 'abort')]).finally(release);
+    await assert.rejects(node.propose(''), { code: 'FATAL', message: /EMFILE/ });
+  });
+});
+
+test('ENOMEM is retried for a read, but not for a write or a sync', async (t) => {
+  const directory = temporaryDirectory(t);
+  const handle = await open(devNull);
+  await handle.close();
+  const outOfMemory = () => Promise.reject(Object.assign(new Error('ENOMEM'), { code: 'ENOMEM' }));
+  const file = await systemFileSystem.openForWriting(join(directory, 'file'));
+  await file.write(0, Uint8Array.of(7));
+  for (const method of ['read', 'write', 'datasync', 'sync']) {
+    t.mock.method(Object.getPrototypeOf(handle), method, outOfMemory, { times: 1 });
+  }
+  assert.deepEqual(await file.read(0, 1), Uint8Array.of(7));
+  await assert.rejects(file.write(0, Uint8Array.of(8)), { code: 'ENOMEM' });
+  await assert.rejects(file.sync(), { code: 'ENOMEM' });
+  await assert.rejects(systemFileSystem.syncDirectory(directory), { code: 'ENOMEM' });
+  await file.close();
+});

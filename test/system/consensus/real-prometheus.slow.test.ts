@@ -1,0 +1,93 @@
+/** A real Prometheus, configured as in docs/reference/metrics.md, scrapes a cluster. */
+import assert from 'node:assert/strict';
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { setInterval } from 'node:timers/promises';
+import { operationsService } from '../../../packages/consensus/src/features/operations/index.ts';
+import { closeServer, listen } from '../../../packages/consensus/test/adapters/network/http/http-fixture.ts';
+import { REAL_TIME, startCluster, writeMany } from '../../../packages/consensus/test/support/cluster.ts';
+import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { findCodeBlocks, readRepositoryFile } from '../../docs/markdown.ts';
+
+const ALERTS = new URL('../../../examples/monitoring/alerts.yml', import.meta.url);
+
+interface Answer {
+  readonly data: {
+    readonly result?: readonly { readonly value: readonly [number, string] }[];
+    readonly groups?: readonly { readonly rules: readonly { readonly name: string; readonly health: string }[] }[];
+  };
+}
+
+/** Starts Prometheus, and resolves with a query function once it is ready. */
+async function startPrometheus(t: TestContext, targets: readonly string[], token: string) {
+  const folder = mkdtempSync(join(tmpdir(), 'prometheus-'));
+  const documented = findCodeBlocks(readRepositoryFile('docs/reference/metrics.md')).find(
+    ({ language }) => language === 'yaml',
+  );
+  const config = (documented?.code ?? '')
+    .replace('/etc/prometheus/orders-token', join(folder, 'token'))
+    .replace(/targets: .*\]/, `targets: ${JSON.stringify(targets)} }]`);
+  writeFileSync(join(folder, 'token'), token);
+  writeFileSync(
+    join(folder, 'config.yml'),
+    `global: { scrape_interval: 200ms, evaluation_interval: 200ms }\n${config}`,
+  );
+  copyFileSync(ALERTS, join(folder, 'alerts.yml'));
+  const [address = ''] = await freeAddresses(1);
+  const flags = ['--config.file=config.yml', '--storage.tsdb.path=data', `--web.listen-address=${address}`];
+  const prometheus = spawn('prometheus', flags, { cwd: folder, stdio: 'ignore' });
+  const ended = once(prometheus, 'exit');
+  t.after(async () => {
+    prometheus.kill();
+    await ended;
+    rmSync(folder, { recursive: true });
+  });
+  return async (question: string, isAnswered: (data: Answer['data']) => boolean): Promise<void> => {
+    for await (const _ of setInterval(50)) {
+      assert.equal(prometheus.exitCode, null, `it ended: prometheus ${flags.join(' ')}, with ${config}`);
+      const answer = await fetch(`http://${address}/api/v1/${question}`).catch(() => null);
+      if (answer?.ok === true && isAnswered(((await answer.json()) as Answer).data)) {
+        return;
+      }
+    }
+  };
+}
+
+test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { timeout: 60_000 }, async (t) => {
+  if (spawnSync('prometheus', ['--version']).error !== undefined) {
+    t.skip('LEFT OUT: prometheus is not installed (Debian: apt-get install prometheus)');
+    return;
+  }
+  const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
+  await writeMany(cluster.node(1), 7);
+  const targets: string[] = [];
+  for (const id of [1, 2, 3]) {
+    const server = createServer(
+      operationsService(cluster.node(id), {
+        authToken: 'the-cluster-secret',
+        credentials: { monitor: { role: 'monitor', token: 'the-monitor-secret' } } as const,
+      }),
+    );
+    t.after(() => closeServer(server));
+    targets.push(await listen(server));
+  }
+  const ask = await startPrometheus(t, targets, 'the-monitor-secret');
+  const isValue =
+    (expected: string) =>
+    ({ result }: Answer['data']): boolean =>
+      result?.[0]?.value[1] === expected;
+  await ask('query?query=sum(zlayer_consensus_ready)', isValue('3'));
+  await ask('query?query=sum(zlayer_consensus_request_duration_seconds_count)', isValue('7'));
+  await ask('rules', ({ groups = [] }) => {
+    const rules = groups.flatMap((group) => group.rules);
+    return rules.length > 5 && rules.every(({ health }) => health === 'ok');
+  });
+  await ask('query?query=count(ALERTS)%20or%20vector(0)', isValue('0'));
+  await cluster.stop(3);
+  await ask('query?query=count(ALERTS{alertname="ConsensusQuorumAtRisk",alertstate="pending"})', isValue('1'));
+});

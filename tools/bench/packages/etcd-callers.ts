@@ -1,0 +1,67 @@
+/** The clients that the benchmark compares. */
+import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2';
+import { KeysClient } from 'zlayer-coordination';
+import { encodeMessage } from '../../../packages/etcd/src/wire/schema.ts';
+
+/** The call's number selects the key. Reads are linearizable. */
+export interface Caller {
+  put(number: number): Promise<unknown>;
+  get(number: number): Promise<unknown>;
+  close(): unknown;
+}
+
+export const KEYS = 10_000;
+export const VALUE: Buffer = Buffer.alloc(256, 'x');
+
+const keyOf = (number: number): string => `key ${number % KEYS}`;
+
+/** A minimal gRPC client that uses the members round-robin, as etcd's own client does. */
+export function grpcCaller(addresses: readonly string[]): Caller {
+  const sessions = addresses.map((address) => connect(`http://${address}`));
+  const method = (name: string, fields: object) => {
+    const messages = Array.from({ length: KEYS }, (_, number) => {
+      const encoded = encodeMessage(`${name}Request`, { key: Buffer.from(keyOf(number)), ...fields });
+      const prefix = Buffer.alloc(5);
+      prefix.writeUInt32BE(encoded.byteLength, 1);
+      return Buffer.concat([prefix, encoded]);
+    });
+    const path = `/etcdserverpb.KV/${name}`;
+    // The casts are safe: both indexes are in range.
+    return (number: number) =>
+      call(sessions[number % sessions.length] as ClientHttp2Session, path, messages[number % KEYS] as Buffer);
+  };
+  return {
+    put: method('Put', { value: VALUE }),
+    get: method('Range', {}),
+    close: () => sessions.map((session) => session.destroy()),
+  };
+}
+
+/** Uses `KeysClient`, which members serve at their peer addresses. */
+export function keysCaller(endpoints: readonly string[]): Caller {
+  const keys = new KeysClient({ endpoints, clusterName: 'etcd-cluster' });
+  return {
+    put: (number) => keys.put(keyOf(number), VALUE),
+    get: (number) => keys.get(keyOf(number)),
+    close: () => keys.close(),
+  };
+}
+
+function call(session: ClientHttp2Session, path: string, message: Buffer): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const onStatus = (received: IncomingHttpHeaders): void => {
+      if (received['grpc-status'] === '0') {
+        resolve();
+      } else if (received['grpc-status'] !== undefined) {
+        reject(new Error(`a call failed: ${received['grpc-message']}`));
+      }
+    };
+    session
+      .request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' })
+      .on('response', onStatus)
+      .on('trailers', onStatus)
+      .on('error', reject)
+      .resume()
+      .end(message);
+  });
+}

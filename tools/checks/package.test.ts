@@ -1,0 +1,94 @@
+import assert from 'node:assert/strict';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { describe, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import manifest from '../../package.json' with { type: 'json' };
+
+interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly dependencies?: Readonly<Record<string, string>>;
+  readonly peerDependencies?: Readonly<Record<string, string>>;
+  readonly exports?: Readonly<Record<string, string | Readonly<Record<string, string>>>>;
+}
+
+interface LockFile {
+  readonly packages: Readonly<Record<string, { readonly optionalDependencies?: Readonly<Record<string, string>> }>>;
+}
+
+const root = new URL('../../', import.meta.url);
+const packages = readdirSync(new URL('packages/', root)).map((folder) => {
+  const url = new URL(`packages/${folder}/package.json`, root);
+  return { folder, manifest: JSON.parse(readFileSync(url, 'utf8')) as Manifest };
+});
+
+describe('the packages', () => {
+  for (const {
+    folder,
+    manifest: { name, version, dependencies, peerDependencies, exports },
+  } of packages) {
+    test(`${name} has the shared version, and depends on that version of the other packages`, () => {
+      const versions = Object.entries({ ...dependencies, ...peerDependencies }).filter(([key]) =>
+        key.startsWith('zlayer'),
+      );
+      assert.deepEqual(new Set([version, ...versions.map(([, wanted]) => wanted)]), new Set([manifest.version]));
+    });
+
+    // A package that is only bundled into another one has no exports.
+    for (const [entry, target] of Object.entries(exports ?? {})) {
+      if (typeof target === 'string') {
+        continue;
+      }
+      test(`${name} maps the entry point ${entry} to a source file and its build output`, () => {
+        const source = target['zlayer-source'] ?? '';
+        assert.ok(existsSync(fileURLToPath(new URL(`packages/${folder}/${source}`, root))), `${source} is missing`);
+        if (target['types'] === undefined) {
+          return;
+        }
+        assert.equal(target['types'], source.replace('./src/', './dist/').replace(/\.ts$/, '.d.ts'));
+        assert.equal(target['default'], source.replace('./src/', './dist/').replace(/\.ts$/, '.js'));
+        assert.deepEqual(Object.keys(target), ['zlayer-source', 'types', 'default']);
+      });
+    }
+  }
+});
+
+describe('package.json', () => {
+  test('supports Node.js 22, uses its type definitions, and pins Node.js 24 for development', () => {
+    assert.equal(manifest.engines.node, '>=22.12');
+    assert.match(manifest.devDependencies['@types/node'], /^22\.\d+\.\d+$/);
+    assert.match(manifest.devDependencies.node, /^24\.\d+\.\d+$/);
+  });
+
+  test('pins every development dependency to an exact version', () => {
+    for (const [name, version] of Object.entries(manifest.devDependencies)) {
+      assert.match(version, /^(npm:\w+@)?\d+\.\d+\.\d+$/, name);
+    }
+    assert.match(manifest.devDependencies.typescript, /^6\.0\./);
+  });
+
+  test('allows only the node package to run an install script', () => {
+    const approved = Object.entries(manifest.allowScripts).filter(([, isAllowed]) => isAllowed);
+    assert.deepEqual(approved, [['node', true]]);
+  });
+});
+
+describe('package-lock.json', () => {
+  const text = readFileSync(new URL('package-lock.json', root), 'utf8');
+
+  test('names no registry host', () => {
+    assert.doesNotMatch(text, /"resolved": "http/);
+  });
+
+  // `npm install` omits packages that the registry lacks, and `npm ci` then rejects the lock file.
+  test('lists the optional packages of every platform', () => {
+    const { packages } = JSON.parse(text) as LockFile;
+    const paths = Object.keys(packages);
+    for (const [path, { optionalDependencies = {} }] of Object.entries(packages)) {
+      for (const name of Object.keys(optionalDependencies)) {
+        const isListed = paths.some((listed) => listed.endsWith(`node_modules/${name}`));
+        assert.ok(isListed, `${path} needs ${name}; use a version that is published for all platforms`);
+      }
+    }
+  });
+});

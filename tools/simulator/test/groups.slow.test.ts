@@ -1,0 +1,29 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { runSeed } from '../run/run-seed.ts';
+import type { SimResult } from '../run/sim-options.ts';
+
+test('groups hibernate and move under faults, and a seed repeats exactly', async () => {
+  const options = { workload: 'groups', nodes: 4, durationMs: 1000 } as const;
+  const results: SimResult[] = [];
+  for (const seed of [1, 2, 1]) {
+    const result = await runSeed({ ...options, seed });
+    assert.equal(result.outcome, 'ok', `seed ${seed}: ${result.message}`);
+    results.push(result);
+  }
+  const [first, second, repeated] = results.map(({ hash }) => hash);
+  assert.deepEqual([first === second, first === repeated], [false, true]);
+  for (const name of ['faults', 'calls', 'hibernations', 'creations', 'moves']) {
+    assert.ok(
+      results.some(({ events }) => (events?.[name] ?? 0) > 0),
+      `no ${name}`,
+    );
+  }
+});
+
+test('a host is rolled back, and its groups lose nothing', async () => {
+  // The simulator skips a rollback that the hosts need not detect, so not every seed injects one.
+  const schedule = [{ id: 1, atMs: 100, action: { type: 'rollback', target: 2, forMs: 200 } }] as const;
+  const { outcome, message, events } = await runSeed({ workload: 'groups', seed: 4, durationMs: 600, schedule });
+  assert.deepEqual([outcome, message, events?.['rollbacks']], ['ok', null, 1]);
+});
