@@ -258,12 +258,13 @@ export class Host<Of extends Kinds = Kinds> {
   }
 
   async #close(): Promise<void> {
-    const { node, log, replicas, snapshotSource, restores } = this.parts;
+    const { node, log, replicas, router, snapshotSource, restores } = this.parts;
     this.#timer.cancel();
     try {
       restores.abortUploads();
       await Promise.all([replicas.close(), snapshotSource.closeIdle(0)]);
-      await log.close();
+      // After the replicas, whose last effects may call other groups.
+      await Promise.all([router.close(), log.close()]);
     } finally {
       // Last, because the replicas use its connections, and it holds the lock on the data directory.
       await node.shutdown();

@@ -11,6 +11,7 @@ import {
   NoReplicaError,
   NoSpaceError,
   NotLeaderError,
+  StoppedError,
   TimeoutError,
 } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -111,6 +112,9 @@ interface Attempts {
 
 export class Router {
   readonly #deps: RouterDeps;
+  /** The writes that are in flight to other hosts. */
+  readonly #relayedWrites = new Set<Promise<unknown>>();
+  #isClosed = false;
 
   constructor(deps: RouterDeps) {
     this.#deps = deps;
@@ -125,6 +129,9 @@ export class Router {
       const found = catalogue.find(call.name);
       const record =
         found !== undefined && (call.id ?? found.id) === found.id ? found : await this.#resolve(call, deadline);
+      if (this.#isClosed) {
+        throw new StoppedError(node.env.nodeId);
+      }
       const target = this.#choose(call, record, attempts);
       if (target === undefined) {
         await this.#pause(call, record, attempts, deadline);
@@ -180,6 +187,18 @@ export class Router {
       // The call had no effect, but the other host would turn a remote `UNREACHABLE` into `INDETERMINATE`.
       const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
       throw isUnreachable ? new NotLeaderError(this.#deps.node.env.nodeId, null, null, error.message) : error;
+    }
+  }
+
+  /** Refuses further attempts, and waits up to `electionTimeoutMaxMs` for the outcomes of the writes that it has relayed. */
+  async close(): Promise<void> {
+    const { env, stopped } = this.#deps.node;
+    this.#isClosed = true;
+    if (stopped === null && this.#relayedWrites.size > 0) {
+      const { promise: timedOut, resolve } = Promise.withResolvers<void>();
+      const timer = env.timers.setTimer(env.config.electionTimeoutMaxMs, resolve);
+      await Promise.race([Promise.allSettled(this.#relayedWrites), timedOut]);
+      timer.cancel();
     }
   }
 
@@ -306,7 +325,11 @@ export class Router {
       identity: remote.identity ?? HOST_IDENTITY,
       request,
     });
-    return this.#send(target.host, { ...request, method: GROUP_RELAY, body }, access, deadline).then(remote.decode);
+    const sent = this.#send(target.host, { ...request, method: GROUP_RELAY, body }, access, deadline);
+    if (access === 'write') {
+      this.#relayedWrites.add(sent);
+    }
+    return sent.finally(() => this.#relayedWrites.delete(sent)).then(remote.decode);
   }
 
   async #runHere<T>(call: Pick<GroupCall<T>, 'access' | 'local'>, id: ReplicaId, deadline: Deadline): Promise<T> {

@@ -21,3 +21,15 @@ test('a call avoids a host that the catalogue records as down', async () => {
   await hosts.until(() => caller.parts.catalogue.state.hosts.get(down)?.isDown === true, 'the catalogue');
   assert.equal(await hosts.run(caller.group('list', '0').propose('x', { timeoutMs: 500 })), 2);
 });
+
+test('a host that shuts down completes the writes that it has relayed, and refuses later ones', async () => {
+  const hosts = await startWithGroups(1, { hostCount: 4 });
+  const ids = recordOf(hosts, '0').replicas.map(({ host }) => host);
+  const caller = hosts.running.find(({ id }) => !ids.includes(id)) ?? assert.fail();
+  const keepWriting = async (): Promise<never> => {
+    for (;;) {
+      await caller.group('list', '0').propose('x');
+    }
+  };
+  await hosts.run(Promise.all([assert.rejects(keepWriting(), { code: 'STOPPED' }), caller.shutdown()]));
+});
