@@ -21,6 +21,7 @@ export { hashOfValue } from './adapters/storage/memory/value-hash.ts';
 export { type DirectoryLock, LOCK_OPTIONS, lockDirectory } from './adapters/system/directory-lock.ts';
 export { checkedFileSystem, isMissing } from './adapters/system/file-io.ts';
 export { fileModeFor } from './adapters/system/file-modes.ts';
+export { drainOnSignals } from './adapters/system/stop-on-signals.ts';
 export {
   fileId,
   type Retry,

@@ -5,6 +5,7 @@ import { get } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
+import { assertConnectionIsDrained } from '../../../test/support/keep-alive.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { isRemoved } from '../src/member/is-removed.ts';
@@ -99,6 +100,12 @@ test('rejects a removal that would cost the quorum, with hexadecimal IDs and no 
     assert.match(reply.details ?? '', new RegExp(`first remove or repair ${goneId.toString(16)}$`));
     assert.doesNotMatch(reply.details ?? '', /\d{13}|force/);
   }
+});
+
+test('lets an HTTP client use its idle connection once more after SIGTERM', async (t) => {
+  const cluster = await Cluster.start(OWN_PROGRAM, { count: 1 });
+  t.after(() => cluster.stop());
+  await assertConnectionIsDrained(`http://${cluster.addresses[0]}/version`, () => cluster.endMember(0, 'SIGTERM'));
 });
 
 test('exits at the next start if it was removed while it was down', async (t) => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
 import { NODE_COMMAND, NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { startNode, stopOnSignals } from '../../src/index.ts';
 
@@ -35,6 +36,17 @@ test('stopOnSignals waits for every stop function if it was called twice', async
   const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
   assert.equal(await service.nextLine(), 'stopped');
   await assert.rejects(service.nextLine(), /SIGTERM/);
+});
+
+test('stopOnSignals lets a client use its idle connection once more', async (t) => {
+  const program = `
+    import { createServer } from 'node:http';
+    import { stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
+    const server = createServer((_, response) => response.end());
+    stopOnSignals(async () => {}, { server });
+    server.listen(0, '127.0.0.1', () => process.send(server.address().port));`;
+  const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
+  await assertConnectionIsDrained(`http://127.0.0.1:${await service.nextMessage()}`, () => service.kill('SIGTERM'));
 });
 
 const AS_PROCESS_1 = ['--map-root-user', '--kill-child', '--pid'];

@@ -7,7 +7,13 @@ import { createServer as createSecureServer, TLSSocket } from 'node:tls';
 import type { Logger } from 'zlayer-consensus';
 import type { TlsFiles } from 'zlayer-consensus/network/http';
 import type { Timers } from 'zlayer-consensus/ports';
-import { foreignSiteProblem, limitConnections, markAuthenticated, TlsRotation } from 'zlayer-consensus/toolkit';
+import {
+  drainOnSignals,
+  foreignSiteProblem,
+  limitConnections,
+  markAuthenticated,
+  TlsRotation,
+} from 'zlayer-consensus/toolkit';
 import { type HttpListener, serveHttp2, setHead } from '../http/exchange.ts';
 import { type Endpoint, listenOn } from './endpoint.ts';
 import { type Accept, ServerStream } from './http2-stream.ts';
@@ -142,6 +148,7 @@ export async function openClientPort(
     }
     onRequest(request, response);
   });
+  drainOnSignals(http);
   const http2 = createHttp2Server(HTTP2_OPTIONS);
   const sessions = new Set<ServerHttp2Session>();
   const serveSession = (session: ServerHttp2Session, socket: Socket): void => {

@@ -5,6 +5,7 @@ import { BusyError, type CommonNodeOptions, consoleLogger } from 'zlayer-consens
 import {
   authenticateCaller,
   checkRole,
+  drainOnSignals,
   guardLogger,
   limitConnections,
   limitRole,
@@ -62,6 +63,7 @@ export async function serveRemote(database: Database, { config, node, signal }: 
   const server = createServer(tls);
   server.keepAliveTimeout = KEEP_ALIVE_MS;
   limitConnections(server);
+  drainOnSignals(server);
   const service = new RemoteService({ database, config, turns: new Turns() }, node, server);
   await listenAt(server, { address: config.address });
   server.on('error', (error) => logger.error({ nodeId: node.id }, `the server for remote SQL failed: ${error}`));

@@ -7,6 +7,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createClient } from '@libsql/client/http';
+import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { recoverDatabase } from '../../src/index.ts';
@@ -51,7 +52,7 @@ test('nodes that are configured by variables serve SQL and probes, and complete 
   assert.equal((await pipeline(url, [])).status, 401);
   await createClient({ url, authToken: WRITE_TOKEN }).execute("INSERT INTO item VALUES ('a')");
   assert.equal((await fetch(`http://${OPERATIONS_ADDRESS}/livez`)).status, 200);
-  await Promise.all(nodes.map(({ stop }) => stop()));
+  await assertConnectionIsDrained(`${url}/v2`, () => Promise.all(nodes.map(({ stop }) => stop())));
   const to = newPath(t);
   await recoverDatabase({ store: BACKUP, to });
   const file = new DatabaseSync(to);

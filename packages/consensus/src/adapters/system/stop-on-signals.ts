@@ -1,5 +1,6 @@
 /** Connects the signals of the process to a graceful shutdown. */
-import type { Server } from 'node:http';
+import type { Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
 import { sleep } from '../../base/retry.ts';
 import { systemTimers } from '../../base/system/system-ports.ts';
 import { checkFunction, checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
@@ -9,6 +10,9 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 
 /** The exit codes that a shell reports for a process that one of these signals has ended. */
 const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
+
+/** How long the client of a kept-alive connection gets to send a further request, whose response ends the connection. */
+const KEEP_ALIVE_DRAIN_MS = 1000;
 
 /** The options of `stopOnSignals`. */
 export interface StopOnSignalsOptions {
@@ -35,6 +39,8 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * listener for the signal, the application decides when the process exits. Process 1 of a container, which no such
  * signal can end, exits with code 130 or 143.
  *
+ * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
+ *
  * Call this once per process, before the server listens. The server stays open until `stop` has finished, because a
  * mounted node needs its peers to complete writes and to transfer leadership.
  *
@@ -52,12 +58,10 @@ export function stopOnSignals(stop: () => Promise<unknown>, options: StopOnSigna
   checkOptions('stopOnSignals', options, RULES);
   const { server, delayMs = 0, requestTimeoutMs = 10_000 } = options;
   const stopping = new AbortController();
-  const requestsEnded = server && trackRequests(server, stopping.signal);
+  const requestsEnded = server && trackRequests(server);
   onFirstSignal(async () => {
     stopping.abort();
-    if (delayMs > 0) {
-      await sleep(systemTimers, delayMs);
-    }
+    await Promise.all([drainConnections(), delayMs > 0 && sleep(systemTimers, delayMs)]);
     if (requestsEnded !== undefined) {
       await requestsEnded(requestTimeoutMs);
     }
@@ -113,14 +117,44 @@ function endProcess(signal: (typeof SIGNALS)[number]): void {
   process.kill(process.pid, signal);
 }
 
+/** The open connections of the servers that were passed to `drainOnSignals`, each with its latest response. */
+const connections = new Map<Socket, ServerResponse>();
+
+/**
+ * Makes `stopOnSignals` ask the clients of this server to disconnect before it stops anything. A client that sends a write
+ * just as the server closes its connection cannot know whether the write was applied.
+ */
+export function drainOnSignals(server: Server): void {
+  server.prependListener('request', ({ socket }, response) => {
+    if (runningCount > 0) {
+      response.setHeader('connection', 'close');
+    }
+    if (!connections.has(socket)) {
+      socket.once('close', () => connections.delete(socket));
+    }
+    connections.set(socket, response);
+  });
+}
+
+async function drainConnections(): Promise<void> {
+  const closing = Array.from(connections, ([socket, response]) => {
+    if (!response.headersSent) {
+      response.setHeader('connection', 'close');
+    }
+    return new Promise((onClose) => socket.once('close', onClose));
+  });
+  const { promise: timedOut, resolve } = Promise.withResolvers<void>();
+  const timer = systemTimers.setTimer(KEEP_ALIVE_DRAIN_MS, resolve);
+  await Promise.race([Promise.all(closing), timedOut]);
+  timer.cancel();
+}
+
 /** Returns a function that waits until no request is in flight, for at most `timeoutMs`. */
-function trackRequests(server: Server, stopping: AbortSignal): (timeoutMs: number) => Promise<void> {
+function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
+  drainOnSignals(server);
   let count = 0;
   let onIdle: (() => void) | null = null;
   server.prependListener('request', (_request, response) => {
-    if (stopping.aborted) {
-      response.setHeader('connection', 'close');
-    }
     count += 1;
     response.once('close', () => {
       count -= 1;
