@@ -50,7 +50,7 @@ type Planner = (record: GroupRecord, layout: ClusterLayout) => MovePlan | null;
 export const CONCURRENT_GROUPS = 8;
 
 /** The number of groups that are moved at the same time while moves are fast. See `Mover.#adaptLimit`. */
-const CONCURRENT_MOVES_MAX = 64;
+const CONCURRENT_MOVES_MAX = 32;
 
 /** The number of groups that a background task examines before it yields to the event loop. */
 const GROUPS_PER_SLICE = 1000;
@@ -254,8 +254,8 @@ export class Mover {
         layout = null;
       }
       if (layout === null) {
-        while (this.#running.size >= this.#limit) {
-          await Promise.race([...this.#running.values()].map(({ ended }) => ended));
+        if (this.#running.size >= this.#limit) {
+          await this.#waitForBatch();
         }
         if (node.stopped !== null || this.#conditions() !== conditions) {
           this.#lastPass = null;
@@ -273,6 +273,16 @@ export class Mover {
         this.#start(record, plan);
         layout = null;
       }
+    }
+  }
+
+  /**
+   * Moves that start together pass their steps together, and so share their writes to sockets and disks. The next ones
+   * therefore start when most have ended, and not one by one.
+   */
+  async #waitForBatch(): Promise<void> {
+    while (this.#running.size >= CONCURRENT_GROUPS) {
+      await Promise.race([...this.#running.values()].map(({ ended }) => ended));
     }
   }
 
@@ -299,14 +309,14 @@ export class Mover {
 
   /**
    * The move of a small group mostly waits for round trips and syncs, which concurrent moves share. Each move that ends
-   * within a heartbeat interval therefore allows one more. A slower one shows that the groups are large or the hosts are
+   * within an election timeout therefore allows one more. A slower one shows that the groups are large or the hosts are
    * busy, where more moves would only delay the calls of other groups, and so allows fewer.
    */
   #adaptLimit(): void {
     const { clock, config } = this.#deps.node.env;
     // Moves that are still running count too, or a few large groups among many small ones would fill every place.
     const [oldest] = this.#running.values();
-    const isFast = oldest !== undefined && clock.nowMs() - oldest.startedMs <= config.heartbeatIntervalMs;
+    const isFast = oldest !== undefined && clock.nowMs() - oldest.startedMs <= config.electionTimeoutMinMs;
     this.#limit = Math.max(CONCURRENT_GROUPS, Math.min(CONCURRENT_MOVES_MAX, this.#limit + (isFast ? 1 : -1)));
   }
 

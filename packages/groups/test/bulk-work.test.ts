@@ -1,18 +1,28 @@
 /** The work that creating and moving groups costs, counted in virtual time. */
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
 import type { Message } from 'zlayer-consensus/ports';
+import { WAKE } from '../src/maintenance.ts';
 import { REPLICA_MESSAGES } from '../src/replicas/shared-network.ts';
 import { list } from './support/kinds.ts';
 import { addHost, assertIntact, catalogueOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
 
-async function mostMovesOfDrain(syncMaxMs: number): Promise<number> {
+/** Drains a host. `batchSizes` are the numbers of moves that began at the same moment. */
+async function movesOfDrain(t: TestContext, syncMaxMs: number): Promise<{ mostMoves: number; batchSizes: number[] }> {
   const hosts = await startWithGroups(0, { hostCount: 4, hardware: { syncMaxMs } });
   const keys = Array.from({ length: 40 }, (_, index) => String(index));
   await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('list', key).propose(key))));
   let mostMoves = 0;
+  const startsAtMs = new Map<number, number>();
+  for (const { router } of hosts.running.map(({ parts }) => parts)) {
+    const maintain = router.maintain.bind(router);
+    t.mock.method(router, 'maintain', (...args: Parameters<typeof maintain>) => {
+      startsAtMs.set(hosts.nowMs, (startsAtMs.get(hosts.nowMs) ?? 0) + Number(args[1] === WAKE));
+      return maintain(...args);
+    });
+  }
   const draining = hosts.host(1).drain(2);
   await hosts.until(() => {
     mostMoves = Math.max(mostMoves, catalogueOf(hosts).moves.size);
@@ -20,7 +30,7 @@ async function mostMovesOfDrain(syncMaxMs: number): Promise<number> {
   }, 'the drain');
   await hosts.run(draining);
   await assertIntact(hosts);
-  return mostMoves;
+  return { mostMoves, batchSizes: [...startsAtMs.values()].filter((count) => count > 0) };
 }
 
 /** Waits until the leader of the only group begins to replicate to a host, and returns its progress. */
@@ -33,9 +43,11 @@ async function firstProgressOf(hosts: ListHosts, id: number) {
   return find() ?? assert.fail();
 }
 
-test('more than eight groups move at a time only while moves are fast', async () => {
-  assert.ok((await mostMovesOfDrain(2)) > 8);
-  assert.equal(await mostMovesOfDrain(150), 8);
+test('more than eight groups move at a time, in growing batches, only while moves are fast', async (t) => {
+  const { mostMoves, batchSizes } = await movesOfDrain(t, 2);
+  assert.ok(mostMoves > 8);
+  assert.ok(batchSizes.length <= 6, `batches of ${batchSizes}`);
+  assert.equal((await movesOfDrain(t, 150)).mostMoves, 8);
 });
 
 test('the first leader of a group does not probe the logs of the other founders', async () => {
