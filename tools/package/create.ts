@@ -71,6 +71,7 @@ function writeProject(folder: string, workspaces: readonly Workspace[]): void {
     },
   };
   cpSync(join(ROOT, 'examples/starter'), folder, { recursive: true });
+  cpSync(join(folder, 'app.ts'), join(folder, 'deployed-app.ts'));
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(folder, 'tsconfig.json'), `${JSON.stringify({ compilerOptions: COMPILER_OPTIONS }, null, 2)}\n`);
   writeFileSync(join(folder, '.gitignore'), IGNORED);
