@@ -497,20 +497,23 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   #reopenFile(checksums?: PageChecksums): ReplicaFile {
-    const onDamage = (error: ReplicaFileError): void => {
-      this.#corruption ??= error;
-      this.#queue.requestEntry();
-    };
-    this.#file = ReplicaFile.open(this.#path, { code: this.#code, checksums, onDamage });
+    this.#file = ReplicaFile.open(this.#path, { code: this.#code, checksums, onDamage: this.#onDamage });
     return this.#file;
   }
+
+  readonly #onDamage = (error: ReplicaFileError): void => {
+    this.#corruption ??= error;
+    this.#queue.requestEntry();
+  };
 
   /** SQLite fails before it changes a page that it cannot parse, so the check of the batch would not find that page. */
   readonly #scrubIfMalformed = (error: unknown): never => {
     if (Object(error).errcode === SQLITE_CORRUPT) {
-      // Damage is reported by `onDamage`, and the caller already has an error.
       this.#scrubbing ??= scrubFile(this)
-        .catch(() => undefined)
+        .catch((cause: unknown) => {
+          const message = `SQLite reports that ${this.#path} is malformed, and its verification failed: ${cause}`;
+          this.#onDamage(new ReplicaFileError('DIVERGED', message, cause));
+        })
         .finally(() => {
           this.#scrubbing = null;
         });

@@ -158,6 +158,19 @@ describe('the database file', () => {
     }
   });
 
+  test('is replaced when SQLite reports corruption, and the verification fails for another reason', async (t) => {
+    const { open, third } = await startThree(t);
+    await third.close();
+    const { logger, isCopied } = untilCopied();
+    const back = await open(3, { logger });
+    t.mock.method(ReplicaFile.prototype, 'verifyPages', () => assert.fail('EBADMSG'), { times: 1 });
+    const failing = back.transaction(() => {
+      throw Object.assign(new Error('database disk image is malformed'), { errcode: 11 });
+    });
+    await assert.rejects(failing, { errcode: 11 });
+    await isCopied;
+  });
+
   test('is replaced when SQLite cannot parse a page that a write needs, or the node cannot start with it', async (t) => {
     const { open, first, third, path } = await startThree(t);
     await third.close();
