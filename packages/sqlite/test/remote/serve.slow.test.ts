@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
@@ -12,7 +12,7 @@ import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { recoverDatabase } from '../../src/index.ts';
 import { newPath } from '../support/replica.ts';
-import { pipeline } from './support.ts';
+import { NEEDS_EXTENSION, pipeline } from './support.ts';
 
 const MAIN = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
 const [PEER_TOKEN, WRITE_TOKEN] = ['the-secret-token-of-the-nodes', 'the-secret-token-of-a-writer'];
@@ -58,6 +58,27 @@ test('nodes that are configured by variables serve SQL and probes, and complete 
   const file = new DatabaseSync(to);
   t.after(() => file.close());
   assert.equal(file.prepare('SELECT text FROM item').get()?.['text'], 'a');
+});
+
+test('without arguments, a single node serves SQL on loopback, and keeps its data in ./data', NEEDS_EXTENSION, (t) => {
+  // The default ports are fixed, so the node runs in a network namespace. The PID namespace ends it with the shell.
+  const isolate = ['--map-root-user', '--net', '--pid', '--kill-child', 'sh', '-c'];
+  if (spawnSync('unshare', [...isolate, 'ip link set lo up']).status !== 0) {
+    return t.skip('needs unshare, ip and user namespaces');
+  }
+  const script = `ip link set lo up && mkfifo out || exit
+    "$@" serve > out &
+    head -n 1 out && "$@" sql http://127.0.0.1:8080 'SELECT 6 * 7'`;
+  const cwd = dirname(newPath(t));
+  const args = [...isolate, script, 'sh', process.execPath, '--conditions=zlayer-source', MAIN];
+  const { stdout, stderr } = spawnSync('unshare', args, {
+    cwd,
+    encoding: 'utf8',
+    timeout: 100_000,
+    killSignal: 'SIGKILL',
+  });
+  assert.match(stdout, /^node 1 serves SQL at http:\/\/127\.0\.0\.1:8080\n.*42/s, stderr);
+  assert.ok(existsSync(join(cwd, 'data', 'db')));
 });
 
 test('a node that is still waiting for its peers stops on SIGTERM', async (t) => {
