@@ -85,6 +85,7 @@ export {
 } from './codec/bytes.ts';
 export { hex } from './codec/checksummed-bytes.ts';
 export { crcIn, crcOf } from './codec/crc.ts';
+export { rejectNewerFormat } from './codec/format-version.ts';
 export { splitFrames } from './codec/peer/frame-stream.ts';
 export { decodePooledMessage, encodeMessage } from './codec/peer/message-bytes.ts';
 export { decodePeerRequest, encodePeerRequest } from './codec/peer/peer-bytes.ts';

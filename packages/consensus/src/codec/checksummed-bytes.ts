@@ -11,6 +11,7 @@
 
 import { ByteReader, ByteWriter, type MakeError, putU32 } from './bytes.ts';
 import { CRC_BYTES, crcIn, crcOf } from './crc.ts';
+import { rejectNewerFormat } from './format-version.ts';
 
 /** The number and current version of each format. A number is never reused. */
 export const CHECKSUMMED_FORMATS = {
@@ -66,6 +67,10 @@ export function openChecksummed(
   }
   if (foundNumber !== number) {
     throw makeError(`wrong kind ${foundNumber}, expected ${number}`);
+  }
+  // The other kinds are parts of a message or a snapshot, whose reader chooses the error.
+  if (kind === 'applied state' || kind === 'state checksum') {
+    rejectNewerFormat(`the ${kind}`, foundVersion, version);
   }
   if (foundVersion !== version) {
     throw makeError(`format version ${foundVersion}, but this release reads only version ${version}`);

@@ -32,7 +32,7 @@ export const RECORD_HEADER_BYTES = 36;
 /** The maximum size of a record. A longer record is never written, and is rejected before its payload is read. */
 export const MAX_RECORD_BYTES: number = 256 * 1024 * 1024;
 
-const RECORD_FORMAT_VERSION = 1;
+export const RECORD_FORMAT_VERSION = 1;
 
 /** The stored number of each entry kind. A number is never reused. */
 const KIND_NUMBERS: Readonly<Record<EntryKind, number>> = { normal: 1, membership: 2, blank: 3 };

@@ -14,6 +14,7 @@ export const HEADER_BYTES = 16;
 export const ELEMENT_BYTES = 16;
 
 export const MAGIC = 0xed0cdaed;
+export const FORMAT_VERSION = 2;
 export const FLAGS = { branch: 0x01, leaf: 0x02, meta: 0x04, freeList: 0x10 } as const;
 
 export interface Entry {
@@ -80,7 +81,7 @@ export function metaPage(
   const page = emptyPage({ id, flags: FLAGS.meta, count: 0, pageCount: 1 });
   const meta = page.subarray(HEADER_BYTES, HEADER_BYTES + 64);
   meta.writeUInt32LE(MAGIC, 0);
-  meta.writeUInt32LE(2, 4);
+  meta.writeUInt32LE(FORMAT_VERSION, 4);
   meta.writeUInt32LE(PAGE_BYTES, 8);
   meta.writeBigUInt64LE(BigInt(layout.root), 16);
   meta.writeBigUInt64LE(BigInt(layout.freeList), 32);

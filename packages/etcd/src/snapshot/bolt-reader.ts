@@ -1,7 +1,8 @@
 /** Reads the top-level buckets of a bbolt database, a page at a time. `bolt-pages.ts` describes the format. */
 import { readSync } from 'node:fs';
 import { CorruptionError } from 'zlayer-consensus';
-import { ELEMENT_BYTES, FLAGS, fnv1a, HEADER_BYTES, MAGIC } from './bolt-pages.ts';
+import { rejectNewerFormat } from 'zlayer-consensus/toolkit';
+import { ELEMENT_BYTES, FLAGS, FORMAT_VERSION, fnv1a, HEADER_BYTES, MAGIC } from './bolt-pages.ts';
 
 export type BoltRow = readonly [key: Buffer, value: Buffer];
 
@@ -73,10 +74,12 @@ export class BoltReader {
   /** A snapshot is written in one transaction, so unlike in a live database, both meta pages must be valid. */
   #meta(position: number): Buffer {
     const meta = this.#read(position + HEADER_BYTES, META_BYTES);
-    const isKnown = meta.readUInt32LE(0) === MAGIC && meta.readUInt32LE(4) === 2;
+    const version = meta.readUInt32LE(4);
+    const isKnown = meta.readUInt32LE(0) === MAGIC && version >= FORMAT_VERSION;
     if (!isKnown || meta.readBigUInt64LE(56) !== fnv1a(meta.subarray(0, 56))) {
       throw corrupt('a meta page is invalid');
     }
+    rejectNewerFormat('the snapshot', version, FORMAT_VERSION);
     return meta;
   }
 

@@ -46,7 +46,7 @@ const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
  * leases, and every lease starts its TTL again. Users and roles are restored, and so is whether authentication is
  * enabled. History, alarms and members are not.
  * @returns What was restored. No member starts on the data directory until it is complete.
- * @throws StorageError if the data directory is in use, or contains anything but `lost+found`
+ * @throws StorageError if the data directory is in use, or contains anything but `lost+found`, or the file's format is newer
  * @throws CorruptionError if the file is damaged or is not a snapshot
  * @throws CoordinationError `KEY_TOO_LONG` if a key exceeds the limit of this package
  */
@@ -62,7 +62,8 @@ export async function restoreSnapshot({ file, ...options }: RestoreOptions): Pro
       const node = await startBareNode({ ...options, dataDir: staging });
       return await importAll(node, bolt).finally(() => node.shutdown());
     };
-    return await fillDirectory(dataDir, ['state', 'snapshots', 'log'], build, { allowUnlocked: options.allowUnlocked });
+    const names = ['state', 'snapshots', 'log', 'begun.json'];
+    return await fillDirectory(dataDir, names, build, { allowUnlocked: options.allowUnlocked });
   } finally {
     await handle.close();
   }

@@ -7,7 +7,7 @@
 import { join } from 'node:path';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
 import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
-import { crcOf, schema as is, isMissing } from 'zlayer-consensus/toolkit';
+import { crcOf, schema as is, isMissing, rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../names.ts';
 import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from './protocol.ts';
 
@@ -99,9 +99,7 @@ export class BackupFiles {
       lines.push(bytes.subarray(start, end));
     }
     const { version, checksum } = Object(parseLine(lines.pop()));
-    if (version > FORMAT_VERSION) {
-      throw new StorageError(`${path} has the format version ${version}, which this release cannot read`);
-    }
+    rejectNewerFormat(path, version, FORMAT_VERSION);
     if (version !== FORMAT_VERSION || checksum !== crcOf(lines)) {
       throw new CorruptionError(`${path} is corrupt or truncated; use another backup`);
     }

@@ -20,6 +20,7 @@
  */
 import { crc32 } from 'node:zlib';
 import { CorruptionError, type LogIndex } from 'zlayer-consensus';
+import { rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import type { Checksum } from '../file/page-checksums.ts';
 import type { BackupStore } from './store.ts';
 
@@ -158,7 +159,7 @@ export function putObject(
   return store.put(key, bytes, signal);
 }
 
-/** @throws DamagedObjectError; CorruptionError for an unknown format version */
+/** @throws DamagedObjectError; StorageError for a newer format */
 export async function getObject(store: BackupStore, key: string, signal: AbortSignal | undefined): Promise<Buffer> {
   const found = await store.get(key, signal);
   if (found === null) {
@@ -169,9 +170,7 @@ export async function getObject(store: BackupStore, key: string, signal: AbortSi
   if (end < 1 || bytes.readUInt32BE(end) !== checksumOf(key, bytes)) {
     throw new DamagedObjectError(key, `the backup is corrupt: ${key} does not match its checksum`);
   }
-  if (bytes[0] !== FORMAT_VERSION) {
-    throw new CorruptionError(`${key} has the format version ${bytes[0]}, which this release cannot read`);
-  }
+  rejectNewerFormat(key, bytes.readUInt8(0), FORMAT_VERSION);
   return bytes.subarray(1, end);
 }
 

@@ -45,6 +45,7 @@ import {
   type Step,
   takeSteps,
 } from '../state-machine/entries.ts';
+import { NodeMetadata } from '../state-machine/node-metadata.ts';
 import { nowMs, pause } from '../system/pause.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
 import { type CopyTarget, type DonorConnection, Fetcher } from './fetcher.ts';
@@ -105,6 +106,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   async open(identity: StoreIdentity): Promise<AppliedState> {
     const found = this.#markers.load();
     if (found !== 'intact') {
+      // Refuses a newer format before any file is changed.
+      NodeMetadata.open(this.#path, identity);
       this.#markers.markSuspect(found);
       // Without the saved page hashes, `open` hashes the whole file and compares the result with the saved checksum.
       rmSync(checksumsPathOf(this.#path), { force: true });

@@ -5,9 +5,9 @@
  */
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { IdentityError, StorageError } from 'zlayer-consensus';
+import { IdentityError } from 'zlayer-consensus';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
-import { fileModeFor } from 'zlayer-consensus/toolkit';
+import { fileModeFor, rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import { emptyChecksum, syncDirectoryOf } from '../file/database-file.ts';
 import type { DatabaseState } from '../replica/batch-entry.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
@@ -52,11 +52,7 @@ export class NodeMetadata {
     const owner = nameOf(identity);
     const text = existsSync(path) ? readFileSync(path, 'utf8') : '{}';
     const { format, owner: found = 'no node', batchId, checksum, applied } = JSON.parse(text);
-    if (format > FORMAT) {
-      throw new StorageError(
-        `${databasePath} has format ${format}, but this zlayer-sqlite supports ${FORMAT}: install a newer version`,
-      );
-    }
+    rejectNewerFormat(databasePath, format, FORMAT);
     if (found !== owner) {
       throw new IdentityError(
         `${databasePath} belongs to ${found}, but the log belongs to ${owner}: if the log was restored or is the right ` +

@@ -51,6 +51,6 @@ describe('the node metadata', () => {
     await (await open(path)).close();
     const metadata = JSON.parse(readFileSync(`${path}-node`, 'utf8'));
     writeFileSync(`${path}-node`, JSON.stringify({ ...metadata, format: 2 }));
-    await assert.rejects(open(path), { code: 'STORAGE', message: /install a newer version/ });
+    await assert.rejects(open(path), { code: 'STORAGE', message: /use the release that wrote it/ });
   });
 });

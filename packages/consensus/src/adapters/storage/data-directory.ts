@@ -8,6 +8,7 @@ import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import { isError } from '../../base/realm.ts';
 import { storeName } from '../../base/storage/store-identity.ts';
 import { BOOLEAN, checkOptions, required, SIGNAL, STRING } from '../../base/validation.ts';
+import { rejectNewerFormat } from '../../codec/format-version.ts';
 import { isNodeId, type NodeId } from '../../core/ids.ts';
 import { type DirectoryLock, LOCK_OPTIONS, type LockOptions, lockDirectory } from '../system/directory-lock.ts';
 import { isMissing, storageFailure } from '../system/file-io.ts';
@@ -45,7 +46,7 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  *   directory/log/          append-only segments with the log, the hard state and the identity
  *   directory/snapshots/    one file per snapshot
  *   directory/state/        the state, if the state machine stores it on disk
- *   directory/begun.json    distinguishes a lost log from a new one
+ *   directory/begun.json    the format version; distinguishes a lost log from a new one
  *   directory/moved.json    new addresses of members, if an operator has set any
  * ```
  *
@@ -60,8 +61,8 @@ export interface DurableStorage extends NodeStorage, AsyncDisposable {
  * @param options The directory, and how to lock it.
  * @returns The log store and the snapshot store, for `ConsensusNodeBuilder.buildWith`.
  * @throws StorageError (`STORAGE`) if the directory cannot be written or locked, is in use, is on a network file
- * system, or contains an unfinished restore
- * @throws CorruptionError (`CORRUPTION`) if `moved.json` is malformed
+ * system, has a newer format, or contains an unfinished restore
+ * @throws CorruptionError (`CORRUPTION`) if `begun.json` or `moved.json` is malformed
  */
 export async function openDurableStorage(options: DurableStorageOptions): Promise<DurableStorage> {
   checkOptions('openDurableStorage', options, {
@@ -74,6 +75,7 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
   const lock = await lockDirectory(directory, options);
   let knownAddresses: readonly string[];
   try {
+    await checkDirectoryFormat(directory);
     await retryTransient(() => setDirectoryAccess(resolve(directory), groupReadable));
     if ((await systemFileSystem.list(resolve(directory))).includes(UNFINISHED_RESTORE)) {
       throw new StorageError(`a restore into ${directory} did not finish: restore again, or empty the directory`);
@@ -105,12 +107,35 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
   };
 }
 
+export const LOG_MARKER_FILE = 'begun.json';
+
+/**
+ * The version of everything in a data directory, including the files of other packages and those without a version of
+ * their own. A release must store a higher one before it writes anything there that earlier releases cannot read.
+ */
+const DIRECTORY_FORMAT_VERSION = 1;
+
+/**
+ * Call this before anything else in the directory is read or changed.
+ * @throws StorageError if the directory has a newer format; CorruptionError if its version cannot be read
+ */
+export async function checkDirectoryFormat(directory: string): Promise<void> {
+  const marker = await readJsonFile(directory, LOG_MARKER_FILE);
+  if (marker === null) {
+    return;
+  }
+  const { format } = Object(marker);
+  if (!Number.isInteger(format)) {
+    const remedy = 'remove the file if no newer release has used this directory';
+    throw new CorruptionError(`${join(directory, LOG_MARKER_FILE)} has no format version: ${remedy}`);
+  }
+  rejectNewerFormat(directory, format, DIRECTORY_FORMAT_VERSION);
+}
+
 /**
  * The log store of a data directory. It writes a marker file next to the log when the log is first opened. Without the
  * marker, a log whose files were all deleted (for example by a job that cleans up `*.log`) would look like a new log.
  */
-const LOG_MARKER_FILE = 'begun.json';
-
 class MarkedLogStore extends FileLogStore {
   readonly #directory: string;
 
@@ -129,7 +154,8 @@ class MarkedLogStore extends FileLogStore {
     const isMarked = await checkLogMarker(directory).catch(fail);
     const state = await super.open(options);
     if (!isMarked) {
-      await writeJsonFile(directory, LOG_MARKER_FILE, { log: storeName(state.identity) }).catch(fail);
+      const marker = { format: DIRECTORY_FORMAT_VERSION, log: storeName(state.identity) };
+      await writeJsonFile(directory, LOG_MARKER_FILE, marker).catch(fail);
     }
     return state;
   }

@@ -1,7 +1,7 @@
 /** Creates the data directory of a new cluster's first node from a backup. */
 
 import { resolve } from 'node:path';
-import { openDurableStorage } from '../../adapters/storage/data-directory.ts';
+import { LOG_MARKER_FILE, openDurableStorage } from '../../adapters/storage/data-directory.ts';
 import { checkEmpty, fillDirectory } from '../../adapters/storage/fill-directory.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import { systemRandom } from '../../base/system/system-ports.ts';
@@ -45,7 +45,7 @@ const RESTORE_OPTIONS: OptionRules<RestoreOptions> = {
   bumpIndex: COUNT,
 };
 
-const STORES = ['snapshots', 'log'];
+const STORES = ['snapshots', 'log', LOG_MARKER_FILE];
 
 /** The result of `restoreBackup`. */
 export interface RestoreReport {

@@ -1,7 +1,7 @@
 /** Reads a data directory without changing it, and derives what a node would do with it at its next start. */
 
 import { join, resolve } from 'node:path';
-import { checkLogMarker } from '../../adapters/storage/data-directory.ts';
+import { checkDirectoryFormat, checkLogMarker } from '../../adapters/storage/data-directory.ts';
 import { segmentNumbers } from '../../adapters/storage/wal/log-format.ts';
 import type { LogView } from '../../adapters/storage/wal/log-view.ts';
 import { StorageError } from '../../base/errors.ts';
@@ -93,7 +93,7 @@ interface ScanOptions {
 const NOTHING_APPLIED = Object.freeze({ lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP });
 
 /**
- * @throws StorageError if `directory` is not a data directory
+ * @throws StorageError if `directory` is not a data directory, or has a newer format
  * @throws CorruptionError if it has lost its whole log
  */
 export async function findStorage(directory: string): Promise<StoragePaths> {
@@ -109,6 +109,7 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
   if (names === null) {
     throw new StorageError(`${path} does not exist: ${remedy}`);
   }
+  await checkDirectoryFormat(path);
   await checkLogMarker(path);
   if (((await listDirectory(paths.log)) ?? []).length > 0) {
     return paths;

@@ -18,6 +18,7 @@ import {
   decodeRecord,
   MAX_ENTRY_COUNT,
   putCounter,
+  rejectNewerFormat,
 } from 'zlayer-consensus/toolkit';
 import type { BlockRef, Extent, GroupId } from './group-image.ts';
 import { STORE_TERM } from './journal.ts';
@@ -176,7 +177,9 @@ function contentOf(entry: Entry | undefined, group: GroupId, { position, sizeByt
     throw new CorruptionError(`the archive has lost data of group ${group}: replace this replica`);
   }
   const reader = new ByteReader(entry.payload, corruptionErrorIn(`block ${position} of the archive`));
-  if (reader.u8() !== FORMAT_VERSION || reader.counter() !== group || reader.remaining !== sizeBytes) {
+  const version = reader.u8();
+  rejectNewerFormat('the archive of the groups', version, FORMAT_VERSION);
+  if (version !== FORMAT_VERSION || reader.counter() !== group || reader.remaining !== sizeBytes) {
     throw reader.problem(`it is not the expected block of group ${group}: replace this replica`);
   }
   return reader.raw(sizeBytes);

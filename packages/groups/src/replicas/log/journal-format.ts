@@ -21,6 +21,7 @@ import {
   putU32,
   readHardState,
   recordOf,
+  rejectNewerFormat,
   writeHardState,
 } from 'zlayer-consensus/toolkit';
 import {
@@ -115,11 +116,12 @@ export function encodePayload(records: readonly EncodedRecord[]): Uint8Array {
 
 /**
  * Calls `visit` for each record. Entries and snapshots are views of `payload`.
- * @throws CorruptionError
+ * @throws CorruptionError; StorageError for a newer format
  */
 export function decodePayload(payload: Uint8Array, visit: (group: GroupId, record: JournalRecord) => void): void {
   const reader = new ByteReader(payload, corruption);
   const version = reader.u8();
+  rejectNewerFormat('the journal of the groups', version, FORMAT_VERSION);
   if (version !== FORMAT_VERSION) {
     throw corruption(`format version ${version}, but this release reads only version ${FORMAT_VERSION}`);
   }

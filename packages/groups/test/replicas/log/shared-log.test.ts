@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MemLogStore } from '../../../../consensus/src/adapters/storage/memory/mem-storage.ts';
-import { CorruptionError } from '../../../../consensus/src/base/errors.ts';
+import { CorruptionError, StorageError } from '../../../../consensus/src/base/errors.ts';
 import { normalEntry } from '../../../../consensus/src/core/entry.ts';
 import { logId } from '../../../../consensus/src/core/ids.ts';
 import { readAll } from '../../../../testing/src/conformance/log-store/context.ts';
@@ -210,7 +210,7 @@ for (const during of ['a write', 'compaction'] as const) {
   });
 }
 
-test('arbitrary bytes in the journal cause no other error than CORRUPTION', async () => {
+test('arbitrary bytes in the journal cause no other error than CORRUPTION, or STORAGE for a newer version', async () => {
   const stores = memorySharedLogStores();
   const source = await openInMemory(stores);
   const { store, snapshots } = await openReplica(source, 1);
@@ -236,7 +236,7 @@ test('arbitrary bytes in the journal cause no other error than CORRUPTION', asyn
       opened = await openInMemory({ ...stores, log });
       await readAll((await openReplica(opened, 1)).store);
     } catch (error) {
-      assert.ok(error instanceof CorruptionError, String(error));
+      assert.ok(error instanceof ((target[0] ?? 0) > 1 ? StorageError : CorruptionError), String(error));
       rejectedCount += 1;
     }
     await opened?.close();

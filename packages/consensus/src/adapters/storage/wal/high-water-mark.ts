@@ -16,6 +16,7 @@ import { join } from 'node:path';
 import type { FileSystem, OpenFile } from '../../../base/ports/file-system.ts';
 import { ByteReader, ByteWriter, corruptionErrorIn, putU32 } from '../../../codec/bytes.ts';
 import { crcIn } from '../../../codec/crc.ts';
+import { rejectNewerFormat } from '../../../codec/format-version.ts';
 import { readHardState, writeHardState } from '../../../codec/store-bytes.ts';
 import type { HardState } from '../../../core/hard-state.ts';
 import { FRAME_VERSION } from './log-format.ts';
@@ -29,14 +30,15 @@ export interface HighWaterMark {
   readonly hardState: HardState;
 }
 
-/** Returns `null` if the bytes are corrupt, or belong to another store. */
+/** Returns `null` if the bytes are corrupt, or belong to another store. @throws StorageError for a newer format */
 export function decodeHighWaterMark(bytes: Uint8Array, storeCrc: number): HighWaterMark | null {
   const reader = new ByteReader(bytes, corruptionErrorIn('high-water mark'));
-  const isValid =
-    bytes.byteLength === HIGH_WATER_BYTES &&
-    reader.u32() === crcIn(bytes, 4, HIGH_WATER_BYTES, storeCrc) &&
-    reader.u8() === FRAME_VERSION;
-  return isValid ? { batchNumber: reader.counter(), hardState: readHardState(reader) } : null;
+  if (bytes.byteLength !== HIGH_WATER_BYTES || reader.u32() !== crcIn(bytes, 4, HIGH_WATER_BYTES, storeCrc)) {
+    return null;
+  }
+  const version = reader.u8();
+  rejectNewerFormat(`the file ${HIGH_WATER_NAME} of the log`, version, FRAME_VERSION);
+  return version === FRAME_VERSION ? { batchNumber: reader.counter(), hardState: readHardState(reader) } : null;
 }
 
 export class HighWaterFile {

@@ -16,7 +16,8 @@ import {
 } from '../../../codec/bytes.ts';
 import { hex } from '../../../codec/checksummed-bytes.ts';
 import { CRC_BYTES, crcIn, crcOf, crcOfChecksums } from '../../../codec/crc.ts';
-import { entryCountAt, MAX_RECORD_BYTES, RECORD_HEADER_BYTES } from '../../../codec/record.ts';
+import { rejectNewerFormat } from '../../../codec/format-version.ts';
+import { entryCountAt, MAX_RECORD_BYTES, RECORD_FORMAT_VERSION, RECORD_HEADER_BYTES } from '../../../codec/record.ts';
 import { readHardState, readStoreIdentity, writeHardState, writeStoreIdentity } from '../../../codec/store-bytes.ts';
 import { type LogId, logId } from '../../../core/ids.ts';
 import { type EntryExtent, type EntryPosition, LogBounds, type LogChange } from './log-image.ts';
@@ -60,7 +61,7 @@ export function segmentNumbers(names: readonly string[]): readonly number[] {
  *   48  0
  * ```
  *
- * The first 13 bytes have this layout in every format version.
+ * The first 13 bytes have this layout and meaning in every format version.
  */
 export const SEGMENT_HEADER_BYTES = 64;
 
@@ -111,7 +112,7 @@ export function encodeSuccessor(number: number): Uint8Array {
   return bytes;
 }
 
-/** @throws the error from `makeError` if the header is truncated, corrupt or has another format version */
+/** @throws the error from `makeError` if the header is truncated or corrupt; StorageError if its format is newer */
 export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): ParsedSegmentHeader {
   const reader = new ByteReader(bytes, makeError);
   if (Buffer.compare(reader.raw(MAGIC.byteLength), MAGIC) !== 0) {
@@ -119,10 +120,13 @@ export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): Pars
   }
   const expectedCrc = reader.u32();
   const version = reader.u8();
+  const crc = crcOf([bytes.subarray(CHECKED_FROM, CHECKED_TO)]);
+  if (crc === expectedCrc) {
+    rejectNewerFormat('a segment of the log', version, SEGMENT_FORMAT_VERSION);
+  }
   if (version !== SEGMENT_FORMAT_VERSION) {
     throw makeError(`format version ${version}, but this release reads only version ${SEGMENT_FORMAT_VERSION}`);
   }
-  const crc = crcOf([bytes.subarray(CHECKED_FROM, CHECKED_TO)]);
   if (crc !== expectedCrc) {
     throw makeError(`header checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
@@ -273,14 +277,21 @@ export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, c
   return isValid && Buffer.compare(reader.raw(END_MARK.byteLength), END_MARK) === 0 ? reader.logId() : null;
 }
 
-/** Parses the batch at `offset`. Returns `null` if there is no valid batch header of this segment there. */
+/**
+ * Parses the batch at `offset`. Returns `null` if there is no valid batch header of this segment there.
+ * @throws StorageError if its format is newer, so that it is not discarded as a torn write
+ */
 export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedBatch | null {
   const start = offset + BATCH_HEADER_BYTES;
-  if (start > bytes.byteLength || !MARK.every((byte, at) => bytes[offset + MARK_AT + at] === byte)) {
+  if (start > bytes.byteLength || bytes[offset + MARK_AT + 1] !== BATCH_KIND) {
     return null;
   }
   const head = new DataView(bytes.buffer, bytes.byteOffset + offset, BATCH_HEADER_BYTES);
   if (crcOf([bytes.subarray(offset + MARK_AT, offset + HEAD_CRC_AT)], crc) !== head.getUint32(HEAD_CRC_AT, true)) {
+    return null;
+  }
+  rejectNewerFormat('a batch of the log', head.getUint8(MARK_AT), FRAME_VERSION);
+  if (!MARK.every((byte, at) => bytes[offset + MARK_AT + at] === byte)) {
     return null;
   }
   const end = start + head.getUint32(8, true);
@@ -515,6 +526,12 @@ export class FrameCursor {
     }
     this.end = this.start + this.#frameBytes();
     return this.end <= this.#bytes.byteLength;
+  }
+
+  /** @throws StorageError if the current frame, which must be intact, has a newer format */
+  checkVersion(): void {
+    const supported = this.type === 'entry' ? RECORD_FORMAT_VERSION : FRAME_VERSION;
+    rejectNewerFormat('a record of the log', this.#view.getUint8(this.start + CRC_BYTES), supported);
   }
 
   /** The term and the indexes of the current frame, which must be an entry record. */

@@ -187,6 +187,7 @@ export class LogRecovery {
       if (!cursor.next()) {
         throw corrupt('its last frame is truncated');
       }
+      cursor.checkVersion();
       if (cursor.type === 'change') {
         image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
       } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.extent(), number, cursor.start)) {

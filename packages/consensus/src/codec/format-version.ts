@@ -1,0 +1,16 @@
+/** Distinguishes the data of a newer release from corrupt data. */
+
+import { StorageError } from '../base/errors.ts';
+
+/**
+ * Call this once a checksum has shown that `version` is intact. The error is not a `CorruptionError`, because corrupt
+ * data is discarded and replaced.
+ * @throws StorageError if `version` is newer than `supported`
+ */
+export function rejectNewerFormat(what: string, version: number, supported: number): void {
+  if (version > supported) {
+    throw new StorageError(
+      `${what} has format version ${version}, but this release reads only version ${supported}: use the release that wrote it`,
+    );
+  }
+}
