@@ -96,6 +96,8 @@ export function statusOf(error: unknown): StatusError {
     case 'TRANSFER':
       // Not UNAVAILABLE: the Go client would keep retrying, and each attempt blocks writes.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
+    // The leader refuses the calls of a member that it has just removed, which is about to exit.
+    case 'PEER_REFUSED':
     case 'STOPPED':
     case 'FATAL':
       return new StatusError(status.UNAVAILABLE, 'etcdserver: server stopped');
