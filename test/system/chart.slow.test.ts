@@ -47,7 +47,7 @@ async function startPod(t: TestContext, values: string) {
     const port = (await freeAddresses(1))[0]?.split(':')[1] ?? '';
     ports.set(name, port).set(String(containerPort), port);
   }
-  const env = { ...objects.get('ConfigMap/db-cluster').data, HOST: '127.0.0.1' };
+  const env = { CLUSTER_STATE: 'new', ...objects.get('ConfigMap/db-cluster').data, HOST: '127.0.0.1' };
   for (const { name, value = 'db-0' } of container.env) {
     env[name] = String(value)
       .replaceAll(/\$\((\w+)\)/g, (_, variable) => env[variable])
@@ -97,6 +97,13 @@ describe('the Helm chart', { skip }, () => {
       await pod.whenPrinted(/no peer has data/);
       assert.deepEqual(await probe(), [200, 503]);
     }
+  });
+
+  test('forbids a new cluster once its installation has ended', () => {
+    const objects = render(SQLITE);
+    const { metadata, data } = objects.get('ConfigMap/db-first-start');
+    assert.deepEqual([metadata.annotations['helm.sh/hook'], data], ['post-install', { CLUSTER_STATE: 'existing' }]);
+    assert.equal(objects.get('ConfigMap/db-cluster').data, null);
   });
 
   test('starts the pods in parallel, and resolves their names before they are ready', () => {

@@ -43,3 +43,15 @@ tls: {{ quote . }}
 client-tls: {{ quote . }}
 {{- end }}
 {{- end }}
+
+{{/* What the pods of the StatefulSet and the pod of the hook have in common. */}}
+{{- define "zlayer.podSettings" -}}
+{{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- $_ := set $security "fsGroupChangePolicy" "OnRootMismatch" -}}
+securityContext: {{- mergeOverwrite $security .Values.podSecurityContext | toYaml | nindent 2 }}
+{{- range $field, $value := pick .Values "imagePullSecrets" "serviceAccountName" "nodeSelector" "tolerations" }}
+{{- if $value }}
+{{ $field }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}

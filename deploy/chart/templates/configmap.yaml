@@ -1,7 +1,7 @@
 {{- $name := printf "%s-cluster" .Release.Name }}
 {{- $state := .Values.clusterState }}
 {{- if eq $state "auto" }}
-  {{- $state = dig "data" "CLUSTER_STATE" "new" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+  {{- $state = dig "data" "CLUSTER_STATE" "" (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
   {{- if dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
     {{- $state = "existing" }}
   {{- end }}
@@ -13,7 +13,10 @@ metadata:
   name: {{ $name }}
   labels: {{- include "zlayer.labels" . | nindent 4 }}
 data:
-  CLUSTER_STATE: {{ $state }}
+  {{- with $state }}
+  # Overrides the value of first-start.yaml.
+  CLUSTER_STATE: {{ . }}
+  {{- end }}
   {{- if eq .Values.product "etcd" }}
   {{- $members := list }}
   {{- range $index := until (int .Values.replicas) }}

@@ -23,20 +23,13 @@ spec:
       labels: {{- include "zlayer.labels" . | nindent 8 }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
-      {{- range $field, $value := pick .Values "imagePullSecrets" "serviceAccountName" "nodeSelector" "tolerations" }}
-      {{- if $value }}
-      {{ $field }}: {{ toJson $value }}
-      {{- end }}
-      {{- end }}
+      {{- include "zlayer.podSettings" . | nindent 6 }}
       automountServiceAccountToken: {{ not (empty .Values.serviceAccountName) }}
       # A Service named etcd would otherwise add ETCD_* variables.
       enableServiceLinks: false
       # The program is then not process 1, which ignores SIGTERM until it has a handler.
       shareProcessNamespace: true
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      {{- $security := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
-      {{- $_ := set $security "fsGroupChangePolicy" "OnRootMismatch" }}
-      securityContext: {{- mergeOverwrite $security .Values.podSecurityContext | toYaml | nindent 8 }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -79,6 +72,7 @@ spec:
             preStop:
               sleep: { seconds: 5 }
           envFrom:
+            - configMapRef: { name: {{ .Release.Name }}-first-start, optional: true }
             - configMapRef: { name: {{ .Release.Name }}-cluster }
             {{- range .Values.envFrom }}
             - {{ toJson . }}
