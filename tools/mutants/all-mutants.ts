@@ -16,6 +16,7 @@ import { REPLICATION_MUTANTS } from './table/replication.ts';
 import { SESSION_MUTANTS } from './table/sessions.ts';
 import { SNAPSHOT_MUTANTS } from './table/snapshots.ts';
 import { SQLITE_MUTANTS } from './table/sqlite.ts';
+import { STORE_MUTANTS } from './table/stores.ts';
 
 export const MUTANTS: readonly AnyMutant[] = [
   ...ELECTION_MUTANTS,
@@ -33,4 +34,5 @@ export const MUTANTS: readonly AnyMutant[] = [
   ...COORDINATION_MUTANTS,
   ...ETCD_MUTANTS,
   ...LMDB_MUTANTS,
+  ...STORE_MUTANTS,
 ];

@@ -27,6 +27,8 @@ interface MutantBase {
 export interface TestMutant extends MutantBase {
   /** The path from the root of the repository. The file must pass without the patches, and fail with them. */
   readonly test: string;
+  /** A regular expression for the titles of the tests that run with the patches. Default: all tests of the file. */
+  readonly titles?: string;
 }
 
 /** A mutant that the simulator must catch. */

@@ -88,8 +88,8 @@ async function runTestMutants(
       print(`the unmodified library fails ${test}: ${message}`);
     }
   });
-  const testResults = await inParallel(mutants, workers, async ({ name, test, patches }) => {
-    const by = testFailures.some((failure) => failure.test === test) ? null : await runTestFile(test, patches);
+  const testResults = await inParallel(mutants, workers, async ({ name, test, patches, titles }) => {
+    const by = testFailures.some((failure) => failure.test === test) ? null : await runTestFile(test, patches, titles);
     print(`${name.padEnd(36)} ${test}: ${by ?? 'NOT CAUGHT'}`);
     return { name, test, caught: by === null ? null : { by } };
   });

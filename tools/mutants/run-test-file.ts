@@ -16,15 +16,20 @@ const FAILED_TEST = /^ *not ok \d+ - (.*)\n.*---\n.*\n *type: 'test'\n.*\n *fail
  *
  * @throws Error if the process fails without a failed test, for example because a module cannot be loaded.
  */
-export async function runTestFile(file: string, patches: readonly Patch[]): Promise<string | null> {
+export async function runTestFile(file: string, patches: readonly Patch[], titles?: string): Promise<string | null> {
   const preload = new URL('./preload.ts', import.meta.url);
   preload.searchParams.set('patches', JSON.stringify(patches));
-  const child = spawn(process.execPath, [...SOURCE_FLAGS, `--import=${preload}`, '--test-reporter=tap', file], {
-    cwd: new URL('../..', import.meta.url),
-    env: { ...process.env, NODE_TEST_CONTEXT: undefined },
-    timeout: TIMEOUT_MS,
-    killSignal: 'SIGKILL',
-  });
+  const filter = titles === undefined ? [] : [`--test-name-pattern=${titles}`];
+  const child = spawn(
+    process.execPath,
+    [...SOURCE_FLAGS, `--import=${preload}`, '--test-reporter=tap', ...filter, file],
+    {
+      cwd: new URL('../..', import.meta.url),
+      env: { ...process.env, NODE_TEST_CONTEXT: undefined },
+      timeout: TIMEOUT_MS,
+      killSignal: 'SIGKILL',
+    },
+  );
   const kill = () => child.kill('SIGKILL');
   process.on('exit', kill);
   const [stdout, stderr, [code, signal]] = await Promise.all([

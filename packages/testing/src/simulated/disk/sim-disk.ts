@@ -16,6 +16,7 @@ import { corruptionErrorIn } from 'zlayer-consensus/toolkit';
 import type { SeededRandom } from '../../seeded-random.ts';
 import type { SimProcess } from '../time/sim-process.ts';
 import { DiskConditions } from './disk-conditions.ts';
+import type { DiskFaults } from './disk-faults.ts';
 import { MemFileSystem } from './mem-file-system.ts';
 
 /**
@@ -219,12 +220,12 @@ export interface SavedState<State> {
 
 /** The part of a simulated disk that holds the state of a durable state machine. */
 export class StateDisk<State> {
-  readonly #conditions: DiskConditions;
+  readonly #faults: DiskFaults;
   #saved: SavedState<State> | null = null;
   #inFlight: SavedState<State> | null = null;
 
-  constructor(conditions: DiskConditions) {
-    this.#conditions = conditions;
+  constructor(faults: DiskFaults) {
+    this.#faults = faults;
   }
 
   get saved(): SavedState<State> | null {
@@ -234,7 +235,7 @@ export class StateDisk<State> {
   /** Resolves once the state is durable. The caller must not modify it afterwards. */
   async save(next: SavedState<State>): Promise<void> {
     this.#inFlight = next;
-    const fault = await this.#conditions.before({ type: 'commit', path: 'state', bytes: 0 });
+    const fault = await this.#faults.before({ type: 'commit', path: 'state', bytes: 0 });
     if (fault !== null) {
       throw fault.error;
     }
