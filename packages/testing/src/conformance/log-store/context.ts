@@ -6,7 +6,7 @@ import type { Entry, LogStore, LogStoreOpenOptions, LogStoreState } from 'zlayer
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
 import type { CapabilityOptions, Fixture } from '../fixture.ts';
-import { type FixtureFault, methodOf, StoreLifecycle } from '../fixture.ts';
+import { methodOf, StoreContext } from '../store-context.ts';
 import type { FoundLog } from './log-model.ts';
 import { describeFound, describeWrite, issueWrite, LogModel, type LogWrite, type OpenedLog } from './log-model.ts';
 
@@ -67,50 +67,23 @@ export const NO_BYTE_LIMIT: number = Number.MAX_SAFE_INTEGER;
 const FAR_INDEX = 2 ** 40;
 
 /** A log store under test and its fixture. */
-export class LogStoreContext {
-  store: LogStore;
+export class LogStoreContext extends StoreContext<LogStore, LogStoreState, LogStoreFixture> {
   /** The state that `open` returned, or that of a new store before the first `open`. */
   state: LogStoreState = PRISTINE_STATE;
   /** Seed of the random histories. */
   readonly seed: number;
   readonly #options: LogStoreSuiteOptions;
-  readonly #fixture: LogStoreFixture;
-  readonly #lifecycle: StoreLifecycle<LogStore>;
 
-  private constructor(
-    options: LogStoreSuiteOptions,
-    fixture: LogStoreFixture,
-    lifecycle: StoreLifecycle<LogStore>,
-    store: LogStore,
-  ) {
+  private constructor(options: LogStoreSuiteOptions, fixture: LogStoreFixture) {
+    super(fixture);
     this.#options = options;
-    this.#fixture = fixture;
-    this.#lifecycle = lifecycle;
-    this.store = store;
     this.seed = options.seed ?? 1;
   }
 
   /** Creates a fixture and opens a store on it. */
   static async create(options: LogStoreSuiteOptions): Promise<LogStoreContext> {
-    const context = await LogStoreContext.#createUnopened(options);
-    try {
-      await context.open(OPEN_OPTIONS.newInstanceId);
-      return context;
-    } catch (error) {
-      await context.close().catch(() => {});
-      throw error;
-    }
-  }
-
-  static async #createUnopened(options: LogStoreSuiteOptions): Promise<LogStoreContext> {
-    const fixture = await options.create();
-    const lifecycle = new StoreLifecycle(fixture);
-    try {
-      return new LogStoreContext(options, fixture, lifecycle, await lifecycle.next());
-    } catch (error) {
-      await lifecycle.close().catch(() => {});
-      throw error;
-    }
+    const context = new LogStoreContext(options, await options.create());
+    return await context.start(() => context.open(OPEN_OPTIONS.newInstanceId));
   }
 
   /** Runs a check in a separate context with a new fixture. */
@@ -120,74 +93,26 @@ export class LogStoreContext {
 
   /** Like `withNewContext`, but does not open the store. */
   async withUnopenedContext(check: (context: LogStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, () => LogStoreContext.#createUnopened(this.#options));
+    await runInContext(check, async () => new LogStoreContext(this.#options, await this.#options.create()).start());
   }
 
-  /** Closes the store and opens a new one on the same data. */
-  async reopen(): Promise<LogStoreState> {
-    await this.makeNext();
-    return await this.open();
-  }
-
-  /** Closes the current store, if any, and creates a new one without opening it. */
-  async makeNext(): Promise<LogStore> {
-    this.store = await this.#lifecycle.next();
-    return this.store;
-  }
-
-  /** Opens the current store. */
   async open(newInstanceId = 'instance-of-a-later-open'): Promise<LogStoreState> {
     this.state = await this.store.open({ ...OPEN_OPTIONS, newInstanceId });
     return this.state;
   }
 
-  async closeStore(): Promise<void> {
-    await this.#lifecycle.closeStore();
-  }
-
-  /** Creates a second store on the same fixture without closing the current one. */
-  async beside(): Promise<LogStore> {
-    return await this.#lifecycle.beside();
-  }
-
-  /** Kills the store, as a power failure would. */
-  async crash(seed: number): Promise<void> {
-    await this.#lifecycle.crash(seed);
-  }
-
-  async crashAndReopen(seed: number): Promise<LogStoreState> {
-    await this.crash(seed);
-    return await this.reopen();
-  }
-
-  freezeAfter(operations: number): Promise<void> {
-    return this.#lifecycle.freezeAfter(operations);
-  }
-
-  failNext(fault: FixtureFault): void {
-    this.#lifecycle.failNext(fault);
-  }
-
-  clearFaults(): void {
-    this.#lifecycle.clearFaults();
-  }
-
   /** The string that corruption errors must contain, or `null` if the fixture has none. */
   get location(): string | null {
-    return this.#fixture.location ?? null;
+    return this.fixture.location ?? null;
   }
 
   async corrupt(corruption: LogStoreCorruption): Promise<void> {
-    await methodOf(this.#fixture, 'corrupt')(corruption);
+    await methodOf(this.fixture, 'corrupt')(corruption);
   }
 
   /** Returns the state from `open` and all entries. */
   async find(): Promise<FoundLog> {
     return { state: this.state, entries: await readAll(this.store) };
-  }
-
-  async close(): Promise<void> {
-    await this.#lifecycle.close();
   }
 }
 

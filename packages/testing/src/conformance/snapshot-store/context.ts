@@ -5,9 +5,9 @@ import { logId } from 'zlayer-consensus/core';
 import type { SnapshotMeta, SnapshotStore, SnapshotWriter, StoredSnapshot } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { sampleBytes } from '../expect.ts';
-import type { CapabilityOptions } from '../fixture.ts';
-import { type Fixture, type FixtureFault, LOG_IDENTITY, methodOf, StoreLifecycle } from '../fixture.ts';
+import { type CapabilityOptions, type Fixture, LOG_IDENTITY } from '../fixture.ts';
 import { jointMembership } from '../sample-entries.ts';
+import { methodOf, StoreContext } from '../store-context.ts';
 
 export const CODEC_ID = 'conformance/1';
 
@@ -40,47 +40,20 @@ export interface SnapshotStoreSuiteOptions extends CapabilityOptions {
 }
 
 /** A snapshot store under test and its fixture. */
-export class SnapshotStoreContext {
-  store: SnapshotStore;
+export class SnapshotStoreContext extends StoreContext<SnapshotStore, StoredSnapshot | null, SnapshotStoreFixture> {
   /** The snapshot that `open` returned. */
   found: StoredSnapshot | null = null;
   readonly #options: SnapshotStoreSuiteOptions;
-  readonly #fixture: SnapshotStoreFixture;
-  readonly #lifecycle: StoreLifecycle<SnapshotStore>;
 
-  private constructor(
-    options: SnapshotStoreSuiteOptions,
-    fixture: SnapshotStoreFixture,
-    lifecycle: StoreLifecycle<SnapshotStore>,
-    store: SnapshotStore,
-  ) {
+  private constructor(options: SnapshotStoreSuiteOptions, fixture: SnapshotStoreFixture) {
+    super(fixture);
     this.#options = options;
-    this.#fixture = fixture;
-    this.#lifecycle = lifecycle;
-    this.store = store;
   }
 
   /** Creates a fixture and opens a store on it. */
   static async create(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreContext> {
-    const context = await SnapshotStoreContext.#createUnopened(options);
-    try {
-      await context.open();
-      return context;
-    } catch (error) {
-      await context.close().catch(() => {});
-      throw error;
-    }
-  }
-
-  static async #createUnopened(options: SnapshotStoreSuiteOptions): Promise<SnapshotStoreContext> {
-    const fixture = await options.create();
-    const lifecycle = new StoreLifecycle(fixture);
-    try {
-      return new SnapshotStoreContext(options, fixture, lifecycle, await lifecycle.next());
-    } catch (error) {
-      await lifecycle.close().catch(() => {});
-      throw error;
-    }
+    const context = new SnapshotStoreContext(options, await options.create());
+    return await context.start(() => context.open());
   }
 
   /** Runs a check in a separate context with a new fixture. */
@@ -90,19 +63,9 @@ export class SnapshotStoreContext {
 
   /** Like `withNewContext`, but does not open the store. */
   async withUnopenedContext(check: (context: SnapshotStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, () => SnapshotStoreContext.#createUnopened(this.#options));
-  }
-
-  /** Closes the store and opens a new one on the same data. */
-  async reopen(): Promise<StoredSnapshot | null> {
-    await this.makeNext();
-    return await this.open();
-  }
-
-  /** Closes the current store, if any, and creates a new one without opening it. */
-  async makeNext(): Promise<SnapshotStore> {
-    this.store = await this.#lifecycle.next();
-    return this.store;
+    await runInContext(check, async () =>
+      new SnapshotStoreContext(this.#options, await this.#options.create()).start(),
+    );
   }
 
   async open(): Promise<StoredSnapshot | null> {
@@ -110,43 +73,8 @@ export class SnapshotStoreContext {
     return this.found;
   }
 
-  async closeStore(): Promise<void> {
-    await this.#lifecycle.closeStore();
-  }
-
-  /** Creates a second store on the same fixture without closing the current one. */
-  async beside(): Promise<SnapshotStore> {
-    return await this.#lifecycle.beside();
-  }
-
-  /** Kills the store, as a power failure would. */
-  async crash(seed: number): Promise<void> {
-    await this.#lifecycle.crash(seed);
-  }
-
-  async crashAndReopen(seed: number): Promise<StoredSnapshot | null> {
-    await this.crash(seed);
-    return await this.reopen();
-  }
-
-  freezeAfter(operations: number): Promise<void> {
-    return this.#lifecycle.freezeAfter(operations);
-  }
-
-  failNext(fault: FixtureFault): void {
-    this.#lifecycle.failNext(fault);
-  }
-
-  clearFaults(): void {
-    this.#lifecycle.clearFaults();
-  }
-
   async corrupt(corruption: SnapshotStoreCorruption): Promise<void> {
-    await methodOf(this.#fixture, 'corrupt')(corruption);
-  }
-
-  async close(): Promise<void> {
-    await this.#lifecycle.close();
+    await methodOf(this.fixture, 'corrupt')(corruption);
   }
 }
 

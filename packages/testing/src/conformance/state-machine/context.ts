@@ -6,10 +6,10 @@ import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensu
 import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
-import type { CapabilityOptions } from '../fixture.ts';
-import { type Fixture, type FixtureFault, LOG_IDENTITY, OTHER_LOG_IDENTITY, StoreLifecycle } from '../fixture.ts';
+import { type CapabilityOptions, type Fixture, LOG_IDENTITY, OTHER_LOG_IDENTITY } from '../fixture.ts';
 import { uniformMembership } from '../sample-entries.ts';
 import { collect } from '../snapshot-store/context.ts';
+import { StoreContext } from '../store-context.ts';
 import { type Results, StateDriver } from './state-driver.ts';
 
 /** The storage that a state machine under test uses, with access to the state for comparisons. */
@@ -43,33 +43,37 @@ export interface StateMachineSuiteOptions<Request, Response> extends CapabilityO
 }
 
 /** A state machine under test and its fixture. */
-export class Subject<Request, Response> {
-  machine: StateDriver<Request, Response>;
-  readonly #fixture: StateMachineFixture<Request, Response>;
-  readonly #lifecycle: StoreLifecycle<StateMachine<Request, Response>>;
+export class Subject<Request, Response> extends StoreContext<
+  StateMachine<Request, Response>,
+  AppliedState,
+  StateMachineFixture<Request, Response>
+> {
   readonly #codec: Codec<Request, Response>;
+  #driver: StateDriver<Request, Response> | null = null;
 
-  private constructor(
-    fixture: StateMachineFixture<Request, Response>,
-    lifecycle: StoreLifecycle<StateMachine<Request, Response>>,
-    machine: StateMachine<Request, Response>,
-    codec: Codec<Request, Response>,
-  ) {
-    this.#fixture = fixture;
-    this.#lifecycle = lifecycle;
-    this.machine = new StateDriver(machine, codec);
+  private constructor(fixture: StateMachineFixture<Request, Response>, codec: Codec<Request, Response>) {
+    super(fixture);
     this.#codec = codec;
   }
 
-  static async open<Request, Response>(
+  static open<Request, Response>(
     fixture: StateMachineFixture<Request, Response>,
     codec: Codec<Request, Response>,
   ): Promise<Subject<Request, Response>> {
-    const lifecycle = new StoreLifecycle<StateMachine<Request, Response>>(fixture);
-    const machine = await lifecycle.next();
-    const subject = new Subject(fixture, lifecycle, machine, codec);
-    await subject.open();
-    return subject;
+    const subject = new Subject(fixture, codec);
+    return subject.start(() => subject.open());
+  }
+
+  /** The driver of the current state machine. */
+  get machine(): StateDriver<Request, Response> {
+    this.#driver ??= new StateDriver(this.store, this.#codec);
+    return this.#driver;
+  }
+
+  override async makeNext(): Promise<StateMachine<Request, Response>> {
+    await super.makeNext();
+    this.#driver = null;
+    return this.store;
   }
 
   /** Calls `apply` synchronously, and converts an exception into a rejection. */
@@ -78,18 +82,7 @@ export class Subject<Request, Response> {
   }
 
   async readState(): Promise<unknown> {
-    return structuredClone(await this.#fixture.readState());
-  }
-
-  /** Closes the state machine and opens a new one on the same data. */
-  async reopen(): Promise<AppliedState> {
-    await this.makeNext();
-    return await this.open();
-  }
-
-  /** Closes the current state machine, if any, and creates a new one without opening it. */
-  async makeNext(): Promise<void> {
-    this.machine = new StateDriver(await this.#lifecycle.next(), this.#codec);
+    return structuredClone(await this.fixture.readState());
   }
 
   /** Opens the state machine as a node would whose log was restored or replaced. */
@@ -103,34 +96,8 @@ export class Subject<Request, Response> {
 
   /** Opens a second state machine on the same fixture without closing the current one. */
   async openBeside(): Promise<void> {
-    const second = await this.#lifecycle.beside();
+    const second = await this.beside();
     await second.open(LOG_IDENTITY);
-  }
-
-  /** Kills the state machine, as a power failure would. */
-  async crash(seed: number): Promise<void> {
-    await this.#lifecycle.crash(seed);
-  }
-
-  async crashAndReopen(seed: number): Promise<AppliedState> {
-    await this.crash(seed);
-    return await this.reopen();
-  }
-
-  freezeAfter(operations: number): Promise<void> {
-    return this.#lifecycle.freezeAfter(operations);
-  }
-
-  failNext(fault: FixtureFault): void {
-    this.#lifecycle.failNext(fault);
-  }
-
-  clearFaults(): void {
-    this.#lifecycle.clearFaults();
-  }
-
-  async close(): Promise<void> {
-    await this.#lifecycle.close();
   }
 }
 
