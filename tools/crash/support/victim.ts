@@ -1,5 +1,5 @@
 /** Runs a workload in a child process and kills it at its kill point. */
-import { NODE_COMMAND, NodeProcess } from '../../shared/node-process.ts';
+import { NodeProcess } from '../../shared/node-process.ts';
 import { type KillPoint, spin } from './kill-point.ts';
 
 export interface Report {
@@ -22,9 +22,6 @@ export const FINISHED = 'finished';
 const TIME_LIMIT_MS = 180_000;
 
 const PROGRAM = new URL('../workload-process.ts', import.meta.url).pathname;
-
-/** The command line of the child process. Append the task as JSON. */
-export const WORKLOAD_COMMAND: readonly string[] = [...NODE_COMMAND, PROGRAM];
 
 let isCompiled = false;
 
@@ -96,10 +93,6 @@ function hanging(reports: readonly Report[]): string {
 }
 
 /** Parses the output of a `Reporter`. */
-export function readReports(text: string): readonly Report[] {
-  return new LineReader().push(text);
-}
-
 class LineReader {
   #rest = '';
 
