@@ -7,6 +7,7 @@ import { replayCommand, reportFailure, shrinkCommand, traceSeed } from './cli/fa
 import { type SeedSummary, summaryOf } from './cli/run-guarded.ts';
 import { runSeeds } from './cli/run-seeds.ts';
 import { parseArguments, type SimArguments } from './cli/sim-arguments.ts';
+import { hasSchedule } from './run/sim-options.ts';
 
 /** The more certainly a failure indicates a bug in the library, the lower its code. */
 const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3 } as const;
@@ -95,7 +96,7 @@ class Session {
       print(`timeline: ${timelineFile}`);
     }
     print(`replay:   ${replayCommand(this.#args, seed)}`);
-    if (this.#args.options.workload !== 'app' && this.#args.options.workload !== 'deploy') {
+    if (hasSchedule(this.#args.options.workload)) {
       print(`shrink:   ${shrinkCommand(this.#args, scheduleFile)}`);
     }
   }

@@ -7,12 +7,16 @@ import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
 import { startTestCluster, type TestCluster } from '../../../packages/testing/src/cluster/test-cluster.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { DEFAULT_DURATION_MS, type SimOptions, type SimResult } from '../run/sim-options.ts';
+import {
+  DEFAULT_DURATION_MS,
+  type SimOptions,
+  type SimResult,
+  unscheduledResult,
+  type Verdict,
+} from '../run/sim-options.ts';
 import { drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { type Model, type WorkloadCalls, workload } from './app-workload.ts';
-
-type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
 
 const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
 const KEYS = Array.from({ length: 12 }, (_, number) => `timer-${number}`);
@@ -66,20 +70,8 @@ class AppRun {
     } catch (error) {
       this.#end({ outcome: 'liveness', property: 'timers fire and effects complete', message: String(error) });
     }
-    const { ok, failed, unknown } = this.#counts;
-    return {
-      ...(this.#verdict ?? { outcome: 'ok', property: null, message: null }),
-      seed,
-      atMs: this.#nowMs,
-      hash: this.#trace.hash,
-      steps: ok + failed + unknown,
-      settings: this.#settings,
-      durationMs,
-      schedule: [],
-      history: [],
-      counts: this.#counts,
-      linearizability: null,
-    };
+    const run = { atMs: this.#nowMs, hash: this.#trace.hash, nodes: this.#settings.nodes, counts: this.#counts };
+    return unscheduledResult(this.#options, this.#verdict, run);
   }
 
   /** Sets, replaces and cancels timers through random nodes, except the one that is `down`. */

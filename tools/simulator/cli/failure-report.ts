@@ -40,11 +40,11 @@ export async function reportFailure(
   mkdirSync(directory, { recursive: true });
   const traceFile = args.traceFile ?? join(directory, `sim-${seed}.trace`);
   const scheduleFile = join(directory, `sim-${seed}.json`);
-  const { schedule, settings, durationMs } = failed;
-  const content = { seed, nodes: settings.nodes, durationMs, items: schedule };
+  const { schedule, nodes, durationMs } = failed;
+  const content = { seed, nodes, durationMs, items: schedule };
   writeFileSync(scheduleFile, `${JSON.stringify(content, null, 2)}\n`);
   // Also check linearizability: if clients could observe the violation, the timeline is the clearest explanation.
-  const again: SimOptions = { ...options, schedule, nodes: settings.nodes, durationMs, checksLinearizability: true };
+  const again: SimOptions = { ...options, schedule, nodes, durationMs, checksLinearizability: true };
   const result = await traceSeed(again, traceFile);
   return { traceFile, scheduleFile, timelineFile: writeTimeline(result, join(directory, `sim-${seed}.html`)), result };
 }
@@ -85,7 +85,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
   const { workload, nodes, durationMs, faults, intensity, checksLinearizability } = args.options;
   const parts = [
     `npm run sim -- --seeds 1 --from ${seed}`,
-    ...(workload === undefined || workload === 'kv' ? [] : [`--${workload}`]),
+    ...(workload === undefined ? [] : [`--workload ${workload}`]),
     ...(nodes === undefined ? [] : [`--nodes ${nodes}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults.join(',')}`]),
@@ -100,7 +100,7 @@ export function replayCommand(args: SimArguments, seed: number): string {
 export function shrinkCommand({ options, isShrinking }: SimArguments, scheduleFile: string): string {
   const parts = [
     `npm run sim -- --schedule ${scheduleFile}`,
-    ...(options.workload === 'groups' || options.workload === 'clients' ? [`--${options.workload}`] : []),
+    ...(options.workload === undefined ? [] : [`--workload ${options.workload}`]),
     ...(options.checksLinearizability === true ? ['--linearizability'] : []),
     ...(isShrinking ? [] : ['--shrink']),
   ];

@@ -2,7 +2,7 @@
 import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { runSeed } from '../run/run-seed.ts';
-import type { SimCounts, SimOptions, SimOutcome, SimResult } from '../run/sim-options.ts';
+import type { SimOptions, SimResult } from '../run/sim-options.ts';
 
 /** Like `runSeed`, but reports an unhandled promise rejection as a crash. */
 export async function runGuarded(options: SimOptions): Promise<SimResult> {
@@ -27,36 +27,12 @@ export async function runGuarded(options: SimOptions): Promise<SimResult> {
 }
 
 /** The part of a result that is small enough to send between processes. */
-export interface SeedSummary {
-  readonly seed: number;
-  readonly outcome: SimOutcome;
-  readonly property: string | null;
-  readonly message: string | null;
-  readonly atMs: number;
-  readonly hash: string;
-  readonly steps: number;
-  readonly nodes: number;
+export interface SeedSummary extends Omit<SimResult, 'schedule' | 'history' | 'linearizability'> {
   readonly faults: number;
-  readonly counts: SimCounts;
-  readonly events?: SimResult['events'];
   /** True if the linearizability check ran and reached its limits. */
   readonly isUndecided?: boolean;
 }
 
-export function summaryOf(result: SimResult): SeedSummary {
-  const { seed, outcome, property, message, atMs, hash, steps, settings, schedule, counts } = result;
-  return {
-    seed,
-    outcome,
-    property,
-    message,
-    atMs,
-    hash,
-    steps,
-    nodes: settings.nodes,
-    faults: schedule.length,
-    counts,
-    events: result.events,
-    isUndecided: result.linearizability?.verdict === 'undecided',
-  };
+export function summaryOf({ schedule, history: _history, linearizability, ...rest }: SimResult): SeedSummary {
+  return { ...rest, faults: schedule.length, isUndecided: linearizability?.verdict === 'undecided' };
 }

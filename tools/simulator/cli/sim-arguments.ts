@@ -1,8 +1,9 @@
 /** The command line of the simulator. */
 
 import { readFileSync } from 'node:fs';
+import { Option } from 'commander';
 import { createCommand, decimal, integer, UsageError } from '../../shared/command.ts';
-import { DEFAULT_DURATION_MS, type SimOptions } from '../run/sim-options.ts';
+import { DEFAULT_DURATION_MS, hasSchedule, type SimOptions, WORKLOADS, type Workload } from '../run/sim-options.ts';
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
 import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
 
@@ -15,7 +16,8 @@ converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. T
 type Options = Partial<
   Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
-    Record<'clients' | 'app' | 'deploy' | 'groups' | 'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
+    Record<'workload', Workload> &
+    Record<'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
 >;
 
 export interface SimArguments {
@@ -55,10 +57,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       `virtual time with faults (default: ${DEFAULT_DURATION_MS})`,
       integer({ min: 1, max: 1e9 }),
     )
-    .option('--clients', 'also make concurrent calls through real ConsensusClients, and use sessions')
-    .option('--app', 'run timers and effects, under faults of their own, instead of the key-value workload')
-    .option('--deploy', 'deploy compatible and incompatible releases under load, with crashes and rollbacks')
-    .option('--groups', 'run hosts with several groups that hibernate, move and are deleted')
+    .addOption(new Option('--workload <name>', 'what the cluster runs (default: kv)').choices(WORKLOADS))
     .option('--faults <list>', `comma-separated faults (default: drawn from the seed): ${FAULT_KINDS.join(', ')}`)
     .option('--intensity <x>', 'frequency of faults, 0 (none) to 10 (default: 1)', decimal({ min: 0, max: 10 }))
     .option('--schedule <file>', 'run the faults, seed, node count and duration from a schedule file')
@@ -72,7 +71,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Options>();
-  checkAppOptions(values);
+  checkWorkloadOptions(values);
   const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
   const schedule = file === null ? undefined : parseSchedule(file.items);
@@ -81,10 +80,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   }
   return {
     options: {
-      ...(values.clients && { workload: 'clients' }),
-      ...(values.app && { workload: 'app' }),
-      ...(values.deploy && { workload: 'deploy' }),
-      ...(values.groups && { workload: 'groups' }),
+      workload: values.workload,
       nodes,
       durationMs: values.durationMs ?? file?.durationMs,
       faults: values.faults === undefined ? undefined : faultsOf(values.faults, nodes),
@@ -104,18 +100,11 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   };
 }
 
-function checkAppOptions(options: Options): void {
-  const { clients, app, deploy, groups, faults, intensity, schedule, linearizability, shrink } = options;
-  if (clients && (app ?? deploy ?? groups)) {
-    throw new UsageError('--clients cannot be combined with --app, --deploy or --groups');
-  }
-  if (
-    (app && deploy) ||
-    ((app ?? deploy) && (groups ?? faults ?? intensity ?? schedule ?? linearizability ?? shrink) !== undefined)
-  ) {
-    throw new UsageError(
-      '--app and --deploy exclude each other, --groups, --faults, --intensity, --schedule, --linearizability and --shrink',
-    );
+function checkWorkloadOptions(options: Options): void {
+  for (const name of ['faults', 'intensity', 'schedule', 'linearizability', 'shrink'] as const) {
+    if (options[name] !== undefined && !hasSchedule(options.workload)) {
+      throw new UsageError(`the workload ${options.workload} does not support --${name}`);
+    }
   }
 }
 

@@ -8,13 +8,17 @@ import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/e
 import { VirtualTime } from '../../../packages/testing/src/cluster/virtual-time.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
-import { DEFAULT_DURATION_MS, type SimOptions, type SimResult } from '../run/sim-options.ts';
+import {
+  DEFAULT_DURATION_MS,
+  type SimOptions,
+  type SimResult,
+  unscheduledResult,
+  type Verdict,
+} from '../run/sim-options.ts';
 import { drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { type Charge, DeployMachine } from './deploy-machine.ts';
 import type { Release } from './releases.ts';
-
-type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
 
 const STOPS = ['graceful', 'graceful', 'graceful', 'kill', 'kill', 'power cut'] as const;
 type Stop = (typeof STOPS)[number];
@@ -92,25 +96,17 @@ class DeployRun {
   }
 
   async run(): Promise<SimResult> {
-    const { seed, durationMs = DEFAULT_DURATION_MS } = this.#options;
+    const { durationMs = DEFAULT_DURATION_MS } = this.#options;
     const failure = await this.#script(durationMs).catch((error: unknown) =>
       error instanceof Violation ? error : new Violation('crash', 'no crash', String(Object(error).stack ?? error)),
     );
-    const { ok, failed, unknown } = this.#counts;
-    return {
-      ...((this.#alarm ?? failure)?.verdict ?? { outcome: 'ok', property: null, message: null }),
-      seed,
+    return unscheduledResult(this.#options, (this.#alarm ?? failure)?.verdict ?? null, {
       atMs: this.#time.timeline.nowMs,
       hash: this.#trace.hash,
-      steps: ok + failed + unknown,
-      settings: this.#settings,
-      durationMs,
-      schedule: [],
-      history: [],
+      nodes: this.#settings.nodes,
       counts: this.#counts,
       events: this.#events,
-      linearizability: null,
-    };
+    });
   }
 
   async #script(durationMs: number): Promise<void> {

@@ -6,7 +6,7 @@ import { formatViolation } from '../../../packages/testing/src/linearizability/r
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
 import { LivenessFailure } from '../run/healed-phase.ts';
-import type { SimOptions, SimResult } from '../run/sim-options.ts';
+import type { SimOptions, SimResult, Verdict } from '../run/sim-options.ts';
 import { drawSchedule } from '../schedule/draw-schedule.ts';
 import type { FaultItem } from '../schedule/fault-item.ts';
 import { drawNodeConfig, drawSettings, type SimSettings } from '../settings.ts';
@@ -20,8 +20,6 @@ import { HostOperator } from './host-operator.ts';
 import { HostReleases } from './host-releases.ts';
 import { listModel, resolveAppends } from './list-model.ts';
 import { ReplicaOracles } from './replica-oracles.ts';
-
-type Verdict = Pick<SimResult, 'outcome' | 'property' | 'message'>;
 
 /** Most runs are short, because more seeds find more than longer ones. */
 const DURATIONS_MS = [600, 600, 1000, 2000];
@@ -109,7 +107,7 @@ class GroupsRun {
       atMs: hosts.nowMs,
       hash: trace.hash,
       steps: hosts.time.timeline.steps,
-      settings,
+      nodes: settings.nodes,
       durationMs: this.#durationMs,
       schedule: this.#schedule,
       history: [],

@@ -1,6 +1,7 @@
 /** Runs one seed from start to finish. */
 
 import { checkOptions, type OptionRules } from '../../../packages/consensus/src/base/validation.ts';
+import { CoordinationRun } from '../../../packages/coordination/test/simulated/sim-run.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
@@ -20,13 +21,7 @@ import { drawSchedule } from '../schedule/draw-schedule.ts';
 import { FAULT_KINDS, type FaultItem } from '../schedule/fault-item.ts';
 import { drawSettings, type SimSettings, timeUnitMs } from '../settings.ts';
 import { HealedPhase, LivenessFailure, StateMismatch } from './healed-phase.ts';
-import {
-  DEFAULT_DURATION_MS,
-  type SimCounts,
-  type SimOptions,
-  type SimOutcome,
-  type SimResult,
-} from './sim-options.ts';
+import { DEFAULT_DURATION_MS, type SimCounts, type SimOptions, type SimResult, type Verdict } from './sim-options.ts';
 
 const SIM_OPTIONS: OptionRules<SimOptions> = {
   seed: true,
@@ -49,19 +44,18 @@ const SIM_OPTIONS: OptionRules<SimOptions> = {
  */
 export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptions('runSeed', options, SIM_OPTIONS);
-  if (options.workload === 'groups') {
-    return await runGroupsSeed(options);
+  switch (options.workload) {
+    case 'groups':
+      return await runGroupsSeed(options);
+    case 'app':
+      return await runAppSeed(options);
+    case 'deploy':
+      return await runDeploySeed(options);
+    case 'coordination':
+      return await new CoordinationRun(options).run();
+    default:
+      return await new SeedRun(options).run();
   }
-  if (options.workload === 'deploy') {
-    return await runDeploySeed(options);
-  }
-  return await (options.workload === 'app' ? runAppSeed(options) : new SeedRun(options).run());
-}
-
-interface Verdict {
-  readonly outcome: SimOutcome;
-  readonly property: string | null;
-  readonly message: string | null;
 }
 
 const OK: Verdict = Object.freeze({ outcome: 'ok', property: null, message: null });
@@ -213,7 +207,7 @@ class SeedRun {
       atMs: timeline.nowMs,
       hash: trace.hash,
       steps: timeline.steps,
-      settings: this.#settings,
+      nodes: this.#settings.nodes,
       durationMs: this.#durationMs,
       schedule: this.#schedule,
       history: this.#calls.history,

@@ -5,16 +5,20 @@ import type { FaultItem, FaultKind } from '../schedule/fault-item.ts';
 import type { SimSettings } from '../settings.ts';
 import type { TraceSink } from '../trace.ts';
 
+export const WORKLOADS = ['kv', 'clients', 'groups', 'app', 'deploy', 'coordination'] as const;
+export type Workload = (typeof WORKLOADS)[number];
+
+/** The other workloads draw their faults as they run, and take only `seed`, `nodes`, `durationMs` and `trace`. */
+export function hasSchedule(workload: Workload = 'kv'): boolean {
+  return workload === 'kv' || workload === 'clients' || workload === 'groups';
+}
+
 /** Only `seed` is required. */
 export interface SimOptions {
   /** A non-negative safe integer, which determines everything that the other options leave open. */
   readonly seed: number;
-  /**
-   * `app` runs timers and effects, and `deploy` deployments; both take only `seed`, `nodes`, `durationMs` and `trace`.
-   * `groups` runs hosts with several groups, and always checks linearizability. `clients` is `kv` with sessions and
-   * real `ConsensusClient`s. Default `kv`.
-   */
-  readonly workload?: 'kv' | 'clients' | 'app' | 'deploy' | 'groups' | undefined;
+  /** Default `kv`. See docs/internals/simulator.md. */
+  readonly workload?: Workload | undefined;
   /** Initial number of nodes. Default: drawn from the seed, 1 to 7. */
   readonly nodes?: number | undefined;
   /** Duration of the fault phase, in virtual time. Default 20,000, or 600 to 2,000 for `groups`. */
@@ -29,7 +33,7 @@ export interface SimOptions {
   readonly schedule?: readonly FaultItem[] | undefined;
   /**
    * Also checks the clients' history for linearizability, which is slow. Runs that end in a liveness failure or a crash
-   * are not checked. Default false.
+   * are not checked. Default false; `groups` always checks it.
    */
   readonly checksLinearizability?: boolean | undefined;
   /** Receives the trace line by line. Tracing does not affect the run. */
@@ -44,20 +48,23 @@ export interface SimOptions {
  */
 export type SimOutcome = 'ok' | 'safety' | 'liveness' | 'crash';
 
-/** The result of a run. */
-export interface SimResult {
-  readonly seed: number;
+export interface Verdict {
   readonly outcome: SimOutcome;
   /** The violated property, or `null`. */
   readonly property: string | null;
   readonly message: string | null;
+}
+
+/** The result of a run. */
+export interface SimResult extends Verdict {
+  readonly seed: number;
   /** The virtual time of the failure, or of the end of the run. */
   readonly atMs: number;
   /** The trace hash, which covers all events in order. */
   readonly hash: string;
   /** Number of callbacks and events that were run. */
   readonly steps: number;
-  readonly settings: SimSettings;
+  readonly nodes: number;
   readonly durationMs: number;
   readonly schedule: readonly FaultItem[];
   /** Every call of every client. */
@@ -82,3 +89,14 @@ export interface SimCounts {
 }
 
 export const DEFAULT_DURATION_MS = 20_000;
+
+/** Completes the result of a workload that has no schedule. `failure` is `null` if the run passed. */
+export function unscheduledResult(
+  { seed, durationMs = DEFAULT_DURATION_MS }: SimOptions,
+  failure: Verdict | null,
+  run: Pick<SimResult, 'atMs' | 'hash' | 'nodes' | 'counts' | 'events'>,
+): SimResult {
+  const verdict = failure ?? { outcome: 'ok', property: null, message: null };
+  const steps = run.counts.ok + run.counts.failed + run.counts.unknown;
+  return { ...verdict, ...run, seed, durationMs, steps, schedule: [], history: [], linearizability: null };
+}

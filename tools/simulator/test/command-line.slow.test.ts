@@ -33,6 +33,8 @@ describe('arguments', () => {
       [['--faults', 'crash,fire'], /unknown fault: fire; valid faults are loss/],
       [['--faults', 'disk-loss', '--nodes', '2'], /with 2 nodes no quorum is left/],
       [['--schedule', '/no/such/file'], /cannot read/],
+      [['--workload', 'queue'], /choices are kv, /],
+      [['--workload', 'coordination', '--shrink'], /coordination does not support --shrink/],
     ];
     for (const [args, message] of rejected) {
       assert.throws(

@@ -1,5 +1,5 @@
 /**
- * What a cluster does about a release that computes differently. The simulator's `--deploy` combines this with faults.
+ * What a cluster does about a release that computes differently. The simulator's `deploy` combines this with faults.
  */
 
 import assert from 'node:assert/strict';

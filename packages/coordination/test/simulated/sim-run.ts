@@ -1,9 +1,18 @@
 /**
- * One simulation run. Nodes crash, pause, are partitioned and have drifting clocks while workloads use every feature.
- * At the end all faults are healed, and the cluster must make progress again.
+ * The simulator's workload `coordination`. Nodes crash, pause, are partitioned and have drifting clocks while clients
+ * use every feature. At the end all faults are healed, and the cluster must make progress again.
  */
 import assert from 'node:assert/strict';
+import { inspect } from 'node:util';
 import { Random } from '../../../../test/support/random.ts';
+import {
+  DEFAULT_DURATION_MS,
+  type SimOptions,
+  type SimResult,
+  unscheduledResult,
+  type Verdict,
+} from '../../../../tools/simulator/run/sim-options.ts';
+import { Trace } from '../../../../tools/simulator/trace.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { Timeline } from '../../../testing/src/simulated/time/timeline.ts';
@@ -14,26 +23,32 @@ import { Holders } from './holders.ts';
 import { type Incarnation, Member } from './member.ts';
 import { Oracle } from './oracle.ts';
 
-const IDS = [1, 2, 3];
+const FAULTS = ['crash', 'partition', 'stall', 'clock rate', 'clock jump', 'no fault'] as const;
 const WATCHES_PER_MEMBER = 3;
 const FAULT_INTERVAL_MS = 500;
 const HOUR_MS = 3_600_000;
 /** Enough time for elections, for the leases of crashed holders to expire, and for slow readers. */
 const RECOVERY_MS = 20_000;
 
-export class SimRun {
-  readonly oracle: Oracle = new Oracle();
-  readonly holders: Holders = new Holders();
+export class CoordinationRun {
+  readonly #options: SimOptions;
+  readonly #trace: Trace;
+  readonly #oracle = new Oracle();
+  readonly #holders = new Holders();
   readonly #random: Random;
   readonly #timeline = new Timeline();
   readonly #network: VirtualNetwork;
   readonly #members: readonly Member[];
   /** The expectations outlive the processes that read the watches. */
   readonly #watches: ReadonlyMap<number, readonly ExpectedChanges[]>;
-  #failure: { readonly error: unknown } | null = null;
-  crashes = 0;
+  #failure: Verdict | null = null;
+  #crashes = 0;
 
-  constructor(seed: number) {
+  constructor(options: SimOptions) {
+    const { seed, nodes = 3, trace = null } = options;
+    const ids = Array.from({ length: nodes }, (_, position) => position + 1);
+    this.#options = options;
+    this.#trace = new Trace(() => this.#timeline.nowMs, trace);
     this.#random = new Random(seed);
     const random = new SeededRandom(`coordination-${seed}`);
     const ignore = (): void => undefined;
@@ -47,14 +62,16 @@ export class SimRun {
       onArrive: ignore,
       onEvent: ignore,
     });
-    this.#watches = new Map(IDS.map((id) => [id, Array.from({ length: WATCHES_PER_MEMBER }, () => this.#newWatch())]));
-    this.#members = IDS.map((id) => {
+    this.#watches = new Map(ids.map((id) => [id, Array.from({ length: WATCHES_PER_MEMBER }, () => this.#newWatch())]));
+    this.#members = ids.map((id) => {
       return new Member(id, {
         network: this.#network,
         random: random.fork(id),
-        peers: IDS.map((each) => addressOf(each)),
+        peers: ids.map((each) => addressOf(each)),
         onApplied: (index, request, response) => {
-          this.#guard(() => this.oracle.applied(index, request, response) && this.holders.check(this.oracle.store));
+          this.#trace.note(0, id, index);
+          this.#trace.line(id, `applies ${index}: ${request.type}`);
+          this.#guard(() => this.#oracle.applied(index, request, response) && this.#holders.check(this.#oracle.store));
         },
         onUp: (incarnation) => this.#use(incarnation),
         onFailed: (error) => this.#fail(error),
@@ -62,7 +79,20 @@ export class SimRun {
     });
   }
 
-  async run(faultyMs: number): Promise<void> {
+  async run(): Promise<SimResult> {
+    const { durationMs = DEFAULT_DURATION_MS } = this.#options;
+    await this.#script(durationMs).catch((error: unknown) => this.#fail(error, 'liveness'));
+    const nodes = this.#members.length;
+    return unscheduledResult(this.#options, this.#failure, {
+      atMs: this.#timeline.nowMs,
+      hash: this.#trace.hash,
+      nodes,
+      counts: { ok: 0, failed: 0, unknown: 0, committed: 0, starts: nodes + this.#crashes, terms: 0, memberships: 1 },
+      events: { revisions: this.#oracle.store.revision, ...this.#holders.counts, crashes: this.#crashes },
+    });
+  }
+
+  async #script(faultyMs: number): Promise<void> {
     for (const member of this.#members) {
       member.start();
     }
@@ -77,11 +107,11 @@ export class SimRun {
         member.start();
       }
     }
-    const { counts } = this.holders;
-    const before = { ...counts, revision: this.oracle.store.revision };
+    const { counts } = this.#holders;
+    const before = { ...counts, revision: this.#oracle.store.revision };
     await this.#pass(RECOVERY_MS);
     assert.ok(counts.locks > before.locks && counts.leases > before.leases, 'locks or leases made no progress');
-    assert.ok(this.oracle.store.revision > before.revision, 'no writes after healing');
+    assert.ok(this.#oracle.store.revision > before.revision, 'no writes after healing');
     for (const watched of [...this.#watches.values()].flat()) {
       assert.equal(watched.next(before.revision), null, 'a watch made no progress');
     }
@@ -90,7 +120,7 @@ export class SimRun {
   async #pass(ms: number): Promise<void> {
     await this.#timeline.run(this.#timeline.nowMs + ms);
     if (this.#failure !== null) {
-      throw this.#failure.error;
+      throw new Error('the run has failed');
     }
   }
 
@@ -102,39 +132,39 @@ export class SimRun {
       member.start();
       return;
     }
-    switch (random.below(6)) {
-      case 0:
+    const fault = random.pick(FAULTS);
+    this.#trace.line(member.id, fault);
+    switch (fault) {
+      case 'crash':
         member.crash();
-        this.crashes += 1;
+        this.#crashes += 1;
         break;
-      case 1: {
+      case 'partition': {
         const applies = (from: number, to: number): boolean => (from === member.id) !== (to === member.id);
         const heal = this.#network.add({ applies, condition: { isCut: true } });
         this.#timeline.after(random.below(6000), heal);
         break;
       }
-      case 2:
+      case 'stall':
         process.stall(random.below(5000));
         break;
-      case 3:
+      case 'clock rate':
         process.setRate(0.97 + random.below(7) / 100);
         break;
-      case 4:
+      case 'clock jump':
         process.jumpWallClock(random.below(3) * HOUR_MS - HOUR_MS);
         break;
-      default:
-        // No fault in this interval.
+      case 'no fault':
         break;
     }
   }
 
   #use(incarnation: Incarnation): void {
     const random = () => new Random(this.#random.below(2 ** 32));
-    const { oracle, holders } = this;
     const watched = this.#watches.get(incarnation.id) ?? [];
     const clients = [
-      ...[request, request, read].map((use) => use(incarnation, random(), oracle)),
-      ...[lock, lock, lease].map((use) => use(incarnation, random(), holders)),
+      ...[request, request, read].map((use) => use(incarnation, random(), this.#oracle)),
+      ...[lock, lock, lease].map((use) => use(incarnation, random(), this.#holders)),
       ...watched.map((expected) => watch(incarnation, random(), expected)),
     ];
     for (const client of clients) {
@@ -144,7 +174,7 @@ export class SimRun {
 
   #newWatch(): ExpectedChanges {
     const random = this.#random;
-    return new ExpectedChanges(this.oracle.store, { ...randomKeys(random), withPrevious: random.once(2) }, 2);
+    return new ExpectedChanges(this.#oracle.store, { ...randomKeys(random), withPrevious: random.once(2) }, 2);
   }
 
   #guard(check: () => unknown): void {
@@ -155,8 +185,10 @@ export class SimRun {
     }
   }
 
-  #fail(error: unknown): void {
-    this.#failure ??= { error };
+  /** A failed assertion violates the `checked` kind of property. Any other error is a crash. */
+  #fail(error: unknown, checked: 'safety' | 'liveness' = 'safety'): void {
+    const outcome = error instanceof assert.AssertionError ? checked : 'crash';
+    this.#failure ??= { outcome, property: 'the guarantees of coordination', message: inspect(error) };
     this.#timeline.halt();
   }
 }
