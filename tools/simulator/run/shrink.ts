@@ -10,9 +10,9 @@ export interface ShrinkOptions {
   readonly failed: SimResult;
   /** Called after each run. */
   readonly onRun?: (run: { readonly runs: number; readonly items: number }) => void;
-  /** Maximum number of runs. Default 500. */
-  readonly maxRuns?: number;
 }
+
+const RUNS_MAX = 500;
 
 /** The smallest failing run found, and the number of runs that it took. */
 export interface Shrunk {
@@ -20,7 +20,7 @@ export interface Shrunk {
   readonly runs: number;
 }
 
-/** Resolves with the last run that failed in the same way. Unless `maxRuns` was reached, its schedule is 1-minimal. */
+/** Resolves with the last run that failed in the same way. Unless `RUNS_MAX` was reached, its schedule is 1-minimal. */
 export async function shrink(shrinkOptions: ShrinkOptions): Promise<Shrunk> {
   return await new Shrinking(shrinkOptions).run();
 }
@@ -52,7 +52,7 @@ class Shrinking {
   }
 
   get #isSpent(): boolean {
-    return this.#runs >= (this.#options.maxRuns ?? 500);
+    return this.#runs >= RUNS_MAX;
   }
 
   /** Drops the faults that are scheduled after the failure. */

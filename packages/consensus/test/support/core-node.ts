@@ -174,10 +174,6 @@ export class TestNode {
     return this.history.slice(start);
   }
 
-  get heldWrites(): readonly Write[] {
-    return this.#writes;
-  }
-
   /** Stops applying committed entries, to simulate a slow state machine. */
   holdApply(): void {
     this.#isApplyHeld = true;

@@ -10,7 +10,6 @@ export interface HistoryShape<Input, Output> {
   /** Wrong outputs to substitute for correct ones. */
   readonly output: fc.Arbitrary<Output>;
   readonly createObject: () => Respond<Input, Output>;
-  readonly maxOperations?: number;
 }
 
 interface Plan<Input, Output> {
@@ -42,9 +41,7 @@ export function histories<Input, Output>(
     ),
     wrongOutput: fc.oneof({ weight: 4, arbitrary: fc.constant(null) }, { weight: 1, arbitrary: shape.output }),
   });
-  return fc
-    .array(plan, { minLength: 1, maxLength: shape.maxOperations ?? 7 })
-    .map((plans) => execute(plans, shape.createObject()));
+  return fc.array(plan, { minLength: 1, maxLength: 7 }).map((plans) => execute(plans, shape.createObject()));
 }
 
 function execute<Input, Output>(
