@@ -29,6 +29,8 @@ const different: readonly (readonly [what: string, one: unknown, other: unknown]
   ['a prototype and none', {}, Object.create(null)],
   ['a Buffer and a Uint8Array', Buffer.of(1), Uint8Array.of(1)],
   ['bytes', new Uint32Array([1]), new Uint32Array([2])],
+  ['the bytes of an ArrayBuffer', Uint8Array.of(1).buffer, Uint8Array.of(2).buffer],
+  ['an object and null', {}, null],
   ['dates', new Date(1), new Date(2)],
   ['frozen and not', Object.freeze({ a: 1 }), { a: 1 }],
   [

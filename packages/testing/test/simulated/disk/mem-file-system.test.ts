@@ -334,3 +334,14 @@ function failAfterSetup(type: DiskOperation['type']): (operation: DiskOperation)
     return count > 2 && operation.type === type ? { error: systemError('EIO', operation), doneBytes: 0 } : null;
   };
 }
+
+test('MemFileSystem does not mistake a directory for a file, or a file for a directory', async () => {
+  const fileSystem = new MemFileSystem();
+  await fileSystem.makeDirectory('/directory');
+  await (await fileSystem.openForWriting('/file')).close();
+  await assert.rejects(fileSystem.openForWriting('/'), { code: 'EISDIR' });
+  await assert.rejects(fileSystem.openForReading('/directory'), { code: 'EISDIR' });
+  await assert.rejects(fileSystem.rename('/file', '/directory'), { code: 'EISDIR' });
+  await assert.rejects(fileSystem.rename('/directory', '/file'), { code: 'ENOTDIR' });
+  await assert.rejects(fileSystem.list('/file'), { code: 'ENOTDIR' });
+});

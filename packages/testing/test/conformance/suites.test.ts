@@ -1,8 +1,9 @@
-/** Tests how the suites report skipped cases and failures. Mutants test that their cases detect bugs. */
+/** Tests what the suites skip, accept and report. Mutants test that their cases detect bugs. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { msgpackCodec } from 'zlayer-consensus';
-import { MemLogStore } from 'zlayer-consensus/storage/memory';
+import { CorruptionError, msgpackCodec } from 'zlayer-consensus';
+import { MemLogStore, MemSnapshotStore, MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { forEachCrashPoint } from '../../src/conformance/crash-points.ts';
 import {
   type CapabilityOptions,
   type ConformanceSuite,
@@ -40,7 +41,73 @@ describe('notCovered', () => {
   });
 });
 
+describe('the suites accept', () => {
+  const options = { persistent: true, capabilities: ['corruption'] } as const;
+
+  test('a log store that detects corruption only when it reads', async (t) => {
+    const create = () => {
+      const store = new MemLogStore();
+      const corrupt = ({ index }: { index: number }) =>
+        void t.mock.method(store, 'read', () => Promise.reject(new CorruptionError(`entry ${index}`)));
+      return { make: () => store, corrupt };
+    };
+    await runCase(logStoreSuite({ ...options, create }), 'reports a missing entry');
+  });
+
+  test('a snapshot store that resumes corrupt bytes, if its checksum reveals them', async (t) => {
+    const create = () => {
+      const store = new MemSnapshotStore();
+      const createWriter = store.create.bind(store);
+      const createCorrupt: typeof createWriter = async (meta, codecId) => {
+        const writer = await createWriter(meta, codecId);
+        await writer.write(new Uint8Array(8));
+        return writer;
+      };
+      return { make: () => store, corrupt: () => void t.mock.method(store, 'create', createCorrupt, { times: 1 }) };
+    };
+    await runCase(snapshotStoreSuite({ ...options, create }), 'resuming a truncated snapshot');
+  });
+
+  test('a snapshot store that repairs corruption, but not one that reports it without a code', async (t) => {
+    const run = (corrupt: (store: MemSnapshotStore) => unknown) => {
+      const create = () => {
+        const store = new MemSnapshotStore();
+        return { make: () => store, corrupt: () => void corrupt(store) };
+      };
+      return runCase(snapshotStoreSuite({ ...options, create }), 'rejects a truncated snapshot');
+    };
+    await run(() => undefined);
+    const fail = () => Promise.reject(new RangeError('out of bounds'));
+    await assert.rejects(() => run((store) => t.mock.method(store, 'latest', fail)), RangeError);
+  });
+
+  test('a state machine without a checksum method', async () => {
+    const create = () => {
+      const apply = (state: number[], request: number) => state.push(request);
+      const machine = new MemStateMachine({ initialState: (): number[] => [], apply });
+      Reflect.deleteProperty(machine, 'checksum');
+      return { make: () => machine, readState: () => machine.state };
+    };
+    const requests = { codec: msgpackCodec<number, number>(), makeRequest: Number, makeFailingRequest: null };
+    for (const { run } of stateMachineSuite({ ...requests, persistent: false, create })) {
+      await run();
+    }
+  });
+});
+
 describe('a failed case', () => {
+  test('crashes a store on a frozen disk, instead of waiting for it to close', async (t) => {
+    const crash = t.mock.fn();
+    const create = () => ({ make: () => new MemLogStore(), crash, freezeAfter: () => assert.fail('cannot freeze') });
+    const suite = logStoreSuite({ persistent: true, capabilities: ['crash', 'crash-points'], create });
+    await assert.rejects(runCase(suite, 'any disk operation of the first open'), /cannot freeze/);
+    assert.equal(crash.mock.callCount(), 1);
+  });
+
+  test('reports an operation that has no last crash point', async () => {
+    await assert.rejects(() => forEachCrashPoint(async () => true), /did not finish/);
+  });
+
   test('names the method that the fixture lacks for a declared capability', async () => {
     const create = () => ({ make: () => new MemLogStore() });
     const suite = logStoreSuite({ persistent: true, capabilities: ['crash'], create });
