@@ -13,7 +13,7 @@ const parts: ReadonlyMap<string, string> = new Map([
   ['types', `${TSC} -p . && ${TSC} -p tsconfig.core.json && ${TSC} -p packages/dashboard`],
   ['dead', 'knip'],
   ['reference', 'typedoc --emit none'],
-  ['exports', 'npm run build && node tools/package/check-exports.ts'],
+  ['exports', 'npm run build && node tools/package/check-exports.ts && node tools/package/check-api.ts'],
   ['test', 'npm test'],
 ]);
 

@@ -17,6 +17,7 @@ export interface Manifest {
   readonly engines?: object;
   readonly keywords?: readonly string[];
   readonly files?: readonly string[];
+  readonly exports?: Readonly<Record<string, string | { readonly types: string }>>;
   readonly workspaces?: readonly string[];
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
