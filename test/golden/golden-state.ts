@@ -1,14 +1,14 @@
 /** An on-disk state. */
 
-import { LmdbStateMachine } from '../../../lmdb/src/lmdb-state-machine.ts';
-import type { StateReadTransaction } from '../../../lmdb/src/state-transaction.ts';
-import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
-import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import type { Codec } from '../../src/base/ports/codec.ts';
-import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
-import { membershipEntry, normalEntry } from '../../src/core/entry.ts';
-import { logId } from '../../src/core/ids.ts';
-import { Driven } from '../support/driven.ts';
+import type { Codec } from '../../packages/consensus/src/base/ports/codec.ts';
+import { msgpackCodec } from '../../packages/consensus/src/codec/value/msgpack-codec.ts';
+import { membershipEntry, normalEntry } from '../../packages/consensus/src/core/entry.ts';
+import { logId } from '../../packages/consensus/src/core/ids.ts';
+import { Driven } from '../../packages/consensus/test/support/driven.ts';
+import { LmdbStateMachine } from '../../packages/lmdb/src/lmdb-state-machine.ts';
+import type { StateReadTransaction } from '../../packages/lmdb/src/state-transaction.ts';
+import { sampleBytes } from '../../packages/testing/src/conformance/expect.ts';
+import { uniformMembership } from '../../packages/testing/src/conformance/sample-entries.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

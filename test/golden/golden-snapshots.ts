@@ -1,14 +1,17 @@
 /** Snapshots of in-memory states, one of each kind. */
 
-import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
-import { uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import { MemStateMachine, type MemStateMachineOptions } from '../../src/adapters/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/adapters/storage/snapshots/file-snapshot-store.ts';
-import type { Codec } from '../../src/base/ports/codec.ts';
-import { msgpackCodec } from '../../src/codec/value/msgpack-codec.ts';
-import { type Entry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
-import { logId } from '../../src/core/ids.ts';
-import { Driven } from '../support/driven.ts';
+import {
+  MemStateMachine,
+  type MemStateMachineOptions,
+} from '../../packages/consensus/src/adapters/storage/memory/index.ts';
+import { FileSnapshotStore } from '../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
+import type { Codec } from '../../packages/consensus/src/base/ports/codec.ts';
+import { msgpackCodec } from '../../packages/consensus/src/codec/value/msgpack-codec.ts';
+import { type Entry, membershipEntry, normalEntry } from '../../packages/consensus/src/core/entry.ts';
+import { logId } from '../../packages/consensus/src/core/ids.ts';
+import { Driven } from '../../packages/consensus/test/support/driven.ts';
+import { sampleBytes } from '../../packages/testing/src/conformance/expect.ts';
+import { uniformMembership } from '../../packages/testing/src/conformance/sample-entries.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

@@ -1,9 +1,10 @@
 /** A file log with two segments and every kind of frame. */
-import { sampleBytes } from '../../../testing/src/conformance/expect.ts';
-import { jointMembership, uniformMembership } from '../../../testing/src/conformance/sample-entries.ts';
-import { FileLogStore } from '../../src/adapters/storage/index.ts';
-import { blankEntry, membershipEntry, normalEntry } from '../../src/core/entry.ts';
-import { logId } from '../../src/core/ids.ts';
+
+import { FileLogStore } from '../../packages/consensus/src/adapters/storage/index.ts';
+import { blankEntry, membershipEntry, normalEntry } from '../../packages/consensus/src/core/entry.ts';
+import { logId } from '../../packages/consensus/src/core/ids.ts';
+import { sampleBytes } from '../../packages/testing/src/conformance/expect.ts';
+import { jointMembership, uniformMembership } from '../../packages/testing/src/conformance/sample-entries.ts';
 import { describeValue } from './describe-value.ts';
 import type { GoldenStore } from './golden-store.ts';
 

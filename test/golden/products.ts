@@ -1,0 +1,254 @@
+/**
+ * A small program for each package that stores data. All of them keep a list of items. Earlier releases have recorded
+ * their data with these definitions, so only add to them.
+ */
+import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type CommonNodeOptions, type ConsensusNode, type ReadOptions, startNode } from 'zlayer-consensus';
+import { appBuilder } from 'zlayer-consensus/app';
+import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
+import { startCoordination } from 'zlayer-coordination';
+import { GroupClient, memoryKind, startHost } from 'zlayer-groups';
+import { type Database, openDatabase, recoverDatabase, sql } from 'zlayer-sqlite';
+import { sqliteKind } from 'zlayer-sqlite/groups';
+import { restoreSnapshot, startEtcd } from '../../packages/etcd/src/index.ts';
+import { restoreFile } from '../../packages/sqlite/src/offline/backup-restore.ts';
+
+export interface Settings extends Pick<CommonNodeOptions, 'id' | 'address' | 'peers' | 'listen' | 'config'> {
+  readonly directory: string;
+  readonly logger: typeof logger;
+}
+
+export interface Running {
+  add(item: string): Promise<unknown>;
+  /** Returns the items in order. */
+  list(options?: ReadOptions): Promise<readonly unknown[]>;
+  backUp(): Promise<unknown>;
+  stop(): Promise<void>;
+}
+
+/** A product's backup is the file or directory `backup` next to its data directory. */
+export interface Product {
+  start(settings: Settings): Promise<Running>;
+  /** Fills an empty data directory from the backup. */
+  restore(settings: Settings): Promise<unknown>;
+}
+
+const ignore = (): void => undefined;
+const logger: Record<'debug' | 'info' | 'warn' | 'error', () => void> = {
+  debug: ignore,
+  info: ignore,
+  warn: ignore,
+  error: ignore,
+};
+const CENTURY_MS = 100 * 365 * 86_400_000;
+
+/** The settings of a cluster with one node, which has no reason to wait long for an election. */
+export function singleNode(directory: string, address: string): Settings {
+  const config = {
+    heartbeatIntervalMs: 50,
+    electionTimeoutMinMs: 300,
+    electionTimeoutMaxMs: 600,
+    proposeTimeoutMs: 60_000,
+  };
+  return { id: 1, address, peers: [address], directory, config, logger };
+}
+
+function backupOf({ directory }: Settings): string {
+  return join(directory, '..', 'backup');
+}
+
+function operationsOf(node: ConsensusNode<unknown, unknown>, settings: Settings): Pick<Running, 'backUp' | 'stop'> {
+  const backUp = async (): Promise<void> => {
+    const minIndex = node.metrics().lastApplied.index;
+    const { clusterId } = node.raft.runtime.identity.local;
+    await node.raft.trigger().snapshot();
+    await backupStorage({ directory: settings.directory, file: backupOf(settings), minIndex, clusterId });
+  };
+  return { backUp, stop: () => node.shutdown() };
+}
+
+function restoreNode(settings: Settings): Promise<unknown> {
+  const { id, address, directory } = settings;
+  return restoreBackup({ file: backupOf(settings), directory, nodeId: id, address });
+}
+
+/** Typed commands. Each item has a timer and an idempotency key. */
+async function startApp(settings: Settings): Promise<Running> {
+  const { command, query, define } = appBuilder((): string[] => []);
+  const expire = command({ run: (items, item: string) => items.splice(items.indexOf(item), 1) });
+  const add = command({
+    run(items, item: string, { schedule }) {
+      schedule(item, expire, item, { afterMs: CENTURY_MS });
+      items.push(item);
+    },
+  });
+  const list = query({ run: (items) => [...items] });
+  const app = define({ commands: { add }, internalCommands: { expire }, queries: { list } });
+  const node = await startNode({ ...settings, app });
+  return {
+    ...operationsOf(node, settings),
+    add: (item) => node.commands.add(item, { idempotencyKey: item }),
+    async list(options) {
+      const items = await node.queries.list(undefined, options);
+      for (const item of items) {
+        assert.equal((await node.timers.get(item, options))?.input, item);
+      }
+      return items;
+    },
+  };
+}
+
+async function startLmdb(settings: Settings): Promise<Running> {
+  const stateMachine = new LmdbStateMachine({
+    directory: join(settings.directory, 'state'),
+    apply: (transaction, item: string) => transaction.table<string, string>('items').put(item, item),
+  });
+  const node = await startNode({ ...settings, stateMachine });
+  return {
+    ...operationsOf(node, settings),
+    add: (item) => node.propose(item),
+    list: (options) =>
+      node.read((view) => Array.from(view.table<string, string>('items').range(), ([, value]) => value), options),
+  };
+}
+
+async function startKeys(settings: Settings): Promise<Running> {
+  const keys = await startCoordination(settings);
+  return {
+    ...operationsOf(keys.node, settings),
+    add: (item) => keys.put(`items/${item}`, item),
+    list: async (options) => (await keys.list('items/', options)).map(({ value }) => String(value)),
+    stop: () => keys.shutdown(),
+  };
+}
+
+/** Each item is a key with a lease, and a role. */
+async function startEtcdMember(settings: Settings): Promise<Running> {
+  const etcd = await startEtcd({ ...etcdOptionsOf(settings), listenClientUrls: ['http://127.0.0.1:0'] });
+  const post = async (path: string, body: object = {}): Promise<string> => {
+    const response = await fetch(`http://${etcd.clientAddresses[0]}/v3/${path}`, {
+      method: 'POST',
+      body: JSON.stringify(body),
+    });
+    const text = await response.text();
+    assert.ok(response.ok, text);
+    return text;
+  };
+  return {
+    async add(item) {
+      const { ID } = JSON.parse(await post('lease/grant', { TTL: 86_400 }));
+      await post('kv/put', { key: btoa(item), value: btoa(item), lease: ID });
+      await post('auth/role/add', { name: item });
+    },
+    async list() {
+      const items: string[] = [];
+      for (const { key, value, lease } of JSON.parse(await post('kv/range', { key: btoa('a'), range_end: btoa('z') }))
+        .kvs) {
+        assert.deepEqual(JSON.parse(await post('lease/timetolive', { ID: lease, keys: true })).keys, [key]);
+        items.push(atob(value));
+      }
+      assert.deepEqual(JSON.parse(await post('auth/role/list')).roles, items);
+      return items;
+    },
+    async backUp() {
+      const lines = (await post('maintenance/snapshot')).trim().split('\n');
+      const chunks = lines.map((line) => Buffer.from(JSON.parse(line).result.blob ?? '', 'base64'));
+      writeFileSync(backupOf(settings), Buffer.concat(chunks));
+    },
+    stop: () => etcd.shutdown(),
+  };
+}
+
+function etcdOptionsOf({ directory, address }: Settings) {
+  return {
+    heartbeatIntervalMs: 50,
+    electionTimeoutMs: 300,
+    name: 'golden',
+    dataDir: directory,
+    initialCluster: { golden: `http://${address}` },
+  };
+}
+
+const migrations = { '001-items': 'CREATE TABLE item (name TEXT PRIMARY KEY)' };
+
+function callsOf(database: Pick<Database, 'run' | 'read'>): Pick<Running, 'add' | 'list'> {
+  const all = sql`SELECT name FROM item ORDER BY name`;
+  return {
+    add: (item) => database.run(sql`INSERT INTO item VALUES (${item})`),
+    list: (options) => database.read((view) => view.all(all).map(({ name }) => name), options),
+  };
+}
+
+async function startSqlite(settings: Settings): Promise<Running> {
+  const database = await openDatabase({ ...settings, migrations });
+  return { ...callsOf(database), backUp: () => database.backup(backupOf(settings)), stop: () => database.close() };
+}
+
+/** Closing the database completes its backup. */
+async function startWithContinuousBackup(settings: Settings): Promise<Running> {
+  mkdirSync(backupOf(settings), { recursive: true });
+  const database = await openDatabase({ ...settings, migrations, backup: { store: backupOf(settings) } });
+  return { ...callsOf(database), backUp: () => database.close(), stop: () => database.close() };
+}
+
+async function recoverSqlite(settings: Settings): Promise<void> {
+  const to = `${settings.directory}.db`;
+  await recoverDatabase({ store: backupOf(settings), to });
+  await restoreFile(to, settings.directory);
+}
+
+async function startGroups(settings: Settings): Promise<Running> {
+  const items = memoryKind({ initialState: (): string[] => [], apply: (state, item: string) => state.push(item) });
+  const host = await startHost({ ...settings, kinds: { items }, replicationFactor: settings.peers.length });
+  const group = host.group('items', 'first');
+  return {
+    add: (item) => group.propose(item),
+    list: (options) => group.read((state) => [...state], options),
+    backUp: () => callHost('backup', settings),
+    stop: () => host.shutdown(),
+  };
+}
+
+async function startTenants(settings: Settings): Promise<Running> {
+  const host = await startHost({ ...settings, kinds: { shop: sqliteKind({ migrations }) }, replicationFactor: 1 });
+  return {
+    add: async (item) => await callsOf(await host.open('shop', 'first')).add(item),
+    list: async () => await callsOf(await host.open('shop', 'first')).list(),
+    backUp: () => callHost('backup', settings),
+    stop: () => host.shutdown(),
+  };
+}
+
+async function callHost(operation: 'backup' | 'restore', settings: Settings): Promise<void> {
+  const client = new GroupClient({ endpoints: [settings.address] });
+  await client[operation]({ directory: backupOf(settings) }).finally(() => client.close());
+}
+
+function hostProduct(start: Product['start']): Product {
+  const restore = async (settings: Settings): Promise<void> => {
+    const { stop } = await start(settings);
+    await callHost('restore', settings).finally(stop);
+  };
+  return { start, restore };
+}
+
+export const PRODUCTS: Readonly<Record<string, Product>> = {
+  consensus: { start: startApp, restore: restoreNode },
+  lmdb: { start: startLmdb, restore: restoreNode },
+  coordination: { start: startKeys, restore: restoreNode },
+  etcd: {
+    start: startEtcdMember,
+    restore: (settings) => restoreSnapshot({ ...etcdOptionsOf(settings), file: backupOf(settings) }),
+  },
+  sqlite: { start: startSqlite, restore: (settings) => restoreFile(backupOf(settings), settings.directory) },
+  'sqlite-continuous': { start: startWithContinuousBackup, restore: recoverSqlite },
+  'sqlite-tenants': hostProduct(startTenants),
+  groups: hostProduct(startGroups),
+};
+
+export function productNamed(name: string): Product {
+  return PRODUCTS[name] ?? assert.fail(`no product reads the data of ${name}`);
+}

@@ -1,0 +1,129 @@
+/**
+ * Records the data of a release, which every later commit must read. It never changes an existing directory.
+ *
+ * ```sh
+ * npx node --conditions=zlayer-source test/golden/record.ts 0.2.0 && npm run fix
+ * ```
+ *
+ * | in `test/golden/0.2.0` | contents |
+ * |---|---|
+ * | `STORE/`, `STORE.json` | the files of one store, and what they contain |
+ * | `PRODUCT.data.tar.gz` | the data directories `killed` and `stopped`, and `backup`, each with the items a, b and c |
+ * | `PRODUCT.traffic.tar.gz` | the directory of node 3 with the item a, and the traffic in which it receives b and c |
+ */
+
+import assert from 'node:assert/strict';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
+import { program } from 'commander';
+import { create } from 'tar';
+import { CHECKSUMMED_FORMATS } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
+import { dataPath, expectedPath, GOLDEN_STORES } from './golden-stores.ts';
+import { PRODUCTS, type Product, productNamed, type Running, type Settings, singleNode } from './products.ts';
+import { RELEASE_NAME } from './releases.ts';
+import { decodeTraffic, type Packet, serveRecorded } from './traffic.ts';
+
+/** A node that starts from this data calls these addresses, so no test may listen there. */
+const PEERS = ['127.0.0.1:7101', '127.0.0.1:7102', '127.0.0.1:7103'] as const;
+
+const [version = ''] = program.argument('<version>', 'the version of the release, such as 0.2.0').parse().args;
+const target = join(import.meta.dirname, version);
+if (!RELEASE_NAME.test(version)) {
+  program.error(`error: invalid version '${version}'; expected one such as 0.2.0`);
+}
+if (existsSync(target)) {
+  program.error(`error: ${target} already exists, and the data of a release must not change`);
+}
+
+const scratch = mkdtempSync(join(tmpdir(), 'zlayer-golden-'));
+const release = join(scratch, version);
+mkdirSync(release);
+await recordStores();
+for (const [name, product] of Object.entries(PRODUCTS)) {
+  await archive(`${name}.data`, (root) => recordData(product, root));
+}
+for (const name of ['consensus', 'coordination', 'sqlite', 'groups']) {
+  await archive(`${name}.traffic`, (root) => recordTraffic(productNamed(name), root));
+}
+cpSync(release, target, { recursive: true });
+rmSync(scratch, { recursive: true });
+
+async function recordStores(): Promise<void> {
+  writeJson(join(release, 'formats.json'), CHECKSUMMED_FORMATS);
+  for (const store of GOLDEN_STORES) {
+    const directory = join(scratch, store.name);
+    await store.make(directory);
+    // Reading can modify the files.
+    copy(directory, dataPath(release, store));
+    writeJson(expectedPath(release, store), await store.read(directory));
+  }
+}
+
+/** `record` runs its nodes in `root`, and returns the names to archive. */
+async function archive(name: string, record: (root: string) => Promise<string[]>): Promise<void> {
+  console.log(`recording ${name}`);
+  const cwd = join(scratch, name);
+  const names = await record(cwd);
+  const file = join(release, `${name}.tar.gz`);
+  await create({ file, cwd, gzip: true, portable: true }, names);
+  assert.ok(!gunzipSync(readFileSync(file)).includes(basename(scratch)), `${name} contains a local path`);
+}
+
+async function recordData(product: Product, root: string): Promise<string[]> {
+  const settings = singleNode(join(root, 'running'), PEERS[0]);
+  const first = await product.start(settings);
+  await first.add('a');
+  await first.stop();
+  const second = await product.start(settings);
+  await second.add('b');
+  await second.add('c');
+  copy(settings.directory, join(root, 'killed'));
+  await second.backUp();
+  await second.stop();
+  copy(settings.directory, join(root, 'stopped'));
+  return ['killed', 'stopped', 'backup'];
+}
+
+async function recordTraffic(product: Product, root: string): Promise<string[]> {
+  const packets: Packet[] = [];
+  const start = async (id: number): Promise<Running> => {
+    const address = PEERS[id - 1] ?? '';
+    let close: (() => void) | undefined;
+    const listen: Settings['listen'] = async (service) => {
+      close = await serveRecorded(service, { id, address }, packets);
+    };
+    const config = { maxInSnapshotLogToKeep: 0 };
+    const node = await product.start({ ...singleNode(join(root, `${id}`), address), id, peers: PEERS, config, listen });
+    return { ...node, stop: () => node.stop().finally(close) };
+  };
+  const before = await Promise.all([start(1), start(2), start(3)]);
+  await before[0].add('a');
+  await before[2].list();
+  await before[2].stop();
+  copy(join(root, '3'), join(root, 'follower'));
+  await before[0].add('b');
+  // An in-memory state is saved at a stop, so node 3 will need a snapshot.
+  await before[1].list();
+  await Promise.all([before[0].stop(), before[1].stop()]);
+  packets.length = 0;
+  const others = await Promise.all([start(1), start(2)]);
+  await others[0].list();
+  const follower = await start(3);
+  await follower.list();
+  await follower.add('c');
+  await follower.list();
+  writeJson(join(root, 'traffic.json'), { names: decodeTraffic(packets), packets });
+  await Promise.all([follower, ...others].map(({ stop }) => stop()));
+  return ['follower', 'traffic.json'];
+}
+
+/** Omits locks and preallocated segments, which a node recreates. */
+function copy(from: string, to: string): void {
+  cpSync(from, to, { recursive: true, filter: (path) => !/^(lock\.|spare$)/.test(basename(path)) });
+}
+
+function writeJson(path: string, value: unknown): void {
+  writeFileSync(path, `${JSON.stringify(value, null, 2)}\n`);
+}

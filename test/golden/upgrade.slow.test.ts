@@ -1,0 +1,68 @@
+/** Real nodes of this commit run on the data, the backups and the traffic of every release. */
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { describe, type TestContext, test } from 'node:test';
+import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { PRODUCTS, productNamed, type Running, singleNode } from './products.ts';
+import { archivesIn, NEWEST_RELEASE, RELEASES, unpack } from './releases.ts';
+import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';
+
+const TIMEOUT_MS = 30_000;
+
+async function whileRunning(starting: Promise<Running>, run: (node: Running) => Promise<void>): Promise<void> {
+  const node = await starting;
+  await run(node).finally(node.stop);
+}
+
+async function checkData(root: string, name: string, source: string): Promise<void> {
+  const { start, restore } = productNamed(name);
+  const [address = ''] = await freeAddresses(1);
+  const settings = singleNode(join(root, source), address);
+  if (source === 'restored') {
+    await restore(settings);
+  }
+  await whileRunning(start(settings), async (node) => {
+    assert.deepEqual(await node.list(), ['a', 'b', 'c']);
+    await node.add('d');
+  });
+  await whileRunning(start(settings), async (node) => assert.deepEqual(await node.list(), ['a', 'b', 'c', 'd']));
+}
+
+async function checkTraffic(t: TestContext, root: string, name: string): Promise<void> {
+  const { names, packets }: { names: string[]; packets: Packet[] } = JSON.parse(
+    readFileSync(join(root, 'traffic.json'), 'utf8'),
+  );
+  assert.deepEqual(decodeTraffic(packets), names);
+  const peers = await freeAddresses(3);
+  const settings = { ...singleNode(join(root, 'follower'), peers[2] ?? ''), id: 3, peers };
+  await whileRunning(productNamed(name).start(settings), async (follower) => {
+    const list = () => follower.list({ consistency: 'stale' });
+    assert.deepEqual(await list(), ['a']);
+    await replayTraffic(
+      packets.filter(({ node }) => node === 3),
+      settings.address,
+      AbortSignal.timeout(TIMEOUT_MS),
+    );
+    await t.waitFor(async () => assert.deepEqual(await list(), ['a', 'b', 'c']), { timeout: TIMEOUT_MS });
+  });
+}
+
+for (const release of RELEASES) {
+  describe(`release ${basename(release)}`, { concurrency: 4 }, () => {
+    for (const name of archivesIn(release, 'data')) {
+      for (const source of ['stopped', 'killed', 'restored']) {
+        test(`${name}: a ${source} node has its data, and stores more`, (t) =>
+          checkData(unpack(t, release, `${name}.data`), name, source));
+      }
+    }
+    for (const name of archivesIn(release, 'traffic')) {
+      test(`${name}: a follower catches up from the recorded traffic`, (t) =>
+        checkTraffic(t, unpack(t, release, `${name}.traffic`), name));
+    }
+  });
+}
+
+test('the newest release has data of every product', () => {
+  assert.deepEqual(archivesIn(NEWEST_RELEASE, 'data').toSorted(), Object.keys(PRODUCTS).sort());
+});
