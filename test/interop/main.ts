@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { Option } from 'commander';
 import { Cluster, OWN_PROGRAM, type Program } from '../../packages/etcd/test/support/cluster.ts';
 import { createCommand, runCommand, UsageError } from '../../tools/shared/command.ts';
-import { percentile } from '../../tools/shared/percentile.ts';
+import { median } from '../../tools/shared/percentile.ts';
 import { common, kubeadm, openstack, robustness, type SuiteOptions, storage } from './suites.ts';
 import { exitsCleanly, GoModule, run } from './tools.ts';
 
@@ -86,11 +86,6 @@ async function benchmark({ module }: SuiteOptions): Promise<void> {
     }
     return Number(rate);
   };
-  const median = (rates: number[]) =>
-    percentile(
-      rates.sort((left, right) => left - right),
-      0.5,
-    );
   await withBoth(module, async (etcd, own) => {
     for (const { addresses } of [etcd, own]) {
       await run([etcdctl, `--endpoints=${addresses}`, 'put', 'key', 'x'.repeat(256)], {

@@ -66,5 +66,5 @@ if (program === undefined) {
   await runCommand((argv) => runAll(parseArguments(argv)));
 } else {
   process.argv.splice(2, 1);
-  await import(new URL(`../../${program}`, import.meta.url).href);
+  await import(program);
 }

@@ -1,6 +1,8 @@
 /** All scenarios, in the order in which they run. */
 
 import { UsageError } from '../shared/command.ts';
+import { etcd } from './packages/etcd.ts';
+import { sqlite, sqliteBackup, sqliteRemote } from './packages/sqlite.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
 import { hostileStreams } from './scenarios/hostile-streams.ts';
 import { memoryGrowth } from './scenarios/memory-growth.ts';
@@ -12,7 +14,17 @@ import type { Scenario } from './support/scenario.ts';
 
 export const DEFAULT_SCENARIOS: readonly Scenario[] = [memoryGrowth, hostileStreams, durableWrites];
 
-export const SCENARIOS: readonly Scenario[] = [...DEFAULT_SCENARIOS, snapshotUnderLoad, writeCost, overload, peers];
+export const SCENARIOS: readonly Scenario[] = [
+  ...DEFAULT_SCENARIOS,
+  snapshotUnderLoad,
+  writeCost,
+  overload,
+  peers,
+  etcd,
+  sqlite,
+  sqliteBackup,
+  sqliteRemote,
+];
 
 /** @throws UsageError if no scenario has this name */
 export function findScenario(name: string): Scenario {

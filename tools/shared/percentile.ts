@@ -11,3 +11,8 @@ export function percentile(sorted: ArrayLike<number>, share: number): number {
   }
   return below + (above - below) * (position - Math.floor(position));
 }
+
+/** @throws RangeError if `values` is empty */
+export function median(values: readonly number[]): number {
+  return percentile(Float64Array.from(values).sort(), 0.5);
+}

@@ -6,6 +6,8 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createCommand, integer, runCommand } from '../../shared/command.ts';
 import { freeAddresses } from '../../shared/free-addresses.ts';
+import { median } from '../../shared/percentile.ts';
+import { alternate } from '../support/scenario.ts';
 import { Cluster, sum } from './cluster.ts';
 
 interface System {
@@ -35,10 +37,6 @@ function buildDragonboat(): System {
   const env = { ...process.env, CGO_ENABLED: '0' };
   execFileSync('go', ['build', '-o', program, '.'], { cwd: join(import.meta.dirname, 'dragonboat'), env });
   return { name: 'dragonboat', command: [program], createInFlight: 4096, untilAsleep: () => sleep(35_000) };
-}
-
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
 }
 
 async function idleCpuMsPerSecond(cluster: Cluster): Promise<number> {
@@ -142,19 +140,12 @@ await runCommand(async (argv) => {
     .parse(argv, { from: 'user' })
     .opts<{ groups: number; rounds: number; dragonboat: boolean }>();
   const systems = dragonboat ? [buildOwn(), buildDragonboat()] : [buildOwn()];
-  const results = systems.map((): Figures[] => []);
-  for (let round = 1; round <= rounds; round += 1) {
-    for (const [index, system] of systems.entries()) {
-      const base = await withCluster(system, 0, (cluster) => cluster.memory());
-      const figures = await withCluster(system, groups, (cluster) => measure(system, cluster, base));
-      console.error(
-        `round ${round}, ${system.name}: ${Object.values(figures)
-          .map((value) => value.toFixed(2))
-          .join(' ')}`,
-      );
-      results[index]?.push(figures);
-    }
-  }
+  const results = await alternate(systems, rounds, async (system) => {
+    const base = await withCluster(system, 0, (cluster) => cluster.memory());
+    const figures = await withCluster(system, groups, (cluster) => measure(system, cluster, base));
+    console.error(system.name, ...Object.values(figures).map((value) => value.toFixed(2)));
+    return figures;
+  });
   console.log(`| ${groups} groups | ${systems.map(({ name }) => name).join(' | ')} |${dragonboat ? ' ratio |' : ''}`);
   for (const name of Object.keys(results[0]?.[0] ?? {})) {
     const medians = results.map((all) => median(all.map((figures) => figures[name] ?? Number.NaN)));

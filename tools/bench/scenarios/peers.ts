@@ -6,10 +6,11 @@ import { makeScratch, measureDisk } from '../support/disk.ts';
 import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
 import type { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
-import type { LoadResult } from '../support/load.ts';
+import type { LoadOptions } from '../support/load.ts';
 import {
   chosenCases,
   chosenLevels,
+  compareLoads,
   repeat,
   runLength,
   type Scenario,
@@ -85,24 +86,14 @@ async function measureAlternately(
   clusters: ReadonlyMap<string, HttpCluster>,
   { name, method, on, bytes, inFlight }: Case & { readonly inFlight: number },
 ): Promise<Figure[]> {
-  const params = { bytes, keys: HOT_KEYS, load: { inFlight, length: runLength(settings) } };
-  const runs = new Map<string, LoadResult[]>([...clusters.keys()].map((system) => [system, []]));
-  const disk: LoadResult[] = [];
-  // The first round is a warm-up.
-  for (let round = 0; round <= settings.repeats; round += 1) {
-    for (const [system, cluster] of clusters) {
-      runs.get(system)?.push(await cluster.load(cluster[on], method, params));
-    }
-    if (method === 'propose' && round > 0) {
-      disk.push(await measureDisk(bytes * inFlight, 200));
-    }
-  }
-  const figures = disk.length === 0 ? [] : [loadFigure(`${name}, ${inFlight}: raw disk, batches`, disk)];
-  const ours = loadFigure('', runs.get(OURS.name)?.slice(1) ?? []).values;
-  for (const [system, results] of runs) {
-    const figure = loadFigure(`${name}, ${inFlight}: ${system}`, results.slice(1));
-    const ratios = figure.values.map((value, round) => (ours[round] ?? 0) / value);
-    figures.push(figure, ...(system === OURS.name ? [] : [plainFigure(`  ours / ${figure.name}`, 'x', ratios)]));
+  const systems = [...clusters].map(([system, cluster]) => ({
+    name: system,
+    run: (load: LoadOptions) => cluster.load(cluster[on], method, { bytes, keys: HOT_KEYS, load }),
+  }));
+  const figures = await compareLoads(settings, { name, inFlight }, systems);
+  if (method === 'propose') {
+    const disk = await repeat(settings.repeats, () => measureDisk(bytes * inFlight, 200));
+    figures.unshift(loadFigure(`${name}, ${inFlight}: raw disk, batches`, disk));
   }
   return figures;
 }

@@ -1,6 +1,6 @@
 /** The command line of the benchmark. */
 import { createCommand, decimal, integer, repeatable } from '../../shared/command.ts';
-import { SCENARIOS } from '../scenarios.ts';
+import { DEFAULT_SCENARIOS, SCENARIOS } from '../scenarios.ts';
 import type { ScenarioSettings } from './scenario.ts';
 
 export interface BenchArguments extends ScenarioSettings {
@@ -23,16 +23,12 @@ interface Options {
   readonly profile?: true;
 }
 
-/** Benchmarks with options of their own, as paths from the root of the repository. */
+/** Benchmarks with options of their own, as paths from `tools/bench`. */
 export const PROGRAMS: ReadonlyMap<string, string> = new Map([
-  ['compare', 'tools/bench/compare.ts'],
-  ['chart', 'tools/bench/chart.ts'],
-  ['etcd', 'tools/bench/packages/etcd.ts'],
-  ['groups', 'tools/bench/groups/main.ts'],
-  ['sqlite', 'tools/bench/packages/sqlite.ts'],
-  ['sqlite-backup', 'tools/bench/packages/sqlite-backup.ts'],
-  ['sqlite-remote', 'tools/bench/packages/sqlite-remote.ts'],
-  ['sqlite-tenants', 'tools/bench/packages/sqlite-tenants.ts'],
+  ['compare', './compare.ts'],
+  ['chart', './chart.ts'],
+  ['groups', './groups/main.ts'],
+  ['sqlite-tenants', './packages/sqlite-tenants.ts'],
 ]);
 
 const EPILOG = `
@@ -48,10 +44,13 @@ export function parseArguments(argv: readonly string[]): BenchArguments {
     'bench',
     'Runs each benchmark scenario in its own process, and writes the results as JSON.',
   )
-    .argument('[scenario...]', 'the scenarios to run (default: all except overload, which takes an hour, and peers)')
+    .argument(
+      '[scenario...]',
+      `the scenarios to run (default: ${DEFAULT_SCENARIOS.map(({ name }) => name).join(', ')})`,
+    )
     .addOption(repeatable('--only <scenario>', 'same as the positional argument', String))
     .option('--peers', 'compare with etcd and, if Go is installed, with hashicorp/raft')
-    .addOption(repeatable('--case <text>', 'run only the cases of overload or peers whose name contains this', String))
+    .addOption(repeatable('--case <text>', 'run only the cases whose name contains this', String))
     .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }))
     .option('--repeats <n>', 'samples per measurement (default: 5, or 2 with --quick)', integer({ min: 1 }))
     .addOption(repeatable('--in-flight <n>', 'run only this concurrency level', integer({ min: 1 })))

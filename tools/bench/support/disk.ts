@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LogStore } from 'zlayer-consensus/ports';
 import { LogView } from 'zlayer-consensus/test-support';
-import { Latencies, type LoadResult } from './load.ts';
+import { type LoadResult, runLoad } from './load.ts';
 
 /** In the working directory, because the system's temporary directory may be in memory. */
 const FOLDER = resolve('.bench');
@@ -25,22 +25,13 @@ export async function measureDisk(bytes: number, durationMs: number): Promise<Lo
   const scratch = await makeScratch();
   const file = await open(join(scratch.directory, 'disk-limit'), 'a');
   const data = Buffer.alloc(bytes, 1);
-  const latencies = new Latencies();
-  const cpu = process.cpuUsage();
-  const startMs = performance.now();
-  let nowMs = startMs;
-  while (nowMs < startMs + durationMs) {
-    const sentMs = nowMs;
-    await file.write(data);
-    await file.datasync();
-    nowMs = performance.now();
-    latencies.record(nowMs - sentMs);
-  }
+  const result = await runLoad(() => file.write(data).then(() => file.datasync()), {
+    inFlight: 1,
+    length: { durationMs },
+  });
   await file.close();
   await scratch.remove();
-  const { user, system } = process.cpuUsage(cpu);
-  const seconds = (nowMs - startMs) / 1000;
-  return { operations: latencies.count, seconds, cpuUs: user + system, ...latencies.percentiles() };
+  return result;
 }
 
 const SYNC_MS = 10;

@@ -1,6 +1,6 @@
 /** A figure is one measured quantity, with one sample per repeat. It becomes one row of the report. */
 
-import { percentile } from '../../shared/percentile.ts';
+import { median } from '../../shared/percentile.ts';
 import type { LoadResult } from './load.ts';
 
 /** The expected value on a machine with two cores. A missed target is reported but does not fail the run. */
@@ -13,7 +13,7 @@ export interface Figure {
   readonly unit: string;
   /** One sample per repeat. */
   readonly values: readonly number[];
-  /** CPU microseconds of all participating processes, for each repeat; empty if not measured. */
+  /** CPU microseconds of all participating processes, or those that the title names, per repeat; empty if not measured. */
   readonly cpuUsPerOperation: readonly number[];
   /** The median latency of each repeat; empty if not measured. */
   readonly p50Ms: readonly number[];
@@ -53,11 +53,5 @@ export interface Summary {
 
 /** @throws RangeError if `values` is empty */
 export function summarize(values: readonly number[]): Summary {
-  const sorted = Float64Array.from(values).sort();
-  const min = sorted[0];
-  const max = sorted[sorted.length - 1];
-  if (min === undefined || max === undefined) {
-    throw new RangeError('cannot summarize an empty list of samples');
-  }
-  return { median: percentile(sorted, 0.5), min, max };
+  return { median: median(values), min: Math.min(...values), max: Math.max(...values) };
 }

@@ -1,5 +1,5 @@
 /** The scenario interface, and helpers for writing scenarios. Each scenario measures its figures in its own process. */
-import { type Figure, loadFigure, type Target } from './figure.ts';
+import { type Figure, loadFigure, plainFigure, type Target } from './figure.ts';
 import type { LoadOptions, LoadResult, RunLength } from './load.ts';
 
 export interface ScenarioSettings {
@@ -68,6 +68,37 @@ export async function measureLoad(
   await run(options);
   const runs = await repeat(settings.repeats, () => run(options));
   return loadFigure(name, runs, target);
+}
+
+/** Runs the load on each system in turn, after a round of warm-up. Also returns the ratios of the first to the others. */
+export async function compareLoads(
+  settings: ScenarioSettings,
+  { name, inFlight }: MeasuredLoad,
+  systems: readonly { readonly name: string; readonly run: LoadRunner }[],
+): Promise<Figure[]> {
+  const runs = await alternate(systems, settings.repeats + 1, ({ run }) =>
+    run({ inFlight, length: runLength(settings) }),
+  );
+  const figures = runs.map((all, at) => loadFigure(`${name}, ${inFlight}: ${systems[at]?.name}`, all.slice(1)));
+  return figures.flatMap((figure, at) => {
+    const ratios = figure.values.map((value, round) => (figures[0]?.values[round] ?? 0) / value);
+    return at === 0 ? figure : [figure, plainFigure(`  ${systems[0]?.name} / ${figure.name}`, 'x', ratios)];
+  });
+}
+
+/** Returns the results of each side. The order of the sides is reversed in every other round. */
+export async function alternate<Side, Result>(
+  sides: readonly Side[],
+  rounds: number,
+  run: (side: Side) => Promise<Result>,
+): Promise<Result[][]> {
+  const results = new Map(sides.map((side): [Side, Result[]] => [side, []]));
+  for (let round = 0; round < rounds; round += 1) {
+    for (const side of round % 2 === 0 ? sides : sides.toReversed()) {
+      results.get(side)?.push(await run(side));
+    }
+  }
+  return [...results.values()];
 }
 
 /** Calls `run` sequentially, and returns all results. */

@@ -9,6 +9,7 @@ import { summarize } from './figure.ts';
 import { HttpCluster, NODE_PROCESS } from './http-cluster.ts';
 import type { LoadOptions, LoadResult } from './load.ts';
 import { formatNumber } from './report.ts';
+import { alternate } from './scenario.ts';
 
 export interface StandardLoadOptions {
   readonly rounds: number;
@@ -96,7 +97,11 @@ export async function compareStandardLoads(checkouts: readonly string[], options
         clusters.push(await openCluster(checkout, size, join(directory, `${group}-${side}`)));
       }
       for (const load of chosen) {
-        printLoad(load.name, await measureAlternately(clusters, load, options));
+        await alternate(clusters, 1, (cluster) => measure(cluster, load, WARM_UP_LOADS * options.seconds));
+        printLoad(
+          load.name,
+          await alternate(clusters, options.rounds, (cluster) => measure(cluster, load, options.seconds)),
+        );
       }
     } finally {
       await Promise.all(clusters.map((cluster) => cluster.kill()));
@@ -110,25 +115,6 @@ function openCluster(checkout: string, size: number, directory: string): Promise
   // A stall of the machine must not end the run with a rejected write or an election.
   const config = { maxQueueDelayMs: 60_000, electionTimeoutMinMs: 5000, electionTimeoutMaxMs: 10_000 };
   return HttpCluster.open(size, { directory, config }, () => fork(NODE_PROCESS, { env, execArgv }));
-}
-
-/** Returns the samples of each cluster. The order of the clusters is reversed in every other round. */
-async function measureAlternately(
-  clusters: readonly HttpCluster[],
-  load: StandardLoad,
-  { rounds, seconds }: StandardLoadOptions,
-): Promise<Sample[][]> {
-  const samples = new Map<HttpCluster, Sample[]>();
-  for (const cluster of clusters) {
-    await measure(cluster, load, WARM_UP_LOADS * seconds);
-    samples.set(cluster, []);
-  }
-  for (let round = 0; round < rounds; round += 1) {
-    for (const cluster of round % 2 === 0 ? clusters : clusters.toReversed()) {
-      samples.get(cluster)?.push(await measure(cluster, load, seconds));
-    }
-  }
-  return [...samples.values()];
 }
 
 async function measure(cluster: HttpCluster, { inFlight, run }: StandardLoad, seconds: number): Promise<Sample> {
