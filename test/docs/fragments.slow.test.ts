@@ -5,12 +5,12 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { parseSchedule } from '../../tools/simulator/schedule/check-schedule.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { problemsOf } from './compile.ts';
 import { readHelpTexts } from './help.ts';
 import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
@@ -92,9 +92,8 @@ describe('the shell commands in the documents', () => {
     assert.deepEqual(wrong, []);
   });
 
-  test('that create certificates work', (t) => {
-    const cwd = mkdtempSync(join(tmpdir(), 'zlayer-docs-'));
-    t.after(() => rmSync(cwd, { recursive: true }));
+  test('that create certificates work', () => {
+    const cwd = temporaryDirectory();
     execFileSync('bash', ['-e'], { cwd, stdio: 'pipe', input: scripts.find((code) => code.includes('openssl req')) });
     const certificateOf = (name: string): X509Certificate => new X509Certificate(readFileSync(join(cwd, name)));
     assert.ok(certificateOf('node-1.pem').verify(certificateOf('ca.pem').publicKey));

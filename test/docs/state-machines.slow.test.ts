@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { startTestCluster } from '../../packages/testing/src/index.ts';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -23,8 +23,8 @@ describe('docs/guide/state-machines.md', () => {
     assert.deepEqual([printed], codeIn('text'));
   });
 
-  test('shows an apply that returns the original result to a retried request for a day', async (t) => {
-    const { initialState, apply } = await moduleWith(t, 'REMEMBERED_MS');
+  test('shows an apply that returns the original result to a retried request for a day', async () => {
+    const { initialState, apply } = await moduleWith('REMEMBERED_MS');
     const cluster = await startTestCluster<{ responses: Map<string, object> }, object, number>({
       initialState,
       apply,
@@ -43,8 +43,8 @@ describe('docs/guide/state-machines.md', () => {
     assert.deepEqual([...responses.keys()], ['c']);
   });
 
-  test('shows an upgraded apply that handles old requests as before, unlike a changed constant', async (t) => {
-    const release2 = await moduleWith(t, 'Since release 2');
+  test('shows an upgraded apply that handles old requests as before, unlike a changed constant', async () => {
+    const release2 = await moduleWith('Since release 2');
     const holdFor = (holdMs: number) => (rooms: Map<string, object>, request: object, context: { timeMs: number }) =>
       release2.apply(rooms, { ...request, forMs: holdMs }, context);
     const release1 = holdFor(600_000);
@@ -74,9 +74,8 @@ describe('docs/guide/state-machines.md', () => {
 });
 
 /** Imports the code block that contains the given text. */
-async function moduleWith(t: TestContext, text: string) {
-  const directory = await mkdtemp(join(tmpdir(), 'zlayer-docs-'));
-  t.after(() => rm(directory, { recursive: true }));
+async function moduleWith(text: string) {
+  const directory = temporaryDirectory();
   const file = join(directory, 'block.ts');
   await writeFile(file, codeIn('ts').find((code) => code.includes(text)) ?? '');
   return import(pathToFileURL(file).href);

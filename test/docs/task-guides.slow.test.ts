@@ -1,18 +1,17 @@
 /** Saves the files that the task guides show, and runs the tests among them. examples.slow.test.ts compiles them. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe } from 'node:test';
+import { describe } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const GUIDES = ['leader-election', 'cron', 'rate-limiter', 'idempotent-http-api', 'outbox'];
 
-const folder = mkdtempSync(join(tmpdir(), 'zlayer-guides-'));
+const folder = temporaryDirectory();
 symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), join(folder, 'node_modules'));
 writeFileSync(join(folder, 'package.json'), '{ "type": "module" }');
-after(() => rmSync(folder, { recursive: true }));
 
 for (const path of GUIDES.map((name) => `docs/guide/${name}.md`)) {
   describe(path, async () => {

@@ -1,10 +1,8 @@
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../tools/shared/node-process.ts';
+import { temporaryDirectory } from './temporary-directory.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const IDS = [1, 2, 3];
@@ -21,7 +19,7 @@ export interface ExampleNode {
 
 /** `file` is relative to the repository root. The processes and their data are removed after the test. */
 export async function startExample(t: TestContext, file: string): Promise<readonly ExampleNode[]> {
-  const directory = await mkdtemp(join(tmpdir(), 'zlayer-example-'));
+  const directory = temporaryDirectory();
   const addresses = await freeAddresses(2 * IDS.length);
   const peers = addresses.slice(IDS.length);
   const nodes = IDS.map((id) => {
@@ -30,6 +28,5 @@ export async function startExample(t: TestContext, file: string): Promise<readon
     const child = new NodeProcess(t, [file, String(id)], { cwd: ROOT, env });
     return { id, url: `http://${address}`, nextLine: () => child.nextLine(), kill: () => child.kill() };
   });
-  t.after(() => rm(directory, { recursive: true }));
   return nodes;
 }

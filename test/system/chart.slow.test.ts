@@ -1,14 +1,14 @@
 /** Renders the Helm chart, and runs each program with the variables and probes of its pod. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { parseAllDocuments } from 'yaml';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../tools/shared/node-process.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const skip = spawnSync('helm', ['version']).status !== 0 && 'helm is not installed';
 
@@ -36,7 +36,7 @@ function render(values: string) {
 async function startPod(t: TestContext, values: string) {
   const objects = render(`replicas=1,peers=1,${values}`);
   const [container] = objects.get('StatefulSet/db').spec.template.spec.containers;
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-chart-'));
+  const root = temporaryDirectory();
   const tokens = join(root, 'etc/zlayer/tokens');
   mkdirSync(tokens, { recursive: true });
   for (const [key, value] of Object.entries<string>(objects.get('Secret/db-tokens')?.data ?? {})) {
@@ -57,7 +57,6 @@ async function startPod(t: TestContext, values: string) {
   }
   const [command = 'examples/starter/server.ts', ...args] = container.command ?? [];
   const pod = new NodeProcess(t, [PROGRAMS[command] ?? command, ...args], { cwd: ROOT, env });
-  t.after(() => rmSync(root, { recursive: true }));
   const statusOf = async ({ port, path }: { port: string; path: string }, init?: RequestInit): Promise<number> =>
     (await fetch(`http://127.0.0.1:${ports.get(port)}${path}`, init)).status;
   const probe = () =>

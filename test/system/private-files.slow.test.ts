@@ -1,19 +1,18 @@
 /** Other users cannot read the data of any package, or its backups. */
 import assert from 'node:assert/strict';
-import { lstatSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { startCoordination } from 'zlayer-coordination';
 import { openDatabase } from 'zlayer-sqlite';
 import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 process.umask(0o022);
 
-async function setUp(t: TestContext) {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-modes-'));
-  t.after(() => rmSync(root, { recursive: true }));
+async function setUp() {
+  const root = temporaryDirectory();
   const [address = ''] = await freeAddresses(1);
   return { root, options: { id: 1, address, peers: [address], directory: join(root, 'data'), logger: SILENT } };
 }
@@ -24,8 +23,8 @@ function modesBelow(root: string): readonly string[] {
   return [...new Set(all.map(({ mode }) => (mode & 0o7777).toString(8)))].sort();
 }
 
-test('keys on disk are private, also in an existing directory, until groupReadable is set', async (t) => {
-  const { root, options } = await setUp(t);
+test('keys on disk are private, also in an existing directory, until groupReadable is set', async () => {
+  const { root, options } = await setUp();
   mkdirSync(options.directory, 0o755);
   for (const groupReadable of [false, true]) {
     const keys = await startCoordination({ ...options, groupReadable });
@@ -37,8 +36,8 @@ test('keys on disk are private, also in an existing directory, until groupReadab
 });
 
 for (const groupReadable of [false, true]) {
-  test(`a database and its backup have the modes for groupReadable: ${groupReadable}`, async (t) => {
-    const { root, options } = await setUp(t);
+  test(`a database and its backup have the modes for groupReadable: ${groupReadable}`, async () => {
+    const { root, options } = await setUp();
     const database = await openDatabase({ ...options, groupReadable, migrations: { 1: 'CREATE TABLE note (text)' } });
     await database.backup(join(root, 'backup'));
     await database.close();

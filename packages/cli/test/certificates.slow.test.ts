@@ -1,28 +1,20 @@
 /** The `certificates` command, and the replacement of its files under a running cluster. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
-import { after, type TestContext, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { runCli } from '../src/run-cli.ts';
 
 function certificates(t: TestContext, ...args: readonly string[]): Promise<number> {
   const terminal = { stdin: new PassThrough(), stdout: new PassThrough(), stderr: new PassThrough() };
   return runCli(['certificates', ...args], { terminal, signal: t.signal });
-}
-
-// The files must outlast the nodes and the client, which may read them while they close.
-const parent = mkdtempSync(join(tmpdir(), 'zlayer-certificates-'));
-after(() => rmSync(parent, { recursive: true }));
-
-function temporaryDirectory(): string {
-  return mkdtempSync(join(parent, 'test-'));
 }
 
 test('reuses the authority, keeps keys private, and overwrites nothing', async (t) => {

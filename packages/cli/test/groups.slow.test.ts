@@ -1,11 +1,11 @@
 /** Runs `zlayer-consensus groups` against real hosts. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { formatName } from '../src/groups/format-status.ts';
 import { type CommandResult, type FakeTerminalOptions, runCommand } from './fake-terminal.ts';
@@ -27,7 +27,7 @@ const filed: typeof counter = {
 const kinds = { counter, filed };
 
 describe('zlayer-consensus groups', () => {
-  const directory = mkdtempSync(join(tmpdir(), 'groups-cli-'));
+  const directory = temporaryDirectory();
   const tokenOf = (name: string): string => `the-long-secret-of-${name}`;
   let peers: readonly string[] = [];
   let hosts: Host<typeof kinds>[] = [];
@@ -74,10 +74,7 @@ describe('zlayer-consensus groups', () => {
     }
   });
 
-  after(async () => {
-    await Promise.all(hosts.map((host) => host.shutdown()));
-    rmSync(directory, { recursive: true });
-  });
+  after(() => Promise.all(hosts.map((host) => host.shutdown())));
 
   test('status shows the hosts, and counts the files of a group in its size', async () => {
     const { code, output } = await run('operator', 'status');
@@ -179,15 +176,12 @@ describe('zlayer-consensus groups', () => {
 });
 
 test('status shows the versions during a release, and upgrade shows its progress', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'groups-cli-'));
+  const directory = temporaryDirectory();
   const [authToken, tokenFile] = ['the-long-secret-of-the-cluster', join(directory, 'token')];
   writeFileSync(tokenFile, authToken);
   const peers = await freeAddresses(2);
   const hosts = new Map<number, Host>();
-  t.after(async () => {
-    await Promise.all([...hosts.values()].map((host) => host.shutdown()));
-    rmSync(directory, { recursive: true });
-  });
+  t.after(() => Promise.all([...hosts.values()].map((host) => host.shutdown())));
   const deploy = async (id: number, max: number) => {
     await hosts.get(id)?.shutdown();
     const host = await startHost({

@@ -1,12 +1,12 @@
 /** The commands for running clusters, against real nodes on loopback. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import { REAL_TIME_CONFIG } from '../../../test/support/real-time.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { closeServer, listen } from '../../consensus/test/adapters/network/http/http-fixture.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
@@ -29,14 +29,11 @@ class RunningCluster {
 
   /** Starts three members, and reserves an address for a fourth. */
   static async start(t: TestContext): Promise<RunningCluster> {
-    const directory = await mkdtemp(join(tmpdir(), 'zlayer-cli-'));
+    const directory = temporaryDirectory();
     const tokenFile = join(directory, 'token');
     await writeFile(tokenFile, 'the-cluster-secret\n');
     const cluster = new RunningCluster(await freeAddresses(4), tokenFile);
-    t.after(async () => {
-      await Promise.all(cluster.#nodes.map((node) => node.shutdown()));
-      await rm(directory, { recursive: true });
-    });
+    t.after(() => Promise.all(cluster.#nodes.map((node) => node.shutdown())));
     await Promise.all([1, 2, 3].map((id) => cluster.add(id)));
     return cluster;
   }
@@ -175,8 +172,7 @@ describe('the command line on a running cluster', () => {
 });
 
 test('sends a client certificate, and fails without one if the node requires it', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'zlayer-cli-'));
-  t.after(() => rm(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const [address = ''] = await freeAddresses(1);
   const own = makeCertificate('node', 'zlayer-consensus:/shop/1');
   const operator = makeCertificate('operator', 'zlayer-consensus:/shop/99');

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { applyRecovery, applyRequests } from '../src/core/apply-request.ts';
 import { KeysClient, RevisionCompactedError, startCoordination } from '../src/index.ts';
@@ -12,7 +11,7 @@ import { MemoryTables } from '../src/state-machine/memory-tables.ts';
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 test('after each restore of one backup, tokens increase, watches fail with COMPACTED, and config follows', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'zlayer-recovery-'));
+  const folder = temporaryDirectory();
   const [address = ''] = await freeAddresses(1);
   const file = join(folder, 'backup');
   const start = (name: string) =>
@@ -22,7 +21,6 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
   t.after(async () => {
     await client.close();
     await keys.shutdown();
-    await rm(folder, { recursive: true });
   });
   await keys.put('mode', 'at the backup');
   const { lastApplied, clusterId } = keys.node.metrics();

@@ -8,6 +8,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { credentials } from '@grpc/grpc-js';
 import { Etcd3 } from 'etcd3';
+import { until } from '../../../test/support/until.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { ApiClient } from './support/api-client.ts';
@@ -161,7 +162,7 @@ test('does not apply a write that was cancelled while there was no leader', asyn
   const [key, other] = [Buffer.from('a'), Buffer.from('b')];
   await client.call('KV.Put', { key, value: Buffer.from('kept') });
   await Promise.all([leader, (leader + 2) % 3].map((index) => cluster.endMember(index, 'SIGKILL')));
-  while (((await client.call('Maintenance.Status', {})) as Status).leader !== 0n) {}
+  await until(async () => ((await client.call('Maintenance.Status', {})) as Status).leader === 0n);
   const givenUp = [
     client.callWithDeadline('KV.DeleteRange', { key }, 200),
     client.callWithDeadline('Lock.Lock', { name: key }, 200),

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { after, before, describe, type TestContext, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import { type CoordinationStateMachine, memoryStateMachine } from 'zlayer-coordination';
+import { until } from '../../../test/support/until.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type Etcd, startEtcd } from '../src/start-etcd.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
@@ -211,9 +211,7 @@ describe('a member', () => {
   test('compacts revisions older than the retention period', async () => {
     const old = { key: Buffer.from('aged'), revision: await etcd.keys.put('aged', '1') };
     await etcd.keys.put('aged', '2');
-    while ('header' in (await client.call('KV.Range', old))) {
-      await setTimeout(20);
-    }
+    await until(async () => !('header' in (await client.call('KV.Range', old))));
     assert.deepEqual(await client.call('KV.Range', old), {
       code: 11,
       details: 'etcdserver: mvcc: required revision has been compacted',

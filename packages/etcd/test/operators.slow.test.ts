@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { assertConnectionIsDrained } from '../../../test/support/keep-alive.ts';
+import { until } from '../../../test/support/until.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { isRemoved } from '../src/member/is-removed.ts';
@@ -53,11 +54,11 @@ test('compacts by revision count only every five minutes, so that snapshots can 
   // The expiry of a lease shows that the leader has run its periodic checks.
   for (const lease of [1n, 2n]) {
     await keys.node.propose({ type: 'grant', lease, ttlMs: 1 });
-    while ((await keys.leaseLeftMs(lease)) !== null) {}
+    await until(async () => (await keys.leaseLeftMs(lease)) === null);
   }
   assert.ok(await isKept(first));
   t.mock.timers.tick(300_000);
-  while (await isKept(first)) {}
+  await until(async () => !(await isKept(first)));
   assert.deepEqual([await isKept(newest - 3), await isKept(newest - 2)], [false, true]);
 });
 

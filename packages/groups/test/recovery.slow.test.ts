@@ -1,11 +1,11 @@
 /** Real hosts whose catalogue is recovered from an older state. */
 
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readdir, rename, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { recoverQuorum } from 'zlayer-consensus/offline';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type Host, startHost } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -20,15 +20,12 @@ interface Cluster {
 }
 
 async function createCluster(t: TestContext): Promise<Cluster> {
-  const root = await mkdtemp(join(tmpdir(), 'groups-'));
+  const root = temporaryDirectory();
   const addresses = await freeAddresses(2);
   const hosts: ListHost[] = [];
   const warnings: string[] = [];
   const directoryOf = (name: number | string): string => join(root, String(name));
-  t.after(async () => {
-    await Promise.all(hosts.map((host) => host.shutdown()));
-    await rm(root, { recursive: true, force: true });
-  });
+  t.after(() => Promise.all(hosts.map((host) => host.shutdown())));
   const start = async (id: number, isJoining = false): Promise<ListHost> => {
     const host = await startHost({
       id,

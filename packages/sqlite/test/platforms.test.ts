@@ -1,21 +1,20 @@
 /** What differs on Windows and macOS, as far as another platform can show it. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { restoreFile } from '../src/offline/backup-restore.ts';
 import { openDatabase } from '../src/open-database.ts';
 import { connect } from '../src/sql/user-code.ts';
 import { SqliteStateMachine } from '../src/state-machine/sqlite-state-machine.ts';
 
 test('names the alternative to Windows before it writes any file', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-windows-'));
+  const directory = temporaryDirectory();
   const { platform } = process;
   Object.defineProperty(process, 'platform', { value: 'win32' });
   t.after(() => {
     Object.defineProperty(process, 'platform', { value: platform });
-    rmSync(directory, { recursive: true });
   });
   const expected = { code: 'UNSUPPORTED', message: /use a container, or WSL/ };
   const address = '127.0.0.1:1';

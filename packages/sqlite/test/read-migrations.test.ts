@@ -1,17 +1,16 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { findPending, readMigrations } from '../src/database/migrations.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
-test('readMigrations reads the directory layouts of Drizzle and Prisma', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-migrations-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('readMigrations reads the directory layouts of Drizzle and Prisma', () => {
+  const directory = temporaryDirectory();
   for (const name of ['meta', '20260101_items']) {
     mkdirSync(join(directory, name));
   }

@@ -2,9 +2,8 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
@@ -13,6 +12,7 @@ import { closeServer, listen } from '../../../packages/consensus/test/adapters/n
 import { REAL_TIME, startCluster, writeMany } from '../../../packages/consensus/test/support/cluster.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from '../../docs/markdown.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const ALERTS = new URL('../../../examples/monitoring/alerts.yml', import.meta.url);
 
@@ -25,7 +25,7 @@ interface Answer {
 
 /** Starts Prometheus, and resolves with a query function once it is ready. */
 async function startPrometheus(t: TestContext, targets: readonly string[], token: string) {
-  const folder = mkdtempSync(join(tmpdir(), 'prometheus-'));
+  const folder = temporaryDirectory();
   const documented = findCodeBlocks(readRepositoryFile('docs/reference/metrics.md')).find(
     ({ language }) => language === 'yaml',
   );
@@ -45,7 +45,6 @@ async function startPrometheus(t: TestContext, targets: readonly string[], token
   t.after(async () => {
     prometheus.kill();
     await ended;
-    rmSync(folder, { recursive: true });
   });
   return async (question: string, isAnswered: (data: Answer['data']) => boolean): Promise<void> => {
     for await (const _ of setInterval(50)) {

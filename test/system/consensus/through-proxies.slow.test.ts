@@ -4,9 +4,8 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { HttpNetwork } from '../../../packages/consensus/src/adapters/network/http/http-network.ts';
@@ -24,6 +23,7 @@ import {
   URGENT_REQUEST,
 } from '../../../packages/testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../packages/testing/src/conformance/network/recording-handler.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 /** The error that includes the remedy. */
 const PROXY_ERROR = {
@@ -149,7 +149,7 @@ async function startProgram(t: TestContext, program: ProxyProgram, target: strin
     t.skip(`LEFT OUT: ${program.name} is not installed (Debian: apt-get install ${program.debianPackage})`);
     return null;
   }
-  const directory = await mkdtemp(join(tmpdir(), 'zlayer-proxy-'));
+  const directory = temporaryDirectory();
   const addr = await reserveAddr();
   await writeFile(join(directory, 'config'), program.config(addr, target));
   const child = spawn(path, program.flags(directory), { stdio: ['ignore', 'ignore', 'inherit'] });
@@ -157,7 +157,6 @@ async function startProgram(t: TestContext, program: ProxyProgram, target: strin
   t.after(async () => {
     child.kill('SIGKILL');
     await ended;
-    await rm(directory, { recursive: true });
   });
   while (!(await accepts(addr))) {
     assert.equal(child.exitCode, null, `${program.name} exited immediately`);

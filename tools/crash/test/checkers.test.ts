@@ -1,13 +1,13 @@
 /** Feeds violations to the crash checkers, without killing a process. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { issueWrite } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { logCrashes } from '../log/log-crashes.ts';
 import { LogPlan } from '../log/log-plan.ts';
 import { modelOf, openLog } from '../log/opened-log.ts';
@@ -18,12 +18,6 @@ import type { CrashChecker } from '../support/crash-run.ts';
 import type { Report } from '../support/victim.ts';
 
 const SEED = 5;
-
-function newDirectory(t: TestContext): string {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-checkers-'));
-  t.after(() => rmSync(directory, { recursive: true, force: true }));
-  return directory;
-}
 
 function checks(checker: CrashChecker, directory: string, reports: readonly Report[]): Promise<unknown> {
   return checker.check({ directory, seed: SEED, reports });
@@ -49,19 +43,19 @@ describe('the log checker', () => {
     return reports;
   }
 
-  test('accepts a log that matches the reports', async (t) => {
-    const directory = newDirectory(t);
+  test('accepts a log that matches the reports', async () => {
+    const directory = temporaryDirectory();
     const reports = await written(directory);
     const checker = logCrashes.createChecker();
     await checks(checker, directory, reports);
     await checks(checker, directory, []);
   });
 
-  test('detects a lost acknowledged write', async (t) => {
-    const directory = newDirectory(t);
+  test('detects a lost acknowledged write', async () => {
+    const directory = temporaryDirectory();
     const reports = await written(directory);
     const [number, next] = [reports.at(-1)?.number ?? 0, new LogPlan(SEED)];
-    let model = await modelOf(await openLog(newDirectory(t)));
+    let model = await modelOf(await openLog(temporaryDirectory()));
     for (let count = 0; count <= number; count += 1) {
       model = model.after(next.next(model));
     }
@@ -74,8 +68,8 @@ describe('the log checker', () => {
     await assert.rejects(checks(logCrashes.createChecker(), directory, lost), /writes were acknowledged/);
   });
 
-  test('detects writes that were never issued', async (t) => {
-    const directory = newDirectory(t);
+  test('detects writes that were never issued', async () => {
+    const directory = temporaryDirectory();
     const reports = await written(directory);
     await assert.rejects(
       checks(logCrashes.createChecker(), directory, reports.slice(0, 4)),
@@ -83,8 +77,8 @@ describe('the log checker', () => {
     );
   });
 
-  test('detects promises that resolve out of order', async (t) => {
-    const directory = newDirectory(t);
+  test('detects promises that resolve out of order', async () => {
+    const directory = temporaryDirectory();
     const reports = await written(directory);
     const done = reports.filter(({ name }) => name.startsWith('done'));
     const swapped = reports.map((report) => (report === done[0] ? done[1] : report === done[1] ? done[0] : report));
@@ -98,8 +92,8 @@ describe('the log checker', () => {
     );
   });
 
-  test('detects a store that was recreated', async (t) => {
-    const directory = newDirectory(t);
+  test('detects a store that was recreated', async () => {
+    const directory = temporaryDirectory();
     const checker = logCrashes.createChecker();
     await checks(checker, directory, []);
     for (const name of readdirSync(directory)) {
@@ -128,15 +122,15 @@ describe('the snapshot checker', () => {
     return reports;
   }
 
-  test('accepts the newest snapshot whether or not it was acknowledged', async (t) => {
-    const directory = newDirectory(t);
+  test('accepts the newest snapshot whether or not it was acknowledged', async () => {
+    const directory = temporaryDirectory();
     const reports = await published(directory, 3);
     await checks(snapshotCrashes.createChecker(), directory, reports);
     await checks(snapshotCrashes.createChecker(), directory, reports.slice(0, -1));
   });
 
-  test('detects a lost snapshot, and a snapshot that was never published', async (t) => {
-    const directory = newDirectory(t);
+  test('detects a lost snapshot, and a snapshot that was never published', async () => {
+    const directory = temporaryDirectory();
     const reports = await published(directory, 3);
     const more = [...reports, { name: 'call publish', number: 4 }, { name: 'done publish', number: 4 }];
     await assert.rejects(
@@ -150,8 +144,8 @@ describe('the snapshot checker', () => {
     );
   });
 
-  test('detects a corrupt snapshot', async (t) => {
-    const directory = newDirectory(t);
+  test('detects a corrupt snapshot', async () => {
+    const directory = temporaryDirectory();
     const reports = await published(directory, 3);
     const path = join(directory, 'snapshots', '0000000000000003.snapshot');
     const bytes = readFileSync(path);

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { NodeProcess } from '../../shared/node-process.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { MUTANTS } from '../all-mutants.ts';
@@ -23,17 +23,16 @@ function run(...args: string[]): Ended {
 }
 
 /** Runs ad hoc mutants on a few short seeds. */
-function runFile(t: TestContext, mutants: readonly object[], ...args: string[]): Ended {
-  return run('--file', writeMutants(t, mutants), '--workers', '1', ...args);
+function runFile(mutants: readonly object[], ...args: string[]): Ended {
+  return run('--file', writeMutants(mutants), '--workers', '1', ...args);
 }
 
-function writeMutants(t: TestContext, mutants: readonly object[]): string {
-  return writeTemporary(t, 'mutants.json', JSON.stringify(mutants));
+function writeMutants(mutants: readonly object[]): string {
+  return writeTemporary('mutants.json', JSON.stringify(mutants));
 }
 
-function writeTemporary(t: TestContext, name: string, text: string): string {
-  const directory = mkdtempSync(join(tmpdir(), 'mutants-'));
-  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
+function writeTemporary(name: string, text: string): string {
+  const directory = temporaryDirectory();
   const file = join(directory, name);
   writeFileSync(file, text);
   return file;
@@ -60,8 +59,8 @@ const UNSURVIVABLE = [
 ];
 
 describe('npm run mutants', () => {
-  test('exits with 2 when a mutant is not caught', (t) => {
-    const { status, stderr } = runFile(t, [HARMLESS], '--seeds', '2');
+  test('exits with 2 when a mutant is not caught', () => {
+    const { status, stderr } = runFile([HARMLESS], '--seeds', '2');
     assert.equal(status, 2, stderr);
     assert.match(stderr, /harmless +2 seeds .* NOT CAUGHT[\s\S]*0 of 1 mutants are caught/);
   });
@@ -77,16 +76,16 @@ describe('npm run mutants', () => {
     assert.deepEqual(report.baseline.failures, []);
   });
 
-  test('exits with 3 when the unmodified library fails a seed', (t) => {
+  test('exits with 3 when the unmodified library fails a seed', () => {
     const options = { nodes: 5, durationMs: 9000, schedule: UNSURVIVABLE };
-    const { status, stderr } = runFile(t, [{ ...HARMLESS, options, outcomes: ['liveness'] }], '--seeds', '1');
+    const { status, stderr } = runFile([{ ...HARMLESS, options, outcomes: ['liveness'] }], '--seeds', '1');
     assert.equal(status, 3, stderr);
     assert.match(stderr, /the unmodified library fails seed 1 with .*: liveness: elects/);
   });
 
-  test('exits with 4 when a patch does not match', (t) => {
+  test('exits with 4 when a patch does not match', () => {
     const misfit = { ...HARMLESS, patches: [{ ...HARMLESS.patches[0], search: 'no such text' }] };
-    const { status, stderr } = runFile(t, [misfit], '--seeds', '1');
+    const { status, stderr } = runFile([misfit], '--seeds', '1');
     assert.equal(status, 4, stderr);
     assert.match(stderr, /quorum\.ts must contain this text exactly once, but contains it 0 times/);
   });
@@ -106,7 +105,7 @@ describe('npm run mutants', () => {
   test('leaves no process behind when it is interrupted', async (t) => {
     const [patch] = HARMLESS.patches;
     const patches = [{ ...patch, replace: `console.error('a seed is running'); ${patch?.replace}` }];
-    const file = writeMutants(t, [{ ...HARMLESS, patches }]);
+    const file = writeMutants([{ ...HARMLESS, patches }]);
     const command = new NodeProcess(t, [COMMAND, '--file', file, '--workers', '1', '--seeds', '100000']);
     await command.whenPrinted(/a seed is running/);
     // The worker shares the command's output streams, so they close only once the worker has exited.
@@ -144,14 +143,13 @@ describe('a mutant that names a test file', () => {
     ['the patched file cannot be loaded', 4, passing, { replace: 'missing' }, /missing is not defined/],
     ['a suite cannot be declared', 4, "test.describe('x', () => assert.fail());", {}, /no test failed/],
   ] as const) {
-    test(`exits with ${exitCode} when ${when}`, (t) => {
+    test(`exits with ${exitCode} when ${when}`, () => {
       const testFile = writeTemporary(
-        t,
         'some.test.mjs',
         `import assert from 'node:assert'; import test from 'node:test'; ${source}`,
       );
       const patches = [{ file, search, replace: "''", ...patch }];
-      const { status, stderr } = runFile(t, [{ name: 'some', patches, test: testFile }]);
+      const { status, stderr } = runFile([{ name: 'some', patches, test: testFile }]);
       assert.equal(status, exitCode, stderr);
       assert.match(stderr, message);
     });

@@ -1,10 +1,10 @@
 /** Tests that a seed always produces the same run, across processes and with or without tracing. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { runSeed } from '../run/run-seed.ts';
 
@@ -30,9 +30,8 @@ test('produces the same run when the drawn schedule is passed explicitly', async
   assert.equal(given.hash, first.hash);
 });
 
-test('writes byte-identical traces in two processes', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sim-'));
-  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
+test('writes byte-identical traces in two processes', () => {
+  const directory = temporaryDirectory();
   const script = join(import.meta.dirname, '../main.ts');
   const traces = ['a', 'b'].map((name) => {
     const traceFile = join(directory, name);

@@ -1,10 +1,10 @@
 /** Tests of whole runs: their results, invalid schedules, and shrinking. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { writeTimeline } from '../cli/failure-report.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
 import { Operator } from '../cluster/operator.ts';
@@ -47,7 +47,7 @@ test('replaces a node that refuses to start because a disk fault has erased its 
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
-test('finds the history linearizable, and finds a violation if one result is altered', async (t) => {
+test('finds the history linearizable, and finds a violation if one result is altered', async () => {
   const result = await runSeed({ seed: 5, durationMs: 3000, nodes: 3, checksLinearizability: true });
   const { history } = result;
   assert.equal(result.linearizability?.verdict, 'linearizable');
@@ -62,8 +62,7 @@ test('finds the history linearizable, and finds a violation if one result is alt
   assert.equal(linearizability.verdict, 'violation');
 
   // The timeline that the command would write.
-  const directory = mkdtempSync(join(tmpdir(), 'sim-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryDirectory();
   const file = join(directory, 'timeline.html');
   assert.equal(writeTimeline({ ...result, linearizability: null }, file), null);
   assert.equal(writeTimeline(result, file), null);

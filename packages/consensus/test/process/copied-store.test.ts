@@ -1,10 +1,10 @@
 /** Starts nodes on a data directory and on a copy of it, with real sockets and disks. */
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, rm } from 'node:fs/promises';
+import { cp } from 'node:fs/promises';
 import { createServer } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
 import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts';
 import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
@@ -52,8 +52,7 @@ async function knowsOfCopy(node: CounterNode): Promise<string> {
 }
 
 test('two processes with copies of one store detect each other, and the copy neither leads nor campaigns', async (t) => {
-  const place = await mkdtemp(join(tmpdir(), 'zlayer-copied-'));
-  t.after(() => rm(place, { recursive: true, force: true }));
+  const place = temporaryDirectory();
   const directory = (name: string): string => join(place, name);
   const first = await start(t, 1, directory('1'));
   const second = await start(t, 2, directory('2'));

@@ -1,10 +1,10 @@
 /** A rolling upgrade from version 1 of an application to version 2, while all nodes write. */
 import assert from 'node:assert/strict';
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
@@ -17,13 +17,12 @@ const FIXTURES = fileURLToPath(new URL('fixtures/', import.meta.url));
 const IDS = [1, 2, 3];
 
 test('no write is lost or applied twice during a rolling upgrade', async (t) => {
-  const place = await mkdtemp(join(tmpdir(), 'zlayer-upgrade-'));
+  const place = temporaryDirectory();
   const running = new Map<number, NodeProcess>();
   t.after(async () => {
     for (const child of running.values()) {
       await child.kill();
     }
-    await rm(place, { recursive: true, force: true });
   });
   const peers = await freeAddresses(IDS.length);
   const written: string[] = [];

@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import type { LockMessage } from '../support/lock-process.ts';
@@ -13,7 +12,7 @@ const KILLS = 4;
 const HOLDS_PER_KILL = 20;
 
 test('keeps mutual exclusion and increasing tokens while holders are killed', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-lock-'));
+  const directory = temporaryDirectory();
   const addresses = await freeAddresses(3);
   const messages: LockMessage[] = [];
   const processes = new Map<string, NodeProcess>();
@@ -36,10 +35,7 @@ test('keeps mutual exclusion and increasing tokens while holders are killed', as
   const kill = async (address: string): Promise<void> => {
     await processes.get(address)?.kill();
   };
-  t.after(async () => {
-    await Promise.all(addresses.map(kill));
-    rmSync(directory, { recursive: true });
-  });
+  t.after(() => Promise.all(addresses.map(kill)));
   for (const address of addresses) {
     start(address);
   }

@@ -1,19 +1,17 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
 import { normalEntry } from 'zlayer-consensus/core';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
 
 const IDENTITY = { nodeId: 1, clusterName: 'test', instanceId: 'store', clusterId: null };
 
-test('rejects an unknown table layout in a snapshot and at startup, before applying anything', async (t) => {
-  const root = await mkdtemp(join(tmpdir(), 'zlayer-layout-'));
-  t.after(() => rm(root, { recursive: true }));
+test('rejects an unknown table layout in a snapshot and at startup, before applying anything', async () => {
+  const root = temporaryDirectory();
   const directory = join(root, 'earlier');
   const earlier = new Driven(
     new LmdbStateMachine<unknown, void>({

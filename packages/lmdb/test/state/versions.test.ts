@@ -1,16 +1,14 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { ConsensusNodeBuilder, type Migrations, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { LmdbStateMachine, type StateTransaction } from '../../src/index.ts';
 
-async function starter(t: TestContext) {
-  const directory = await mkdtemp(join(tmpdir(), 'zlayer-versions-'));
-  t.after(() => rm(directory, { recursive: true }));
+async function starter() {
+  const directory = temporaryDirectory();
   return async (max: number, migrations: Migrations<StateTransaction> = {}) => {
     const stateMachine = new LmdbStateMachine<string, string>({
       directory: join(directory, 'state'),
@@ -28,8 +26,8 @@ async function starter(t: TestContext) {
   };
 }
 
-test('remembers the active request version across a restart', async (t) => {
-  const start = await starter(t);
+test('remembers the active request version across a restart', async () => {
+  const start = await starter();
   const first = await start(1);
   await first.bootstrap();
   assert.equal(await first.propose('a'), 'a 1');
@@ -44,8 +42,8 @@ test('remembers the active request version across a restart', async (t) => {
   await third.shutdown();
 });
 
-test('runs a migration once, and stores nothing of one that fails', async (t) => {
-  const start = await starter(t);
+test('runs a migration once, and stores nothing of one that fails', async () => {
+  const start = await starter();
   const first = await start(1);
   await first.bootstrap();
   await first.propose('a');

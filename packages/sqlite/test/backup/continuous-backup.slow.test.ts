@@ -2,13 +2,14 @@ import assert from 'node:assert/strict';
 import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { until } from '../../../../test/support/until.ts';
 import { parseSnapshotKey } from '../../src/backup/format.ts';
 import { type Database, listBackups, recoverDatabase, sql } from '../../src/index.ts';
 import { pause } from '../../src/system/pause.ts';
 import { flipBit } from '../support/damage.ts';
 import { CONFIG, newCluster, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
-import { backingUpTo, insert, MemoryStore, recoverIds, until, untilStored } from './support.ts';
+import { backingUpTo, insert, MemoryStore, recoverIds, untilStored } from './support.ts';
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
 const isFailing = async ({ node }: Database): Promise<boolean> =>

@@ -8,13 +8,14 @@ import { createClient } from '@libsql/client/http';
 import { program } from 'commander';
 import { systemClock } from 'zlayer-consensus/toolkit';
 import { Random } from '../../../../test/support/random.ts';
+import { until } from '../../../../test/support/until.ts';
 import { integer } from '../../../../tools/shared/command.ts';
 import { type BackupStore, listBackups, recoverDatabase } from '../../src/index.ts';
 import { IDS, Processes } from '../remote/processes.ts';
 import { BANK_CONFIG, Bank, SCHEMA, WRONG_BALANCES } from '../remote/run-bank.ts';
 import { withLocation } from './seaweedfs.ts';
 import { storeAt } from './store-option.ts';
-import { until, untilStored } from './support.ts';
+import { untilStored } from './support.ts';
 
 const TRANSFERS = 'SELECT id FROM transfer ORDER BY rowid';
 /** The log time is estimated from the clocks of several processes, each rounded to a millisecond. */

@@ -1,5 +1,6 @@
 import { DatabaseSync } from 'node:sqlite';
 import type { TestContext } from 'node:test';
+import { until } from '../../../../test/support/until.ts';
 import {
   type BackupStore,
   type Database,
@@ -8,7 +9,6 @@ import {
   recoverDatabase,
   sql,
 } from '../../src/index.ts';
-import { pause } from '../../src/system/pause.ts';
 import { CONFIG, IN_THIS_THREAD, type TestOptions } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
@@ -52,12 +52,6 @@ export function backingUpTo(store: string | BackupStore, backup: object = {}): T
     config: { ...CONFIG, handoverTimeoutMs: 60_000 },
     backup: { store, intervalMs: 10, ...backup },
   };
-}
-
-export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) {
-    await pause(5);
-  }
 }
 
 export function untilStored(store: string | BackupStore, position: number): Promise<void> {

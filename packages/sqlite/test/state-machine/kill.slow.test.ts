@@ -1,15 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 const IN_FLIGHT = 4;
 
 test('a killed node retains every acknowledged transaction exactly once', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
-  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));
+  const directory = temporaryDirectory();
   let newest = 0;
   for (let round = 1; round <= 3; round += 1) {
     const node = new NodeProcess(t, [new URL('../support/node-process.ts', import.meta.url), directory]);

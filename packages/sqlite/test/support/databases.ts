@@ -1,10 +1,9 @@
 /** Test databases, which are closed and removed when the test ends. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { Logger } from 'zlayer-consensus';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
 import { type DatabaseOptions, openDatabase, openDatabaseOn } from '../../src/open-database.ts';
@@ -36,12 +35,9 @@ export interface OpenNode {
 }
 
 export async function newCluster(t: TestContext, nodeCount: number, common: TestOptions = {}): Promise<OpenNode> {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
+  const root = temporaryDirectory();
   const databases: Database[] = [];
-  t.after(async () => {
-    await Promise.all(databases.map((database) => database.close()));
-    rmSync(root, { recursive: true });
-  });
+  t.after(() => Promise.all(databases.map((database) => database.close())));
   const peers = await freeAddresses(nodeCount);
   const directoryOf = (id: number): string => join(root, `${id}`);
   const open = async (id: number, options: TestOptions = {}): Promise<Database> => {

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { GroupClient } from 'zlayer-groups';
-import { insert, Shops, textsOf, until } from './support.ts';
+import { until } from '../../../../test/support/until.ts';
+import { insert, Shops, textsOf } from './support.ts';
 
 /** Needs several parts. */
 const LARGE = 'x'.repeat(600_000);

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { test } from 'node:test';
+import { until } from '../../../../test/support/until.ts';
 import { sql } from '../../src/index.ts';
-import { insert, SHORT_LOG, Shops, textsOf, until } from './support.ts';
+import { insert, SHORT_LOG, Shops, textsOf } from './support.ts';
 
 const TEXTS = Array.from({ length: 8 }, (_, index) => String(index).repeat(5000));
 

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../test/support/until.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import { sql } from '../../src/index.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
-import { CONFIG, insert, MIGRATIONS, SHORT_LOG, type ShopOptions, Shops, textsOf, until } from './support.ts';
+import { CONFIG, insert, MIGRATIONS, SHORT_LOG, type ShopOptions, Shops, textsOf } from './support.ts';
 
 const TEXTS = Array.from({ length: 20 }, (_, index) => String(index));
 
@@ -151,8 +152,7 @@ test('a host that starts on an older copy of its data directory detects that, an
 });
 
 test('kill -9 of all hosts loses no acknowledged transaction', async (t) => {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-tenants-'));
-  t.after(() => rmSync(root, { recursive: true }));
+  const root = temporaryDirectory();
   const peers = await freeAddresses(3);
   const acknowledged = new Map<string, number>();
   for (const messageCount of [23, 41, 0]) {

@@ -3,8 +3,9 @@ import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { until } from '../../../../test/support/until.ts';
 import { FileMarkers } from '../../src/copy/file-markers.ts';
-import { insert, SHORT_LOG, type ShopOptions, Shops, textsOf, until } from './support.ts';
+import { insert, SHORT_LOG, type ShopOptions, Shops, textsOf } from './support.ts';
 
 /** The rows fill several chunks of the file. */
 const TEXTS = [...Array.from({ length: 6 }, (_, index) => String(index).repeat(100_000)), 'the last row'];

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Logger, NoReplicaError } from 'zlayer-consensus';
 import { type Host, type HostOptions, memoryKind, type OpenableKind, startHost } from 'zlayer-groups';
+import { until } from '../../../../test/support/until.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { type Database, type Migrations, sql } from '../../src/index.ts';
-import { pause } from '../../src/system/pause.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
 import { startHostOnChannel } from './host-on-channel.ts';
 
@@ -32,13 +32,6 @@ export const CONFIG = {
 
 /** A replica that has missed a few entries needs a copy of the file. */
 export const SHORT_LOG: ShopOptions = { config: { ...CONFIG, snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 } };
-
-export async function until(condition: () => boolean, what: string): Promise<void> {
-  for (let attempts = 0; !condition(); attempts += 1) {
-    assert.ok(attempts < 12_000, `waited for ${what}`);
-    await pause(5);
-  }
-}
 
 export function insert(database: Database, text: string): Promise<unknown> {
   return database.run(sql`INSERT INTO item (text) VALUES (${text})`);

@@ -5,11 +5,12 @@ import { after, before, test } from 'node:test';
 import { Kysely } from 'kysely';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import { memoryKind, startHost } from 'zlayer-groups';
+import { until } from '../../../../test/support/until.ts';
 import { sql } from '../../src/index.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
 import { DatabaseSync } from '../../src/system/node-sqlite.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
-import { insert, Shops, textsOf, until } from './support.ts';
+import { insert, Shops, textsOf } from './support.ts';
 
 let shops: Shops;
 before(async () => {

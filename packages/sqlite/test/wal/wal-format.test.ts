@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import {
   decodeFrameHead,
   encodeCommit,
@@ -19,9 +19,8 @@ import {
 const PAGE_BYTES = 4096;
 
 /** Records a WAL of three commits that SQLite wrote, and the database file before any checkpoint. */
-function recordLog(t: TestContext): { readonly wal: Uint8Array; readonly file: Uint8Array; readonly path: string } {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-sqlite-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+function recordLog(): { readonly wal: Uint8Array; readonly file: Uint8Array; readonly path: string } {
+  const directory = temporaryDirectory();
   const path = join(directory, 'recorded');
   const database = new DatabaseSync(path);
   database.exec(`PRAGMA page_size = ${PAGE_BYTES}; PRAGMA journal_mode = wal; PRAGMA synchronous = normal`);
@@ -65,14 +64,14 @@ function writeAgain(wal: Uint8Array): Uint8Array {
 }
 
 describe('the WAL encoder', () => {
-  test('produces the same bytes as SQLite', (t) => {
-    const { wal } = recordLog(t);
+  test('produces the same bytes as SQLite', () => {
+    const { wal } = recordLog();
     assert.ok(readFrames(wal).filter(({ head }) => head.pageCount > 0).length >= 3);
     assert.deepEqual(Buffer.from(writeAgain(wal)), wal);
   });
 
-  test('produces a WAL that SQLite recovers', (t) => {
-    const { wal, file, path } = recordLog(t);
+  test('produces a WAL that SQLite recovers', () => {
+    const { wal, file, path } = recordLog();
     writeFileSync(path, file);
     writeFileSync(`${path}-wal`, writeAgain(wal));
     const database = new DatabaseSync(path);

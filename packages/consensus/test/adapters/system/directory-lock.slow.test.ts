@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
 import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
 import { isDirectoryInUse, lockDirectory } from '../../../src/adapters/system/directory-lock.ts';
@@ -14,9 +14,8 @@ import { isDirectoryInUse, lockDirectory } from '../../../src/adapters/system/di
 const IN_USE = { code: 'STORAGE', message: /is in use by another process/ };
 const HOLDER = new URL('hold-lock.ts', import.meta.url);
 
-function newDirectory(t: TestContext, name = ''): string {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-lock-'));
-  t.after(() => rmSync(root, { recursive: true, maxRetries: 5 }));
+function newDirectory(name = ''): string {
+  const root = temporaryDirectory();
   const directory = join(root, name);
   mkdirSync(directory, { recursive: true });
   return directory;
@@ -29,7 +28,7 @@ async function startHolder(t: TestContext, directory: string): Promise<NodeProce
 }
 
 test('excludes other processes until the owner dies, and then removes the stale socket', async (t) => {
-  const directory = newDirectory(t);
+  const directory = newDirectory();
   const holder = await startHolder(t, directory);
   await assert.rejects(lockDirectory(directory), IN_USE);
   assert.equal(await isDirectoryInUse(directory), true);
@@ -44,15 +43,15 @@ test('excludes other processes until the owner dies, and then removes the stale 
 });
 
 test('keeps the lock while its process is blocked for a long time', async (t) => {
-  const directory = newDirectory(t);
+  const directory = newDirectory();
   const holder = await startHolder(t, directory);
   holder.child.kill('SIGSTOP');
   await assert.rejects(lockDirectory(directory), IN_USE);
   assert.equal(await isDirectoryInUse(directory), true);
 });
 
-test('never grants the lock to two concurrent contenders', async (t) => {
-  const directory = newDirectory(t);
+test('never grants the lock to two concurrent contenders', async () => {
+  const directory = newDirectory();
   for (let round = 0; round < 20; round += 1) {
     const locks = await Promise.allSettled([1, 2, 3, 4].map(() => lockDirectory(directory)));
     const held = locks.flatMap((lock) => (lock.status === 'fulfilled' ? [lock.value] : []));
@@ -61,8 +60,8 @@ test('never grants the lock to two concurrent contenders', async (t) => {
   }
 });
 
-test('locks a directory whose path is too long for a socket', async (t) => {
-  const directory = newDirectory(t, 'a'.repeat(200));
+test('locks a directory whose path is too long for a socket', async () => {
+  const directory = newDirectory('a'.repeat(200));
   const lock = await lockDirectory(directory);
   assert.equal(lock.warning, undefined);
   await assert.rejects(lockDirectory(directory), IN_USE);
@@ -70,9 +69,9 @@ test('locks a directory whose path is too long for a socket', async (t) => {
   await lock.release();
 });
 
-test('resolves .. after a symbolic link lexically, as path.join does', async (t) => {
-  const root = newDirectory(t);
-  const elsewhere = newDirectory(t, 'deep');
+test('resolves .. after a symbolic link lexically, as path.join does', async () => {
+  const root = newDirectory();
+  const elsewhere = newDirectory('deep');
   symlinkSync(elsewhere, join(root, 'link'));
   const lock = await lockDirectory(`${root}/link/../data`);
   await assert.rejects(lockDirectory(join(root, 'data')), IN_USE);
@@ -80,7 +79,7 @@ test('resolves .. after a symbolic link lexically, as path.join does', async (t)
 });
 
 test('a waiter acquires the lock when the owner is killed', async (t) => {
-  const directory = newDirectory(t);
+  const directory = newDirectory();
   const holder = await startHolder(t, directory);
   const waiting = lockDirectory(directory, { lockTimeoutMs: Number.POSITIVE_INFINITY });
   await assert.rejects(lockDirectory(directory, { lockTimeoutMs: 200 }), /is in use .*lockTimeoutMs is 200/);
@@ -88,8 +87,8 @@ test('a waiter acquires the lock when the owner is killed', async (t) => {
   await (await waiting).release();
 });
 
-test('concurrent waiters acquire the lock one at a time', async (t) => {
-  const directory = newDirectory(t);
+test('concurrent waiters acquire the lock one at a time', async () => {
+  const directory = newDirectory();
   let owners = 0;
   const use = async (): Promise<void> => {
     const lock = await lockDirectory(directory, { lockTimeoutMs: 30_000 });
@@ -103,8 +102,8 @@ test('concurrent waiters acquire the lock one at a time', async (t) => {
   assert.deepEqual(readdirSync(directory), []);
 });
 
-test('a signal aborts the wait for the lock', async (t) => {
-  const directory = newDirectory(t);
+test('a signal aborts the wait for the lock', async () => {
+  const directory = newDirectory();
   const lock = await lockDirectory(directory);
   const options = { lockTimeoutMs: Number.POSITIVE_INFINITY, signal: AbortSignal.timeout(100) };
   await assert.rejects(lockDirectory(directory, options), (error) => error === options.signal.reason);
@@ -112,7 +111,7 @@ test('a signal aborts the wait for the lock', async (t) => {
 });
 
 test('a worker thread holds the lock until it is terminated', async (t) => {
-  const directory = newDirectory(t);
+  const directory = newDirectory();
   const worker = new Worker(HOLDER, { argv: [directory] });
   t.after(() => worker.terminate());
   await once(worker, 'message');
@@ -126,7 +125,7 @@ const CONTAINER = ['--map-root-user', '--net', '--pid', '--mount', '--mount-proc
 test('a container that mounts the directory at another path holds the lock until it is killed', {
   skip: spawnSync('unshare', [...CONTAINER, 'mount', '--bind', '/tmp', '/mnt']).status !== 0,
 }, async (t) => {
-  const directory = newDirectory(t);
+  const directory = newDirectory();
   const script = 'mount --bind "$0" /mnt && exec "$@" /mnt';
   const holder = [process.execPath, ...SOURCE_FLAGS, fileURLToPath(HOLDER)];
   const command = [...CONTAINER, 'sh', '-c', script, directory, ...holder];

@@ -5,8 +5,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { cpSync, globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, globSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, type TestContext, test } from 'node:test';
@@ -14,6 +13,8 @@ import { type CommonNodeOptions, type ConsensusNode, ReplayDiffersError, startNo
 import { appBuilder, reject } from 'zlayer-consensus/app';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { REAL_TIME_CONFIG } from '../../../../../test/support/real-time.ts';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../../test/support/until.ts';
 import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
 
@@ -116,12 +117,6 @@ const SILENT = { debug: () => undefined, info: () => undefined, warn: () => unde
 
 const isLock = (path: string): boolean => /lock/.test(basename(path));
 
-function temporaryDirectory(t: TestContext): string {
-  const root = mkdtempSync(join(tmpdir(), 'zlayer-deploy-'));
-  t.after(() => rmSync(root, { recursive: true }));
-  return root;
-}
-
 /** Omits the log's high-water mark, which is written lazily, and brought up to date whenever the log is opened. */
 function contentsOf(directory: string): readonly string[] {
   const paths = globSync(join(directory, '**')).filter(
@@ -143,7 +138,7 @@ for (const [kind, open] of Object.entries(KINDS)) {
   describe(kind, () => {
     async function setUp(t: TestContext) {
       const [address = ''] = await freeAddresses(1);
-      const root = temporaryDirectory(t);
+      const root = temporaryDirectory();
       const directory = join(root, 'data');
       const config = { ...REAL_TIME_CONFIG, minFreeDiskBytes: 0 };
       const start = (release: Release) =>
@@ -153,9 +148,7 @@ for (const [kind, open] of Object.entries(KINDS)) {
       const payAndCrash = async ({ node, pay }: Service): Promise<void> => {
         await Promise.allSettled([false, true, false, false].map(pay));
         const { snapshotStore } = node.raft.runtime;
-        while ((await snapshotStore.loadChecksum?.())?.at.index !== node.metrics().lastLogIndex) {
-          await new Promise((resolve) => setTimeout(resolve, config.heartbeatIntervalMs));
-        }
+        await until(async () => (await snapshotStore.loadChecksum?.())?.at.index === node.metrics().lastLogIndex);
         cpSync(directory, join(root, 'copy'), { recursive: true, filter: (path) => !isLock(path) });
         await node.shutdown();
         rmSync(directory, { recursive: true });
@@ -194,8 +187,8 @@ for (const [kind, open] of Object.entries(KINDS)) {
   });
 }
 
-test('an edit under node --watch keeps the state', { timeout: 120_000 }, async (t) => {
-  const root = temporaryDirectory(t);
+test('an edit under node --watch keeps the state', { timeout: 120_000 }, async () => {
+  const root = temporaryDirectory();
   const [address = ''] = await freeAddresses(1);
   const options = { id: 1, address, peers: [address], directory: join(root, 'data'), config: { minFreeDiskBytes: 0 } };
   const program = (fee: number): string => `

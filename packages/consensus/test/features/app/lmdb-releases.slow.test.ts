@@ -1,21 +1,14 @@
 /** Releases of a state in LMDB, on the test kit. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type TestContext, test } from 'node:test';
+import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { startTestCluster } from 'zlayer-consensus-testing';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 
-async function temporaryFolder(t: TestContext): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'zlayer-releases-'));
-  t.after(() => rm(folder, { recursive: true }));
-  return folder;
-}
-
-test('an application is upgraded with a migration, and a renamed effect is found', async (t) => {
-  const folder = await temporaryFolder(t);
+test('an application is upgraded with a migration, and a renamed effect is found', async () => {
+  const folder = temporaryDirectory();
   const { command, query, effect, define } = appBuilder<StateTransaction, StateReadTransaction>();
   const mailed: string[] = [];
   const release = (max: number, effectName: string) => {
@@ -50,8 +43,8 @@ test('an application is upgraded with a migration, and a renamed effect is found
   }
 });
 
-test('a pending effect whose handler was removed fails the upgrade', async (t) => {
-  const folder = await temporaryFolder(t);
+test('a pending effect whose handler was removed fails the upgrade', async () => {
+  const folder = temporaryDirectory();
   const { command, effect, define } = appBuilder<StateTransaction, StateReadTransaction>();
   const mail = effect({ run: () => assert.fail('down'), backoffMs: 300_000 });
   const place = command({ run: (_rows, _input, { emit }) => emit(mail, undefined) });
@@ -72,8 +65,8 @@ test('a pending effect whose handler was removed fails the upgrade', async (t) =
   }
 });
 
-test('an apply that writes another row is found, although it returns nothing', async (t) => {
-  const folder = await temporaryFolder(t);
+test('an apply that writes another row is found, although it returns nothing', async () => {
+  const folder = temporaryDirectory();
   const release = (fee: number) => ({
     stateMachine: (name: string) =>
       new LmdbStateMachine<number, void>({

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
+import { until } from '../../../../../test/support/until.ts';
 import { MemLogStore } from '../../../src/adapters/storage/memory/mem-storage.ts';
 import { FileLogStore } from '../../../src/adapters/storage/wal/file-log-store.ts';
 import type { LogStore } from '../../../src/base/ports/log-store.ts';
@@ -89,9 +89,7 @@ test('skipEntry removes the saved checksum, which a replay without the request c
   const running = await workspace.single(2);
   const { index } = running.node.metrics().lastApplied;
   const { snapshotStore } = running.node.raft.runtime;
-  while ((await snapshotStore.loadChecksum?.())?.at.index !== index) {
-    await setTimeout(10);
-  }
+  await until(async () => (await snapshotStore.loadChecksum?.())?.at.index === index);
   await workspace.stop(running);
   await recoverQuorum({ directory: workspace.directory(1), nodeId: 1, skipEntry: index });
   assert.equal((await workspace.start(1)).state().get('k'), 1);

@@ -3,6 +3,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { REAL_TIME_CONFIG } from '../../../../../test/support/real-time.ts';
+import { until } from '../../../../../test/support/until.ts';
 import { openDurableStorage } from '../../../src/adapters/storage/data-directory.ts';
 import { segmentName } from '../../../src/adapters/storage/wal/log-format.ts';
 import { StorageError } from '../../../src/base/errors.ts';
@@ -16,7 +17,7 @@ import { compact, contentOf, receiveSnapshot, Workspace, write } from './durable
 
 /** Waits until the idle node has saved its commit position, after which it writes nothing more. */
 async function waitForSavedCommit(directory: string, index: number): Promise<void> {
-  while ((await inspectStorage({ directory })).log.savedCommitted.index < index) {}
+  await until(async () => (await inspectStorage({ directory })).log.savedCommitted.index >= index);
 }
 
 describe('inspectStorage', () => {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
+import { temporaryDirectory } from '../../../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../../../test/support/until.ts';
 import { NodeProcess } from '../../../../../../tools/shared/node-process.ts';
 import { LmdbStateMachine, openStateReader } from '../../../../../lmdb/src/index.ts';
 import { MemHub } from '../../../../src/adapters/network/memory/index.ts';
@@ -33,8 +33,8 @@ const IDENTITY = { nodeId: 1, instanceId: 'store-1', clusterId: 'c', clusterName
 const CONFIG = { clusterName: 'test', heartbeatIntervalMs: 20, electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200 };
 
 describe('openDurableStorage', () => {
-  test('creates the directory and locks it until it is closed', async (t) => {
-    const directory = join(temporary(t), 'a', 'b');
+  test('creates the directory and locks it until it is closed', async () => {
+    const directory = join(temporaryDirectory(), 'a', 'b');
     const storage = await openDurableStorage({ directory });
     await assert.rejects(openDurableStorage({ directory }), (error: Error) => {
       assert.match(error.message, new RegExp(`${directory} is in use`));
@@ -46,14 +46,12 @@ describe('openDurableStorage', () => {
   });
 
   test('rejects writes but serves reads while the disk is full, and accepts writes once there is space', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const full = await startNode(t, directory, inMemory([]), { minFreeDiskBytes: Number.MAX_SAFE_INTEGER });
     await full.bootstrap();
     // The node reports its own disk before it leads. Only the leader's alarm, which has this message, rejects writes.
     const alarm = new NoSpaceError([1], Number.MAX_SAFE_INTEGER).message;
-    while (!full.health().reasons.some(({ message }) => message === alarm)) {
-      await setTimeout(10, undefined, { signal: t.signal });
-    }
+    await until(() => full.health().reasons.some(({ message }) => message === alarm));
     await assert.rejects(full.propose(1), { code: 'NO_SPACE', nodes: [1] });
     assert.equal(await full.read(() => 'read'), 'read');
     await full.shutdown();
@@ -63,7 +61,7 @@ describe('openDurableStorage', () => {
   });
 
   test('is closed by its node, so that another node in the same process can open it', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const first = await startNode(t, directory);
     await first.bootstrap();
     await first.propose(1);
@@ -79,7 +77,7 @@ describe('openDurableStorage', () => {
   });
 
   test('rejects the directory of another node or cluster and leaves it usable', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const node = await startNode(t, directory);
     await node.bootstrap();
     await node.shutdown();
@@ -96,7 +94,7 @@ describe('openDurableStorage', () => {
   });
 
   test('rejects a second process while the first holds the lock, and admits it once the first is killed', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const child = new NodeProcess(t, [join(import.meta.dirname, 'hold-directory.ts'), directory]);
     await child.nextMessage();
     await assert.rejects(openDurableStorage({ directory }), { code: 'STORAGE', message: /in use by another process/ });
@@ -106,8 +104,8 @@ describe('openDurableStorage', () => {
 });
 
 describe('acknowledged data is recovered byte for byte', () => {
-  test('after a close', async (t) => {
-    const directory = temporary(t);
+  test('after a close', async () => {
+    const directory = temporaryDirectory();
     const storage = await openDurableStorage({ directory });
     const log = await openLog(storage);
     await log.saveIdentity(IDENTITY);
@@ -145,7 +143,7 @@ describe('acknowledged data is recovered byte for byte', () => {
   });
 
   test('after kill -9 immediately following each acknowledgement', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     for (let run = 1; run <= 5; run += 1) {
       const child = new NodeProcess(t, [join(import.meta.dirname, 'counter-process.ts'), directory]);
       const sum = await child.nextMessage();
@@ -157,13 +155,13 @@ describe('acknowledged data is recovered byte for byte', () => {
 
 describe('a node that starts from a data directory', () => {
   test('stays uninitialized if the directory is empty', async (t) => {
-    const node = await startNode(t, temporary(t));
+    const node = await startNode(t, temporaryDirectory());
     assert.equal(node.isInitialized(), false);
     assert.deepEqual(node.metrics().lastApplied, logId(0, 0));
   });
 
   test('applies the committed entries of its log, and the rest once it is leader', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     await prepare(directory, async (log) => {
       await log.append([membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 6)]);
       await log.saveCommitted(logId(1, 4));
@@ -177,7 +175,7 @@ describe('a node that starts from a data directory', () => {
   });
 
   test('restores state and membership from a snapshot when the log is fully purged', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const first = await startNode(t, directory, inMemory([]), { maxInSnapshotLogToKeep: 0 });
     await first.bootstrap();
     for (let i = 0; i < 5; i += 1) {
@@ -194,7 +192,7 @@ describe('a node that starts from a data directory', () => {
   });
 
   test('rejects a log that is behind the state, because an older copy may have lost votes and entries', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     await prepare(directory, (log) => log.append([membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 4)]));
     await prepareState(directory, [membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 10)]);
     const [problem] = (await inspectStorage({ directory, openStateReader })).issues.map((finding) => finding.problem);
@@ -203,7 +201,7 @@ describe('a node that starts from a data directory', () => {
   });
 
   test('resumes after the last applied entry when the state is behind the log', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const log = [membershipEntry(logId(1, 1), 0, of([1])), ...adds(1, 2, 10)];
     await prepare(directory, async (store) => {
       await store.append(log);
@@ -217,7 +215,7 @@ describe('a node that starts from a data directory', () => {
   });
 
   test('uses an uncommitted joint membership from its log', async (t) => {
-    const directory = temporary(t);
+    const directory = temporaryDirectory();
     const joint: Membership = { ...of([1, 2]), configs: [[1], [1, 2]] };
     await prepare(directory, async (log) => {
       await log.append([membershipEntry(logId(1, 1), 0, of([1])), blankEntry(logId(1, 2), 0)]);
@@ -231,12 +229,6 @@ describe('a node that starts from a data directory', () => {
     assert.deepEqual(node.metrics().lastApplied, logId(1, 2));
   });
 });
-
-function temporary(t: TestContext): string {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-durable-'));
-  t.after(() => rmSync(directory, { recursive: true, maxRetries: 5, force: true }));
-  return directory;
-}
 
 function of(voters: readonly number[]): Membership {
   return { retainRemoved: false, configs: [[...voters]], nodes: new Map(voters.map((id) => [id, basicNode(id)])) };

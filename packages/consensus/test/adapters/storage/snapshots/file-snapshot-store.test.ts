@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { temporaryDirectory } from '../../../../../../test/support/temporary-directory.ts';
 import {
   CODEC_ID,
   collect,
@@ -98,41 +98,33 @@ describe('an unfinished snapshot', () => {
 });
 
 test('ignores unrelated files in the directory', async () => {
-  const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
-  try {
-    const names = [
-      '1.snapshot',
-      '0000000000000001.snapshot.old',
-      '0000000000000001.tmp',
-      'notes',
-      'x0000000000000001.unfinished',
-    ];
-    for (const name of names) {
-      await writeFile(join(root, name), 'x');
-    }
-    const store = new FileSnapshotStore({ directory: root });
-    assert.equal(await store.open(), null);
-    await complete(store, FIRST);
-    await store.close();
-    assert.deepEqual((await readdir(root)).sort(), [...names, '0000000000000001.snapshot'].sort());
-  } finally {
-    await rm(root, { recursive: true, force: true });
+  const root = temporaryDirectory();
+  const names = [
+    '1.snapshot',
+    '0000000000000001.snapshot.old',
+    '0000000000000001.tmp',
+    'notes',
+    'x0000000000000001.unfinished',
+  ];
+  for (const name of names) {
+    await writeFile(join(root, name), 'x');
   }
+  const store = new FileSnapshotStore({ directory: root });
+  assert.equal(await store.open(), null);
+  await complete(store, FIRST);
+  await store.close();
+  assert.deepEqual((await readdir(root)).sort(), [...names, '0000000000000001.snapshot'].sort());
 });
 
 test('names the directory in the error when it cannot be created', async () => {
-  const root = await mkdtemp(join(tmpdir(), 'zlayer-snapshots-'));
-  try {
-    const directory = join(root, 'file', 'snapshots');
-    await writeFile(join(root, 'file'), 'x');
-    const store = new FileSnapshotStore({ directory });
-    await assert.rejects(store.open(), (error: Error) => error.message.includes(directory));
-    await rm(join(root, 'file'));
-    assert.equal(await store.open(), null);
-    await store.close();
-  } finally {
-    await rm(root, { recursive: true, force: true });
-  }
+  const root = temporaryDirectory();
+  const directory = join(root, 'file', 'snapshots');
+  await writeFile(join(root, 'file'), 'x');
+  const store = new FileSnapshotStore({ directory });
+  await assert.rejects(store.open(), (error: Error) => error.message.includes(directory));
+  await rm(join(root, 'file'));
+  assert.equal(await store.open(), null);
+  await store.close();
 });
 
 test('rejects a second open while open, but reopens after close', async () => {

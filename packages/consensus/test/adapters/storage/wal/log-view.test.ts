@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryDirectory } from '../../../../../../test/support/temporary-directory.ts';
 import { sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
 import { FileLogStore } from '../../../../src/adapters/storage/index.ts';
 import { LogView } from '../../../../src/adapters/storage/wal/log-view.ts';
@@ -10,9 +8,8 @@ import { logId } from '../../../../src/core/ids.ts';
 
 const OWNER = { nodeId: 1, clusterName: 'test', newInstanceId: 'a' };
 
-test('restarts a read when segments are recycled during it, even if the log was not in use at first', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'zlayer-view-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('restarts a read when segments are recycled during it, even if the log was not in use at first', async () => {
+  const directory = temporaryDirectory();
   const open = async (): Promise<FileLogStore> => {
     const store = new FileLogStore({ directory, segmentBytes: 4096 });
     await store.open(OWNER);
