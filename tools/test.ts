@@ -10,12 +10,11 @@
  * - Every test is listed if a single file is run. Otherwise only failed and skipped tests are.
  */
 import { spawn } from 'node:child_process';
-import { globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { globSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { COMPILE_CACHE, SOURCE_FLAGS } from './shared/source-flags.ts';
-import { groupTestFiles } from './shared/test-groups.ts';
 
 const OWN_FLAGS = ['--full', '--slow-only', '--track-promises'];
 
@@ -52,18 +51,31 @@ const files = [...new Set(paths.flatMap(filesAt))].map((file) => file.replaceAll
 const entryDirectory = mkdtempSync(join(tmpdir(), 'zlayer-test-groups-'));
 process.on('exit', () => rmSync(entryDirectory, { recursive: true }));
 
-/** Returns the file that Node.js runs for a group: its only file, or a module that imports all of them. */
-function entryOf(group: readonly string[]): string {
-  const [first = ''] = group;
-  if (group.length === 1) {
-    return first;
+/**
+ * Loading and optimizing the library takes longer than the tests of most files, so the fast files of a package share a
+ * process. So do those of `test`, and those of `tools`.
+ */
+function groupOf(file: string): string {
+  if (file.endsWith('.slow.test.ts')) {
+    return file;
   }
-  const entry = join(entryDirectory, `${first.replaceAll('/', '-')}-and-others.mjs`);
+  // The library has half of all tests. Those that wait for sockets and disks run beside the others.
+  return /^packages\/consensus\/test\/(adapters|features|process)\//.test(file)
+    ? 'packages/consensus-io'
+    : (/^(packages\/)?[^/]+/.exec(file)?.[0] ?? file);
+}
+
+/** Returns the file that Node.js runs for a group: its only file, or a module that imports all of them. */
+function entryOf([name, group]: [string, string[]]): string {
+  if (group.length === 1) {
+    return group.join();
+  }
+  const entry = join(entryDirectory, `${name.replaceAll('/', '-')}.mjs`);
   writeFileSync(entry, group.map((path) => `import ${JSON.stringify(pathToFileURL(path))};\n`).join(''));
   return entry;
 }
 
-const groups = groupTestFiles(files, (path) => readFileSync(path, 'utf8'));
+const groups = [...Map.groupBy(files, groupOf)];
 const reporter = files.length === 1 ? 'spec' : import.meta.resolve('./shared/summary-reporter.ts');
 
 const flags = [

@@ -102,6 +102,8 @@ test('continues after the given index after a reset', () => {
 test('accounts for the memory overhead of small entries', () => {
   setFlagsFromString('--expose-gc');
   const gc: () => void = runInNewContext('gc');
+  // Restores the flags, on which the compile cache depends.
+  setFlagsFromString('--no-expose-gc');
   const usedBytes = (): number => {
     gc();
     const { heapUsed, arrayBuffers } = process.memoryUsage();

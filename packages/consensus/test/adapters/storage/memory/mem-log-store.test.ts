@@ -197,6 +197,8 @@ async function appendOneByOne(store: MemLogStore, count: number): Promise<WeakRe
 function garbageCollector(): () => Promise<void> {
   setFlagsFromString('--expose-gc');
   const gc: () => void = runInNewContext('gc');
+  // Restores the flags, on which the compile cache depends.
+  setFlagsFromString('--no-expose-gc');
   return async () => {
     await new Promise((resolve) => setImmediate(resolve));
     gc();

@@ -1,4 +1,7 @@
-/** A tenant's database is opened and closed at every wake, so a closed connection must leave nothing behind. */
+/**
+ * A tenant's database is opened and closed at every wake, so a closed connection must leave nothing behind.
+ * These tests count the objects and files of the process, so they cannot share it with the fast tests.
+ */
 import assert from 'node:assert/strict';
 import { readdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
