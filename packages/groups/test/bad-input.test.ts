@@ -126,25 +126,6 @@ test('a flood on one group fails with BUSY, and other groups take writes', async
   assert.equal((await hosts.run(group('flooded').query(null))).length, 1 + acceptedCount);
 });
 
-test('in a wake storm, calls wait for their turn, and the number of awake groups stays bounded', async () => {
-  const hosts = await TestHosts.start({ kinds: { list }, maxAwakeGroups: 8 });
-  let mostAwake = 0;
-  const write = async (index: number, timeoutMs: number): Promise<void> => {
-    await hosts.host(1).group('list', `key ${index}`).propose('x', { timeoutMs });
-    mostAwake = Math.max(mostAwake, ...hosts.running.map(({ parts }) => parts.replicas.awake.size));
-  };
-  await hosts.run(Promise.all(Array.from({ length: 100 }, (_, index) => write(index, 10_000))));
-  assert.ok(mostAwake <= 16, `${mostAwake} groups were awake`);
-  const results = await hosts.run(Promise.allSettled(Array.from({ length: 100 }, (_, index) => write(index, 130))));
-  assert.ok(results.some((result) => result.status === 'rejected' && result.reason.limit === 'maxAwakeGroups'));
-  for (const [index, result] of results.entries()) {
-    if (result.status === 'fulfilled' || result.reason.retry === 'safe') {
-      const items = await hosts.run(hosts.host(1).group('list', `key ${index}`).query(null));
-      assert.equal(items.length, result.status === 'fulfilled' ? 2 : 1, `key ${index}`);
-    }
-  }
-});
-
 test('maxGroups limits creation, and not the existing groups', async () => {
   const hosts = await TestHosts.start({ kinds: { list }, maxGroups: 1 });
   const group = (key: string) => hosts.host(1).group('list', key);

@@ -161,7 +161,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     patches: [
       { file: 'packages/groups/src/readiness.ts', search: 'found.pendingCount > 0', replace: 'found.pendingCount < 0' },
     ],
-    test: 'packages/groups/test/readiness.test.ts',
+    test: 'packages/groups/test/readiness.slow.test.ts',
   },
   {
     name: 'catalogue-loses-voters',

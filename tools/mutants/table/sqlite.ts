@@ -143,7 +143,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
         replace: 'true',
       },
     ],
-    test: 'packages/sqlite/test/backup/model.test.ts',
+    test: 'packages/sqlite/test/backup/model.slow.test.ts',
   },
   {
     name: 'sqlite-backup-ignores-gap',
@@ -156,7 +156,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
         replace: '[...routes.values()].at(-1)',
       },
     ],
-    test: 'packages/sqlite/test/backup/model.test.ts',
+    test: 'packages/sqlite/test/backup/model.slow.test.ts',
   },
   {
     name: 'sqlite-backup-not-checked',
@@ -169,7 +169,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
         replace: "this.#postpone('check', Number.POSITIVE_INFINITY);",
       },
     ],
-    test: 'packages/sqlite/test/backup/model.test.ts',
+    test: 'packages/sqlite/test/backup/model.slow.test.ts',
   },
   {
     name: 'sqlite-backup-not-read-back',
@@ -182,7 +182,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
         replace: 'false ? this.#readVerifiedChain',
       },
     ],
-    test: 'packages/sqlite/test/backup/model.test.ts',
+    test: 'packages/sqlite/test/backup/model.slow.test.ts',
   },
   {
     name: 'sqlite-restore-by-log-time',

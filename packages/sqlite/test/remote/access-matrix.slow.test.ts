@@ -1,4 +1,4 @@
-/** Every credential against every endpoint and kind of statement, as in the library's access-matrix.test.ts. */
+/** Every credential against every endpoint and kind of statement, as in the library's access matrix. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';

@@ -24,7 +24,7 @@
  *
  * A single in-flight limit that adapts to the latency (AIMD) would be simpler, but it learns of an overload only from the
  * first late response. If the limit starts high, seconds of work have been admitted by then; if it starts low, it
- * rejects a light load during an election. `queue-delay.test.ts` has both cases.
+ * rejects a light load during an election. `queue-delay.slow.test.ts` has both cases.
  *
  * `npm run bench -- overload` measures the result.
  */

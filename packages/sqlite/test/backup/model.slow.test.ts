@@ -1,4 +1,4 @@
-/** `TEST_SEED=1 BACKUP_SEEDS=2000 npm test -- packages/sqlite/test/backup/model.test.ts` runs more seeds. */
+/** `TEST_SEED=1 BACKUP_SEEDS=2000 npm test -- packages/sqlite/test/backup/model.slow.test.ts` runs more seeds. */
 import { dirname } from 'node:path';
 import { test } from 'node:test';
 import { newPath } from '../support/replica.ts';

@@ -1,4 +1,4 @@
-/** The work that creating and moving groups costs, counted in virtual time. */
+/** The work that creating, waking and moving groups costs, counted in virtual time. */
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -8,6 +8,7 @@ import { WAKE } from '../src/maintenance.ts';
 import { REPLICA_MESSAGES } from '../src/replicas/shared-network.ts';
 import { list } from './support/kinds.ts';
 import { addHost, assertIntact, catalogueOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
+import { TestHosts } from './support/test-hosts.ts';
 
 /** Drains a host. `batchSizes` are the numbers of moves that began at the same moment. */
 async function movesOfDrain(t: TestContext, syncMaxMs: number): Promise<{ mostMoves: number; batchSizes: number[] }> {
@@ -42,6 +43,25 @@ async function firstProgressOf(hosts: ListHosts, id: number) {
   await hosts.until(() => find() !== undefined, `replication to host ${id}`);
   return find() ?? assert.fail();
 }
+
+test('in a wake storm, calls wait for their turn, and the number of awake groups stays bounded', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, maxAwakeGroups: 8 });
+  let mostAwake = 0;
+  const write = async (index: number, timeoutMs: number): Promise<void> => {
+    await hosts.host(1).group('list', `key ${index}`).propose('x', { timeoutMs });
+    mostAwake = Math.max(mostAwake, ...hosts.running.map(({ parts }) => parts.replicas.awake.size));
+  };
+  await hosts.run(Promise.all(Array.from({ length: 100 }, (_, index) => write(index, 10_000))));
+  assert.ok(mostAwake <= 16, `${mostAwake} groups were awake`);
+  const results = await hosts.run(Promise.allSettled(Array.from({ length: 100 }, (_, index) => write(index, 130))));
+  assert.ok(results.some((result) => result.status === 'rejected' && result.reason.limit === 'maxAwakeGroups'));
+  for (const [index, result] of results.entries()) {
+    if (result.status === 'fulfilled' || result.reason.retry === 'safe') {
+      const items = await hosts.run(hosts.host(1).group('list', `key ${index}`).query(null));
+      assert.equal(items.length, result.status === 'fulfilled' ? 2 : 1, `key ${index}`);
+    }
+  }
+});
 
 test('more than eight groups move at a time, in growing batches, only while moves are fast', async (t) => {
   const { mostMoves, batchSizes } = await movesOfDrain(t, 2);
