@@ -15,11 +15,6 @@ import { framesOf } from '../../adapters/storage/wal/segment-file.ts';
 import { addressOf } from '../../support/cluster.ts';
 import { compact, contentOf, receiveSnapshot, Workspace, write } from './durable-cluster.ts';
 
-/** Waits until the idle node has saved its commit position, after which it writes nothing more. */
-async function waitForSavedCommit(directory: string, index: number): Promise<void> {
-  await until(async () => (await inspectStorage({ directory })).log.savedCommitted.index >= index);
-}
-
 describe('inspectStorage', () => {
   test('describes a running node, reports it as in use, and changes nothing', async (t) => {
     const workspace = await Workspace.prepare(t);
@@ -28,7 +23,11 @@ describe('inspectStorage', () => {
     await compact(running.node);
     await write(running.node, 20);
     const { clusterId, instanceId, lastLogIndex, currentTerm } = running.node.metrics();
-    await waitForSavedCommit(directory, lastLogIndex);
+    // An idle node saves its commit position and its checksum, and then writes nothing more.
+    await until(async () => (await inspectStorage({ directory })).log.savedCommitted.index >= lastLogIndex);
+    await until(
+      async () => (await running.node.raft.runtime.snapshotStore.loadChecksum?.())?.at.index === lastLogIndex,
+    );
     const before = await contentOf(directory);
     const report = await inspectStorage({ directory });
     assert.deepEqual(await contentOf(directory), before);
