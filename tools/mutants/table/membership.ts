@@ -1,13 +1,13 @@
 /** Bugs of membership changes (§6, thesis §4). */
 
-import type { Mutant } from '../mutant.ts';
+import type { AnyMutant } from '../mutant.ts';
 import { repeatedFaults } from '../mutant.ts';
 
 const STATE = 'packages/consensus/src/core/membership/membership-state.ts';
 const PEERS = 'packages/consensus/src/engine/replication/peers.ts';
 const CHURN = { faults: ['membership', 'partition', 'crash', 'partial'], intensity: 3 } as const;
 
-export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
+export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'stale-append-response',
     bug: 'A delayed append response counts for a member that has since been removed, wiped and added again.',
