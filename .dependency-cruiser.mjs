@@ -55,7 +55,8 @@ const layers = [
   },
   { name: 'examples', from: '^examples/', mayImport: [entryPoints] },
   { name: 'bench', from: '^tools/bench/(?!packages/|test/)', mayImport: [entryPoints, internal, testSupport] },
-  { name: 'chaos', from: '^tools/chaos/(?!test/)', mayImport: [entryPoints, shared] },
+  // The workload `sqlite` damages and compares the files of a database, with the helpers of that package's tests.
+  { name: 'chaos', from: '^tools/chaos/(?!sqlite/|test/)', mayImport: [entryPoints, shared] },
   { name: 'mutants', from: '^tools/mutants/(?!test/)', mayImport: [] },
 ];
 
@@ -103,7 +104,7 @@ export default {
       from: { path: '^packages/[^/]+/src/' },
       to: { path: '^(test|examples|tools)/|^packages/[^/]+/(?!src/)' },
     },
-    ...['^(examples|tools/(bench|chaos))/(?!packages/|test/)', '^packages/([^/]+)/src/'].map((path) => ({
+    ...['^(examples|tools/(bench|chaos(?!/sqlite/)))/(?!packages/|test/)', '^packages/([^/]+)/src/'].map((path) => ({
       name: 'packages-use-the-package-name',
       severity: 'error',
       comment: 'import a package by its name, as a user does',

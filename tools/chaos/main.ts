@@ -6,6 +6,7 @@ import { ownRunId, workDirectory } from './cleanup/run-id.ts';
 import { startWatcher, sweepDeadRuns, sweepNow } from './cleanup/sweep.ts';
 import { type ChaosArguments, type Command, parseArguments } from './cli/arguments.ts';
 import { EXIT_CODES } from './cli/exit-codes.ts';
+import { runLifecycle } from './lifecycle/run-lifecycle.ts';
 import { describeFault, makeSchedule } from './nemesis/fault.ts';
 import { reportTable, writeReport } from './report/output.ts';
 import { ChaosRun } from './run/chaos-run.ts';
@@ -15,7 +16,7 @@ import { keepData, openWorkspace } from './run/workspace.ts';
 import { Launcher } from './support/launch.ts';
 
 const runId = ownRunId();
-let launcher: Launcher | null = null;
+const launcher = await Launcher.open(runId);
 const print = (line: string): void => console.error(line);
 
 /** Cleans up synchronously and exits, so that work in flight cannot create new resources. */
@@ -33,16 +34,13 @@ function onUncaughtException(error: unknown): void {
 }
 
 function cleanUp(): void {
-  launcher?.killAll();
+  launcher.killAll();
   if (!sweepNow(runId)) {
     print('cleanup is incomplete; run npm run chaos -- --clean to retry');
   }
 }
 
-async function runChaos(args: ChaosArguments): Promise<number> {
-  for (const removed of await sweepDeadRuns()) {
-    print(`removed a leftover of a killed run: ${removed}`);
-  }
+async function runChaos(args: ChaosArguments, backupLocation?: string): Promise<number> {
   const environment = await probeEnvironment(args, workDirectory(runId));
   const { networkKind, nemeses, skipped } = environment;
   for (const { nemesis, reason } of skipped) {
@@ -50,9 +48,8 @@ async function runChaos(args: ChaosArguments): Promise<number> {
   }
   print(`seed ${args.seed}, nemeses: ${nemeses.join(', ') || 'none'}; network: ${networkKind}, state: ${args.state}`);
   const startedAt = new Date();
-  launcher = await Launcher.open(runId);
   const workspace = await openWorkspace(args, environment, { runId, launcher });
-  const run = new ChaosRun({ args, environment, workspace, runId, print });
+  const run = new ChaosRun({ args, environment, workspace, runId, backupLocation, print });
   const record = await run.run();
   const proxyCounts = await workspace.network.counts();
   const { historyFile } = run;
@@ -69,14 +66,25 @@ async function runChaos(args: ChaosArguments): Promise<number> {
   return EXIT_CODES[result.outcome];
 }
 
-async function runSwept(args: ChaosArguments): Promise<number> {
+async function runWithStore(args: ChaosArguments): Promise<number> {
+  if (args.backup === undefined) {
+    return await runChaos(args);
+  }
+  const { withStore } = await import('./sqlite/disaster.ts');
+  return await withStore(args.backup, runId, (location) => runChaos(args, location));
+}
+
+async function runSwept(run: () => Promise<number>): Promise<number> {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
     process.on(signal, interrupt);
   }
   process.on('uncaughtException', onUncaughtException);
   startWatcher(runId);
+  for (const removed of await sweepDeadRuns()) {
+    print(`removed a leftover of a killed run: ${removed}`);
+  }
   try {
-    return await runChaos(args);
+    return await run();
   } finally {
     cleanUp();
   }
@@ -99,8 +107,10 @@ async function execute(command: Command): Promise<number> {
         console.log(describeFault(fault));
       }
       return EXIT_CODES.ok;
+    case 'lifecycle':
+      return await runSwept(() => runLifecycle(command.args, { runId, launcher, print }));
     default:
-      return await runSwept(command.args);
+      return await runSwept(() => runWithStore(command.args));
   }
 }
 

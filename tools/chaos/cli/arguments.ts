@@ -2,10 +2,11 @@
 import { Option, type Command as Program } from 'commander';
 import { createCommand, integer, UsageError } from '../../shared/command.ts';
 import { DEFAULT_FAULTS, FAULTS, type FaultName } from '../nemesis/fault.ts';
+import { type LifecycleArguments, parseLifecycleArguments } from './lifecycle-arguments.ts';
 
 export type NetworkChoice = 'auto' | 'namespaces' | 'loopback';
 export type StateChoice = 'memory' | 'disk';
-export type WorkloadChoice = 'keys' | 'locks';
+export type WorkloadChoice = 'keys' | 'locks' | 'groups' | 'sqlite';
 
 export interface ChaosArguments {
   readonly seconds: number;
@@ -20,6 +21,9 @@ export interface ChaosArguments {
   readonly ratePerSecond: number;
   readonly state: StateChoice;
   readonly workload: WorkloadChoice;
+  readonly backup?: 'directory' | 's3';
+  /** The Node.js of the first nodes. */
+  readonly executables: readonly string[];
   readonly network: NetworkChoice;
   /** The time allowed for the cluster to recover after the last fault. */
   readonly healSeconds: number;
@@ -28,9 +32,14 @@ export interface ChaosArguments {
   readonly isKeepingData: boolean;
 }
 
-export type Command = { readonly type: 'clean' } | { readonly type: 'plan' | 'run'; readonly args: ChaosArguments };
+export type Command =
+  | { readonly type: 'lifecycle'; readonly args: LifecycleArguments }
+  | { readonly type: 'clean' }
+  | { readonly type: 'plan' | 'run'; readonly args: ChaosArguments };
 
 interface Options extends Pick<ChaosArguments, 'seconds' | 'nodes' | 'clients' | 'state' | 'workload' | 'network'> {
+  readonly backup?: 'directory' | 's3';
+  readonly node?: string[];
   readonly nemesis: string;
   readonly seed?: number;
   readonly rate: number;
@@ -49,6 +58,8 @@ Nemeses:
 ${Object.entries(FAULTS)
   .map(([name, { title }]) => `  ${name.padEnd(WIDTH)}${title}`)
   .join('\n')}
+
+To operate the Helm chart instead, see npm run chaos -- lifecycle --help.
 
 Exit codes: 0 passed, 1 usage error, 2 safety violation, 3 the healed cluster did not serve in time, 4 a node or the
 harness crashed, 5 the checker could not decide, 130 interrupted. The lowest failure code is used.`;
@@ -70,8 +81,8 @@ function chaosCommand(): Program {
         .default('memory'),
     )
     .addOption(
-      new Option('--workload <kind>', 'read and write keys, or compete for one lock and write while holding it')
-        .choices(['keys', 'locks'])
+      new Option('--workload <kind>', 'a key-value map, one contended lock, lists on hosts of groups, or a bank')
+        .choices(['keys', 'locks', 'groups', 'sqlite'])
         .default('keys'),
     )
     .addOption(
@@ -82,6 +93,13 @@ function chaosCommand(): Program {
         .choices(['auto', 'namespaces', 'loopback'])
         .default('auto'),
     )
+    .addOption(
+      new Option('--backup <store>', 'sqlite: end with the loss of all disks, and restore every second').choices([
+        'directory',
+        's3',
+      ]),
+    )
+    .option('--node <program...>', 'the Node.js executable of each node')
     .option('--heal-seconds <n>', 'time allowed for recovery after the last fault', integer({ min: 1, max: 3600 }), 60)
     .option('--report <directory>', 'parent directory of the reports', '.chaos')
     .option('--json', 'print the results as JSON on standard output')
@@ -96,14 +114,26 @@ function chaosCommand(): Program {
  * @throws UsageError
  */
 export function parseArguments(argv: readonly string[], randomSeed: number): Command {
+  if (argv[0] === 'lifecycle') {
+    return { type: 'lifecycle', args: parseLifecycleArguments(argv.slice(1), randomSeed) };
+  }
   const values = chaosCommand().parse(argv, { from: 'user' }).opts<Options>();
   if (values.clean) {
     return { type: 'clean' };
   }
   const { seconds, nemesis, seed = randomSeed, nodes, clients, rate, state, workload, network, report } = values;
+  if (values.backup !== undefined && workload !== 'sqlite') {
+    throw new UsageError('--backup needs --workload sqlite');
+  }
+  if (state === 'disk' && workload !== 'keys' && workload !== 'locks') {
+    throw new UsageError('--state disk needs --workload keys or locks');
+  }
+  if (values.backup === 's3' && network !== 'loopback') {
+    throw new UsageError('--backup s3 needs --network loopback');
+  }
   const args: ChaosArguments = {
     seconds,
-    nemeses: parseNemeses(nemesis, nodes),
+    nemeses: parseNemeses(nemesis, nodes, workload),
     isNamed: nemesis !== 'all',
     seed,
     nodes,
@@ -111,6 +141,8 @@ export function parseArguments(argv: readonly string[], randomSeed: number): Com
     ratePerSecond: rate,
     state,
     workload,
+    ...(values.backup && { backup: values.backup }),
+    executables: values.node ?? [],
     network,
     healSeconds: values.healSeconds,
     reportDirectory: report,
@@ -120,12 +152,13 @@ export function parseArguments(argv: readonly string[], randomSeed: number): Com
   return { type: values.plan ? 'plan' : 'run', args };
 }
 
-function parseNemeses(list: string, nodes: number): readonly FaultName[] {
+function parseNemeses(list: string, nodes: number, workload: WorkloadChoice): readonly FaultName[] {
+  const applies = (name: FaultName): boolean => (FAULTS[name].workload ?? workload) === workload;
   if (list === 'none') {
     return [];
   }
   if (list === 'all') {
-    return DEFAULT_FAULTS.filter((name) => FAULTS[name].minNodes <= nodes);
+    return DEFAULT_FAULTS.filter((name) => applies(name) && FAULTS[name].minNodes <= nodes);
   }
   const names = list.split(',').map((name) => name.trim());
   const unknown = names.filter((name) => !(name in FAULTS));
@@ -138,6 +171,9 @@ function parseNemeses(list: string, nodes: number): readonly FaultName[] {
   const known = [...new Set(names)] as FaultName[];
   for (const name of known) {
     const { minNodes } = FAULTS[name];
+    if (!applies(name)) {
+      throw new UsageError(`--nemesis ${name} needs --workload ${FAULTS[name].workload}`);
+    }
     if (minNodes > nodes) {
       throw new UsageError(`--nemesis ${name} needs --nodes ${minNodes} or more, got ${nodes}`);
     }

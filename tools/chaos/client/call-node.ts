@@ -1,6 +1,7 @@
 /** Sends one operation to a node over HTTP, and classifies the outcome. */
-import { type Agent, type IncomingMessage, request } from 'node:http';
-import type { ClientOutput, ClientTarget, OperationRequest, OperationResponse } from './protocol.ts';
+import type { Agent } from 'node:http';
+import { sendRequest } from '../support/http.ts';
+import type { ClientTarget, OperationRequest, OperationResponse } from './protocol.ts';
 
 /** Longer than the node's own timeout, so that the node usually reports the outcome itself. */
 const CALL_MS = 3000;
@@ -11,7 +12,7 @@ const CALL_MS = 3000;
  * - `unknown`: the operation may have taken effect, or may still do so.
  */
 export type CallOutcome =
-  | { readonly type: 'ok'; readonly output: ClientOutput }
+  | { readonly type: 'ok'; readonly output: unknown }
   | { readonly type: 'failed' | 'unknown'; readonly code: string };
 
 /** Codes that docs/reference/errors.md documents as not applied, in addition to errors with `retry: 'safe'`. */
@@ -28,43 +29,17 @@ export async function callNode(
   operation: OperationRequest,
   { agent, target, run, timeoutMs = CALL_MS }: CallOptions,
 ): Promise<CallOutcome> {
-  return await new Promise((resolve) => {
-    const { host, port, nodeId } = target;
-    const call = request({ agent, host, port, method: 'POST', path: `/${run}/${nodeId}` });
-    const timer = setTimeout(() => call.destroy(new Error('CLIENT_TIMEOUT')), timeoutMs);
-    const settle = (outcome: CallOutcome): void => {
-      clearTimeout(timer);
-      resolve(outcome);
-    };
-    let wasConnected = false;
-    call.once('socket', (socket) => {
-      if (socket.connecting) {
-        socket.once('connect', () => (wasConnected = true));
-      } else {
-        wasConnected = true;
-      }
-    });
-    call.once('error', (error: NodeJS.ErrnoException) => {
-      // If the connection was never established, the request was not sent.
-      settle({ type: wasConnected ? 'unknown' : 'failed', code: error.code ?? error.message });
-    });
-    call.once('response', (response) => {
-      readResponse(response).then(settle, () => settle({ type: 'unknown', code: 'RESPONSE_CUT' }));
-    });
-    call.end(JSON.stringify(operation));
-  });
-}
-
-async function readResponse(response: IncomingMessage): Promise<CallOutcome> {
-  const chunks: Buffer[] = [];
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    chunks.push(chunk);
+  const { host, port, nodeId } = target;
+  const request = { agent, host, port, method: 'POST', path: `/${run}/${nodeId}` };
+  const response = await sendRequest(request, timeoutMs, JSON.stringify(operation));
+  if (response.type !== 'response') {
+    return response;
   }
   // Another process has taken over the port, and ignored the request.
-  if (response.statusCode === 404) {
+  if (response.status === 404) {
     return { type: 'failed', code: 'ANOTHER_PROCESS' };
   }
-  const answer = JSON.parse(Buffer.concat(chunks).toString('utf8')) as OperationResponse;
+  const answer: OperationResponse = JSON.parse(response.body);
   if (answer.type === 'ok') {
     return { type: 'ok', output: answer.output };
   }

@@ -1,16 +1,16 @@
-/** The process that runs all clients of the `keys` workload. */
+/** The process that runs all clients. */
 
 import { serveRpc } from '../../shared/rpc.ts';
 import { monotonicMs } from '../support/monotonic.ts';
-import { Clients } from './clients.ts';
+import { loadWorkload } from '../workload.ts';
 import { HistoryFile } from './history-file.ts';
-import type { ClientCommands, ClientTarget } from './protocol.ts';
+import type { ClientCommands, ClientTarget, RunningClients } from './protocol.ts';
 
 const targets = new Map<number, ClientTarget>();
-let clients: Clients | null = null;
+let clients: RunningClients | null = null;
 let history: HistoryFile | null = null;
 
-function working(): Clients {
+function working(): RunningClients {
   if (clients === null) {
     throw new Error('the clients were not started');
   }
@@ -19,9 +19,10 @@ function working(): Clients {
 
 serveRpc<ClientCommands>({
   async start(setup) {
+    const workload = await loadWorkload(setup.workload);
     const originMs = monotonicMs();
     history = new HistoryFile(setup.historyFile, () => monotonicMs() - originMs);
-    clients = new Clients(setup, history, targets);
+    clients = workload.startClients(setup, history, targets);
     return { originMs };
   },
   async target(target) {

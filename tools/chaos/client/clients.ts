@@ -1,12 +1,13 @@
 /** Concurrent clients. Each has one operation in flight at a time. */
+import assert from 'node:assert/strict';
 import { Agent } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { type CallOutcome, callNode } from './call-node.ts';
 import type { HistoryFile } from './history-file.ts';
-import type { ClientSetup, ClientTarget, OperationCounts } from './protocol.ts';
-import { type ClientInput, type ClientOutput, isRead, type OperationRequest, type ReadLevel } from './protocol.ts';
-import { Workload } from './workload.ts';
+import type { ClientSetup, ClientTarget, OperationCounts, ReadLevel, RunningClients } from './protocol.ts';
+
+const LEASE_SHARE = 0.3;
 
 /** The probability of switching nodes after a success. After a failure, a client always switches. */
 const MOVE_CHANCE = 0.02;
@@ -18,22 +19,35 @@ const FAILURE_PAUSE_MS = 50;
 const FINAL_ATTEMPTS = 10;
 const FINAL_PAUSE_MS = 500;
 
-export class Clients {
+/** The operations of a workload. */
+export interface Operations<Input, Output> {
+  next(random: SeededRandom): Input;
+  onSuccess?(input: Input, output: Output): void;
+  /** Returns those that must succeed through every node of the healed cluster. It is called again for each retry. */
+  final(): readonly Input[];
+}
+
+export class Clients<Input, Output> implements RunningClients {
   readonly #setup: ClientSetup;
-  readonly #history: HistoryFile;
-  readonly #targets: Map<number, ClientTarget>;
-  readonly #workload: Workload;
+  readonly #history: HistoryFile<Input, Output>;
+  readonly #targets: ReadonlyMap<number, ClientTarget>;
+  readonly #operations: Operations<Input, Output>;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: Number.POSITIVE_INFINITY });
   readonly #working: readonly Promise<void>[];
   #counts = { ok: 0, failed: 0, unknown: 0 };
   #isStopping = false;
 
   /** @param targets The nodes by slot. The map is read again before each operation. */
-  constructor(setup: ClientSetup, history: HistoryFile, targets: Map<number, ClientTarget>) {
+  constructor(
+    setup: ClientSetup,
+    history: HistoryFile<Input, Output>,
+    targets: ReadonlyMap<number, ClientTarget>,
+    operations: Operations<Input, Output>,
+  ) {
     this.#setup = setup;
     this.#history = history;
     this.#targets = targets;
-    this.#workload = new Workload(setup.seed);
+    this.#operations = operations;
     this.#working = Array.from({ length: setup.clients }, (_, client) => this.#work(client));
   }
 
@@ -46,35 +60,24 @@ export class Clients {
     await Promise.all(this.#working);
   }
 
-  /** Lists every key that was ever written, through the node in this slot. */
-  async readAll(slot: number): Promise<{ readonly lists: number; readonly problem: string | null }> {
-    const { prefixes } = this.#workload;
-    for (const prefix of prefixes) {
-      const problem = await this.#readFinally(slot, prefix);
-      if (problem !== null) {
-        return { lists: prefixes.length, problem };
-      }
-    }
-    return { lists: prefixes.length, problem: null };
-  }
-
-  /** Retries a list until it succeeds. Each attempt is a separate operation in the history. */
-  async #readFinally(slot: number, prefix: string): Promise<string | null> {
-    let problem = 'unknown node';
-    for (let attempt = 0; attempt < FINAL_ATTEMPTS; attempt += 1) {
-      const target = this.#targets.get(slot);
-      if (target === undefined) {
-        return problem;
-      }
-      const input: ClientInput = { type: 'list', prefix };
-      const outcome = await this.#perform(`final ${slot + 1}`, target, { input, level: 'linearizable' });
-      if (outcome.type === 'ok') {
+  /** Each attempt is a separate operation in the history. */
+  async readAll(slot: number): Promise<string | null> {
+    const target = this.#targets.get(slot) ?? assert.fail(`slot ${slot} has no node`);
+    for (let index = 0, attempt = 1; ; attempt += 1) {
+      const input = this.#operations.final()[index];
+      if (input === undefined) {
         return null;
       }
-      problem = `list ${prefix} through node ${target.nodeId}: ${outcome.code}`;
-      await delay(FINAL_PAUSE_MS);
+      const outcome = await this.#perform(`final ${slot + 1}`, target, input, 'linearizable');
+      if (outcome.type === 'ok') {
+        index += 1;
+        attempt = 0;
+      } else if (attempt < FINAL_ATTEMPTS) {
+        await delay(FINAL_PAUSE_MS);
+      } else {
+        return `${JSON.stringify(input)}: ${outcome.code}`;
+      }
     }
-    return problem;
   }
 
   async #work(client: number): Promise<void> {
@@ -93,7 +96,8 @@ export class Clients {
       if (target === undefined) {
         continue;
       }
-      const outcome = await this.#perform(`c${client + 1}`, target, this.#workload.next());
+      const level = random.chance(LEASE_SHARE) ? 'lease' : 'linearizable';
+      const outcome = await this.#perform(`c${client + 1}`, target, this.#operations.next(random), level);
       if (outcome.type !== 'ok') {
         await delay(FAILURE_PAUSE_MS);
       }
@@ -103,32 +107,19 @@ export class Clients {
     }
   }
 
-  async #perform(
-    process: string,
-    target: ClientTarget,
-    { input, level }: { readonly input: ClientInput; readonly level: ReadLevel },
-  ): Promise<CallOutcome> {
+  async #perform(process: string, target: ClientTarget, input: Input, level: ReadLevel): Promise<CallOutcome> {
     const { nodeId } = target;
-    const { id, open } = this.#history.invoke(process, input, isRead(input) ? { nodeId, level } : { nodeId });
-    const operation: OperationRequest = { id, input, level };
-    const outcome = await callNode(operation, { agent: this.#agent, target, run: this.#setup.run });
+    const { id, open } = this.#history.invoke(process, input, { nodeId, level });
+    const outcome = await callNode({ id, input, level }, { agent: this.#agent, target, run: this.#setup.run });
     this.#counts = { ...this.#counts, [outcome.type]: this.#counts[outcome.type] + 1 };
     if (outcome.type === 'ok') {
-      this.#history.end(() => open.ok(outcome.output), {});
-      this.#see(input, outcome.output);
+      // Safe: the node runs the same workload.
+      const output = outcome.output as Output;
+      this.#history.end(() => open.ok(output), {});
+      this.#operations.onSuccess?.(input, output);
     } else {
       this.#history.end(() => (outcome.type === 'failed' ? open.fail() : open.unknown()), { code: outcome.code });
     }
     return outcome;
-  }
-
-  #see(input: ClientInput, output: ClientOutput): void {
-    if (input.type === 'get') {
-      this.#workload.see(input.key, output);
-    } else if (input.type === 'put') {
-      this.#workload.see(input.key, input.value);
-    } else if (input.type === 'cas' && output === true) {
-      this.#workload.see(input.key, input.to);
-    }
   }
 }

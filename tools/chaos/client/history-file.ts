@@ -1,7 +1,7 @@
 /** Writes the history of the clients to a file, for the checker. */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing';
-import type { ClientInput, ClientOutput, ReadLevel } from './protocol.ts';
+import type { ReadLevel } from './protocol.ts';
 
 /** Diagnostic fields that are added to an event. The checker ignores them. */
 export interface EventNotes {
@@ -13,7 +13,7 @@ export interface EventNotes {
   readonly code?: string;
 }
 
-export interface RecordedOperation<Output = ClientOutput> {
+export interface RecordedOperation<Output = unknown> {
   /** Unique within the history. */
   readonly id: number;
   readonly open: OpenOperation<Output>;
@@ -22,7 +22,7 @@ export interface RecordedOperation<Output = ClientOutput> {
 /** The buffer is flushed when it exceeds this size. */
 const BUFFER_BYTES = 64 * 1024;
 
-export class HistoryFile<Input = ClientInput, Output = ClientOutput> {
+export class HistoryFile<Input = unknown, Output = unknown> {
   readonly #file: number;
   readonly #recorder: HistoryRecorder<Input, Output>;
   #buffer = '';

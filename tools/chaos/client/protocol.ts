@@ -1,35 +1,21 @@
 /** The operations that clients send to nodes, and the commands that control the client process. */
-import type { Value } from '../cluster/chaos-state.ts';
-
-/** The input of the key-value model of the checker. */
-export type ClientInput =
-  | { readonly type: 'get'; readonly key: string }
-  | { readonly type: 'put'; readonly key: string; readonly value: Value }
-  | { readonly type: 'delete'; readonly key: string }
-  | { readonly type: 'cas'; readonly key: string; readonly from: Value; readonly to: Value }
-  | { readonly type: 'list'; readonly prefix: string };
-
-export type ClientOutput = Value | readonly (readonly [string, Value])[];
+import type { WorkloadChoice } from '../cli/arguments.ts';
 
 export type ReadLevel = 'linearizable' | 'lease';
 
 /** The body of a request. */
-export interface OperationRequest {
+export interface OperationRequest<Input = unknown> {
   /** Unique within the run. */
   readonly id: number;
-  readonly input: ClientInput;
+  readonly input: Input;
   /** Used by reads only. */
   readonly level: ReadLevel;
 }
 
 /** The body of a response. */
 export type OperationResponse =
-  | { readonly type: 'ok'; readonly output: ClientOutput }
+  | { readonly type: 'ok'; readonly output: unknown }
   | { readonly type: 'error'; readonly code: string; readonly retry: string; readonly message: string };
-
-export function isRead({ type }: ClientInput): boolean {
-  return type === 'get' || type === 'list';
-}
 
 export interface ClientTarget {
   readonly slot: number;
@@ -39,6 +25,7 @@ export interface ClientTarget {
 }
 
 export interface ClientSetup {
+  readonly workload: WorkloadChoice;
   readonly run: string;
   readonly seed: number;
   readonly clients: number;
@@ -54,6 +41,13 @@ export interface OperationCounts {
   readonly unknown: number;
 }
 
+export interface RunningClients {
+  readonly counts: OperationCounts;
+  stop(): Promise<void>;
+  /** Runs the final operations through the node in this slot. Resolves with `null`, or with the reason for a failure. */
+  readAll(slot: number): Promise<string | null>;
+}
+
 export type ClientCommands = {
   /** Starts the clients. Returns the `monotonicMs` value that is time 0 in the history. */
   readonly start: { readonly params: ClientSetup; readonly result: { readonly originMs: number } };
@@ -65,6 +59,6 @@ export type ClientCommands = {
   /** Reads every key linearizably through this node, and records the reads in the history. */
   readonly 'read-all': {
     readonly params: { readonly slot: number };
-    readonly result: { readonly lists: number; readonly problem: string | null };
+    readonly result: string | null;
   };
 };

@@ -59,6 +59,7 @@ const NODE_CONFIG: Partial<ConsensusConfig> = Object.freeze({
   minFreeDiskBytes: 0,
 });
 
+const FORM_MS = 120_000;
 const STATUS_MS = 700;
 const POLL_MS = 50;
 
@@ -73,6 +74,9 @@ export interface ClusterOptions {
   readonly isStateOnDisk: boolean;
   /** Returns `leaseReads` for the next process. */
   readonly nextLeaseReads: () => boolean;
+  readonly backupLocation: string | undefined;
+  /** The Node.js of the first slots. */
+  readonly executables: readonly string[];
   readonly workload: WorkloadChoice;
   /** Returns extra environment variables for the process in a slot, for example to fake its clock. */
   readonly environmentOf: (slot: number) => Readonly<Record<string, string>>;
@@ -95,11 +99,10 @@ export class Cluster {
     this.members = Array.from({ length: options.nodes }, (_, slot) => new Member(slot));
   }
 
-  /** Starts all nodes and bootstraps the cluster. */
-  async form(): Promise<void> {
-    await Promise.all(this.members.map((member) => this.start(member)));
-    const peers = this.members.map((member) => this.addressOf(member));
-    await Promise.all(this.members.map(({ handle }) => handle?.call('form', { peers })));
+  /** Starts all nodes, and waits until they serve as one cluster. A database starts from `importFile`. */
+  async form(importFile?: string): Promise<void> {
+    await Promise.all(this.members.map((member) => this.start(member, importFile)));
+    await Promise.all(this.members.map((member) => this.call(member, 'serve', { timeoutMs: FORM_MS }, FORM_MS)));
   }
 
   directoryOf({ slot, nodeId }: Member): string {
@@ -114,8 +117,8 @@ export class Cluster {
     return this.#options.network.slot(slot).peerAddress;
   }
 
-  /** Starts the process of a member on its existing data. Resolves when the node is listening. */
-  async start(member: Member): Promise<void> {
+  /** Starts the process of a member on its existing data. The node may still be starting afterwards. */
+  async start(member: Member, importFile?: string): Promise<void> {
     const { network, launcher, run, logDirectory, isStateOnDisk, workload, environmentOf } = this.#options;
     const { slot, nodeId } = member;
     const where = network.slot(slot);
@@ -126,6 +129,7 @@ export class Cluster {
     const handle = await NodeHandle.start({
       launcher,
       launch: {
+        node: this.#options.executables[slot],
         namespace: where.namespace,
         environment: environmentOf(slot),
         logFile: join(logDirectory, `node-${nodeId}.log`),
@@ -138,6 +142,9 @@ export class Cluster {
         workload,
         config: { ...NODE_CONFIG, leaseReads: this.#options.nextLeaseReads() },
         run,
+        peers: this.members.map((other) => this.addressOf(other)),
+        backupLocation: this.#options.backupLocation,
+        importFile,
       },
       onStopped: (notification) => this.#onStopped(member, notification),
       onExit: (code, signal) => this.#onExit(member, code, signal),
@@ -218,8 +225,8 @@ export class Cluster {
     throw new Error(`no leader was elected within ${timeoutMs} ms`);
   }
 
-  #onStopped(member: Member, { code, message }: NodeStopped): void {
-    member.stopped = `${code}: ${message}`;
+  #onStopped(member: Member, { message }: NodeStopped): void {
+    member.stopped = message;
     if (!member.isStopExpected) {
       this.#options.onUnexpectedStop(member, member.stopped);
     }

@@ -1,72 +1,106 @@
 /** The process of one node. It serves peers and clients, and executes the commands of the harness. */
-
-import { createServer, type RequestListener, type Server } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { ConsensusError, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
-import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:http';
+import { flushCompileCache } from 'node:module';
+import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { ConsensusError } from 'zlayer-consensus';
+import type { RaftService } from 'zlayer-consensus/network/http';
 import { notifyParent, serveRpc } from '../../shared/rpc.ts';
 import { tokenOf } from '../cleanup/run-id.ts';
+import { NOT_APPLIED } from '../client/call-node.ts';
+import type { OperationRequest, OperationResponse } from '../client/protocol.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
-import { type Replica, startReplica } from './replica.ts';
+import { OperationError, type Replica, type StartReplica } from './replica.ts';
 
-/** The timeout of a membership change, which may have to wait for a learner to catch up. */
-const CHANGE_MS = 8000;
+/** The limit of a membership change, which may have to wait for a learner to catch up. */
+const CHANGE = { timeoutMs: 8000 };
+const STOP_POLL_MS = 100;
 
-interface Started extends Replica {
-  readonly servers: readonly Server[];
+const stopping = new AbortController();
+const opened = Promise.withResolvers<Replica>();
+let replica: Replica | null = null;
+
+function running(): Replica {
+  return replica ?? assert.fail('the node is still starting');
 }
 
-let started: Started | null = null;
-
-function running(): Started {
-  if (started === null) {
-    throw new Error('the node was not started');
-  }
-  return started;
-}
-
+/** Does not wait for the replica, which may need its peers, or may have to be added to the cluster. */
 async function start(setup: NodeSetup): Promise<NodeCommands['start']['result']> {
-  const storage = await openDurableStorage({ directory: setup.directory });
-  const builder = new ConsensusNodeBuilder(setup.nodeId, setup.peerAddress)
-    .withConfig(setup.config)
-    .withLogger(logger(setup.nodeId));
-  const network = new HttpNetwork({ authToken: tokenOf(setup.run) });
-  const replica = await startReplica({ setup, builder, storage, network });
-  const { node } = replica;
-  void watch(node);
-  const raft = raftService(node.raft, { authToken: tokenOf(setup.run) });
-  const peers = await listen(raft, setup.peerHost, setup.peerPort);
-  raft.attach(peers);
-  const clients = await listen(replica.service, setup.clientHost, setup.clientPort);
-  started = { ...replica, servers: [peers, clients] };
-  return { peerPort: portOf(peers), clientPort: portOf(clients) };
-}
-
-async function listen(handler: RequestListener, host: string, port: number): Promise<Server> {
-  const server = createServer(handler);
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(port, host, resolve);
-  });
-  return server;
-}
-
-/** Safe: the server listens on a TCP port. */
-function portOf(server: Server): number {
-  return (server.address() as AddressInfo).port;
-}
-
-/** Logs events and reports a fatal stop. The process keeps serving, so that clients receive the error. */
-async function watch(node: Replica['node']): Promise<void> {
-  for await (const event of node.events()) {
-    note('event', event);
-    if (event.type !== 'stopped' || event.error === null) {
-      continue;
-    }
-    const code = ConsensusError.is(event.error) ? event.error.code : '';
-    const notification: NodeStopped = { type: 'stopped', code, message: explain(event.error) };
-    notifyParent(notification);
+  const { nodeId: id, peerAddress: address, peers, directory, config, run } = setup;
+  const { startReplica }: { startReplica: StartReplica } = await import(`../${setup.workload}/replica.ts`);
+  flushCompileCache();
+  const peerPort = Promise.withResolvers<number>();
+  const listen = async (service: RaftService): Promise<void> => {
+    const server = createServer(service);
+    service.attach(server);
+    peerPort.resolve(await listenAt(server, setup.peerHost, setup.peerPort));
+  };
+  // `listen` would move the node of a database to the application's thread.
+  const hasOwnServer = setup.workload === 'sqlite' && address === `${setup.peerHost}:${setup.peerPort}`;
+  const options = { id, address, peers, directory, config, logger, authToken: tokenOf(run), signal: stopping.signal };
+  startReplica(hasOwnServer ? options : { ...options, listen }, setup)
+    .then(watch)
+    .catch((error) => {
+      peerPort.reject(error);
+      reportStop(error);
+    });
+  if (hasOwnServer) {
+    peerPort.resolve(setup.peerPort);
   }
+  const clients = createServer((request, response) => {
+    // Ports are reused, so a request for another path was meant for another run or node.
+    if (request.url !== `/${run}/${id}`) {
+      response.writeHead(404).end();
+      return;
+    }
+    text(request).then(
+      async (body) => response.end(JSON.stringify(await perform(JSON.parse(body)))),
+      () => response.destroy(),
+    );
+  });
+  return { peerPort: await peerPort.promise, clientPort: await listenAt(clients, setup.clientHost, setup.clientPort) };
+}
+
+async function listenAt(server: Server, host: string, port: number): Promise<number> {
+  await once(server.listen(port, host), 'listening');
+  return Object(server.address()).port;
+}
+
+async function perform(request: OperationRequest): Promise<OperationResponse> {
+  if (replica?.perform === undefined) {
+    return { type: 'error', code: 'STARTING', retry: 'safe', message: 'the node is still starting' };
+  }
+  try {
+    return { type: 'ok', output: await replica.perform(request) };
+  } catch (error) {
+    const isKnown = ConsensusError.is(error) || error instanceof OperationError;
+    if (isKnown && (error.retry !== 'never' || NOT_APPLIED.has(error.code))) {
+      return { type: 'error', code: error.code, retry: error.retry, message: error.message };
+    }
+    reportStop(new Error('an operation failed with an error that no fault explains', { cause: error }));
+    return { type: 'error', code: 'INTERNAL', retry: 'unsafe', message: String(error) };
+  }
+}
+
+/** Logs events, and rejects at a fatal stop. The process keeps serving, so that clients receive the error. */
+async function watch(started: Replica): Promise<void> {
+  replica = started;
+  opened.resolve(started);
+  for await (const event of started.node.events?.() ?? []) {
+    note('event', event);
+  }
+  // The node of a database has no events.
+  while (!stopping.signal.aborted) {
+    assert.ifError((await started.node.metrics()).stopped);
+    await delay(STOP_POLL_MS);
+  }
+}
+
+function reportStop(error: unknown): void {
+  console.error(error);
+  notifyParent({ message: explain(error) } satisfies NodeStopped);
 }
 
 /** Formats an error with its chain of causes. */
@@ -79,78 +113,51 @@ function explain(error: unknown): string {
 
 /** Writes a line to the log of the process. */
 function note(what: string, fields: object): void {
-  const text = JSON.stringify(fields, (_, value: unknown) => (value instanceof Error ? explain(value) : value));
+  const json = JSON.stringify(fields, (_, value: unknown) => (value instanceof Error ? explain(value) : value));
   process.stdout.write(
-    `${new Date().toISOString()} ${(performance.timeOrigin + performance.now()).toFixed(0)} ${what} ${text}\n`,
+    `${new Date().toISOString()} ${(performance.timeOrigin + performance.now()).toFixed(0)} ${what} ${json}\n`,
   );
 }
 
-function logger(
-  nodeId: number,
-): Record<'debug' | 'info' | 'warn' | 'error', (fields: object, message: string) => void> {
-  const write = (level: string) => (fields: object, message: string) =>
-    note(`${level} node ${nodeId} ${message}`, fields);
-  return { debug: () => undefined, info: write('info'), warn: write('warn'), error: write('error') };
-}
+const logAt = (level: string) => (fields: object, message: string) => note(`${level} ${message}`, fields);
+const logger = { debug: () => undefined, info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
 
-function status(): NodeStatus {
-  const { node } = running();
-  const metrics = node.metrics();
+async function status(): Promise<NodeStatus> {
+  const metrics = await running().node.metrics();
+  const { configs, nodes } = metrics.membership.membership;
   return {
     role: metrics.state,
     term: metrics.currentTerm,
     leaderId: metrics.currentLeader,
-    voterIds: node.voterIds(),
-    memberIds: node.allMemberIds(),
+    voterIds: [...new Set(configs.flatMap((ids) => [...ids]))],
+    memberIds: [...nodes.keys()],
     lastLogIndex: metrics.lastLogIndex,
     appliedIndex: metrics.lastApplied.index,
-    snapshotIndex: metrics.snapshot.index,
     memoryMib: Math.round(process.resourceUsage().maxRSS / 1024),
-    stopped: metrics.stopped === null ? null : explain(metrics.stopped),
   };
-}
-
-async function stop(): Promise<null> {
-  const { node, servers } = running();
-  await node.shutdown();
-  for (const server of servers) {
-    server.close();
-    server.closeAllConnections();
-  }
-  return null;
 }
 
 serveRpc<NodeCommands>({
   start,
-  stop,
-  async form({ peers }) {
-    await running().node.bootstrapIfNeeded({ peers });
-    return null;
+  status,
+  async stop() {
+    stopping.abort();
+    await replica?.stop();
   },
-  async 'add-voter'({ nodeId, address }) {
-    await running().node.addVoter(nodeId, address, { timeoutMs: CHANGE_MS });
-    return null;
-  },
-  async 'change-voters'({ nodeIds }) {
-    await running().node.changeMembership(nodeIds, { retain: true, timeoutMs: CHANGE_MS });
-    return null;
-  },
+  'add-voter': ({ nodeId, address }) => running().node.addVoter(nodeId, address, CHANGE),
+  'change-voters': ({ nodeIds }) => running().node.changeMembership(nodeIds, { ...CHANGE, retain: true }),
   async remove({ nodeId }) {
-    await running().node.removeMember(nodeId, { timeoutMs: CHANGE_MS });
-    return null;
+    await running().beforeRemoval?.(nodeId, CHANGE.timeoutMs);
+    await running().node.removeMember(nodeId, CHANGE);
   },
-  async transfer({ nodeId }) {
-    await running().node.transferLeadership(nodeId, { timeoutMs: CHANGE_MS });
-    return null;
-  },
-  status: async () => status(),
-  async serve({ timeoutMs }) {
-    const { index } = await running().node.ensureLinearizable({ timeoutMs });
-    return { readIndex: index };
-  },
+  transfer: ({ nodeId }) => running().node.transferLeadership(nodeId, CHANGE),
+  serve: async ({ timeoutMs }) => await (await opened.promise).serve(timeoutMs),
   async digest() {
-    const { node, digest } = running();
-    return { appliedIndex: node.metrics().lastApplied.index, ...digest() };
+    const { appliedIndex } = await status();
+    return { appliedIndex, ...(running().digest?.() ?? assert.fail('this workload has no digest')) };
   },
-  ledger: async () => running().ledger(),
+  ledger: async () => running().ledger?.() ?? null,
+  drain: async ({ nodeId }) => await running().drain?.(nodeId),
+  report: async () => running().report?.() ?? assert.fail('this node is not a host'),
+  'die-in-transaction': async () => replica?.dieInTransaction?.(),
 });

@@ -61,7 +61,7 @@ export class LockClients {
   }
 
   /** Waits until the watch has delivered the latest write. Resolves with `null`, or with the reason for a failure. */
-  async catchUp(): Promise<string | null> {
+  async readAll(): Promise<string | null> {
     const deadlineMs = performance.now() + CATCH_UP_MS;
     let problem = 'the watch did not deliver the latest write';
     while (performance.now() < deadlineMs && this.#watchFailure === null) {

@@ -71,9 +71,9 @@ async function tryWrite(file: Awaited<ReturnType<typeof open>>, block: Buffer): 
   }
 }
 
-async function untilStopped(victim: Member): Promise<void> {
+export async function untilStopped(victim: Member): Promise<void> {
   const deadlineMs = performance.now() + NOTICE_MS;
-  while (victim.stopped === null && performance.now() < deadlineMs) {
+  while (victim.isUp && performance.now() < deadlineMs) {
     await delay(POLL_MS);
   }
 }

@@ -1,5 +1,7 @@
 /** Executes a schedule. Each nemesis runs its faults in sequence, and all nemeses run concurrently. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { drain } from '../groups/drain.ts';
+import { foreign, power } from '../sqlite/faults.ts';
 import { monotonicMs } from '../support/monotonic.ts';
 import { clock } from './clock-faults.ts';
 import { diskFull } from './disk-faults.ts';
@@ -20,6 +22,9 @@ const NEMESES: Readonly<Record<FaultName, Nemesis>> = {
   membership,
   restart,
   hostile,
+  drain,
+  power,
+  foreign,
 };
 
 /** A fault that was injected. Times come from `monotonicMs`. */

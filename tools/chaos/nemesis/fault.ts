@@ -6,6 +6,8 @@ export interface FaultKind {
   readonly title: string;
   /** The smallest cluster in which the fault is meaningful. */
   readonly minNodes: number;
+  /** The only workload to which the fault applies. Default: all. */
+  readonly workload?: 'groups' | 'sqlite';
   readonly variants: readonly string[];
   /** The minimum and maximum duration. */
   readonly holdMs: readonly [number, number];
@@ -23,7 +25,10 @@ export type FaultName =
   | 'clock'
   | 'membership'
   | 'restart'
-  | 'hostile';
+  | 'hostile'
+  | 'drain'
+  | 'power'
+  | 'foreign';
 
 export const FAULTS: Readonly<Record<FaultName, FaultKind>> = {
   kill: {
@@ -94,6 +99,30 @@ export const FAULTS: Readonly<Record<FaultName, FaultKind>> = {
     minNodes: 1,
     variants: ['all', 'leader'],
     holdMs: [5000, 10_000],
+    pauseMs: [3000, 6000],
+  },
+  drain: {
+    title: 'groups: one host after another is drained, so that replicas keep moving',
+    minNodes: 4,
+    workload: 'groups',
+    variants: ['one'],
+    holdMs: [0, 1000],
+    pauseMs: [1000, 2000],
+  },
+  power: {
+    title: 'sqlite: kill -9, also inside a transaction, and a torn WAL',
+    minNodes: 1,
+    workload: 'sqlite',
+    variants: ['one', 'leader', 'transaction', 'all'],
+    holdMs: [300, 3000],
+    pauseMs: [2000, 4000],
+  },
+  foreign: {
+    title: 'sqlite: the sqlite3 program writes to the file of a running or stopped node',
+    minNodes: 3,
+    workload: 'sqlite',
+    variants: ['running', 'stopped'],
+    holdMs: [300, 1000],
     pauseMs: [3000, 6000],
   },
 };

@@ -111,7 +111,7 @@ async function isRemoved(cluster: Cluster, nodeId: number): Promise<boolean> {
 }
 
 /** Returns 'done' or a description of the error. Other faults can make a change fail, which is not a finding. */
-async function outcomeOf(change: () => Promise<unknown>): Promise<string> {
+export async function outcomeOf(change: () => Promise<unknown>): Promise<string> {
   try {
     await change();
     return 'done';

@@ -23,11 +23,11 @@ const INNER_PORT = 7001;
 const CLIENT_PORT = 7100;
 const CLIENTS = 99;
 
-export interface NamespaceNetworkOptions extends ProxiesOptions {
+export interface NamespaceNetworkOptions {
   readonly runId: RunId;
   readonly nodes: number;
   /** Proxies are needed to delay links and stall connections. Cutting links works without them. */
-  readonly hasProxies: boolean;
+  readonly proxies: ProxiesOptions | null;
 }
 
 /** Returns the reason why network namespaces are unavailable, or `null` if they are available. */
@@ -72,7 +72,8 @@ export class NamespaceNetwork implements ClusterNetwork {
     return network;
   }
 
-  private constructor(options: NamespaceNetworkOptions) {
+  /** Refers to a network that `open` has built, possibly in another process. */
+  constructor(options: NamespaceNetworkOptions) {
     this.#options = options;
   }
 
@@ -172,7 +173,7 @@ export class NamespaceNetwork implements ClusterNetwork {
         ...ends.filter((other) => other !== end).map((other) => neighbour(other, macOf(other))),
       ]);
     }
-    if (!this.#options.hasProxies) {
+    if (this.#options.proxies === null) {
       return;
     }
     const setups = this.#slots().map((slot) => ({
@@ -180,7 +181,7 @@ export class NamespaceNetwork implements ClusterNetwork {
       endpoint: { host: addressOf(slot), port: PEER_PORT },
       namespace: this.#name(String(slot + 1)),
     }));
-    this.#proxies = await Proxies.open(setups, this.#options);
+    this.#proxies = await Proxies.open(setups, this.#options.proxies);
   }
 
   async #batch(name: string, commands: readonly string[]): Promise<void> {

@@ -16,7 +16,7 @@ export function reportTable(result: ChaosResult): string {
     formatTable([COLUMNS, ...rows.map(cellsOf)]),
     '',
     `operations: ${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown`,
-    `history: ${verdict}; acknowledged writes found: ${acknowledgedWrites}; nodes compared: ${replicas.length}`,
+    `history: ${verdict}; acknowledged writes: ${acknowledgedWrites}; nodes compared: ${replicas.length}`,
     ...findings.map(({ outcome, text }) => `${outcome.toUpperCase()}: ${text}`),
     findings.length === 0 ? 'ok' : `replay: ${result.command}`,
   ].join('\n');

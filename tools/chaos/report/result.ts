@@ -81,7 +81,6 @@ export interface ChaosResult {
   /** The time from the end of the faults until all nodes were serving voters, or `null` on timeout. */
   readonly healedAfterMs: number | null;
   readonly check: CheckReport | null;
-  /** The number of acknowledged writes that were checked against the ledger. */
   readonly acknowledgedWrites: number;
   readonly replicas: readonly ReplicaReport[];
   readonly proxyCounts: LinkProxyCounts | null;

@@ -9,23 +9,22 @@ import { Cluster } from '../cluster/cluster.ts';
 import { makeSchedule } from '../nemesis/fault.ts';
 import { type InjectedFault, runFaults } from '../nemesis/fault-runner.ts';
 import type { CheckReport, Finding, ReplicaReport } from '../report/result.ts';
+import { eventually, Failure } from '../support/failure.ts';
 import { alternateLeaseReads } from '../support/lease-reads.ts';
 import { monotonicMs } from '../support/monotonic.ts';
+import { loadWorkload } from '../workload.ts';
 import type { CheckCommands } from './check-process.ts';
 import { ClientsHandle } from './clients-handle.ts';
 import type { Environment } from './environment.ts';
 import { restoreProcesses, waitUntilHealed } from './heal.ts';
-import { compareReplicas, describeDifferences } from './state-checks.ts';
+import { describeDifferences } from './state-checks.ts';
 import type { Workspace } from './workspace.ts';
 
 /** How long clients run before the first fault, and again after the cluster has healed. */
 const CALM_MS = 2000;
-const SAME_STATE_MS = 20_000;
 const CHECK_MS = 180_000;
 const PROGRESS_MS = 10_000;
 const SERVE_MS = 3000;
-
-const EXPECTED_HISTORY = { keys: 'linearizable', locks: 'a valid lock history' } as const;
 
 /** The limit on the peak memory use of a node process. Typical use is a fifth of it. */
 const MEMORY_MAX_MIB = 1024;
@@ -35,6 +34,8 @@ export interface ChaosRunOptions {
   readonly environment: Environment;
   readonly workspace: Workspace;
   readonly runId: RunId;
+  /** The directory or the S3 endpoint for `--backup`. */
+  readonly backupLocation: string | undefined;
   readonly print: (line: string) => void;
 }
 
@@ -50,9 +51,11 @@ export interface RunRecord {
   readonly healedAfterMs: number | null;
   readonly check: CheckReport | null;
   readonly replicas: readonly ReplicaReport[];
-  /** `null` if the ledger could not be read. */
+  /** `null` if the workload has no ledger, or it could not be read. */
   readonly ledger: readonly (readonly [number, number])[] | null;
 }
+
+type FinalChecks = Pick<RunRecord, 'check' | 'replicas' | 'ledger'>;
 
 export class ChaosRun {
   readonly #options: ChaosRunOptions;
@@ -67,7 +70,7 @@ export class ChaosRun {
     this.#options = options;
     const { args, workspace, runId } = options;
     const { launcher, network, clocks, dataDirectory, reportDirectory } = workspace;
-    this.#clients = new ClientsHandle(launcher, args.workload, {
+    this.#clients = new ClientsHandle(launcher, {
       namespace: network.clientNamespace,
       logFile: join(reportDirectory, 'clients.log'),
     });
@@ -81,6 +84,8 @@ export class ChaosRun {
       nextLeaseReads: alternateLeaseReads(args.seed),
       isStateOnDisk: args.state === 'disk',
       workload: args.workload,
+      backupLocation: options.backupLocation,
+      executables: args.executables,
       environmentOf: (slot) => clocks?.environmentOf(slot) ?? {},
       onMoved: (member) => this.#onMoved(member),
       onUnexpectedStop: (member, message) => {
@@ -95,9 +100,10 @@ export class ChaosRun {
   }
 
   async run(): Promise<RunRecord> {
-    const { args, runId } = this.#options;
+    const { args, runId, backupLocation } = this.#options;
     await this.#cluster.form();
     const originMs = await this.#clients.start({
+      workload: args.workload,
       run: runId,
       seed: args.seed,
       clients: args.clients,
@@ -112,28 +118,38 @@ export class ChaosRun {
     const faultsEndMs = monotonicMs();
     const healedAfterMs = await this.#heal();
     await delay(CALM_MS);
+    await this.#checkMemory();
+    if (backupLocation !== undefined) {
+      await Promise.all(this.#cluster.members.map((member) => this.#cluster.kill(member)));
+    }
     const counts = await this.#clients.stop();
     const endMs = monotonicMs();
     this.#print(`${counts.ok} operations ok, ${counts.failed} failed, ${counts.unknown} unknown`);
-    const isHealed = healedAfterMs !== null;
+    const checks = await (backupLocation === undefined
+      ? this.#checkCluster(healedAfterMs !== null)
+      : this.#checkBackup(backupLocation, originMs));
+    return { findings: this.#findings, originMs, faultsStartMs, faultsEndMs, endMs, faults, healedAfterMs, ...checks };
+  }
+
+  async #checkCluster(isHealed: boolean): Promise<FinalChecks> {
     const isAllRead = isHealed && (await this.#readAll());
     const replicas = isHealed ? await this.#compareReplicas() : [];
-    await this.#checkMemory();
     // The ledger of the `locks` workload comes from the watch, so it is complete only if the watch has caught up.
-    const ledger = isAllRead || args.workload === 'keys' ? await this.#ledger() : null;
-    const check = await this.#check();
-    return {
-      findings: this.#findings,
-      originMs,
-      faultsStartMs,
-      faultsEndMs,
-      endMs,
-      faults,
-      healedAfterMs,
-      check,
-      replicas,
-      ledger,
-    };
+    const ledger = isAllRead || this.#options.args.workload !== 'locks' ? await this.#ledger() : null;
+    return { replicas, ledger, check: await this.#check() };
+  }
+
+  async #checkBackup(backupLocation: string, originMs: number): Promise<FinalChecks> {
+    const { args, workspace } = this.#options;
+    const { checkRestores } = await import('../sqlite/disaster.ts');
+    const run = { cluster: this.#cluster, historyFile: this.historyFile, seed: args.seed, originMs };
+    try {
+      this.#print(await checkRestores({ ...run, backupLocation, dataDirectory: workspace.dataDirectory }));
+      return { replicas: await this.#compareReplicas(), ledger: null, check: null };
+    } catch (error) {
+      this.#findError(error);
+      return { replicas: [], ledger: null, check: null };
+    }
   }
 
   async #inject(): Promise<readonly InjectedFault[]> {
@@ -198,13 +214,15 @@ export class ChaosRun {
 
   async #compareReplicas(): Promise<readonly ReplicaReport[]> {
     try {
-      const replicas = await compareReplicas(this.#cluster, SAME_STATE_MS);
+      const { args } = this.#options;
+      const workload = await loadWorkload(args.workload);
+      const replicas = await eventually(() => workload.readReplicas(this.#cluster), args.healSeconds * 1000);
       for (const difference of describeDifferences(replicas)) {
         this.#find('violation', difference);
       }
       return replicas;
     } catch (error) {
-      this.#find('liveness', firstLineOf(error));
+      this.#findError(error);
       return [];
     }
   }
@@ -245,9 +263,9 @@ export class ChaosRun {
       const check = await new RpcClient<CheckCommands>(child).call('check', given, CHECK_MS * 2);
       if (check.verdict === 'violation') {
         const where = check.violationFile === null ? '' : `: see ${check.violationFile}`;
-        this.#find('violation', `the history is not ${EXPECTED_HISTORY[workload]} (${check.reason})${where}`);
+        this.#find('violation', `the history is invalid (${check.reason})${where}`);
       } else if (check.verdict === 'undecided') {
-        this.#find('undecided', `the checker reached its limits: ${check.reason}`);
+        this.#find('undecided', `the checker could not decide: ${check.reason}`);
       }
       return check;
     } catch (error) {
@@ -274,6 +292,11 @@ export class ChaosRun {
     if (counts !== null) {
       this.#print(`${counts.ok} ok, ${counts.failed} failed, ${counts.unknown} unknown so far`);
     }
+  }
+
+  #findError(error: unknown): void {
+    const isFailure = error instanceof Failure;
+    this.#find(isFailure ? error.outcome : 'crash', isFailure ? error.message : messageOf(error));
   }
 
   #find(outcome: Finding['outcome'], text: string): void {

@@ -1,26 +1,20 @@
 /** The harness's handle to the client process. */
 
 import { RpcClient } from '../../shared/rpc.ts';
-import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { ClientCommands, ClientSetup, ClientTarget, OperationCounts } from '../client/protocol.ts';
 import type { Launcher, LaunchOptions } from '../support/launch.ts';
 
-const COMMAND_TIMEOUT_MS = 10_000;
+const COMMAND_TIMEOUT_MS = 60_000;
 
 /** Operations in flight time out within a few seconds. */
 const STOP_MS = 20_000;
 const READ_ALL_MS = 120_000;
 
-const MODULES: Readonly<Record<WorkloadChoice, string>> = {
-  keys: 'client/client-process.ts',
-  locks: 'locks/lock-process.ts',
-};
-
 export class ClientsHandle {
   readonly #rpc: RpcClient<ClientCommands>;
 
-  constructor(launcher: Launcher, workload: WorkloadChoice, launch: Omit<LaunchOptions, 'module'>) {
-    this.#rpc = new RpcClient(launcher.launch({ ...launch, module: MODULES[workload] }));
+  constructor(launcher: Launcher, launch: Omit<LaunchOptions, 'module'>) {
+    this.#rpc = new RpcClient(launcher.launch({ ...launch, module: 'client/client-process.ts' }));
   }
 
   /** Resolves with the `monotonicMs` value that is time 0 in the history. */
@@ -42,6 +36,6 @@ export class ClientsHandle {
 
   /** Reads every key through the node in this slot. Resolves with `null`, or with the reason for a failure. */
   async readAll(slot: number): Promise<string | null> {
-    return (await this.#rpc.call('read-all', { slot }, READ_ALL_MS)).problem;
+    return await this.#rpc.call('read-all', { slot }, READ_ALL_MS);
   }
 }

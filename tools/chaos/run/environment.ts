@@ -6,7 +6,7 @@ import { UsageError } from '../../shared/command.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import type { FaultName } from '../nemesis/fault.ts';
 import { namespaceProblem } from '../network/namespace-network.ts';
-import { runProgram } from '../support/launch.ts';
+import { canRun, runProgram } from '../support/launch.ts';
 
 export interface Environment {
   readonly networkKind: 'namespaces' | 'loopback';
@@ -18,12 +18,6 @@ export interface Environment {
 
 const FAKETIME_DIRECTORIES = ['/usr/lib/*/faketime', '/usr/lib/faketime', '/usr/local/lib/faketime'];
 
-/** The remedy for each nemesis that has prerequisites. */
-const ALTERNATIVES: Partial<Record<FaultName, string>> = {
-  'disk-full': 'run as root on Linux, or choose other nemeses',
-  clock: 'install it (Debian: apt-get install faketime), or choose other nemeses',
-};
-
 /**
  * Probes the prerequisites of the run.
  * @param directory Where a disk may be mounted temporarily.
@@ -34,11 +28,14 @@ export async function probeEnvironment(args: ChaosArguments, directory: string):
   const faketimeLibrary = findFaketime();
   const problems: Partial<Record<FaultName, string | null>> = {
     'disk-full': args.nemeses.includes('disk-full') ? await diskProblem(directory) : null,
-    clock: faketimeLibrary === null ? 'libfaketime is not installed' : null,
+    clock: faketimeLibrary === null ? 'libfaketime is not installed (Debian: apt-get install faketime)' : null,
+    foreign:
+      args.nemeses.includes('foreign') && !(await canRun('sqlite3', ['-version'])) ? 'sqlite3 is not installed' : null,
+    ...(args.backup !== undefined && { clock: '--backup needs correct clocks' }),
   };
   const skipped = args.nemeses.flatMap((nemesis) => {
     const reason = problems[nemesis] ?? null;
-    return reason === null ? [] : [{ nemesis, reason: `${reason}; ${ALTERNATIVES[nemesis] ?? ''}` }];
+    return reason === null ? [] : [{ nemesis, reason }];
   });
   const [first] = skipped;
   if (first !== undefined && args.isNamed) {
@@ -69,7 +66,7 @@ function findFaketime(): string | null {
 }
 
 /** The disk size of each node when the `disk-full` nemesis is enabled. */
-const DISK_MEGABYTES = 64;
+const DISK_MEGABYTES = 256;
 
 export async function mountDisk(path: string): Promise<void> {
   await mkdir(path, { recursive: true });

@@ -3,15 +3,15 @@
  * are identical.
  */
 
-import { setTimeout as delay } from 'node:timers/promises';
+import assert from 'node:assert/strict';
 import type { Operation } from 'zlayer-consensus-testing';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { ReplicaReport } from '../report/result.ts';
 
 /** The write operations of all workloads. */
-const WRITES: ReadonlySet<string> = new Set(['put', 'delete', 'cas', 'write']);
+const WRITES: ReadonlySet<string> = new Set(['put', 'delete', 'cas', 'write', 'append']);
 
-type AnyOperation = Operation<{ readonly type: string }, unknown>;
+type AnyOperation = Pick<Operation<{ readonly type: string }, unknown>, 'type' | 'input'>;
 
 export interface LedgerFindings {
   readonly acknowledged: number;
@@ -50,7 +50,7 @@ export function checkLedger(
   };
 }
 
-function isWrite({ input }: AnyOperation): boolean {
+export function isWrite({ input }: AnyOperation): boolean {
   return WRITES.has(input.type);
 }
 
@@ -77,30 +77,14 @@ function listed(ids: readonly number[], what: string): readonly string[] {
   return [`${ids.length} writes were ${what}: operations ${some}${ids.length > 10 ? ', ...' : ''}`];
 }
 
-const POLL_MS = 100;
-
-/**
- * Waits until all nodes have the same applied index, and returns the digest of each. Clients must be stopped.
- * @throws Error on timeout
- */
-export async function compareReplicas(cluster: Cluster, timeoutMs: number): Promise<readonly ReplicaReport[]> {
-  const deadlineMs = performance.now() + timeoutMs;
-  for (;;) {
-    const replicas = await Promise.all(
-      cluster.members.map(async (member) => {
-        const { appliedIndex, digest, keys } = await cluster.call(member, 'digest', null);
-        return { nodeId: member.nodeId, appliedIndex, digest, keys };
-      }),
-    );
-    if (new Set(replicas.map(({ appliedIndex }) => appliedIndex)).size === 1) {
-      return replicas;
-    }
-    if (performance.now() > deadlineMs) {
-      const indexes = replicas.map(({ nodeId, appliedIndex }) => `node ${nodeId}: ${appliedIndex}`).join(', ');
-      throw new Error(`the applied indexes did not converge within ${timeoutMs} ms: ${indexes}`);
-    }
-    await delay(POLL_MS);
-  }
+/** Returns the digest of each node. @throws Error unless all have the same applied index */
+export async function readDigests(cluster: Cluster): Promise<readonly ReplicaReport[]> {
+  const replicas = await Promise.all(
+    cluster.members.map(async (member) => ({ nodeId: member.nodeId, ...(await cluster.call(member, 'digest', null)) })),
+  );
+  const indexes = replicas.map(({ appliedIndex }) => appliedIndex);
+  assert.ok(new Set(indexes).size === 1, `the applied indexes have not converged: ${indexes.join(', ')}`);
+  return replicas;
 }
 
 /** Returns a message if the replicas diverged. */
@@ -110,4 +94,12 @@ export function describeDifferences(replicas: readonly ReplicaReport[]): readonl
   }
   const states = replicas.map(({ nodeId, digest, keys }) => `node ${nodeId} has ${keys} keys, digest ${digest}`);
   return [`the nodes have the same applied index but different states: ${states.join('; ')}`];
+}
+
+/** Turns the IDs of applied writes into a ledger. */
+export function countIds(ids: readonly number[]): readonly (readonly [number, number])[] {
+  return Array.from(
+    Map.groupBy(ids, (id) => id),
+    ([id, all]) => [id, all.length],
+  );
 }

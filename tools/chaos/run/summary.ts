@@ -5,7 +5,7 @@ import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { EXIT_CODES, type Outcome } from '../cli/exit-codes.ts';
 import type { EventNotes } from '../client/history-file.ts';
-import type { ClientInput, ClientOutput } from '../client/protocol.ts';
+import type { KeyInput } from '../keys/operations.ts';
 import { isObservation, type LockInput, seenWrites } from '../locks/lock-history.ts';
 import type { LinkProxyCounts } from '../network/link-proxy.ts';
 import { countCalls, countSteps, endedCalls, successGaps } from '../report/availability.ts';
@@ -13,7 +13,7 @@ import { nemesisRows } from '../report/nemesis-rows.ts';
 import type { ChaosResult, Finding, ReportedFault } from '../report/result.ts';
 import type { RunRecord } from './chaos-run.ts';
 import type { Environment } from './environment.ts';
-import { checkLedger, describeLedger } from './state-checks.ts';
+import { checkLedger, describeLedger, isWrite } from './state-checks.ts';
 
 /** The minimum election timeout of the nodes. Shorter gaps between successes are not shown as outages. */
 const OUTAGE_MS = 500;
@@ -35,7 +35,7 @@ export function summarise({
   startedAt,
   proxyCounts,
 }: SummaryOptions): ChaosResult {
-  const events = parseHistory<ClientInput | LockInput, ClientOutput>(readFileSync(historyFile, 'utf8'));
+  const events = parseHistory<KeyInput | LockInput, unknown>(readFileSync(historyFile, 'utf8'));
   const operations = operationsOf(events);
   const inHistory = (ms: number): number => ms - record.originMs;
   const whole = { startMs: 0, endMs: inHistory(record.endMs) };
@@ -81,7 +81,7 @@ export function summarise({
     outages: successGaps(calls, whole).filter(({ startMs, endMs }) => endMs - startMs >= OUTAGE_MS),
     healedAfterMs: record.healedAfterMs,
     check: record.check,
-    acknowledgedWrites: ledger?.acknowledged ?? 0,
+    acknowledgedWrites: operations.filter((operation) => operation.type === 'ok' && isWrite(operation)).length,
     replicas: record.replicas,
     proxyCounts,
   };
@@ -106,6 +106,8 @@ function commandOf(args: ChaosArguments): string {
     `--state ${args.state}`,
     `--workload ${args.workload}`,
     `--network ${args.network}`,
+    ...(args.backup === undefined ? [] : [`--backup ${args.backup}`]),
+    ...args.executables.map((path) => `--node ${path}`),
   ];
   return `npm run chaos -- ${options.join(' ')}`;
 }

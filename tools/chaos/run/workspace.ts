@@ -32,7 +32,7 @@ export async function openWorkspace(
 ): Promise<Workspace> {
   const dataDirectory = workDirectory(runId);
   mkdirSync(dataDirectory, { recursive: true });
-  const reportDirectory = makeReportDirectory(args);
+  const reportDirectory = makeReportDirectory(args.reportDirectory, `${args.workload}-seed-${args.seed}`);
   if (nemeses.includes('disk-full')) {
     for (let slot = 1; slot <= args.nodes; slot += 1) {
       await mountDisk(join(dataDirectory, `slot-${slot}`));
@@ -48,24 +48,27 @@ export async function openWorkspace(
   const network =
     networkKind === 'loopback'
       ? await LoopbackNetwork.open(args.nodes, proxies)
-      : await NamespaceNetwork.open({ ...proxies, runId, nodes: args.nodes, hasProxies });
+      : await NamespaceNetwork.open({ runId, nodes: args.nodes, proxies: hasProxies ? proxies : null });
   return { launcher, network, clocks, dataDirectory, reportDirectory };
 }
 
 /** Files that are not kept: the disk filler, the lock sockets, which cannot be copied, and the compile cache. */
-const NOT_KEPT = /\/(filler|lock\.[^/]+)$/;
+const NOT_KEPT = /\/(filler|compiled|lock\.[^/]+)$/;
 
 /** Copies the data directories into the report directory, for inspection. */
-export function keepData({ dataDirectory, reportDirectory }: Workspace): void {
+export function keepData({
+  dataDirectory,
+  reportDirectory,
+}: Pick<Workspace, 'dataDirectory' | 'reportDirectory'>): void {
   cpSync(dataDirectory, join(reportDirectory, 'data'), {
     recursive: true,
     filter: (path) => !NOT_KEPT.test(path),
   });
 }
 
-function makeReportDirectory({ reportDirectory, seed }: ChaosArguments): string {
+export function makeReportDirectory(parent: string, name: string): string {
   const time = new Date().toISOString().replaceAll(/[:.]/g, '-').slice(0, 19);
-  const directory = join(reportDirectory, `${time}-seed-${seed}`);
+  const directory = join(parent, `${time}-${name}`);
   mkdirSync(directory, { recursive: true });
   return directory;
 }

@@ -2,7 +2,8 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
-import { launch, NODE_COMMAND } from '../../shared/node-process.ts';
+import { launch } from '../../shared/node-process.ts';
+import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { RUN_ID_VARIABLE, type RunId } from '../cleanup/run-id.ts';
 
 /**
@@ -39,10 +40,15 @@ export async function canRun(program: string, args: readonly string[]): Promise<
   }
 }
 
-export interface LaunchOptions {
+export interface LaunchOptions extends SpawnOptions {
   /** The path relative to `tools/chaos`, for example `cluster/node-process.ts`. */
   readonly module: string;
   readonly args?: readonly string[];
+  /** The Node.js executable. Default: that of this process. */
+  readonly node?: string | undefined;
+}
+
+interface SpawnOptions {
   /** The network namespace, or `null` for that of this process. */
   readonly namespace?: string | null;
   readonly environment?: Readonly<Record<string, string>>;
@@ -66,13 +72,18 @@ export class Launcher {
     this.#killWithParent = killWithParent;
   }
 
-  launch({ module, args = [], namespace = null, environment = {}, logFile }: LaunchOptions): ChildProcess {
+  launch({ module, args = [], node = process.execPath, ...options }: LaunchOptions): ChildProcess {
+    return this.spawn([node, ...SOURCE_FLAGS, new URL(`../${module}`, import.meta.url), ...args], options);
+  }
+
+  /** Starts any program. */
+  spawn(words: readonly (string | URL)[], { namespace = null, environment, logFile }: SpawnOptions): ChildProcess {
     const entering = namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`];
-    const command = [...this.#killWithParent, ...entering, ...NODE_COMMAND];
+    const command = [...this.#killWithParent, ...entering];
     const env = { ...environment, [RUN_ID_VARIABLE]: this.#runId };
     const log = openSync(logFile, 'a');
     try {
-      const child = launch([new URL(`../${module}`, import.meta.url), ...args], { command, env }, log);
+      const child = launch(words, { command, env }, log);
       this.#children.add(child);
       child.once('exit', () => this.#children.delete(child));
       return child;

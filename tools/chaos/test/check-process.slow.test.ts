@@ -7,13 +7,13 @@ import { describe, test } from 'node:test';
 import { formatHistory, type HistoryEvent } from 'zlayer-consensus-testing';
 import { RpcClient } from '../../shared/rpc.ts';
 import { ownRunId, workDirectory } from '../cleanup/run-id.ts';
-import type { ClientInput, ClientOutput } from '../client/protocol.ts';
+import type { KeyInput, KeyOutput } from '../keys/operations.ts';
 import type { CheckReport } from '../report/result.ts';
 import type { CheckCommands } from '../run/check-process.ts';
 import { Launcher } from '../support/launch.ts';
 import { withReports } from './with-reports.ts';
 
-type Event = HistoryEvent<ClientInput, ClientOutput>;
+type Event = HistoryEvent<KeyInput, KeyOutput>;
 
 /** Returns an acknowledged write followed by a read that observes `seen`. */
 function history(seen: number | null): readonly Event[] {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Operation } from 'zlayer-consensus-testing';
-import type { ClientInput, ClientOutput } from '../client/protocol.ts';
+import type { KeyInput, KeyOutput } from '../keys/operations.ts';
 import { checkLedger, describeLedger } from '../run/state-checks.ts';
 
-const put: ClientInput = { type: 'put', key: 'a', value: 1 };
+const put: KeyInput = { type: 'put', key: 'a', value: 1 };
 const call = { process: 'c1', callAt: 0 };
-const operations: readonly Operation<ClientInput, ClientOutput>[] = [
+const operations: readonly Operation<KeyInput, KeyOutput>[] = [
   { ...call, type: 'ok', input: put, output: null, returnAt: 1 },
   { ...call, type: 'failed', input: put, returnAt: 1 },
   { ...call, type: 'unknown', input: put },

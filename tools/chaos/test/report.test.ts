@@ -11,7 +11,7 @@ import type { ChaosResult } from '../report/result.ts';
 
 function result(changes: Partial<ChaosResult> = {}): ChaosResult {
   const command = parseArguments(['--seed', '5', '--nemesis', 'kill,pause'], 1);
-  assert.ok('args' in command);
+  assert.ok(command.type === 'run');
   const counts = { ok: 1234, failed: 5, unknown: 6 };
   return {
     outcome: 'ok',

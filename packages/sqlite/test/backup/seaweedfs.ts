@@ -30,7 +30,12 @@ export async function withLocation<T>(isS3: boolean, use: (location: string) => 
   }
 }
 
-async function withServer<T>(directory: string, use: (endpoint: string) => Promise<T>): Promise<T> {
+/** @param variables Added to the environment of the server. */
+export async function withServer<T>(
+  directory: string,
+  use: (endpoint: string) => Promise<T>,
+  variables: NodeJS.ProcessEnv = {},
+): Promise<T> {
   const names = ['s3', 'master', 'volume', 'filer'].flatMap((name) => [`${name}.port`, `${name}.port.grpc`]);
   const addresses = await freeAddresses(names.length);
   const { hostname } = new URL(`http://${addresses[0]}`);
@@ -40,7 +45,7 @@ async function withServer<T>(directory: string, use: (endpoint: string) => Promi
     ...['-master.peers=none', '-master.telemetry=false', '-master.volumeSizeLimitMB=1024'],
     ...['-volume.max=100', '-volume.minFreeSpace=0'],
   ];
-  const env = { ...process.env, ...S3_ENVIRONMENT };
+  const env = { ...process.env, ...S3_ENVIRONMENT, ...variables };
   const server = spawn('weed', ['server', ...flags], { cwd: directory, env, stdio: 'ignore' });
   await once(server, 'spawn');
   const exited = once(server, 'exit');

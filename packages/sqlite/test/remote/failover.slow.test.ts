@@ -1,16 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '@libsql/client/http';
-import { Random } from '../../../../test/support/random.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { newCluster } from '../support/databases.ts';
-import { runRemoteBank } from './run-bank.ts';
 import { GENEROUS } from './support.ts';
-
-test('the bank keeps its total through @libsql/client while nodes are killed', async () => {
-  const { acknowledged } = await runRemoteBank(new Random(1), 2);
-  assert.ok(acknowledged >= 50, `${acknowledged} transfers`);
-});
 
 test('a write whose outcome is unknown is reported as such, and is not run again', async (t) => {
   const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
