@@ -3,11 +3,11 @@
  * build run this. After changing the page, run `npm run page -w zlayer-consensus-dashboard`.
  */
 import { createHash } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
-export const TARGET: URL = new URL('../consensus/src/features/operations/dashboard-page.ts', import.meta.url);
+export const TARGET: URL = new URL('../consensus/src/features/operations/generated/dashboard-page.ts', import.meta.url);
 
 /** The text of the module. */
 export async function buildPage(): Promise<string> {
@@ -46,6 +46,7 @@ export async function buildPage(): Promise<string> {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const text = await buildPage();
+  mkdirSync(new URL('.', TARGET), { recursive: true });
   if (readFileSync(TARGET, { encoding: 'utf8', flag: 'a+' }) !== text) {
     writeFileSync(TARGET, text);
   }

@@ -193,7 +193,7 @@ async function mayMonitor(served: Pick<Served, 'node' | 'request' | 'config'>): 
 }
 
 async function servePage(response: ServerResponse): Promise<void> {
-  const { DASHBOARD_PAGE } = await import('./dashboard-page.ts');
+  const { DASHBOARD_PAGE } = await import('./generated/dashboard-page.ts');
   // Prevents clickjacking.
   response.setHeader('content-security-policy', "frame-ancestors 'none'");
   response.setHeader('referrer-policy', 'no-referrer');
