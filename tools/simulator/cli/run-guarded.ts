@@ -16,7 +16,8 @@ export async function runGuarded(options: SimOptions): Promise<SimResult> {
     // Node.js emits `unhandledRejection` only after the microtask queue has drained.
     await setImmediate();
     const [first] = unhandled;
-    if (first === undefined || result.outcome !== 'ok') {
+    // An unhandled rejection is the likely cause of a liveness failure, so it takes precedence.
+    if (first === undefined || !['ok', 'liveness'].includes(result.outcome)) {
       return result;
     }
     const message = `unhandled rejection: ${first instanceof Error ? first.stack : String(first)}`;

@@ -468,10 +468,10 @@ export class SimNode implements NodeView {
     }
     // A log with a lost or torn tail fails to open in two cases: the lost write was a purge whose segments are gone, or
     // a failed write has corrupted the high-water mark too.
-    const mayFailToOpen =
+    const mayFailToOpen = (): boolean =>
       (this.#journal.hasLostTail && this.log.purged.index > 0) ||
       (this.#hasHadFailedWrite && this.#disk.isHighWaterMarkCorrupt());
-    this.#isCorrupt ||= mayFailToOpen && error instanceof CorruptionError;
+    this.#isCorrupt ||= error instanceof CorruptionError && mayFailToOpen();
     // A node that has lost every write since it joined has no cluster ID, and refuses its own state or snapshot.
     this.#isCorrupt ||= this.#tailLosses > 0 && this.disk.lastLogId.index === 0 && error instanceof IdentityError;
     this.#end('failed');

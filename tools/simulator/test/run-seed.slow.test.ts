@@ -47,6 +47,11 @@ test('replaces a node that refuses to start because a disk fault has erased its 
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
+test('replaces a node whose segment header is corrupted after a failed write', async () => {
+  const { outcome, message } = await runSeed({ seed: 5_002_181, durationMs: 6000 });
+  assert.deepEqual([outcome, message], ['ok', null]);
+});
+
 test('finds the history linearizable, and finds a violation if one result is altered', async () => {
   const result = await runSeed({ seed: 5, durationMs: 3000, nodes: 3, checksLinearizability: true });
   const { history } = result;
