@@ -3,6 +3,7 @@
 import type { Environment } from '../base/environment.ts';
 import type { ConsensusError } from '../base/errors.ts';
 import { HEALTH_WARNINGS, type HealthReason, type NodeHealth } from '../base/telemetry/health-reason.ts';
+import type { ReplicatedState } from './apply/replicated-state.ts';
 import type { Group } from './group.ts';
 import { noClusterError } from './group.ts';
 
@@ -11,6 +12,7 @@ const ELECTION_TIMEOUTS = 3;
 
 export interface HealthDeps {
   readonly group: Group;
+  readonly stateMachine: Pick<ReplicatedState, 'startupProblem'>;
   readonly extensions: {
     readonly current: { readonly healthWarnings?: readonly string[]; readonly startupProblem?: () => string | null };
   };
@@ -88,7 +90,8 @@ export class Health {
   }
 
   #starting(): HealthReason | null {
-    const message = this.#deps.extensions.current.startupProblem?.() ?? null;
+    const { stateMachine, extensions } = this.#deps;
+    const message = stateMachine.startupProblem() ?? extensions.current.startupProblem?.() ?? null;
     return message === null ? null : { code: 'STARTING', message };
   }
 

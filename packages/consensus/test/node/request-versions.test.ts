@@ -93,6 +93,19 @@ test('activates a new version at the same entry on all nodes, once all of them s
   assert.equal(await cluster.node(follower).propose({ key: 'c', value: 1 }), 2);
 });
 
+test('is not ready with a release that has dropped the active version, so that a rolling update stops', async (t) => {
+  const releases = new Releases();
+  const cluster = await releases.start(t);
+  await releases.update(cluster, 3, { min: 2, max: 2 });
+  const { ready, reasons } = cluster.node(3).health();
+  assert.equal(ready, false);
+  assert.match(reasons.find(({ code }) => code === 'STARTING')?.message ?? '', /version 1 is active, .* only 2 and/);
+
+  await releases.update(cluster, 3, { min: 1, max: 2 });
+  assert.equal(await cluster.node(3).propose({ key: 'a', value: 1 }), 1);
+  assert.equal(cluster.node(3).health().ready, true);
+});
+
 test('starts a new cluster at its own version if the release does not support version 1', async (t) => {
   const releases = new Releases();
   for (const id of [1, 2, 3]) {
@@ -102,4 +115,5 @@ test('starts a new cluster at its own version if the release does not support ve
   const node = cluster.node(1);
   await node.wait().metrics(() => node.requestVersion() === 3, 'version 3');
   assert.equal(await node.propose({ key: 'a', value: 1 }), 3);
+  assert.equal(node.health().ready, true);
 });

@@ -188,6 +188,22 @@ export class ReplicatedState {
     }
   }
 
+  /**
+   * Returns a message while the active request version is older than this release supports. The node must not be ready
+   * then: the next request from an older release would stop it, and every node that a rolling update has reached.
+   */
+  startupProblem(): string | null {
+    const { min } = this.versions;
+    // With `requiredVersion`, the version is activated by the first request.
+    if (this.version >= min || this.requiredVersion !== undefined) {
+      return null;
+    }
+    return (
+      `request version ${this.version} is active, but this release supports only ${min} and later: in a new cluster, ` +
+      'wait until all members have started; otherwise deploy a release that supports both versions first'
+    );
+  }
+
   /** Calls the state machine until it has taken all commands. */
   #drain(cursor: CommandCursor): Results | Promise<Results> {
     while (!cursor.isDone) {

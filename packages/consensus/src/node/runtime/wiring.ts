@@ -177,7 +177,7 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
     stores.initial,
   );
   const identity = new Identity(env, logStore, stores.identity);
-  const health = new Health(env, { group, extensions });
+  const health = new Health(env, { group, stateMachine, extensions });
   const switches = new Switches((input) => group.post(input), env.config);
   const waiters = new ConditionWaiters(env);
   const cacheOptions = { ...options.cache, mayReuse: logStore.copiesEntries };
