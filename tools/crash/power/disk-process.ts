@@ -34,7 +34,9 @@ serveRpc<DiskCommands>({
     return null;
   },
   async close() {
-    await run('umount', [directory, file]);
+    await run('umount', [directory]);
+    // The loop device may still have the file open.
+    await run('umount', ['--lazy', file]);
     return null;
   },
 });
