@@ -105,6 +105,8 @@ test('accounts for the memory overhead of small entries', () => {
   // Restores the flags, on which the compile cache depends.
   setFlagsFromString('--no-expose-gc');
   const usedBytes = (): number => {
+    // V8 frees buffers on another thread. The second collection waits until those of earlier tests are freed.
+    gc();
     gc();
     const { heapUsed, arrayBuffers } = process.memoryUsage();
     return heapUsed + arrayBuffers;
