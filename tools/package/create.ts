@@ -62,7 +62,8 @@ function writeProject(folder: string, workspaces: readonly Workspace[]): void {
   const manifest = {
     private: true,
     type: 'module',
-    engines: { node: '>=22.18' },
+    // npm enforces this before each script. An older Node.js would find no TypeScript tests, and report success.
+    devEngines: { runtime: { name: 'node', version: '>=22.18' } },
     scripts: { start: 'node local-cluster.ts', test: 'node --test', check: 'tsc' },
     dependencies: { fastify: tested['fastify'], ...Object.fromEntries(ours), zod: tested['zod'] },
     devDependencies: {
