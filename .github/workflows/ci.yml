@@ -20,10 +20,10 @@ jobs:
       fail-fast: false
       matrix:
         stage: >-
-          ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' ||
+          ${{ fromJSON(github.event_name == 'schedule' && '["nightly", "seeds"]' ||
           '["test", "slow", "versions", "simulations", "chaos", "fuzz", "check"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.stage == 'nightly' && 360 || 45 }}
+    timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 45 }}
     # .ci/run installs Debian's packages with apt-get, so it needs Debian and root.
     container:
       image: node:24-bookworm
