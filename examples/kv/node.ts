@@ -1,7 +1,8 @@
 /**
  * Runs one node of the example as a process:
  *
- *   node examples/kv/node.ts --id 1 --port 7001 --data ./node-1 --peers 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+ *   node --conditions=zlayer-source examples/kv/node.ts --id 1 --port 7001 --data ./node-1 \
+ *     --peers 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
  *
  * The nodes in --peers form a cluster; a node without that option waits until it is added. The log and snapshots are
  * stored in --data, or in memory without it. One port serves both peers and clients. A forked node reports its address

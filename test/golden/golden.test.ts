@@ -38,7 +38,7 @@ for (const release of RELEASES) {
   });
 }
 
-test('the newest golden directory has the current formats (if not, add one with tools/package/make-golden.ts)', () => {
+test('the newest golden directory has the current formats (if not, add one with test/golden/record.ts)', () => {
   assert.deepEqual(readJson(join(NEWEST_RELEASE, 'formats.json')), CHECKSUMMED_FORMATS);
   for (const store of GOLDEN_STORES) {
     assert.ok(existsSync(dataPath(NEWEST_RELEASE, store)), `${store.name} is missing`);
