@@ -6,7 +6,7 @@ const TESTS_PER_DOT = 100;
 
 // biome-ignore lint/style/noDefaultExport: Node.js loads the default export of a reporter.
 export default async function* summarize(events: AsyncIterable<TestEvent>): AsyncGenerator<string> {
-  /** What the current file has printed. It is the only explanation if the file fails outside a test. */
+  /** The output of the current file. It is the only explanation if the file fails outside a test. */
   let output = '';
   let passed = 0;
   for await (const { type, data } of events) {

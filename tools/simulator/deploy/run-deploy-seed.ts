@@ -250,7 +250,7 @@ class DeployRun {
   }
 
   /**
-   * Without load, no node may go on answering from a state that differs from the majority's, or silently from any
+   * Without load, no node may keep answering from a state that differs from the majority's, or silently from any
    * other.
    */
   async #checkDetection(): Promise<void> {

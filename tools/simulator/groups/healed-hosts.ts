@@ -1,4 +1,4 @@
-/** What must hold once the faults have ended. */
+/** The properties that must hold once the faults have ended. */
 
 import { isLost } from '../../../packages/groups/src/catalogue-state.ts';
 import { LivenessFailure } from '../run/healed-phase.ts';

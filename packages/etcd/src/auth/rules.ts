@@ -1,4 +1,4 @@
-/** What each method requires of its caller while authentication is enabled, as in etcd 3.7. */
+/** The permissions that each method requires while authentication is enabled, as in etcd 3.7. */
 import type { Role } from 'zlayer-consensus/ports';
 import type { CoordinationStateMachine } from 'zlayer-coordination';
 import type {

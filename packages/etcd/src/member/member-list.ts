@@ -18,7 +18,7 @@ export interface MemberMetadata {
   readonly peerScheme: string;
 }
 
-/** What `MemberAdd` and `MemberUpdate` have stored about a member. */
+/** The data that `MemberAdd` and `MemberUpdate` have stored about a member. */
 export interface MemberRecord {
   readonly id: bigint;
   readonly peerUrls: readonly string[];

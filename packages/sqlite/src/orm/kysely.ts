@@ -134,7 +134,7 @@ class ReplicatedDriver extends SqliteDriver {
 
 class ReplicatedConnection implements DatabaseConnection {
   readonly session: ExclusiveSession;
-  /** What to do instead of the next statement. */
+  /** The action that replaces the next statement. */
   #control: ((session: ExclusiveSession) => unknown) | null = null;
 
   constructor(session: ExclusiveSession) {

@@ -17,7 +17,7 @@ export interface Exchange {
   readonly caller: Caller;
   /** True once the client has closed its connection. */
   readonly isAbandoned: () => boolean;
-  /** What is left of `responseBytesMax`. */
+  /** The unused part of `responseBytesMax`. */
   bytesLeft: number;
   /** The same for error messages. They are counted separately, so that they cannot make a later statement fail. */
   errorBytesLeft: number;

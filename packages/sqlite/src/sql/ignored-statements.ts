@@ -40,7 +40,7 @@ const NOTHING = 'PRAGMA zlayer_ignored';
 export interface IgnoredStatement {
   /** The length of the original statement. */
   readonly length: number;
-  /** What to run instead. */
+  /** The SQL to run instead. */
   readonly substitute: string;
 }
 

@@ -10,7 +10,7 @@ const REFRESH_INTERVAL_MS = 1000;
 
 type Credentialed = Pick<CommonNodeOptions, 'credentials'>;
 
-/** What each function returned or threw, by option name. */
+/** The result or error of each function, by option name. */
 export type Outcomes = Readonly<Record<string, { readonly value: unknown } | { readonly failure: string }>>;
 
 /** Calls every option that is a function. */

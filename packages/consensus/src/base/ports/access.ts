@@ -7,7 +7,7 @@ import { ConsensusError } from '../errors.ts';
 export const ROLES = ['monitor', 'read', 'write', 'admin', 'peer'] as const;
 
 /**
- * What a credential may do. Each role includes those before it: `monitor` (status and metrics), `read` (queries),
+ * The role of a credential. Each role includes those before it: `monitor` (status and metrics), `read` (queries),
  * `write` (proposals and calls), `admin` (membership and maintenance), `peer` (vote and replicate).
  */
 export type Role = (typeof ROLES)[number];
@@ -80,7 +80,7 @@ export function checkAccess(caller: Caller, call: AccessCall): void {
   requireAllowed(caller, call, askHook(caller, call));
 }
 
-/** What a stand-in returns for a hook that runs on another thread. `checkAccess` treats it as a denial. */
+/** The placeholder result of a hook that runs on another thread. `checkAccess` treats it as a denial. */
 export class PendingDecision {
   /** Rejects unless the hook allows the call. */
   readonly allowed: Promise<void>;

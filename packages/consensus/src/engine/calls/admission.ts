@@ -36,7 +36,7 @@ import { Lag } from '../../base/lag.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import { ApplyRateEstimator, OverloadDetector, QUEUE_MIN, ThroughputEstimator } from './load-estimators.ts';
 
-/** What admission control knows about a proposal. `Call` extends it, so that a proposal is a single object. */
+/** The admission control state of a proposal. `Call` extends it, so that a proposal is a single object. */
 export class Ticket {
   /** The size of the payload. It must not change while the ticket is admitted. */
   byteLength: number;

@@ -35,7 +35,7 @@ export function isRejection(value: unknown): value is Rejection {
 }
 
 /**
- * What the caller of a command receives, given the type that its `run` returns. If the command never rejects, `value`
+ * The result type of a command, given the type that its `run` returns. If the command never rejects, `value`
  * can be used without checking `ok`.
  */
 export type CommandResult<Returned> =

@@ -69,7 +69,7 @@ export interface Durations {
   readonly counts: Readonly<Record<string, readonly number[]>>;
 }
 
-/** What `zlayer-consensus status` and the dashboard show. */
+/** The data that `zlayer-consensus status` and the dashboard show. */
 export interface ClusterStatus {
   /** The time of this status by the node's wall clock, in ms since 1970. */
   readonly atMs: number;

@@ -60,7 +60,7 @@ describe('after a crash, a start is refused', () => {
   }
 });
 
-test('a duplicate outcome, or one for a discarded effect, is no difference', async () => {
+test('a duplicate outcome, or one for a discarded effect, is not reported as a difference', async () => {
   const { attempts, release, succeed } = shop();
   const app = release(['mail', 'sms']);
   const { cluster, deploy } = await startReleases(app);
