@@ -11,7 +11,7 @@ command: []
 replicas: 3
 # How many pods, counted from the first, form the cluster and hold its votes. With etcd, all pods do.
 peers: 3
-# With `existing`, empty pods never create a cluster. `auto` is `new` until the first pod has been ready.
+# With `existing`, empty pods never create a cluster. `auto` is `new` during `helm install`, and then `existing`.
 clusterState: auto
 # Starts the pods without the server, so that restore and recovery commands can use their volumes.
 maintenance: false

@@ -5,6 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { parseAllDocuments } from 'yaml';
+import { type Manifest, renderChart, variablesOf } from '../../tools/chaos/lifecycle/chart.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../tools/shared/node-process.ts';
@@ -34,7 +35,7 @@ function render(values: string) {
 
 /** Starts the only pod of a release, with its host names, ports and paths replaced by local ones. */
 async function startPod(t: TestContext, values: string) {
-  const objects = render(`replicas=1,peers=1,${values}`);
+  const objects = render(`replicas=1,peers=1,clusterState=new,${values}`);
   const [container] = objects.get('StatefulSet/db').spec.template.spec.containers;
   const root = temporaryDirectory();
   const tokens = join(root, 'etc/zlayer/tokens');
@@ -47,7 +48,7 @@ async function startPod(t: TestContext, values: string) {
     const port = (await freeAddresses(1))[0]?.split(':')[1] ?? '';
     ports.set(name, port).set(String(containerPort), port);
   }
-  const env = { CLUSTER_STATE: 'new', ...objects.get('ConfigMap/db-cluster').data, HOST: '127.0.0.1' };
+  const env = { ...objects.get('ConfigMap/db-cluster').data, HOST: '127.0.0.1' };
   for (const { name, value = 'db-0' } of container.env) {
     env[name] = String(value)
       .replaceAll(/\$\((\w+)\)/g, (_, variable) => env[variable])
@@ -98,11 +99,20 @@ describe('the Helm chart', { skip }, () => {
     }
   });
 
-  test('forbids a new cluster once its installation has ended', () => {
-    const objects = render(SQLITE);
-    const { metadata, data } = objects.get('ConfigMap/db-first-start');
-    assert.deepEqual([metadata.annotations['helm.sh/hook'], data], ['post-install', { CLUSTER_STATE: 'existing' }]);
-    assert.equal(objects.get('ConfigMap/db-cluster').data, null);
+  test('allows a new cluster only during the installation, also if that has timed out', async () => {
+    const first = await renderChart('db', { product: 'sqlite', image: 'x' });
+    const second = await renderChart('db', { product: 'sqlite', image: 'x', clusterState: 'existing' });
+    const stateAfter = (...steps: (readonly Manifest[])[]): string | undefined => {
+      const configMaps = new Map(steps.flat().map(({ metadata, data = {} }) => [metadata.name, data]));
+      return variablesOf(first.statefulSet.template.spec, 'db-0', configMaps)['ZLAYER_SQLITE_CLUSTER_STATE'];
+    };
+    const installing = [...first.objectsOf('pre-install'), ...first.objectsOf()];
+    const upgrade = [...second.objectsOf('pre-upgrade'), ...second.objectsOf()];
+    assert.equal(stateAfter(installing), 'new');
+    assert.equal(stateAfter(installing, first.objectsOf('post-install')), 'existing');
+    assert.equal(stateAfter(installing, upgrade, first.objectsOf()), 'existing', 'after a rollback');
+    assert.equal(stateAfter(installing, second.objectsOf('pre-install'), second.objectsOf()), 'existing');
+    assert.equal(stateAfter(first.objectsOf()), 'existing', 'without hooks');
   });
 
   test('starts the pods in parallel, and resolves their names before they are ready', () => {

@@ -1,6 +1,6 @@
 {{- /*
-Pods that have all lost their volumes look like those of a first start. These hooks therefore let the pods create a
-cluster only during `helm install`. A hook belongs to no revision, so a rollback does not undo it.
+Pods that have all lost their volumes look like those of a first start. One hook therefore creates a ConfigMap that lets
+them create a cluster, and a later hook empties it. Helm does not roll back what a hook has created.
 */}}
 {{- define "zlayer.firstStart" }}
 ---
@@ -12,12 +12,18 @@ metadata:
   annotations:
     helm.sh/hook: {{ .hook }}
     helm.sh/hook-weight: "1"
+{{- if .isNew }}
 data:
-  CLUSTER_STATE: {{ .state }}
+  CLUSTER_STATE: new
+{{- end }}
 {{- end }}
 
-{{- if eq .Values.clusterState "auto" }}
-{{- include "zlayer.firstStart" (dict "root" . "hook" "pre-install" "state" "new") }}
+{{- /* An earlier installation may have timed out, or been in maintenance, and so not have emptied the ConfigMap. */}}
+{{- $readyCount := dig "status" "readyReplicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name) }}
+{{- if or (eq .Values.clusterState "existing") $readyCount }}
+{{- include "zlayer.firstStart" (dict "root" . "hook" "pre-install,pre-upgrade" "isNew" false) }}
+{{- else if eq .Values.clusterState "auto" }}
+{{- include "zlayer.firstStart" (dict "root" . "hook" "pre-install" "isNew" true) }}
 {{- if not .Values.maintenance }}
 ---
 # Delays the next hook until the cluster exists.
@@ -50,6 +56,6 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-{{- include "zlayer.firstStart" (dict "root" . "hook" "post-install" "state" "existing") }}
+{{- include "zlayer.firstStart" (dict "root" . "hook" "post-install" "isNew" false) }}
 {{- end }}
 {{- end }}

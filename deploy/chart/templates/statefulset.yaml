@@ -72,8 +72,8 @@ spec:
             preStop:
               sleep: { seconds: 5 }
           envFrom:
-            - configMapRef: { name: {{ .Release.Name }}-first-start, optional: true }
             - configMapRef: { name: {{ .Release.Name }}-cluster }
+            - configMapRef: { name: {{ .Release.Name }}-first-start, optional: true }
             {{- range .Values.envFrom }}
             - {{ toJson . }}
             {{- end }}

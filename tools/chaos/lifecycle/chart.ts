@@ -45,7 +45,7 @@ export interface PodSpec {
 export interface Manifest {
   readonly kind: string;
   readonly metadata: { readonly name: string; readonly annotations?: Variables };
-  readonly data: Variables | null;
+  readonly data?: Variables;
   readonly spec: {
     readonly replicas: number;
     readonly serviceName: string;
@@ -56,7 +56,7 @@ export interface Manifest {
 export interface Chart {
   readonly statefulSet: Manifest['spec'];
   /** Returns the objects of a hook in the order in which Helm creates them, or those of no hook. */
-  objectsOf(hook?: 'pre-install' | 'post-install'): readonly Manifest[];
+  objectsOf(hook?: 'pre-install' | 'post-install' | 'pre-upgrade'): readonly Manifest[];
 }
 
 export async function renderChart(release: string, values: Values): Promise<Chart> {
@@ -64,10 +64,12 @@ export async function renderChart(release: string, values: Values): Promise<Char
   const text = await runProgram('helm', args, JSON.stringify(values));
   const objects: Manifest[] = parseAllDocuments(text).flatMap((document) => document.toJS() ?? []);
   const weightOf = ({ metadata }: Manifest): number => Number(metadata.annotations?.['helm.sh/hook-weight'] ?? 0);
+  const hooksOf = ({ metadata }: Manifest): (string | undefined)[] =>
+    metadata.annotations?.['helm.sh/hook']?.split(',') ?? [undefined];
   objects.sort((a, b) => weightOf(a) - weightOf(b));
   return {
     statefulSet: objects.find(({ kind }) => kind === 'StatefulSet')?.spec ?? assert.fail('no StatefulSet'),
-    objectsOf: (hook) => objects.filter(({ metadata }) => metadata.annotations?.['helm.sh/hook'] === hook),
+    objectsOf: (hook) => objects.filter((object) => hooksOf(object).includes(hook)),
   };
 }
 

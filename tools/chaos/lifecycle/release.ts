@@ -59,6 +59,7 @@ export class Release {
   /** Like `helm upgrade --reuse-values`. It scales, but replaces no pod. */
   async upgrade(changes: Values): Promise<void> {
     await this.#render(changes);
+    await this.#create(this.#rendered.objectsOf('pre-upgrade'));
     await this.#apply();
   }
 
