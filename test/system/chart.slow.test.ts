@@ -1,7 +1,9 @@
 /** Renders the Helm chart, and runs each program with the variables and probes of its pod. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { parseAllDocuments } from 'yaml';
@@ -91,6 +93,17 @@ describe('the Helm chart', { skip }, () => {
     });
   }
 
+  test('directs the backup of SQLite to its endpoint, bucket and prefix', async (t) => {
+    const store = createServer().listen(0, '127.0.0.1');
+    t.after(() => store.close().closeAllConnections());
+    await once(store, 'listening');
+    const backup = `backup.url=s3://backups/shop,backup.endpoint=http://127.0.0.1:${Object(store.address()).port}`;
+    const keys = 'env[1].name=AWS_ACCESS_KEY_ID,env[1].value=id,env[2].name=AWS_SECRET_ACCESS_KEY,env[2].value=key';
+    const { pod } = await startPod(t, `${SQLITE},${backup},${keys}`);
+    const [[request]] = await Promise.all([once(store, 'request'), pod.nextLine(/serve/)]);
+    assert.match(request.url, /^\/backups\/.*shop/);
+  });
+
   test('keeps an empty pod of an existing cluster live, but not ready', async (t) => {
     for (const values of [SQLITE, 'product=application']) {
       const { pod, probe } = await startPod(t, `${values},clusterState=existing`);
@@ -133,6 +146,7 @@ describe('the Helm chart', { skip }, () => {
     assert.throws(() => render('product=sqlite,replicas=2'), /must be at least peers/);
     assert.throws(() => render('product=etcd'), /etcd requires tlsSecret/);
     assert.throws(() => render('product=groups,backup.url=s3://a/b'), /only for the product sqlite/);
+    assert.throws(() => render('product=sqlite,backup.endpoint=http://a'), /requires backup.url/);
     assert.throws(() => render('product=sqlite,replicaCount=5'), /schema/);
   });
 });
