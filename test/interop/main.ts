@@ -30,9 +30,12 @@ Parts that test the server given by --against:
   openstack   etcd3gw and tooz; needs python3
   kubeadm     kubeadm join of two control planes; needs Linux, root and micromamba`;
 
-const TESTS = ['differences', 'same-as-etcd', 'snapshot', 'auth'].map(
-  (name) => `packages/etcd/test/${name}.slow.test.ts`,
-);
+const TESTS = [
+  'test/system/etcd/differences.slow.test.ts',
+  'test/system/etcd/same-as-etcd.slow.test.ts',
+  'test/system/etcd/snapshot.slow.test.ts',
+  'packages/etcd/test/auth.slow.test.ts',
+];
 
 const PUT = 'put --val-size=256 --key-space-size=10000 --sequential-keys';
 const LOADS = [PUT, 'range key --consistency=l'].flatMap((load) => [
