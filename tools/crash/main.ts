@@ -43,6 +43,9 @@ await runCommand(async (argv) => {
     .addHelpText('after', '\nExits with 1 if data was lost, and keeps the directory in that case.')
     .parse(argv, { from: 'user' })
     .opts<Options>();
+  if (powerCut) {
+    enterMountNamespace();
+  }
   const chosen = CRASH_WORKLOADS.filter(({ name }) => workload === undefined || name === workload);
   const options = { ...values, isPowerCut: powerCut, isTraced: trace };
   console.log(formatRow(HEADINGS, WIDTHS));
@@ -53,6 +56,17 @@ await runCommand(async (argv) => {
   console.log(failures === 0 ? 'no data was lost' : `${failures} of ${chosen.length} workloads failed`);
   return failures === 0 ? 0 : 1;
 });
+
+/**
+ * Restarts this program in its own mount namespace. Otherwise a container that starts during the run inherits the volume
+ * and keeps it mounted across a power cut, which corrupts the file system and is reported as lost data.
+ */
+function enterMountNamespace(): void {
+  if (process.env['CRASH_OWN_MOUNTS'] === undefined) {
+    const command = ['env', 'CRASH_OWN_MOUNTS=1', 'unshare', '--mount', process.execPath];
+    process.execve?.('/usr/bin/env', [...command, ...process.execArgv, ...process.argv.slice(1)], process.env);
+  }
+}
 
 async function isSafe(
   workload: CrashWorkload,
