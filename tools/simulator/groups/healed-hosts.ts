@@ -1,5 +1,6 @@
 /** The properties that must hold once the faults have ended. */
 
+import { BusyError } from '../../../packages/consensus/src/base/errors.ts';
 import { isLost } from '../../../packages/groups/src/catalogue-state.ts';
 import { LivenessFailure } from '../run/healed-phase.ts';
 import { ALARM_KEYS, type GroupCalls } from './group-calls.ts';
@@ -37,7 +38,7 @@ export async function checkHealed(
   await checkAlarms(cluster);
   if (hasDeployment) {
     await deploy(cluster, 'both', unfinished);
-    await cluster.hosts.connect(cluster.ids).client.upgrade();
+    await upgrade(cluster);
     await deploy(cluster, 'new', unfinished);
   }
   await Promise.all(calls.keys.map((key, position) => checkWrite(cluster, calls, key, position)));
@@ -69,6 +70,22 @@ async function deploy(cluster: HostCluster, release: Release, unfinished: () => 
   }
   const running = (): string[] => stopping.flatMap(({ id, isAlive }) => (isAlive() ? `host ${id} is stopping` : []));
   await settle(cluster, 'a deployment ends', () => [...running(), ...unfinished()]);
+}
+
+/** All hosts read the catalogue at once, which may exceed the `maxPendingReads` of 3 that some seeds draw. */
+async function upgrade({ hosts, ids, network, unitMs }: HostCluster): Promise<void> {
+  const { client } = hosts.connect(ids);
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      await client.upgrade();
+      return;
+    } catch (error) {
+      if (!(error instanceof BusyError && error.limit === 'maxPendingReads') || attempt === LIMIT_TIMEOUTS) {
+        throw error;
+      }
+    }
+    await new Promise<void>((resolve) => network.timeline.after(unitMs, resolve));
+  }
 }
 
 /** Waits until there are no problems. */
