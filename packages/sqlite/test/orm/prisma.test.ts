@@ -9,8 +9,10 @@ import { BOOKS_SCHEMA } from './fixtures/prisma/migration.ts';
 const MIGRATIONS = { '20260101000000_init': BOOKS_SCHEMA };
 
 const PrismaClient = getPrismaClientClass();
+/** On a busy machine, the wait for the other nodes' transactions exceeds Prisma's default of 2 s. */
+const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
 const connect = (database: Database): InstanceType<typeof PrismaClient> =>
-  new PrismaClient({ adapter: new PrismaReplicated(database) });
+  new PrismaClient({ adapter: new PrismaReplicated(database), transactionOptions });
 
 describe('Prisma Client', () => {
   test('reads and writes on three nodes at once', async (t) => {

@@ -44,6 +44,8 @@ class Fixture {
     await node.raft.trigger().snapshot();
     await writeUpTo(30);
     await Promise.all([node.raft.shutdown(), peer.raft.shutdown()]);
+    // Its position depends on timing, and a start replays up to it even if the commit index is lower.
+    await rm(join(this.directory, 'snapshots', 'state-checksum'), { force: true });
   }
 
   async start(id = 1): Promise<KvNode> {
