@@ -306,6 +306,14 @@ test('replaces a setting only at its current version, and creates no revision', 
   assert.deepEqual(new StateReader(tables).setting('a'), { version: 2, value: 'second' });
 });
 
+test('rejects a request that was made under earlier settings, and changes nothing', () => {
+  const tables = new MemoryTables();
+  applyRequest(tables, { type: 'setting', name: 'a', version: 0, value: 1 });
+  const putAt = (settingsVersion: number) => applyRequest(tables, { ...put('key', 'value'), settingsVersion });
+  assert.partialDeepStrictEqual(putAt(0), { type: 'rejected', code: 'SETTING_CHANGED' });
+  assert.partialDeepStrictEqual(putAt(1), { revision: 2 });
+});
+
 test('deletes compacted history in bounded steps on request', () => {
   const tables = new MemoryTables();
   for (let i = 0; i < 1500; i += 1) {

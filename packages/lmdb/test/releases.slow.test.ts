@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
-import { startTestCluster } from 'zlayer-consensus-testing';
-import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { startTestCluster } from '../../testing/src/index.ts';
 
 test('an application is upgraded with a migration, and a renamed effect is found', async () => {
   const folder = temporaryDirectory();
