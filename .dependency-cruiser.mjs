@@ -16,8 +16,14 @@ const shared = '^packages/testing/src/(seeded-random|linearizability/render/text
 // The part of core that all may know at run time too: plain data and its factories. Of the rest, only types.
 const coreData = `${source}core/(ids|frozen|entry|hard-state|message|input|effect|options|rejection|membership/membership)\\.ts$`;
 
-// A folder imports only itself and the folders before it.
-const order = ['core', 'base', 'codec', 'engine', 'cluster', 'node', 'adapters', 'features'];
+// In each of these packages, a folder imports only itself and the folders before it.
+const orders = {
+  consensus: ['core', 'base', 'codec', 'engine', 'cluster', 'node', 'adapters', 'features'],
+  sqlite: ['sql', 'file', 'replica', 'backup', 'node', 'database', 'tenant', 'orm', 'remote', 'cli'],
+  groups: ['log', 'replicas', 'catalogue', 'routing', 'upkeep', 'status', 'backup', 'client', 'host'],
+  etcd: ['wire', 'grpc', 'member', 'snapshot', 'services', 'start', 'cli'],
+};
+const { consensus: order, ...ordersOfConsumers } = orders;
 const [core, base, codec, adapters] = ['core', 'base', 'codec', 'adapters'].map(folder);
 
 const layers = [
@@ -68,6 +74,24 @@ const layerRules = layers.map(({ name, from, mayImport }) => ({
   to: { path: '^(packages|test)/', pathNot: mayImport },
 }));
 
+// The files beside the folders are entry points. Only a command line may import them.
+const orderRules = Object.entries(ordersOfConsumers).flatMap(([name, folders]) => {
+  const root = `^packages/${name}/src/`;
+  const rule = (from, mayImport) => ({
+    name: `order-${name}`,
+    severity: 'error',
+    comment: `the folders of ${name} have an order (see its source map in docs/internals)`,
+    from: { path: `${root}${from}/` },
+    to: { path: root, pathNot: mayImport.map((path) => root + path) },
+  });
+  return [
+    ...folders.map((from, position) =>
+      rule(from, [...folders.slice(0, position + 1).map((to) => `${to}/`), ...(from === 'cli' ? ['[^/]+$'] : [])]),
+    ),
+    rule(`(?!(?:${folders.join('|')})/)[^/]+`, []),
+  ];
+});
+
 const coreTypesRules = layers
   .filter((layer) => layer.coreTypesOnly === true)
   .map(({ name, from }) => ({
@@ -82,6 +106,7 @@ const coreTypesRules = layers
 export default {
   forbidden: [
     ...layerRules,
+    ...orderRules,
     ...coreTypesRules,
     {
       name: 'no-cycle',

@@ -1,11 +1,11 @@
-/** The last step of the build: bundles the consensus thread into a string. See src/thread/worker-program.ts. */
+/** The last step of the build: bundles the consensus thread into a string. See src/node/thread/worker-program.ts. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { buildSync } from 'esbuild';
 
-const TARGET = 'dist/thread/worker-program.js';
+const TARGET = 'dist/node/thread/worker-program.js';
 
 const { outputFiles } = buildSync({
-  entryPoints: ['src/thread/node-thread.ts'],
+  entryPoints: ['src/node-thread.ts'],
   conditions: ['zlayer-source'],
   bundle: true,
   platform: 'node',

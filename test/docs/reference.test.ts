@@ -7,7 +7,7 @@ import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
 import { HEALTH_CODES } from '../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { APP_WARNINGS } from '../../packages/consensus/src/features/app/replica.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
-import { DATABASE_WARNINGS } from '../../packages/sqlite/src/thread/monitoring.ts';
+import { DATABASE_WARNINGS } from '../../packages/sqlite/src/node/thread/monitoring.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 

@@ -2,13 +2,8 @@
 import assert from 'node:assert/strict';
 import { buffer } from 'node:stream/consumers';
 import { crc32 } from 'node:zlib';
-import { openSharedLog, type SharedLog } from '../../packages/groups/src/replicas/shared-log.ts';
-import {
-  ManualTimers,
-  OWNER,
-  openReplica,
-  STOPPED_CLOCK,
-} from '../../packages/groups/test/replicas/log/shared-disk.ts';
+import { openSharedLog, type SharedLog } from '../../packages/groups/src/log/shared-log.ts';
+import { ManualTimers, OWNER, openReplica, STOPPED_CLOCK } from '../../packages/groups/test/log/shared-disk.ts';
 import { readAll } from '../../packages/testing/src/conformance/log-store/context.ts';
 import { sampleEntry } from '../../packages/testing/src/conformance/sample-entries.ts';
 import { publishSnapshot, sampleSnapshot } from '../../packages/testing/src/conformance/snapshot-store/context.ts';

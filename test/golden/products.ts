@@ -14,7 +14,7 @@ import { GroupClient, memoryKind, startHost } from 'zlayer-groups';
 import { type Database, openDatabase, recoverDatabase, sql } from 'zlayer-sqlite';
 import { sqliteKind } from 'zlayer-sqlite/groups';
 import { restoreSnapshot, startEtcd } from '../../packages/etcd/src/index.ts';
-import { restoreFile } from '../../packages/sqlite/src/offline/backup-restore.ts';
+import { restoreFile } from '../../packages/sqlite/src/cli/offline/backup-restore.ts';
 
 export interface Settings extends Pick<CommonNodeOptions, 'id' | 'address' | 'peers' | 'listen' | 'config'> {
   readonly directory: string;

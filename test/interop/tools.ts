@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { API_VERSION } from '../../packages/etcd/src/version.ts';
+import { API_VERSION } from '../../packages/etcd/src/wire/version.ts';
 import { OWN_PROGRAM, type Program } from '../../packages/etcd/test/support/cluster.ts';
 
 const MODULES = ['server/v3', 'etcdctl/v3', 'etcdutl/v3', 'tests/v3'];

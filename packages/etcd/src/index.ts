@@ -1,5 +1,5 @@
-export type { EtcdOptions, JwtOptions } from './options.ts';
-export type { RestoreOptions, RestoreReport } from './snapshot/restore-snapshot.ts';
-export { restoreSnapshot } from './snapshot/restore-snapshot.ts';
-export type { Etcd } from './start-etcd.ts';
-export { startEtcd } from './start-etcd.ts';
+export type { RestoreOptions, RestoreReport } from './start/restore-snapshot.ts';
+export { restoreSnapshot } from './start/restore-snapshot.ts';
+export type { Etcd } from './start/start-etcd.ts';
+export { startEtcd } from './start/start-etcd.ts';
+export type { EtcdOptions, JwtOptions } from './wire/options.ts';

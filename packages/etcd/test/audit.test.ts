@@ -1,12 +1,12 @@
 /** A client cannot keep its administrative call, or its address, out of the audit log by disconnecting. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { AuditLog } from '../src/auth/audit-log.ts';
-import { NO_AUTH } from '../src/auth/auth-state.ts';
-import { guardService } from '../src/auth/guard.ts';
-import { OWN_TOKENS } from '../src/auth/tokens.ts';
-import { unary } from '../src/rpc/methods.ts';
-import { StatusError, status } from '../src/rpc/status.ts';
+import { StatusError, status } from '../src/grpc/status.ts';
+import { AuditLog } from '../src/member/auth/audit-log.ts';
+import { NO_AUTH } from '../src/member/auth/auth-state.ts';
+import { OWN_TOKENS } from '../src/member/auth/tokens.ts';
+import { guardService } from '../src/services/guard.ts';
+import { unary } from '../src/services/methods.ts';
 
 /** Starts a call, disconnects its client, and then delivers `messages`. Resolves with the lines that were logged. */
 async function linesOf(method: string, handle: () => object, messages: readonly object[]): Promise<readonly string[]> {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Member } from '../src/member/member.ts';
 import { compactByCount } from '../src/member/periodic-compaction.ts';
-import { bidiStream } from '../src/rpc/methods.ts';
+import { bidiStream } from '../src/services/methods.ts';
 
 for (const [code, needsLeader, isEnded] of [
   ['NOT_MEMBER', false, true],

@@ -9,8 +9,8 @@ import { buffer } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { consoleLogger } from 'zlayer-consensus';
 import { systemTimers } from 'zlayer-consensus/toolkit';
-import { type ClientPort, type ClientPortDeps, openClientPort } from '../src/rpc/client-port.ts';
-import type { Accept } from '../src/rpc/http2-stream.ts';
+import { type ClientPort, type ClientPortDeps, openClientPort } from '../src/grpc/client-port.ts';
+import type { Accept } from '../src/grpc/http2-stream.ts';
 
 const GRPC = { ':method': 'POST', ':path': '/', 'content-type': 'application/grpc' };
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Outbox } from '../src/rpc/outbox.ts';
+import { Outbox } from '../src/grpc/outbox.ts';
 import { BINARY, type Chunks, encodeInSteps, type Format, JSON_TEXT } from '../src/wire/encode-in-steps.ts';
 import { toJson } from '../src/wire/json.ts';
 import { methodsOf } from '../src/wire/schema.ts';

@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { resolveOptions } from '../src/resolve-options.ts';
-import { startEtcd } from '../src/start-etcd.ts';
+import { resolveOptions } from '../src/start/resolve-options.ts';
+import { startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 

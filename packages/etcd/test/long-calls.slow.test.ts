@@ -5,7 +5,7 @@ import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { startEtcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { startMember } from './support/start-member.ts';

@@ -6,7 +6,7 @@ import { after, before, describe, type TestContext, test } from 'node:test';
 import { type CoordinationStateMachine, memoryStateMachine } from 'zlayer-coordination';
 import { until } from '../../../test/support/until.ts';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { type Etcd, startEtcd } from '../src/start-etcd.ts';
+import { type Etcd, startEtcd } from '../src/start/start-etcd.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';

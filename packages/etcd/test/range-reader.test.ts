@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import type { KeyValue, RangeRequest } from 'zlayer-coordination';
 import { Random } from '../../../test/support/random.ts';
 import { backends, Machine } from '../../coordination/test/support/machines.ts';
-import { RangeReader } from '../src/kv/range-reader.ts';
-import { rangeStream } from '../src/kv/range-stream.ts';
-import { keyAfter, PAGE_BYTES, scanKeys } from '../src/kv/scan-keys.ts';
+import { RangeReader } from '../src/member/kv/range-reader.ts';
+import { rangeStream } from '../src/member/kv/range-stream.ts';
+import { keyAfter, PAGE_BYTES, scanKeys } from '../src/member/kv/scan-keys.ts';
 import type { Member } from '../src/member/member.ts';
 import type { RangeMessage } from '../src/wire/messages.ts';
 

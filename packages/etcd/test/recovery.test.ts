@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { startEtcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start/start-etcd.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
 test('after a restore, revisions continue above all earlier ones, which are compacted', async (t) => {

@@ -3,9 +3,9 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
-import { withAutoTls } from '../src/auto-tls.ts';
-import type { EtcdOptions } from '../src/options.ts';
-import { resolveOptions } from '../src/resolve-options.ts';
+import { withAutoTls } from '../src/start/auto-tls.ts';
+import { resolveOptions } from '../src/start/resolve-options.ts';
+import type { EtcdOptions } from '../src/wire/options.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
 test("uses etcd's defaults", () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';
-import { ShortCalls } from '../src/rpc/grpc-server.ts';
+import { ShortCalls } from '../src/grpc/grpc-server.ts';
 import { methodsOf } from '../src/wire/schema.ts';
 
 test('waits at shutdown for Unlock and Resign, but not for Lock and Campaign', () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BusyError, IndeterminateError, PeerRefusedError, StoppedError, TimeoutError } from 'zlayer-consensus';
 import { CoordinationError } from 'zlayer-coordination';
-import { status, statusOf } from '../src/rpc/status.ts';
+import { status, statusOf } from '../src/grpc/status.ts';
 
 test('maps a write that may have been applied to a code that clients do not retry', () => {
   const given: readonly (readonly [unknown, number, RegExp])[] = [

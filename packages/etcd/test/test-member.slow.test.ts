@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { credentials } from '@grpc/grpc-js';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { readFlags } from '../src/cli/flags.ts';
-import { startEtcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start/start-etcd.ts';
 import type { MemberMessage } from '../src/wire/messages.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';

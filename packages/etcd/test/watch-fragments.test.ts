@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startEtcd } from '../src/start-etcd.ts';
+import { startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { WatchCall } from './support/watch-call.ts';
 

@@ -4,14 +4,21 @@
  * @module zlayer-groups
  */
 
-export type { BackupReport } from './backup/backup-groups.ts';
-export type { BackupOptions } from './backup/batch.ts';
-export type { RestoreOptions, RestoreReport } from './backup/restore-groups.ts';
-export type { DrainOptions } from './client.ts';
-export { GroupClient } from './client.ts';
-export type { CallsOf, Group, GroupReader } from './group.ts';
-export type { DeleteOptions, Host, HostNode } from './host.ts';
-export type { HostSettings } from './host-parts.ts';
+export type { DeleteOptions, GroupPage, ListedGroup, ListOptions, ListQuery } from './catalogue/listing.ts';
+export type { GroupName } from './catalogue/names.ts';
+export type { BackupReport } from './client/backup-groups.ts';
+export type { BackupOptions } from './client/batch.ts';
+export type { DrainOptions } from './client/client.ts';
+export { GroupClient } from './client/client.ts';
+export type { RestoreOptions, RestoreReport } from './client/restore-groups.ts';
+export type { UpgradeOptions, UpgradeReport } from './client/upgrade-groups.ts';
+export type { Host, HostNode } from './host/host.ts';
+export type { HostSettings } from './host/host-parts.ts';
+export type { OpenOptions } from './host/open.ts';
+export type { HostOptions } from './host/start-host.ts';
+export { startHost } from './host/start-host.ts';
+export type { KindInstance, StateCopy } from './replicas/replica.ts';
+export type { CallsOf, Group, GroupReader } from './routing/group.ts';
 export type {
   HandleOf,
   Kind,
@@ -21,14 +28,14 @@ export type {
   MemoryKindOptions,
   OpenableKind,
   OpenableNames,
-} from './kinds.ts';
-export { memoryKind } from './kinds.ts';
-export type { GroupPage, ListedGroup, ListOptions, ListQuery } from './listing.ts';
-export type { LocalReplica, PeerReplica, ReplicaContext, ReplicaInfo } from './local-replica.ts';
-export type { GroupName } from './names.ts';
-export type { OpenOptions } from './open.ts';
-export type { KindInstance, StateCopy } from './replicas/replica.ts';
-export type { HostOptions } from './start-host.ts';
-export { startHost } from './start-host.ts';
-export type { GroupsStatus, HostLoad, HostStatus, NotableGroups, UnhealthyGroup, UnhealthyReason } from './status.ts';
-export type { UpgradeOptions, UpgradeReport } from './upgrade-groups.ts';
+} from './routing/kinds.ts';
+export { memoryKind } from './routing/kinds.ts';
+export type { LocalReplica, PeerReplica, ReplicaContext, ReplicaInfo } from './routing/local-replica.ts';
+export type {
+  GroupsStatus,
+  HostLoad,
+  HostStatus,
+  NotableGroups,
+  UnhealthyGroup,
+  UnhealthyReason,
+} from './status/status.ts';

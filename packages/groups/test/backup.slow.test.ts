@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { backupGroups } from '../src/backup/backup-groups.ts';
-import type { BatchDeps } from '../src/backup/batch.ts';
 import { PART_BYTES } from '../src/backup/protocol.ts';
-import { restoreGroups } from '../src/backup/restore-groups.ts';
+import { backupGroups } from '../src/client/backup-groups.ts';
+import type { BatchDeps } from '../src/client/batch.ts';
+import { restoreGroups } from '../src/client/restore-groups.ts';
 import { type BackupOptions, type Kinds, memoryKind, type RestoreOptions } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 import { TestHosts, type TestHostsOptions } from './support/test-hosts.ts';

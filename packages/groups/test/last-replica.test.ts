@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { backupGroups } from '../src/backup/backup-groups.ts';
 import { PART_BYTES } from '../src/backup/protocol.ts';
-import { restoreGroups } from '../src/backup/restore-groups.ts';
+import { backupGroups } from '../src/client/backup-groups.ts';
+import { restoreGroups } from '../src/client/restore-groups.ts';
 import { addHost, hostsOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
 
 const directory = '/backup';

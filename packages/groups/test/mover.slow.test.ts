@@ -3,8 +3,8 @@ import { test } from 'node:test';
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
 import { schema as is } from 'zlayer-consensus/toolkit';
 import { addressOf } from '../../testing/src/simulated/network/virtual-network.ts';
-import type { GroupRecord } from '../src/catalogue-state.ts';
-import { MOVE, type MoveInstruction, moveInstruction, moveResult } from '../src/maintenance.ts';
+import type { GroupRecord } from '../src/catalogue/catalogue-state.ts';
+import { MOVE, type MoveInstruction, moveInstruction, moveResult } from '../src/upkeep/maintenance.ts';
 import { list } from './support/kinds.ts';
 import {
   addHost,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { CorruptionError, type NodeId } from 'zlayer-consensus';
-import type { GroupRecord } from '../src/catalogue-state.ts';
+import type { GroupRecord } from '../src/catalogue/catalogue-state.ts';
 import { list } from './support/kinds.ts';
 import { assertIntact, catalogueOf, type ListHosts, recordOf, settle, startWithGroups } from './support/placement.ts';
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { backupGroups } from '../src/backup/backup-groups.ts';
-import { restoreGroups } from '../src/backup/restore-groups.ts';
+import { backupGroups } from '../src/client/backup-groups.ts';
+import { restoreGroups } from '../src/client/restore-groups.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 /** Starts hosts whose command `draw` records its position, and the values that are derived from it. */

@@ -6,6 +6,8 @@ import { type CommonNodeOptions, consoleLogger, DEFAULT_CONFIG, resolveConfig } 
 import { adaptLogger } from 'zlayer-consensus/toolkit';
 import { BACKUP_LOG_ENTRIES, type BackupOptions, resolveBackup } from './backup/options.ts';
 import { Database, REMEMBERED_DEFAULT } from './database/database.ts';
+import { hasTables, importDatabase } from './database/import/import-database.ts';
+import { checkRestored, RESTORED_NAME } from './database/import/restored-file.ts';
 import {
   confirmFile,
   findPending,
@@ -16,16 +18,14 @@ import {
 } from './database/migrations.ts';
 import { checkPlatform } from './file/replica-file.ts';
 import { scrubContinuously } from './file/scrub.ts';
-import { hasTables, importDatabase } from './import/import-database.ts';
-import { checkRestored, RESTORED_NAME } from './import/restored-file.ts';
+import type { DatabaseNode } from './node/thread/database-node.ts';
+import { type NodeThread, startDatabaseNode } from './node/thread/start-node.ts';
 import { type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
+import { SqliteStateMachine } from './replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
+import { after } from './sql/system/pause.ts';
 import { checkUserCode, type UserCode } from './sql/user-code.ts';
-import { SqliteStateMachine } from './state-machine/sqlite-state-machine.ts';
-import { after } from './system/pause.ts';
-import type { DatabaseNode } from './thread/database-node.ts';
-import { type NodeThread, startDatabaseNode } from './thread/start-node.ts';
 
 /** Options of `openDatabase`. */
 export interface DatabaseOptions extends CommonNodeOptions, UserCode {

@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { lockDirectory } from 'zlayer-consensus/toolkit';
 import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { SOURCE_FLAGS } from '../../../tools/shared/source-flags.ts';
-import { restoreFile } from '../src/offline/backup-restore.ts';
+import { restoreFile } from '../src/cli/offline/backup-restore.ts';
 import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';

@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { Readable } from 'node:stream';
 import { describe, type TestContext, test } from 'node:test';
+import { backupFile } from '../src/cli/offline/backup-restore.ts';
+import { inspectFile } from '../src/cli/offline/inspect-file.ts';
 import { createDatabaseFile, PAGE_BYTES, writeCopy } from '../src/file/database-file.ts';
 import { hashPage } from '../src/file/page-checksums.ts';
 import { ReplicaFile, type ReplicaFileOptions } from '../src/file/replica-file.ts';
 import { hashClosedFile } from '../src/file/scrub.ts';
-import { backupFile } from '../src/offline/backup-restore.ts';
-import { inspectFile } from '../src/offline/inspect-file.ts';
 import { Replica } from '../src/replica/replica.ts';
-import { encodeAppliedState, NOTHING_APPLIED } from '../src/state-machine/entries.ts';
+import { encodeAppliedState, NOTHING_APPLIED } from '../src/replica/state-machine/entries.ts';
 import { EVERY_KIND_OF_PAGE, flipBit, PAGE_KINDS } from './support/damage.ts';
 import { newPath } from './support/replica.ts';
 

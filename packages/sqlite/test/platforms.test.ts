@@ -4,10 +4,10 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { restoreFile } from '../src/offline/backup-restore.ts';
+import { restoreFile } from '../src/cli/offline/backup-restore.ts';
 import { openDatabase } from '../src/open-database.ts';
+import { SqliteStateMachine } from '../src/replica/state-machine/sqlite-state-machine.ts';
 import { connect } from '../src/sql/user-code.ts';
-import { SqliteStateMachine } from '../src/state-machine/sqlite-state-machine.ts';
 
 test('names the alternative to Windows before it writes any file', async (t) => {
   const directory = temporaryDirectory();

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { View } from '../src/database/view.ts';
 import { sql } from '../src/sql/sql.ts';
+import type { View } from '../src/sql/view.ts';
 import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
 
 /** Each string is one transaction, and the nodes run them round-robin. */

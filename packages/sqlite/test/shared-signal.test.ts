@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, test } from 'node:test';
 import { MessageChannel } from 'node:worker_threads';
+import { ThreadRpc } from '../src/node/thread/thread-rpc.ts';
 import { awaitWithTimeout } from '../src/replica/waiting-transaction.ts';
-import { ThreadRpc } from '../src/thread/thread-rpc.ts';
 
 /** `call` must resolve if `ends` is true, and otherwise wait for its signal. */
 async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promise<unknown>): Promise<void> {

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { after, before, describe, test } from 'node:test';
 import { inspect } from 'node:util';
-import { type Etcd, startEtcd } from '../../../packages/etcd/src/start-etcd.ts';
+import { type Etcd, startEtcd } from '../../../packages/etcd/src/start/start-etcd.ts';
 import { ApiClient } from '../../../packages/etcd/test/support/api-client.ts';
 import { quickDirectory } from '../../../packages/etcd/test/support/quick-directory.ts';
 import { randomCall } from '../../../packages/etcd/test/support/random-messages.ts';

@@ -4,8 +4,8 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { restoreSnapshot } from '../../../packages/etcd/src/snapshot/restore-snapshot.ts';
-import { startEtcd } from '../../../packages/etcd/src/start-etcd.ts';
+import { restoreSnapshot } from '../../../packages/etcd/src/start/restore-snapshot.ts';
+import { startEtcd } from '../../../packages/etcd/src/start/start-etcd.ts';
 import { ApiClient } from '../../../packages/etcd/test/support/api-client.ts';
 import { OWN_PROGRAM } from '../../../packages/etcd/test/support/cluster.ts';
 import { quickDirectory } from '../../../packages/etcd/test/support/quick-directory.ts';

@@ -9,7 +9,7 @@ const REPOSITORY = fileURLToPath(new URL('../../..', import.meta.url));
 /** By command. `server` is the default command of the image. */
 const PROGRAMS = {
   'zlayer-sqlite': 'packages/sqlite/src/cli/main.ts',
-  'node-thread': 'packages/sqlite/src/thread/node-thread.ts',
+  'node-thread': 'packages/sqlite/src/node-thread.ts',
   'zlayer-etcd': 'packages/etcd/src/cli/main.ts',
   'zlayer-consensus': 'packages/cli/src/main.ts',
   server: 'tools/chaos/lifecycle/server-process.ts',

@@ -8,7 +8,7 @@ export const ETCD_MUTANTS: readonly TestMutant[] = [
     origin: 'the hazard of an incomplete cache key',
     patches: [
       {
-        file: 'packages/etcd/src/kv/range-reader.ts',
+        file: 'packages/etcd/src/member/kv/range-reader.ts',
         search: 'this.#counts.get(name)',
         replace: '[...this.#counts].find(([other]) => other.endsWith(name.slice(name.indexOf(" "))))?.[1]',
       },
@@ -21,7 +21,7 @@ export const ETCD_MUTANTS: readonly TestMutant[] = [
     origin: 'the hazard of reading a range in several steps',
     patches: [
       {
-        file: 'packages/etcd/src/kv/range-reader.ts',
+        file: 'packages/etcd/src/member/kv/range-reader.ts',
         search: '!(error instanceof RevisionCompactedError)',
         replace: 'error instanceof Error',
       },

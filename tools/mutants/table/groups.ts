@@ -72,13 +72,13 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'nats-server issues 7510 and 8413, where a name that was used again got old data',
     patches: [
       {
-        file: 'packages/groups/src/catalogue-state.ts',
+        file: 'packages/groups/src/catalogue/catalogue-state.ts',
         search: 'const id = state.index;\n  const founders',
         replace:
           'const id: number = Object(state).freeId ?? state.index;\n  Object(state).freeId = null;\n  const founders',
       },
       {
-        file: 'packages/groups/src/catalogue-state.ts',
+        file: 'packages/groups/src/catalogue/catalogue-state.ts',
         search: 'state.groups.delete(id);',
         replace: 'state.groups.delete(id);\n    Object(state).freeId = id;',
       },
@@ -92,7 +92,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'the survey drmingdrmer/raft-rejoin-bug: a voter that comes back empty votes twice',
     patches: [
       {
-        file: 'packages/groups/src/catalogue.ts',
+        file: 'packages/groups/src/catalogue/catalogue.ts',
         search: '(this.#isRegistered || (isStored',
         replace: '(this.hasOwnRecord || (isStored',
       },
@@ -116,7 +116,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'the hazard of any cached route',
     patches: [
       {
-        file: 'packages/groups/src/deletion.ts',
+        file: 'packages/groups/src/upkeep/deletion.ts',
         search: 'await router.maintain(record, SEAL, NO_BYTES, deadline);',
         replace: 'void router;',
       },
@@ -128,7 +128,9 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     name: 'rollback-not-detected',
     bug: 'A host votes with an older copy of its shared log, and elects a leader that lacks acknowledged writes.',
     origin: 'thesis §3.8: a server that has lost persistent state cannot safely rejoin',
-    patches: [{ file: 'packages/groups/src/log-loss.ts', search: 'recorded <= log.stamp', replace: 'recorded >= 0' }],
+    patches: [
+      { file: 'packages/groups/src/upkeep/log-loss.ts', search: 'recorded <= log.stamp', replace: 'recorded >= 0' },
+    ],
     options: {
       ...options,
       nodes: 3,
@@ -159,7 +161,11 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     bug: 'A host with a new disk is ready before its replicas are rebuilt, so stopping the next host halts its groups.',
     origin: 'thesis §4.2.1: a new server must catch up before a quorum relies on it',
     patches: [
-      { file: 'packages/groups/src/readiness.ts', search: 'found.pendingCount > 0', replace: 'found.pendingCount < 0' },
+      {
+        file: 'packages/groups/src/upkeep/readiness.ts',
+        search: 'found.pendingCount > 0',
+        replace: 'found.pendingCount < 0',
+      },
     ],
     test: 'packages/groups/test/readiness.slow.test.ts',
   },
@@ -169,7 +175,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'thesis §4.4: a failed server must be replaced to restore the tolerance of failures',
     patches: [
       {
-        file: 'packages/groups/src/start-host.ts',
+        file: 'packages/groups/src/host/start-host.ts',
         search: 'if (this.#settings.autopilot === undefined) {',
         replace: 'if (this.#settings.autopilot !== undefined) {',
       },
@@ -180,7 +186,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     name: 'healthy-with-too-few-voters',
     bug: 'The status is healthy although the failure of one host would leave the catalogue without a quorum.',
     origin: '§5.1: a cluster tolerates the failure of a minority of its voters',
-    patches: [{ file: 'packages/groups/src/monitor.ts', search: ' && !needsCatalogueVoters', replace: '' }],
+    patches: [{ file: 'packages/groups/src/status/monitor.ts', search: ' && !needsCatalogueVoters', replace: '' }],
     test: 'packages/groups/test/voters.test.ts',
   },
   {
@@ -202,7 +208,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'etcd: the cluster version is the lowest that its members support',
     patches: [
       {
-        file: 'packages/groups/src/catalogue-state.ts',
+        file: 'packages/groups/src/catalogue/catalogue-state.ts',
         search: 'Math.min(...supported)',
         replace: 'Math.max(...supported)',
       },
@@ -215,7 +221,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: 'etcd: the cluster version is the lowest that its members support',
     patches: [
       {
-        file: 'packages/groups/src/catalogue-state.ts',
+        file: 'packages/groups/src/catalogue/catalogue-state.ts',
         search: 'Math.max(versions.get(kind) ?? 1,',
         replace: 'Math.max(1,',
       },
@@ -227,7 +233,11 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     bug: 'A host starts with a release that lacks the version of its hibernating replicas.',
     origin: 'etcd: the cluster version is the lowest that its members support',
     patches: [
-      { file: 'packages/groups/src/releases.ts', search: 'summary.version < min', replace: 'summary.version < 0' },
+      {
+        file: 'packages/groups/src/upkeep/releases.ts',
+        search: 'summary.version < min',
+        replace: 'summary.version < 0',
+      },
     ],
     test: 'packages/groups/test/releases.test.ts',
   },
@@ -263,7 +273,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     origin: '§2: state machines must compute the same state from the same log',
     patches: [
       {
-        file: 'packages/groups/src/replicas/log/group-snapshot-store.ts',
+        file: 'packages/groups/src/log/group-snapshot-store.ts',
         search: "this.#opened('loadChecksum').image.replayChecksum",
         replace: 'null',
       },

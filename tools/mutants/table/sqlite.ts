@@ -8,7 +8,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     origin: 'thesis §5.2: the state must be on disk before its entries are discarded',
     patches: [
       {
-        file: 'packages/sqlite/src/state-machine/sqlite-state-machine.ts',
+        file: 'packages/sqlite/src/replica/state-machine/sqlite-state-machine.ts',
         search: 'this.#flush.now();\n    this.#openFile().sync();',
         replace: 'this.#openFile().sync();',
       },
@@ -21,7 +21,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     origin: '§7 on the last included index',
     patches: [
       {
-        file: 'packages/sqlite/src/state-machine/sqlite-state-machine.ts',
+        file: 'packages/sqlite/src/replica/state-machine/sqlite-state-machine.ts',
         search: 'this.#flush.now();\n    const fileSnapshot',
         replace: 'const fileSnapshot',
       },

@@ -1,7 +1,7 @@
 /** The properties that must hold once the faults have ended. */
 
 import { BusyError } from '../../../packages/consensus/src/base/errors.ts';
-import { isLost } from '../../../packages/groups/src/catalogue-state.ts';
+import { isLost } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
 import { LivenessFailure } from '../run/healed-phase.ts';
 import { ALARM_KEYS, type GroupCalls } from './group-calls.ts';
 import type { HostCluster, UpHost } from './host-cluster.ts';

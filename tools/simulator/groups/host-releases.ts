@@ -2,7 +2,7 @@
 
 import type { RequestVersions } from '../../../packages/consensus/src/base/ports/state-machine.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { CatalogueState } from '../../../packages/groups/src/catalogue-state.ts';
+import type { CatalogueState } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
 import type { GroupKinds, SimKinds } from './group-kinds.ts';
 
 export type Release = 'old' | 'both' | 'new';

@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
-import type { CatalogueState } from '../../../packages/groups/src/catalogue-state.ts';
+import type { CatalogueState } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
 import type { Replica } from '../../../packages/groups/src/replicas/replica.ts';
 import type { Trace } from '../trace.ts';
 

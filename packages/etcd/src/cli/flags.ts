@@ -1,5 +1,5 @@
 /** Parses etcd's command-line flags and `ETCD_*` environment variables. */
-import type { EtcdOptions } from '../options.ts';
+import type { EtcdOptions } from '../wire/options.ts';
 
 /** Flags that take a value. Lists are comma-separated. */
 const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<string, string>) => EtcdOptions>([

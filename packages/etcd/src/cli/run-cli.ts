@@ -3,15 +3,15 @@
 import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
 import { isError } from 'zlayer-consensus/toolkit';
-import { withAutoTls } from '../auto-tls.ts';
 import { isRemoved } from '../member/is-removed.ts';
 import { formatForOperator } from '../member/operator-messages.ts';
-import type { EtcdOptions } from '../options.ts';
-import { CLUSTER_TOKEN, dataDirOf, resolveOptions } from '../resolve-options.ts';
-import { restoreSnapshot } from '../snapshot/restore-snapshot.ts';
-import { startEtcd } from '../start-etcd.ts';
-import { every } from '../system/timers.ts';
-import { API_VERSION } from '../version.ts';
+import { withAutoTls } from '../start/auto-tls.ts';
+import { CLUSTER_TOKEN, dataDirOf, resolveOptions } from '../start/resolve-options.ts';
+import { restoreSnapshot } from '../start/restore-snapshot.ts';
+import { startEtcd } from '../start/start-etcd.ts';
+import type { EtcdOptions } from '../wire/options.ts';
+import { every } from '../wire/system/timers.ts';
+import { API_VERSION } from '../wire/version.ts';
 import { runDemo } from './demo.ts';
 import { readFlags, withFlags } from './flags.ts';
 

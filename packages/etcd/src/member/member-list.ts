@@ -7,7 +7,7 @@
  */
 
 import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
-import { StatusError, status } from '../rpc/status.ts';
+import { StatusError, status } from '../grpc/status.ts';
 import type { MemberMessage } from '../wire/messages.ts';
 
 /** The attributes that a member publishes when it joins. They are stored in the membership. */

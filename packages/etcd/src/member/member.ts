@@ -13,10 +13,10 @@ import {
   type SingleRequest,
   type SingleResponse,
 } from 'zlayer-coordination';
-import { type AuthState, NO_AUTH } from '../auth/auth-state.ts';
-import { rejection, statusOfWrite } from '../rpc/status.ts';
-import { afterThisTick } from '../system/timers.ts';
+import { rejection, statusOfWrite } from '../grpc/status.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
+import { afterThisTick } from '../wire/system/timers.ts';
+import { type AuthState, NO_AUTH } from './auth/auth-state.ts';
 import { type Database, DatabaseSpace } from './database-space.ts';
 import { clusterIdOf } from './member-id.ts';
 import { type ListedMember, listedIdOf, type MemberRecord, membersOf } from './member-list.ts';

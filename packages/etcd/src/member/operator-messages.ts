@@ -3,7 +3,7 @@
  * node IDs and methods. Hints are chosen by error codes and fields, never by the wording of a message.
  */
 import { ConfigError, IdentityError, PeerRefusedError, UnauthenticatedError } from 'zlayer-consensus';
-import type { EtcdOptions } from '../options.ts';
+import type { EtcdOptions } from '../wire/options.ts';
 import { memberIdOf } from './member-id.ts';
 
 const REPLACE_HINT =

@@ -3,7 +3,7 @@
  * so the layout is planned from the value sizes before any value is read.
  */
 import { KEYS_PER_STEP } from 'zlayer-coordination';
-import { nextTurn } from '../system/timers.ts';
+import { nextTurn } from '../wire/system/timers.ts';
 import {
   branchPage,
   bucketHeader,

@@ -1,9 +1,9 @@
 /** Exports the current keys, leases, users and roles as an etcd database that is compacted to the current revision. */
 import { type CoordinationStateMachine, KEYS_PER_STEP } from 'zlayer-coordination';
-import type { AuthState } from '../auth/auth-state.ts';
-import { scanKeys } from '../kv/scan-keys.ts';
-import { nextTurn } from '../system/timers.ts';
+import type { AuthState } from '../member/auth/auth-state.ts';
+import { scanKeys } from '../member/kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
+import { nextTurn } from '../wire/system/timers.ts';
 import { authBuckets } from './auth-buckets.ts';
 import { type BoltFile, type Bucket, boltFile } from './bolt-file.ts';
 import { LeaseRows } from './lease-rows.ts';

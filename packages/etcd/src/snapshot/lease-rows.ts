@@ -1,8 +1,8 @@
 /** Collects the leases of a snapshot in steps, in the order of their unsigned IDs, in which etcd stores them. */
 import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination';
-import { scanLeases } from '../kv/scan-keys.ts';
-import { nextTurn } from '../system/timers.ts';
+import { scanLeases } from '../member/kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
+import { nextTurn } from '../wire/system/timers.ts';
 import type { Bucket } from './bolt-file.ts';
 
 type Lease = Pick<LeaseState, 'lease' | 'ttlMs'>;

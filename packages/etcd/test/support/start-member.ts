@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import type { TestContext } from 'node:test';
-import type { EtcdOptions } from '../../src/options.ts';
-import { type Etcd, startEtcd } from '../../src/start-etcd.ts';
+import { type Etcd, startEtcd } from '../../src/start/start-etcd.ts';
+import type { EtcdOptions } from '../../src/wire/options.ts';
 import { ApiClient } from './api-client.ts';
 import { quickDirectory } from './quick-directory.ts';
 

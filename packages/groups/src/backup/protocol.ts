@@ -3,7 +3,7 @@
 import { types } from 'node:util';
 import type { LogId, NodeId } from 'zlayer-consensus';
 import { schema as is, type Schema } from 'zlayer-consensus/toolkit';
-import type { GroupName } from '../names.ts';
+import type { GroupName } from '../catalogue/names.ts';
 
 /** The size of every part of a snapshot but the last, which is shorter and may be empty. */
 export const PART_BYTES: number = 256 * 1024;

@@ -23,14 +23,14 @@ import {
   isTransient,
   withTimeout,
 } from 'zlayer-consensus/toolkit';
-import type { Catalogue } from '../catalogue.ts';
-import { type GroupRecord, isLost, type RestoreRecord } from '../catalogue-state.ts';
-import type { Deletion } from '../deletion.ts';
-import { WAKE } from '../maintenance.ts';
-import { type GroupName, labelOf, nameText } from '../names.ts';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isLost, type RestoreRecord } from '../catalogue/catalogue-state.ts';
+import { type GroupName, labelOf, nameText } from '../catalogue/names.ts';
+import type { SharedLog } from '../log/shared-log.ts';
 import type { Replicas } from '../replicas/replicas.ts';
-import type { SharedLog } from '../replicas/shared-log.ts';
-import type { Router } from '../router.ts';
+import type { Router } from '../routing/router.ts';
+import type { Deletion } from '../upkeep/deletion.ts';
+import { WAKE } from '../upkeep/maintenance.ts';
 import { type ArgumentsOf, type RestoreName, type ResultOf, TRANSFER_IDLE_MS } from './protocol.ts';
 import { Upload } from './upload.ts';
 

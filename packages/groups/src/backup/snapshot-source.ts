@@ -10,12 +10,12 @@ import { compareLogIds } from 'zlayer-consensus/core';
 import { handleOf } from 'zlayer-consensus/extension';
 import { type Clock, IN_PLACE_FORMAT, type SnapshotReader } from 'zlayer-consensus/ports';
 import { abortable, crcOf, Deadline, schema as is, isTransient, type TimeLimit } from 'zlayer-consensus/toolkit';
-import { isLost, listedIndex } from '../catalogue-state.ts';
-import type { LocalReplicaDeps } from '../local-replica.ts';
-import { type GroupName, labelOf, noGroupError } from '../names.ts';
-import type { Repair } from '../repair.ts';
+import { isLost, listedIndex } from '../catalogue/catalogue-state.ts';
+import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
 import type { Replica, StateCopy } from '../replicas/replica.ts';
-import type { Maintenance } from '../router.ts';
+import type { LocalReplicaDeps } from '../routing/local-replica.ts';
+import type { Maintenance } from '../routing/router.ts';
+import type { Repair } from '../upkeep/repair.ts';
 import {
   type ArgumentsOf,
   PART_BYTES,

@@ -2,7 +2,7 @@
 
 import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
 import type { NodeHandle, ReplicaSource } from 'zlayer-consensus/extension';
-import type { GroupRecord } from '../catalogue-state.ts';
+import type { GroupRecord } from '../catalogue/catalogue-state.ts';
 import { memberOf } from '../replicas/replica.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import { PART_BYTES, type WritePart } from './protocol.ts';

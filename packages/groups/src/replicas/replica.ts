@@ -6,7 +6,7 @@ import type { ReplicaHandle } from 'zlayer-consensus/extension';
 import type { AppliedState, Identity, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
 import type { AppInstance } from 'zlayer-consensus/toolkit';
 import { clientId, Deadline, isVotingStore, type TimeLimit } from 'zlayer-consensus/toolkit';
-import type { GroupId } from './shared-log.ts';
+import type { GroupId } from '../log/shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 import { StateComparison } from './state-comparison.ts';
 

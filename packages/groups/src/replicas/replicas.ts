@@ -27,9 +27,9 @@ import {
   type TimeLimit,
   withTimeout,
 } from 'zlayer-consensus/toolkit';
+import type { GroupId, SharedLog } from '../log/shared-log.ts';
 import type { KindInstance } from './replica.ts';
 import { memberOf, Replica } from './replica.ts';
-import type { GroupId, SharedLog } from './shared-log.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';
 import { SharedTurn } from './shared-turn.ts';
 import { STATE_CHECKSUM } from './state-comparison.ts';

@@ -37,7 +37,7 @@ import {
   protocolErrorIn,
   withTimeout,
 } from 'zlayer-consensus/toolkit';
-import type { GroupId } from './shared-log.ts';
+import type { GroupId } from '../log/shared-log.ts';
 
 /** Identifies one replica of a group on a given host. */
 export interface ReplicaId {

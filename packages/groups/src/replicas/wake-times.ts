@@ -1,6 +1,6 @@
 /** The times at which hibernating groups must be woken, for their timers. The shared log stores them. */
 
-import type { GroupId, SharedLog } from './shared-log.ts';
+import type { GroupId, SharedLog } from '../log/shared-log.ts';
 
 export class WakeTimes {
   readonly #atMs = new Map<GroupId, number>();

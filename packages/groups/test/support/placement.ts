@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import type { NodeId } from 'zlayer-consensus';
 import { addressOf } from '../../../testing/src/simulated/network/virtual-network.ts';
-import type { CatalogueState, GroupRecord } from '../../src/catalogue-state.ts';
+import type { CatalogueState, GroupRecord } from '../../src/catalogue/catalogue-state.ts';
 import type { Host, HostSettings } from '../../src/index.ts';
 import { list } from './kinds.ts';
 import { TestHosts, type TestHostsOptions } from './test-hosts.ts';

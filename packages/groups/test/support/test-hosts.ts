@@ -9,10 +9,10 @@ import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
 import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
 import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import type { BatchDeps } from '../../src/backup/batch.ts';
+import type { BatchDeps } from '../../src/client/batch.ts';
+import { HostBuilder } from '../../src/host/start-host.ts';
 import { GroupClient, type Host, type HostSettings, type Kinds } from '../../src/index.ts';
-import { openSharedLog } from '../../src/replicas/shared-log.ts';
-import { HostBuilder } from '../../src/start-host.ts';
+import { openSharedLog } from '../../src/log/shared-log.ts';
 
 export interface TestHostsOptions<Of extends Kinds> extends HostSettings<Of> {
   /** Default 3. */

@@ -3,9 +3,9 @@
  * and therefore polls the leadership. Noticing a lost leadership late is harmless: see format.ts.
  */
 import { type Logger, StorageError } from 'zlayer-consensus';
-import { readOffset } from '../import/position-offset.ts';
-import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { after, nowMs, pause } from '../system/pause.ts';
+import { readOffset } from '../replica/position-offset.ts';
+import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
+import { after, nowMs, pause } from '../sql/system/pause.ts';
 import type { Point } from './format.ts';
 import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';

@@ -1,12 +1,12 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
 import { ConsensusError, type ConsensusNode, type LogIndex } from 'zlayer-consensus';
 import { handleOf, type NodeHandle } from 'zlayer-consensus/extension';
-import { isInlineBatch } from '../batch/large-batch.ts';
+import { isInlineBatch } from '../file/batch/large-batch.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 import { decodeBatchEntry } from '../replica/batch-entry.ts';
 import { decodeEnvelope } from '../replica/envelope.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
-import { nowMs } from '../system/pause.ts';
+import { nowMs } from '../sql/system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';
 
 /** A segment ends with the entry that takes it beyond this size. */

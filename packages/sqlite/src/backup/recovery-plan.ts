@@ -1,6 +1,6 @@
 /** Chooses the snapshot and the segments from which a time or a position is restored. */
 import { CorruptionError } from 'zlayer-consensus';
-import { positionOf } from '../import/position-offset.ts';
+import { positionOf } from '../replica/position-offset.ts';
 import { Chain, type Objects, type Span, segmentsOf } from './chain.ts';
 import type { Point, Segment, Snapshot } from './format.ts';
 

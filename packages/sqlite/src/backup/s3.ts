@@ -8,7 +8,7 @@ import {
 } from '@aws-sdk/client-s3';
 import { StorageError, TimeoutError } from 'zlayer-consensus';
 import { abortable, checkOptions, POSITIVE, required, STRING, whenAborted } from 'zlayer-consensus/toolkit';
-import { after } from '../system/pause.ts';
+import { after } from '../sql/system/pause.ts';
 import type { BackupStore } from './store.ts';
 
 /** Options of `s3Store`. */

@@ -3,7 +3,7 @@ import type { Dirent } from 'node:fs';
 import { readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { fileModeFor, systemFileSystem } from 'zlayer-consensus/toolkit';
-import { randomId } from '../system/random-id.ts';
+import { randomId } from '../sql/system/random-id.ts';
 
 /**
  * Stores the objects of a continuous backup. Keys are ASCII paths with `/` as the separator. A method rejects if the

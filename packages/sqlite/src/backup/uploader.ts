@@ -6,7 +6,7 @@
 import { promisify } from 'node:util';
 import { constants, gzip } from 'node:zlib';
 import { type Logger, StorageError } from 'zlayer-consensus';
-import { randomId } from '../system/random-id.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import { type ClusterScope, deleteExpired, readRecentChain, readSnapshots } from './catalog.ts';
 import type { Chain } from './chain.ts';
 import {

@@ -2,7 +2,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { type BackupPoint, listBackups, type RecoveryProgress, recoverDatabase } from '../backup/recover.ts';
 import type { BackupStore } from '../backup/store.ts';
-import { nowMs } from '../system/pause.ts';
+import { nowMs } from '../sql/system/pause.ts';
 
 interface StoreOptions {
   readonly endpoint?: string | undefined;

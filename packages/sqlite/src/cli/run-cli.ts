@@ -3,11 +3,11 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { isError } from 'zlayer-consensus/toolkit';
-import { backupFile, restoreFile } from '../offline/backup-restore.ts';
-import { findDifferences, type Inspection, inspectFile } from '../offline/inspect-file.ts';
-import { runShell, type ShellOptions } from '../shell/shell.ts';
 import { addBackupCommands } from './backup-commands.ts';
+import { backupFile, restoreFile } from './offline/backup-restore.ts';
+import { findDifferences, type Inspection, inspectFile } from './offline/inspect-file.ts';
 import { addServeCommand } from './serve.ts';
+import { runShell, type ShellOptions } from './shell/shell.ts';
 
 type ExitCode = 0 | 1 | 2;
 type Print = (line: string) => void;

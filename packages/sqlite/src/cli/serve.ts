@@ -4,8 +4,8 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { stopOnSignals } from 'zlayer-consensus';
 import { parseAddress } from 'zlayer-consensus/toolkit';
 import { type DatabaseOptions, openDatabase } from '../open-database.ts';
-import { pause } from '../system/pause.ts';
-import { randomId } from '../system/random-id.ts';
+import { pause } from '../sql/system/pause.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import { openStore } from './backup-commands.ts';
 
 const CLIENT_ROLES = ['monitor', 'read', 'write', 'admin'] as const;

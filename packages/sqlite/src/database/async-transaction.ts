@@ -4,8 +4,8 @@ import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { readPosition } from '../replica/position.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
+import type { View } from '../sql/view.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
-import type { View } from './view.ts';
 
 /** Options of `Database.transactionAsync` and `Database.begin`. */
 export interface AsyncTransactionOptions extends CallOptions {

@@ -3,23 +3,23 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/toolkit';
 import { writeBackup } from '../file/database-file.ts';
+import type { DatabaseNode } from '../node/thread/database-node.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
+import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
+import type { TableChange, WatchOptions } from '../replica/watch/table-changes.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 import { skipGap } from '../sql/check-statement.ts';
 import { type AcquireOptions, Connection, type StatementResult } from '../sql/connection.ts';
 import { findIgnored } from '../sql/ignored-statements.ts';
+import type { Parameter, Prepared, PrepareOptions } from '../sql/prepared.ts';
 import { copySql, type Sql } from '../sql/sql.ts';
 import { appendCallerStack } from '../sql/sqlite-error.ts';
-import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { DatabaseNode } from '../thread/database-node.ts';
-import type { TableChange, WatchOptions } from '../watch/table-changes.ts';
+import { type Row, View } from '../sql/view.ts';
 import { AsyncTransaction, type AsyncTransactionOptions } from './async-transaction.ts';
 import { START_TIMEOUT_MS, stripForeignKeyPragmas } from './migrations.ts';
 import { hasRunOnce, type OnceOptions, runOnceInCluster } from './once.ts';
-import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
 import { type Changes, runOnce, runOnceAsync, runTransaction, type Transaction } from './transaction.ts';
-import { type Row, View } from './view.ts';
 
 /** Options of a write. */
 export interface TransactionOptions extends CallOptions {

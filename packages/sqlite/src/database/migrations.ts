@@ -3,14 +3,14 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConsensusError } from 'zlayer-consensus';
-import { isCorruption } from '../errors.ts';
 import { scrubFile } from '../file/scrub.ts';
+import type { DatabaseNode } from '../node/thread/database-node.ts';
+import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { Connection } from '../sql/connection.ts';
+import { isCorruption } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
-import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import type { DatabaseNode } from '../thread/database-node.ts';
+import type { View } from '../sql/view.ts';
 import { checkForeignKeys, runTransaction, type Transaction } from './transaction.ts';
-import type { View } from './view.ts';
 
 /**
  * SQL scripts by name. They run in lexicographic order of their names: `{ '001-items': 'CREATE TABLE item (text)' }`.

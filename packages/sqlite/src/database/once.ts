@@ -8,10 +8,10 @@
  */
 import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
 import { sql } from '../sql/sql.ts';
-import { pause } from '../system/pause.ts';
-import { randomId } from '../system/random-id.ts';
+import { pause } from '../sql/system/pause.ts';
+import { randomId } from '../sql/system/random-id.ts';
+import type { View } from '../sql/view.ts';
 import type { Transaction } from './transaction.ts';
-import type { View } from './view.ts';
 
 /** Options of `Database.once`. */
 export interface OnceOptions {

@@ -3,9 +3,9 @@ import type { StatementResultingChanges } from 'node:sqlite';
 import { types } from 'node:util';
 import { msgpackCodec } from 'zlayer-consensus';
 import type { AcquireOptions, Connection } from '../sql/connection.ts';
+import type { Parameter, Prepared, PrepareOptions } from '../sql/prepared.ts';
 import { type Sql, sql, toSql } from '../sql/sql.ts';
-import type { Parameter, Prepared, PrepareOptions } from './prepared.ts';
-import { type Row, View } from './view.ts';
+import { type Row, View } from '../sql/view.ts';
 
 /** The number of changed rows, and the last row ID inserted by the same transaction (0 if it inserted none). */
 export type Changes = StatementResultingChanges;

@@ -38,9 +38,9 @@ import {
 import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
-import { ReplicaFileError } from '../errors.ts';
-import { DatabaseSync } from '../system/node-sqlite.ts';
-import { randomId } from '../system/random-id.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
+import { DatabaseSync } from '../sql/system/node-sqlite.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import { CopyVerifier } from './copy-format.ts';
 import { type Checksum, checksumsPathOf, formatChecksum, hashPage, type PageChecksums } from './page-checksums.ts';
 

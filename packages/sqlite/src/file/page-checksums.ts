@@ -10,7 +10,7 @@
  */
 import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
-import { ReplicaFileError } from '../errors.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
 import { lockPageOf, readUsedPages } from './page-layout.ts';
 import type { Page, PageCommit } from './wal-format.ts';
 

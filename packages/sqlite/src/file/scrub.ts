@@ -1,8 +1,8 @@
 /** Finds damage in pages that nothing writes. The check is local: it needs the checksum of the state, and no other node. */
 import { closeSync, openSync, readSync, statSync } from 'node:fs';
-import { isCorruption } from '../errors.ts';
-import { nextTurn, pause } from '../system/pause.ts';
-import { randomId } from '../system/random-id.ts';
+import { isCorruption } from '../sql/errors.ts';
+import { nextTurn, pause } from '../sql/system/pause.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import { PAGE_BYTES } from './database-file.ts';
 import { CHUNK_BYTES } from './file-snapshot.ts';
 import { type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';

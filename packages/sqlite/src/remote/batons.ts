@@ -12,8 +12,8 @@
  */
 import { BusyError } from 'zlayer-consensus';
 import type { Identity } from 'zlayer-consensus/toolkit';
-import { after } from '../system/pause.ts';
-import { randomId } from '../system/random-id.ts';
+import { after } from '../sql/system/pause.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import { Stream } from './stream.ts';
 import type { Backend } from './transaction.ts';
 

@@ -1,8 +1,8 @@
 /** The option `remote` of `openDatabase`. */
 import { type CommonNodeOptions, ConfigError, resolveConfig } from 'zlayer-consensus';
 import { checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/toolkit';
+import type { NodeThread } from '../node/thread/start-node.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
-import type { NodeThread } from '../thread/start-node.ts';
 
 /** Serves SQL over Hrana, the HTTP protocol of libSQL, with the node's `credentials`, `authorize` and `tls`. */
 export interface RemoteOptions {

@@ -18,7 +18,7 @@ import {
   TlsRotation,
 } from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
-import { after } from '../system/pause.ts';
+import { after } from '../sql/system/pause.ts';
 import { Batons, isInTransaction } from './batons.ts';
 import type { RemoteConfig } from './options.ts';
 import { BodyOutline, cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';

@@ -5,8 +5,8 @@
  */
 import type { StatementResultingChanges } from 'node:sqlite';
 import { type Caller, checkAccess } from 'zlayer-consensus/toolkit';
-import { View } from '../database/view.ts';
 import type { Connection } from '../sql/connection.ts';
+import { View } from '../sql/view.ts';
 import { NO_RESULT, RemoteError, type Statement, type WireResult } from './protocol.ts';
 import { type ParsedStatement, parseStatement } from './sql-text.ts';
 import { bindValues, checkedText, describeColumns, type Executed, runStatement } from './statement.ts';

@@ -3,7 +3,7 @@
  * extension limits.c, and `Turns` keeps many statements from running back to back.
  */
 import type { Connection } from '../sql/connection.ts';
-import { nowMs, pause } from '../system/pause.ts';
+import { nowMs, pause } from '../sql/system/pause.ts';
 
 const SQLITE_INTERRUPT = 9;
 /** Once remote statements have run for this long in one turn of the event loop, the rest wait for the next turn. */

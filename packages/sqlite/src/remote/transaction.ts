@@ -5,8 +5,8 @@
 import { ConsensusError } from 'zlayer-consensus';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
-import { View } from '../database/view.ts';
 import type { Connection } from '../sql/connection.ts';
+import { View } from '../sql/view.ts';
 import type { RemoteConfig } from './options.ts';
 import { RemoteError } from './protocol.ts';
 import type { Turns } from './statement-limits.ts';

@@ -3,13 +3,13 @@
  * whole WAL, and most batches change the same few pages. Applying them one at a time, a lagging node would barely catch
  * up.
  */
-import type { PageSource } from '../batch/batch-codec.ts';
-import { decodeAnyBatch } from '../batch/large-batch.ts';
-import { ReplicaFileError } from '../errors.ts';
+import type { PageSource } from '../file/batch/batch-codec.ts';
+import { decodeAnyBatch } from '../file/batch/large-batch.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import { type Checksum, formatChecksum, type HashedState, stateAfter, withHashes } from '../file/page-checksums.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
 import type { Page, PageCommit } from '../file/wal-format.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
 
 /** The buffer is flushed once it holds this many pages. */
 const PAGES_MAX = 1024;

@@ -4,9 +4,9 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, TimeoutError } from 'zlayer-consensus';
-import { ReplicaFileError } from '../errors.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
-import { after } from '../system/pause.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
+import { after } from '../sql/system/pause.ts';
 import { nothing, type TransactionHandle } from './waiting-transaction.ts';
 
 /** Callbacks for the end of the transaction. Each is called at most once. */

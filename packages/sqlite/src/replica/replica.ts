@@ -10,9 +10,8 @@
  * pages, so a node that arrives at another checksum is the one that is damaged.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { encodeBatch } from '../batch/batch-codec.ts';
-import { isInlineBatch, readPart, splitBatch } from '../batch/large-batch.ts';
-import { ReplicaFileError } from '../errors.ts';
+import { encodeBatch } from '../file/batch/batch-codec.ts';
+import { isInlineBatch, readPart, splitBatch } from '../file/batch/large-batch.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 import { readUsedPages } from '../file/page-layout.ts';
@@ -20,6 +19,7 @@ import type { Batch } from '../file/page-reader.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
 import type { PageCommit } from '../file/wal-format.ts';
 import { Connection, connectionWithin } from '../sql/connection.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
 import { ApplyBuffer } from './apply-buffer.ts';
 import { type BatchEntry, type DatabaseState, decodeBatchEntry, encodeBatchEntry } from './batch-entry.ts';
 import { movePosition, type NextPosition, NO_BATCH_ID, type Position, readPosition } from './position.ts';

@@ -10,9 +10,9 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, IndeterminateError, NoSpaceError } from 'zlayer-consensus';
 import { isError, releaseBuffer } from 'zlayer-consensus/toolkit';
-import { ENTRY_BYTES_MAX } from '../batch/large-batch.ts';
-import { ReplicaFileError } from '../errors.ts';
-import { after, nowMs } from '../system/pause.ts';
+import { ENTRY_BYTES_MAX } from '../file/batch/large-batch.ts';
+import { ReplicaFileError } from '../sql/errors.ts';
+import { after, nowMs } from '../sql/system/pause.ts';
 import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';

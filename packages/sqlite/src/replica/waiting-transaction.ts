@@ -1,7 +1,7 @@
 /** Transactions that wait to be executed or replicated, their queue, and their timeouts. */
 import { BusyError, type CallOptions, IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/toolkit';
-import { after } from '../system/pause.ts';
+import { after } from '../sql/system/pause.ts';
 import type { AddPages, Outcome, Run } from './replica.ts';
 import { LIMIT_MAX_MS } from './write-token.ts';
 

@@ -23,8 +23,8 @@
  * The token and the lease only avoid wasted work; safety does not depend on them. If a node writes out of turn, the log
  * still accepts only one of two conflicting batches.
  */
-import { nowMs } from '../system/pause.ts';
-import { randomId } from '../system/random-id.ts';
+import { nowMs } from '../sql/system/pause.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import type { Envelope } from './envelope.ts';
 
 /** How often the holder renews the lease. */

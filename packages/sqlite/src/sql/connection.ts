@@ -6,13 +6,13 @@
  */
 import type { StatementResultingChanges, StatementSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/toolkit';
-import { DatabaseSync } from '../system/node-sqlite.ts';
 import { ChangeCounters, COUNTERS_TABLE } from './change-counters.ts';
 import { type CheckedStatement, StatementChecker, skipGap } from './check-statement.ts';
 import { findPlaceholders, type Placeholders, toArguments } from './parameters.ts';
 import { PreparedStatements } from './prepare.ts';
 import { checkSql, type Sql, type SqlValue } from './sql.ts';
 import { withSqliteCode } from './sqlite-error.ts';
+import { DatabaseSync } from './system/node-sqlite.ts';
 
 /** A column of a result. */
 export interface Column {

@@ -3,8 +3,8 @@
  * the resulting pages are replicated, so they need not be deterministic.
  */
 import type { AggregateOptions, DatabaseSyncOptions, FunctionOptions } from 'node:sqlite';
-import { DatabaseSync } from '../system/node-sqlite.ts';
 import type { SqlValue } from './sql.ts';
+import { DatabaseSync } from './system/node-sqlite.ts';
 
 /** A synchronous function of SQL values. It takes as many arguments as it declares, unless `varargs` is set. */
 export type SqlFunction = (...values: never[]) => SqlValue;

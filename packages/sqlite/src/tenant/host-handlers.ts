@@ -12,7 +12,7 @@ import {
   type ReplicaInfo,
   startHost,
 } from 'zlayer-groups';
-import { type Call, type Handlers, serializeError } from '../thread/thread-rpc.ts';
+import { type Call, type Handlers, serializeError } from '../node/thread/thread-rpc.ts';
 import { markCorrupt, TenantReplica } from './tenant-replica.ts';
 
 /** The kinds stay on the application's thread, because they contain functions. */

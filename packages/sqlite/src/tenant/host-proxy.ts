@@ -16,17 +16,17 @@ import {
 import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/toolkit';
 import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
 import type { Database } from '../database/database.ts';
-import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';
-import type { UserCode } from '../sql/user-code.ts';
-import { deserializeMetrics } from '../thread/database-node.ts';
-import { type ApplicationSide, startThread, type Thread } from '../thread/start-thread.ts';
+import { deserializeMetrics } from '../node/thread/database-node.ts';
+import { type ApplicationSide, startThread, type Thread } from '../node/thread/start-thread.ts';
 import {
   type Call,
   type CallSettings,
   deserializeError,
   type Handlers,
   type SerializedError,
-} from '../thread/thread-rpc.ts';
+} from '../node/thread/thread-rpc.ts';
+import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';
+import type { UserCode } from '../sql/user-code.ts';
 import type { RunRequest, ThreadHostOptions } from './host-handlers.ts';
 import { TenantFile } from './tenant-file.ts';
 import type { TenantHost } from './tenant-handle.ts';

@@ -5,14 +5,14 @@
  */
 
 // First, because it checks the version of Node.js.
-import '../system/node-sqlite.ts';
+import '../sql/system/node-sqlite.ts';
 
 import { checkOptions, describeValue, POSITIVE, rule } from 'zlayer-consensus/toolkit';
 import type { OpenableKind } from 'zlayer-groups';
 import { Database, REMEMBERED_DEFAULT } from '../database/database.ts';
 import { type Migrations, readMigrations } from '../database/migrations.ts';
+import { callHere } from '../node/thread/thread-rpc.ts';
 import { checkUserCode, type UserCode } from '../sql/user-code.ts';
-import { callHere } from '../thread/thread-rpc.ts';
 import { startHostThread, type TenantKind } from './host-proxy.ts';
 import { TenantFile } from './tenant-file.ts';
 import { TenantHandle } from './tenant-handle.ts';

@@ -6,17 +6,17 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CallOptions, type LogIndex, NoReplicaError, StoppedError, StorageError } from 'zlayer-consensus';
 import type { ReplicaInfo } from 'zlayer-groups';
-import { FileMarkers } from '../copy/file-markers.ts';
 import type { Migrations } from '../database/migrations.ts';
 import { ReadTransaction } from '../file/connections.ts';
 import { BUSY_TIMEOUT_MS } from '../file/replica-file.ts';
+import { FileMarkers } from '../node/copy/file-markers.ts';
+import type { DatabaseNode } from '../node/thread/database-node.ts';
 import { readPosition } from '../replica/position.ts';
+import { NodeMetadata } from '../replica/state-machine/node-metadata.ts';
+import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import type { Connection } from '../sql/connection.ts';
+import { after } from '../sql/system/pause.ts';
 import type { UserCode } from '../sql/user-code.ts';
-import { NodeMetadata } from '../state-machine/node-metadata.ts';
-import type { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { after } from '../system/pause.ts';
-import type { DatabaseNode } from '../thread/database-node.ts';
 import { directoryOf } from './tenant-replica.ts';
 
 /** A replica that has opened its file. */

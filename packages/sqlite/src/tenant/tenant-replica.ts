@@ -19,13 +19,13 @@ import { handleOf } from 'zlayer-consensus/extension';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import { systemFileSystem, whenAborted } from 'zlayer-consensus/toolkit';
 import type { KindInstance, LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
-import { FileMarkers } from '../copy/file-markers.ts';
-import { InPlaceState } from '../copy/in-place-state.ts';
+import { FileMarkers } from '../node/copy/file-markers.ts';
+import { InPlaceState } from '../node/copy/in-place-state.ts';
+import { serveNode } from '../node/thread/node-handlers.ts';
+import { RemoteFile } from '../node/thread/remote-file.ts';
+import type { Call, Handlers } from '../node/thread/thread-rpc.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
-import { SNAPSHOT_CODEC_ID } from '../state-machine/entries.ts';
-import { serveNode } from '../thread/node-handlers.ts';
-import { RemoteFile } from '../thread/remote-file.ts';
-import type { Call, Handlers } from '../thread/thread-rpc.ts';
+import { SNAPSHOT_CODEC_ID } from '../replica/state-machine/entries.ts';
 
 export class TenantReplica extends InPlaceState {
   readonly #directory: string;

@@ -1,11 +1,11 @@
 /** Verifies a tenant's database for the host's scrub, without waking it. */
 import { existsSync, statSync } from 'node:fs';
 import { CorruptionError } from 'zlayer-consensus';
-import { FileMarkers } from '../copy/file-markers.ts';
-import { isCorruption } from '../errors.ts';
 import { hashInSteps, scrubFile } from '../file/scrub.ts';
-import { NodeMetadata, type SavedPosition } from '../state-machine/node-metadata.ts';
-import { nextTurn } from '../system/pause.ts';
+import { FileMarkers } from '../node/copy/file-markers.ts';
+import { NodeMetadata, type SavedPosition } from '../replica/state-machine/node-metadata.ts';
+import { isCorruption } from '../sql/errors.ts';
+import { nextTurn } from '../sql/system/pause.ts';
 import type { TenantFile } from './tenant-file.ts';
 
 /**

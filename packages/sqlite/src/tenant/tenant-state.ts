@@ -3,12 +3,12 @@ import { type CallOptions, ConsensusError, StoppedError, TimeoutError } from 'zl
 import type { StoreIdentity } from 'zlayer-consensus/ports';
 import { abortable } from 'zlayer-consensus/toolkit';
 import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
+import { DatabaseNode } from '../node/thread/database-node.ts';
+import { stateHandlers } from '../node/thread/remote-file.ts';
+import type { Call, Handlers } from '../node/thread/thread-rpc.ts';
+import { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import type { TransactionQueueOptions } from '../replica/transaction-queue.ts';
-import { SqliteStateMachine } from '../state-machine/sqlite-state-machine.ts';
-import { after, nextTurn, nowMs } from '../system/pause.ts';
-import { DatabaseNode } from '../thread/database-node.ts';
-import { stateHandlers } from '../thread/remote-file.ts';
-import type { Call, Handlers } from '../thread/thread-rpc.ts';
+import { after, nextTurn, nowMs } from '../sql/system/pause.ts';
 import type { FileOwner, TenantFile } from './tenant-file.ts';
 import type { TenantHost } from './tenant-handle.ts';
 

@@ -1,7 +1,7 @@
 /** A watch on a tenant's database. It keeps the replica awake, and resumes if the replica is restarted. */
 import { ConsensusError, type LogIndex } from 'zlayer-consensus';
 import { whenAborted } from 'zlayer-consensus/toolkit';
-import { type TableChange, withEndCallback } from '../watch/table-changes.ts';
+import { type TableChange, withEndCallback } from '../replica/watch/table-changes.ts';
 
 /** A watch on one awake replica. */
 export interface Subscription {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { copyFileSync } from 'node:fs';
 import { describe, type TestContext, test } from 'node:test';
-import { decodeBatch, encodeBatch } from '../../src/batch/batch-codec.ts';
+import { decodeBatch, encodeBatch } from '../../src/file/batch/batch-codec.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { change, newPath, openReplica, readTexts } from '../support/replica.ts';
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { Random } from '../../../../test/support/random.ts';
-import { applyChanges, findChanges } from '../../src/batch/batch-codec.ts';
+import { applyChanges, findChanges } from '../../src/file/batch/batch-codec.ts';
 
 const ZEROS = new Uint8Array(32);
 

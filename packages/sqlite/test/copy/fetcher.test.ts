@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
-import { type ChangedPages, Donor } from '../../src/copy/donor.ts';
-import { type DonorConnection, Fetcher } from '../../src/copy/fetcher.ts';
 import { PageReader } from '../../src/file/page-reader.ts';
+import { type ChangedPages, Donor } from '../../src/node/copy/donor.ts';
+import { type DonorConnection, Fetcher } from '../../src/node/copy/fetcher.ts';
+import { localFile, type RemoteFile } from '../../src/node/thread/remote-file.ts';
+import { NOTHING_APPLIED } from '../../src/replica/state-machine/entries.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
-import { NOTHING_APPLIED } from '../../src/state-machine/entries.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
-import { localFile, type RemoteFile } from '../../src/thread/remote-file.ts';
 import { flipBit } from '../support/damage.ts';
 import { SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';

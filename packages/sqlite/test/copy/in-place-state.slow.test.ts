@@ -3,10 +3,10 @@ import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, stat
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { backupStorage, inspectStorage, recoverQuorum } from 'zlayer-consensus/offline';
-import { FileMarkers } from '../../src/copy/file-markers.ts';
 import type { Database } from '../../src/database/database.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { FileMarkers } from '../../src/node/copy/file-markers.ts';
 import type { DatabaseOptions } from '../../src/open-database.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { sql } from '../../src/sql/sql.ts';

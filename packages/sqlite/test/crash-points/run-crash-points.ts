@@ -16,7 +16,7 @@ import { PAGE_BYTES } from '../../src/file/database-file.ts';
 import { FRAME_HEADER_BYTES } from '../../src/file/wal-format.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { type Copied, crash, readSalt } from '../model/crash.ts';
 import { applyEntries } from '../support/steps.ts';
 

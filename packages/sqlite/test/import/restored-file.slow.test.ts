@@ -3,8 +3,8 @@ import { cpSync, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from '
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
+import { restoreFile } from '../../src/cli/offline/backup-restore.ts';
 import type { Database } from '../../src/database/database.ts';
-import { restoreFile } from '../../src/offline/backup-restore.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, type OpenNode } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';

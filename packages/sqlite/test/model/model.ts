@@ -7,7 +7,7 @@ import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { Random } from '../../../../test/support/random.ts';
-import { decodeBatch, encodeBatch } from '../../src/batch/batch-codec.ts';
+import { decodeBatch, encodeBatch } from '../../src/file/batch/batch-codec.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import type { Batch } from '../../src/file/page-reader.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';

@@ -4,9 +4,9 @@ import { PassThrough, Readable } from 'node:stream';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
+import { ShellClient } from '../../src/cli/shell/client.ts';
+import { runShell, type ShellOptions } from '../../src/cli/shell/shell.ts';
 import { sql } from '../../src/index.ts';
-import { ShellClient } from '../../src/shell/client.ts';
-import { runShell, type ShellOptions } from '../../src/shell/shell.ts';
 import { newPath } from '../support/replica.ts';
 import { serveAlone, textsIn } from './support.ts';
 

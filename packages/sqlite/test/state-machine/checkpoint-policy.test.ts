@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CheckpointPolicy } from '../../src/state-machine/sqlite-state-machine.ts';
+import { CheckpointPolicy } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
 test('a checkpoint is due sooner on a node that appends many small batches', () => {
   const plan = new CheckpointPolicy();

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import type { Entry, StoreIdentity } from 'zlayer-consensus/ports';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
 import { applyEntries } from '../support/steps.ts';
 

@@ -14,8 +14,8 @@ import type {
 } from 'zlayer-consensus/ports';
 import { readPosition } from '../../src/replica/position.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'number'`;
 

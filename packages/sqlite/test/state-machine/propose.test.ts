@@ -4,8 +4,8 @@ import { describe, type TestContext, test } from 'node:test';
 import { IndeterminateError, msgpackCodec, NoSpaceError } from 'zlayer-consensus';
 import { installCopy, writeCopy } from '../../src/file/database-file.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
+import { type Proposer, SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
-import { type Proposer, SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
 import { applyEntries } from '../support/steps.ts';
 

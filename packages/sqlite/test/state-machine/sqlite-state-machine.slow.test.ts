@@ -5,7 +5,7 @@ import { describe, type TestContext, test } from 'node:test';
 import { type ConsensusConfig, type ConsensusNode, openDurableStorage } from 'zlayer-consensus';
 import { NodeCluster, REAL_TIME } from '../../../consensus/test/support/cluster.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
 /** Long enough for a busy machine, where an election would leave the outcome of a membership change unknown. */
 

@@ -1,8 +1,8 @@
 /** A database with every kind of page, and faults of the disk in it. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { FileMarkers } from '../../src/copy/file-markers.ts';
 import { PAGE_BYTES } from '../../src/file/database-file.ts';
+import { FileMarkers } from '../../src/node/copy/file-markers.ts';
 
 export const EVERY_KIND_OF_PAGE = `
   CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT, padding);

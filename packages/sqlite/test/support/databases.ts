@@ -6,8 +6,8 @@ import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
+import type { NodeThread } from '../../src/node/thread/start-node.ts';
 import { type DatabaseOptions, openDatabase, openDatabaseOn } from '../../src/open-database.ts';
-import type { NodeThread } from '../../src/thread/start-node.ts';
 
 export const CONFIG: Readonly<Record<keyof typeof REAL_TIME_CONFIG, number>> = {
   ...REAL_TIME_CONFIG,

@@ -4,7 +4,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
 process.on('disconnect', () => process.exit());
 const directory = process.argv[2] ?? '';

@@ -1,8 +1,8 @@
 /** Applies log entries to a `SqliteStateMachine` without a node. */
 import { msgpackCodec } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
-import type { Outcomes } from '../../src/state-machine/entries.ts';
-import type { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import type { Outcomes } from '../../src/replica/state-machine/entries.ts';
+import type { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
 const CODEC = msgpackCodec<Uint8Array, unknown>();
 

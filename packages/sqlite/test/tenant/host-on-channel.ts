@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { MessageChannel } from 'node:worker_threads';
 import { StoppedError } from 'zlayer-consensus';
 import type { Host, HostOptions, Kinds } from 'zlayer-groups';
+import { type Handlers, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
 import { serveHost } from '../../src/tenant/host-handlers.ts';
 import { startHostThread } from '../../src/tenant/host-proxy.ts';
-import { type Handlers, ThreadRpc } from '../../src/thread/thread-rpc.ts';
 
 export async function startHostOnChannel<Of extends Kinds>(given: HostOptions<Of>): Promise<Host<Of>> {
   let parts: Host['parts'] | undefined;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { until } from '../../../../test/support/until.ts';
-import { FileMarkers } from '../../src/copy/file-markers.ts';
+import { FileMarkers } from '../../src/node/copy/file-markers.ts';
 import { insert, SHORT_LOG, type ShopOptions, Shops, textsOf } from './support.ts';
 
 /** The rows fill several chunks of the file. */

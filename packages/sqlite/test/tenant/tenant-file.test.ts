@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { type FileOwner, TenantFile } from '../../src/tenant/tenant-file.ts';
 
 test('a file gets another owner only after the current one has closed it', async () => {

@@ -8,7 +8,7 @@ import { memoryKind, startHost } from 'zlayer-groups';
 import { until } from '../../../../test/support/until.ts';
 import { sql } from '../../src/index.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
-import { DatabaseSync } from '../../src/system/node-sqlite.ts';
+import { DatabaseSync } from '../../src/sql/system/node-sqlite.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
 import { insert, Shops, textsOf } from './support.ts';
 

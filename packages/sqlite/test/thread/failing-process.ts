@@ -2,8 +2,8 @@
 import { mock } from 'node:test';
 import type { Worker } from 'node:worker_threads';
 import { openDatabase } from '../../src/open-database.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 
 const [options = '', what, then] = process.argv.slice(2);
 const thread = new Promise<Worker>((resolve) => process.once('worker', resolve));

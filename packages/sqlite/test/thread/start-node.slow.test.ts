@@ -7,11 +7,11 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import type { Authorize } from 'zlayer-consensus/ports';
 import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { NodeProcess } from '../../../../tools/shared/node-process.ts';
-import { Donor } from '../../src/copy/donor.ts';
-import { InPlaceState } from '../../src/copy/in-place-state.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { Donor } from '../../src/node/copy/donor.ts';
+import { InPlaceState } from '../../src/node/copy/in-place-state.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { sql } from '../../src/sql/sql.ts';
-import { SqliteStateMachine } from '../../src/state-machine/sqlite-state-machine.ts';
 import { CONFIG, IN_THIS_THREAD, newCluster, openAlone, SILENT } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 

@@ -12,8 +12,8 @@ import {
   StoppedError,
   StorageError,
 } from 'zlayer-consensus';
-import { ReplicaFileError } from '../../src/errors.ts';
-import { type Handlers, ThreadRpc } from '../../src/thread/thread-rpc.ts';
+import { type Handlers, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
+import { ReplicaFileError } from '../../src/sql/errors.ts';
 
 function connectTo(t: TestContext, handlers: Handlers): ThreadRpc {
   const { port1, port2 } = new MessageChannel();

@@ -11,8 +11,8 @@ import {
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
-import { hostMetrics } from '../../../../groups/src/metrics.ts';
-import { databaseMetrics } from '../../../../sqlite/src/thread/monitoring.ts';
+import { hostMetrics } from '../../../../groups/src/status/metrics.ts';
+import { databaseMetrics } from '../../../../sqlite/src/node/thread/monitoring.ts';
 import { appMetrics } from '../../../src/features/app/metrics.ts';
 import { certificateMetric } from '../../../src/features/operations/certificate-expiry.ts';
 import { reportMetrics } from '../../../src/features/operations/index.ts';

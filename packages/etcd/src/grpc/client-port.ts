@@ -1,0 +1,203 @@
+/** A client listener that serves gRPC and HTTP on the same port, as etcd does. */
+
+import { createServer as createHttpServer } from 'node:http';
+import { createServer as createHttp2Server, type IncomingHttpHeaders, type ServerHttp2Session } from 'node:http2';
+import { createServer, type Server as NetServer, type Socket } from 'node:net';
+import { createServer as createSecureServer, TLSSocket } from 'node:tls';
+import type { Logger } from 'zlayer-consensus';
+import type { TlsFiles } from 'zlayer-consensus/network/http';
+import type { Timers } from 'zlayer-consensus/ports';
+import {
+  drainOnSignals,
+  foreignSiteProblem,
+  limitConnections,
+  markAuthenticated,
+  TlsRotation,
+} from 'zlayer-consensus/toolkit';
+import { type Endpoint, listenOn } from './endpoint.ts';
+import { type HttpListener, serveHttp2, setHead } from './exchange.ts';
+import { type Accept, ServerStream } from './http2-stream.ts';
+
+export interface ClientPortOptions {
+  readonly endpoint: Endpoint;
+  /** With `caFile`, clients must present a certificate. */
+  readonly tls?: TlsFiles | undefined;
+  /** The host names, besides `localhost` and IP addresses, under which HTTP requests are served. Default: any. */
+  readonly allowedHosts?: readonly string[];
+}
+
+export interface ClientPortDeps {
+  /** Serves gRPC calls. */
+  readonly accept: Accept;
+  /** Serves all other requests. */
+  readonly listener: HttpListener;
+  /**
+   * True if a request with these headers authenticates its connection, which ends the limits of `limitConnections`. A
+   * verified client certificate does so too.
+   */
+  readonly isAuthenticated: (headers: IncomingHttpHeaders) => boolean;
+  /** While this returns true, new HTTP/2 connections are closed before their handshake. */
+  readonly refusesHttp2?: () => boolean;
+  readonly logger: Logger;
+  readonly timers?: Timers;
+}
+
+export interface ClientPort {
+  /** `host:port` or `unix:path`. */
+  readonly address: string;
+  /** Stops accepting connections and sends GOAWAY. Calls in flight continue. */
+  drain(): void;
+  /** Closes all connections. */
+  close(): void;
+}
+
+/** Without TCP keep-alive, the connection and idle watches of a client whose machine died would never be freed. */
+const SOCKET_OPTIONS = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 30_000 };
+
+/**
+ * Like etcd, keeps idle connections open. Python's clients neither follow the `Keep-Alive` header nor resend a POST, so
+ * one that is sent just as the server closes the connection would fail.
+ */
+const HTTP_OPTIONS = { keepAliveTimeout: 0 };
+
+const HTTP2_OPTIONS = {
+  // Each watch call occupies a stream. Beyond the limit, clients queue their calls or open another connection.
+  settings: { maxConcurrentStreams: 16_384, initialWindowSize: 8 * 1024 * 1024 },
+  // By default, Node.js closes a connection, including its watches, after a burst of 1,000 cancelled requests. One
+  // election can cause that many.
+  streamResetBurst: 100_000,
+  streamResetRate: 10_000,
+  // The megabytes of unsent responses above which new calls are rejected. One large range exceeds the default of 10.
+  maxSessionMemory: 2048,
+};
+
+/** Every HTTP/2 connection starts with `PRI * HTTP/2.0`. No HTTP/1.1 method starts with these bytes. */
+const HTTP2_PREFACE = Buffer.from('PRI');
+
+/** Prefers h2, as etcd does: a proxy offers both protocols and then sends gRPC over the one that was chosen. */
+function chooseProtocol({ protocols }: { readonly protocols: readonly string[] }): string | undefined {
+  return ['h2', 'http/1.1'].find((protocol) => protocols.includes(protocol));
+}
+
+/** Any web page can make a browser send requests to this machine. Browsers cannot make gRPC calls. */
+function rejectForeignSites(listener: HttpListener, allowedHosts: readonly string[] | null): HttpListener {
+  return (request, response) => {
+    const error = foreignSiteProblem(request.headers, allowedHosts);
+    if (error === null) {
+      listener(request, response);
+    } else {
+      setHead(response, 403, 'application/json');
+      response.end(`${JSON.stringify({ error })}\n`);
+    }
+  };
+}
+
+/** Creates a server that reloads its certificates. */
+function createListener(tls: TlsFiles | undefined, serve: (socket: Socket) => void, logger: Logger): NetServer {
+  if (tls === undefined) {
+    return createServer(SOCKET_OPTIONS, serve);
+  }
+  const needsCa = tls.caFile !== undefined;
+  const rotation = new TlsRotation({ source: tls, needsCa, logger });
+  const options = { ...rotation.current, ...SOCKET_OPTIONS, requestCert: needsCa, rejectUnauthorized: needsCa };
+  const server = createSecureServer({ ...options, ALPNCallback: chooseProtocol }, serve);
+  rotation.serve(server);
+  const closed = new AbortController();
+  server.once('listening', () => rotation.start(closed.signal)).once('close', () => closed.abort());
+  return server;
+}
+
+function isVerified(socket: Socket): boolean {
+  return socket instanceof TLSSocket && socket.authorized;
+}
+
+/** Calls `serve` once the first bytes have arrived, which remain unread. */
+function detectProtocol(socket: Socket, { refusesHttp2 }: ClientPortDeps, serve: (isHttp2: boolean) => void): void {
+  // Handles a disconnect before the protocol is known. Afterwards, the HTTP servers add their own listeners.
+  socket.on('error', () => socket.destroy());
+  socket.once('readable', () => {
+    const chunk: Buffer | null = socket.read();
+    const isHttp2 = chunk?.subarray(0, HTTP2_PREFACE.byteLength).equals(HTTP2_PREFACE) === true;
+    if (chunk === null || (isHttp2 && refusesHttp2?.() === true)) {
+      socket.destroy();
+      return;
+    }
+    socket.unshift(chunk);
+    serve(isHttp2);
+  });
+}
+
+/** Resolves when the port is listening. */
+export async function openClientPort(
+  { endpoint, tls, allowedHosts }: ClientPortOptions,
+  deps: ClientPortDeps,
+): Promise<ClientPort> {
+  const onRequest = rejectForeignSites(deps.listener, allowedHosts ?? null);
+  const unauthenticated = new WeakSet<Socket>();
+  const authenticate = (socket: Socket, headers: IncomingHttpHeaders): boolean => {
+    if (unauthenticated.has(socket) && (isVerified(socket) || deps.isAuthenticated(headers))) {
+      unauthenticated.delete(socket);
+      markAuthenticated(socket);
+    }
+    return !unauthenticated.has(socket);
+  };
+  const http = createHttpServer(HTTP_OPTIONS, (request, response) => {
+    // An unauthenticated connection, such as a probe's, is not kept alive: the limits could close it mid-request.
+    if (!authenticate(request.socket, request.headers)) {
+      response.setHeader('connection', 'close');
+    }
+    onRequest(request, response);
+  });
+  drainOnSignals(http);
+  const http2 = createHttp2Server(HTTP2_OPTIONS);
+  const sessions = new Set<ServerHttp2Session>();
+  const serveSession = (session: ServerHttp2Session, socket: Socket): void => {
+    sessions.add(session);
+    session.once('close', () => sessions.delete(session));
+    // A gRPC client may connect long before its first call.
+    session.once('remoteSettings', () => authenticate(socket, {}));
+    session.on('stream', (stream, headers) => {
+      const isAuthenticated = authenticate(socket, headers);
+      if (headers['content-type']?.startsWith('application/grpc') === true) {
+        ServerStream.serve(stream, headers, deps.accept);
+      } else {
+        serveHttp2(stream, headers, onRequest);
+        stream.once('close', () => isAuthenticated || session.close());
+      }
+    });
+  };
+  // A protocol error closes that client's session; nothing else needs to be done.
+  http2.on('sessionError', () => undefined);
+  const sockets = new Set<Socket>();
+  const serve = (socket: Socket): void => {
+    sockets.add(socket);
+    unauthenticated.add(socket);
+    socket.once('close', () => sockets.delete(socket));
+    detectProtocol(socket, deps, (isHttp2) => {
+      // The `session` event is emitted synchronously.
+      const server = isHttp2 ? http2.once('session', (session) => serveSession(session, socket)) : http;
+      server.emit('connection', socket);
+    });
+  };
+  const server = createListener(tls, serve, deps.logger);
+  // The limits tell connections apart by their ports. A Unix socket is protected by its file permissions instead.
+  if ('port' in endpoint) {
+    limitConnections(server, deps);
+  }
+  return {
+    address: await listenOn(server, endpoint),
+    drain: () => {
+      server.close();
+      for (const session of sessions) {
+        session.close();
+      }
+    },
+    close: () => {
+      server.close();
+      http.close();
+      for (const socket of sockets) {
+        socket.destroy();
+      }
+    },
+  };
+}

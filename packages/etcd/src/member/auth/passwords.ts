@@ -1,0 +1,57 @@
+/** Passwords, stored with bcrypt as in etcd, so that they survive a snapshot import or export. */
+import { StatusError, status } from '../../grpc/status.ts';
+import { authError } from './auth-state.ts';
+
+/** etcd's default: 2^10 rounds. */
+const COST = 10;
+/** bcrypt would ignore further bytes. */
+const PASSWORD_BYTES_MAX = 72;
+const HASH = /^\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}$/;
+/** A well-formed hash for which no password is known. */
+const UNUSED_HASH = `$2b$${COST}$${'.'.repeat(53)}`;
+/** The number of passwords that may wait to be hashed. Further calls fail with "too many requests". */
+const WAITING_MAX = 256;
+
+/** Hashes one password at a time, because bcrypt runs on the threads that also write the log. */
+export class Passwords {
+  #last: Promise<unknown> = Promise.resolve();
+  #waitingCount = 0;
+
+  /** @throws StatusError if the password is too long */
+  async hash(password: string): Promise<string> {
+    if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX) {
+      throw new StatusError(status.INVALID_ARGUMENT, `bcrypt: password length exceeds ${PASSWORD_BYTES_MAX} bytes`);
+    }
+    return await this.#inTurn((bcrypt) => bcrypt.hash(password, COST));
+  }
+
+  /** Takes the same time if there is no hash, so that timing does not reveal which users exist. */
+  async matches(password: string, hash: string | null): Promise<boolean> {
+    // `htpasswd` writes `$2y$`, which is the same algorithm under a name that the package does not know.
+    const known = hash?.replace(/^\$2y/, '$$2b') ?? UNUSED_HASH;
+    return (await this.#inTurn((bcrypt) => bcrypt.compare(password, known))) && hash !== null;
+  }
+
+  async #inTurn<T>(work: (bcrypt: typeof import('bcrypt')) => Promise<T>): Promise<T> {
+    if (this.#waitingCount === WAITING_MAX) {
+      throw authError('tooManyRequests');
+    }
+    // Most members never need the native package.
+    const run = async (): Promise<T> => await work((await import('bcrypt')).default);
+    this.#waitingCount += 1;
+    const working = this.#last.then(run, run);
+    this.#last = working;
+    return await working.finally(() => {
+      this.#waitingCount -= 1;
+    });
+  }
+}
+
+/** Decodes the field `hashedPassword`. @throws StatusError unless it is a bcrypt hash in base64 */
+export function decodeHash(base64: string): string {
+  const hash = Buffer.from(base64, 'base64').toString();
+  if (!HASH.test(hash)) {
+    throw new StatusError(status.INVALID_ARGUMENT, 'hashedPassword must be a bcrypt hash in base64');
+  }
+  return hash;
+}

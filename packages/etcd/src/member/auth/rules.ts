@@ -1,0 +1,228 @@
+/** The permissions that each method requires while authentication is enabled, as in etcd 3.7. */
+import type { Role } from 'zlayer-consensus/ports';
+import type { CoordinationStateMachine } from 'zlayer-coordination';
+import type {
+  DeleteRangeMessage,
+  LeaseMessage,
+  LeaseTimeToLiveMessage,
+  PutMessage,
+  TxnMessage,
+  WatchMessage,
+} from '../../wire/messages.ts';
+import type { AuthUser, Keys } from './auth-state.ts';
+
+/** A user who does not have the role `root`. */
+export interface Access {
+  readonly user: AuthUser;
+  readonly state: Pick<CoordinationStateMachine, 'leasedKeys'>;
+  may(type: 'read' | 'write', keys: Keys): boolean;
+  /** See `firstDenied`. */
+  firstDenied(type: 'read' | 'write', from: Uint8Array): Uint8Array | null;
+}
+
+export interface Rule<Message = never> {
+  /** The library's role: users with the role `root` have `admin`, and all others `write`. `null` needs no user. */
+  readonly role: Role | null;
+  /** True if this message needs no user, whatever `role` says. */
+  readonly isOpen?: (message: Message) => boolean;
+  /** Restricts the users without the role `root`. */
+  readonly allows?: (access: Access, message: Message) => boolean;
+  /** True if the call changes nothing. It is then checked again before each response. */
+  readonly isRead?: (message: Message) => boolean;
+  /** True if the member must catch up before it checks the call, because the change is not checked when applied. */
+  readonly needsCurrentState?: (message: Message) => boolean;
+  /** True if the call changes a lease. The member then catches up first, so that `allows` sees all keys of the lease. */
+  readonly changesLease?: (message: Message) => boolean;
+  /** True if the call is logged as an administrative action. */
+  readonly isAudited?: (message: Message) => boolean;
+}
+
+interface LockMessage {
+  readonly name: Uint8Array;
+  readonly lease: bigint;
+}
+
+/** The handler submits each page of keys that it finds. */
+interface LeasedKeysMessage extends LeaseTimeToLiveMessage {
+  readonly found?: readonly Uint8Array[];
+}
+
+interface LeaderMessage {
+  readonly leader: { readonly key: Uint8Array; readonly lease: bigint } | null;
+}
+
+const OPEN: Rule = { role: null };
+const ADMIN: Rule = { role: 'admin', isAudited: () => true };
+const CLUSTER_ADMIN: Rule = { ...ADMIN, needsCurrentState: () => true };
+const ADMIN_READ: Rule = { ...ADMIN, isRead: () => true };
+const USER: Rule = { role: 'write' };
+const USER_READ: Rule = { ...USER, isRead: () => true };
+
+const reading = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({
+  role: 'read',
+  allows,
+  isRead: () => true,
+});
+const writing = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({ role: 'write', allows });
+
+const single = (key: Uint8Array): Keys => ({ key, rangeEnd: new Uint8Array(0) });
+
+/** The keys of a lock or an election. '0' is the byte after '/'. */
+function contendersOf(name: Uint8Array): Keys {
+  return { key: Buffer.concat([name, Buffer.from('/')]), rangeEnd: Buffer.concat([name, Buffer.from('0')]) };
+}
+
+/** Skips each permitted range as a whole, so the time does not depend on the number of keys that the lease has. */
+function mayUseLease(access: Access, type: 'read' | 'write', lease: bigint): boolean {
+  let from: Uint8Array | null = lease === 0n ? null : Uint8Array.of(0);
+  while (from !== null) {
+    const [key] = access.state.leasedKeys(lease, from, 1);
+    if (key !== undefined && !access.may(type, single(key))) {
+      return false;
+    }
+    from = key === undefined ? null : access.firstDenied(type, key);
+  }
+  return true;
+}
+
+function mayRead(access: Access, keys: Keys): boolean {
+  return access.may('read', keys);
+}
+
+function mayPut(access: Access, { key, lease, prevKv }: PutMessage): boolean {
+  const keys = single(key);
+  return access.may('write', keys) && (!prevKv || mayRead(access, keys)) && mayUseLease(access, 'write', lease);
+}
+
+function mayDelete(access: Access, message: DeleteRangeMessage): boolean {
+  return access.may('write', message) && (!message.prevKv || mayRead(access, message));
+}
+
+function mayTransact(access: Access, { compare, success, failure }: TxnMessage): boolean {
+  return (
+    compare.every((keys) => mayRead(access, keys)) &&
+    [...success, ...failure].every(
+      ({ requestRange, requestPut, requestDeleteRange, requestTxn }) =>
+        (requestRange === undefined || mayRead(access, requestRange)) &&
+        (requestPut === undefined || mayPut(access, requestPut)) &&
+        (requestDeleteRange === undefined || mayDelete(access, requestDeleteRange)) &&
+        (requestTxn === undefined || mayTransact(access, requestTxn)),
+    )
+  );
+}
+
+function isReadOnly({ success, failure }: TxnMessage): boolean {
+  return [...success, ...failure].every(({ requestRange, requestTxn }) =>
+    requestTxn === undefined ? requestRange !== undefined : isReadOnly(requestTxn),
+  );
+}
+
+function hasLease({ lease }: { readonly lease: bigint }): boolean {
+  return lease !== 0n;
+}
+
+function putsWithLease({ success, failure }: TxnMessage): boolean {
+  return [...success, ...failure].some(
+    ({ requestPut, requestTxn }) =>
+      (requestPut !== undefined && hasLease(requestPut)) || (requestTxn !== undefined && putsWithLease(requestTxn)),
+  );
+}
+
+function mayListKeys(access: Access, { ID, keys, found }: LeasedKeysMessage): boolean {
+  return found?.every((key) => mayRead(access, single(key))) ?? (!keys || mayUseLease(access, 'read', ID));
+}
+
+function mayWatch(access: Access, { createRequest }: WatchMessage): boolean {
+  // An empty key means the first key.
+  const key = createRequest?.key.byteLength ? createRequest.key : Uint8Array.of(0);
+  return createRequest === undefined || mayRead(access, { key, rangeEnd: createRequest.rangeEnd });
+}
+
+/** A denial would end the call with all of its watches, which the Go client does not resume. */
+function controlsOpenWatches({ createRequest, cancelRequest, progressRequest }: WatchMessage): boolean {
+  return createRequest === undefined && (cancelRequest ?? progressRequest) !== undefined;
+}
+
+function mayHold(access: Access, keys: Keys, lease: bigint): boolean {
+  return mayRead(access, keys) && access.may('write', keys) && mayUseLease(access, 'write', lease);
+}
+
+const CONTEND: Rule<LockMessage> = {
+  ...writing((access, { name, lease }: LockMessage) => mayHold(access, contendersOf(name), lease)),
+  changesLease: hasLease,
+};
+const OBSERVE = reading((access, { name }: LockMessage) => mayRead(access, contendersOf(name)));
+const LEAD: Rule<LeaderMessage> = {
+  ...writing(
+    (access, { leader }: LeaderMessage) => leader === null || mayHold(access, single(leader.key), leader.lease),
+  ),
+  changesLease: ({ leader }) => leader !== null && hasLease(leader),
+};
+const OWN_LEASE = writing((access, { ID }: LeaseMessage) => mayUseLease(access, 'write', ID));
+
+/** Lists alarms, as opposed to raising or clearing one. */
+const listsAlarms = ({ action }: { readonly action: number }): boolean => action === 0;
+const ALARM: Rule<{ readonly action: number }> = {
+  ...writing((_access, message) => listsAlarms(message)),
+  isRead: listsAlarms,
+  isAudited: (message) => !listsAlarms(message),
+  needsCurrentState: (message) => !listsAlarms(message),
+};
+
+const adminOnly = (...methods: readonly string[]) => Object.fromEntries(methods.map((method) => [method, ADMIN]));
+
+/** By service and method. A method without a rule cannot be registered. */
+export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
+  'etcdserverpb.KV': {
+    Range: reading(mayRead),
+    RangeStream: reading(mayRead),
+    Put: { ...writing(mayPut), changesLease: hasLease },
+    DeleteRange: writing(mayDelete),
+    Txn: { ...writing(mayTransact), isRead: isReadOnly, changesLease: putsWithLease },
+    Compact: ADMIN,
+  },
+  'etcdserverpb.Watch': { Watch: { role: 'read', allows: mayWatch, isOpen: controlsOpenWatches } },
+  'etcdserverpb.Lease': {
+    LeaseGrant: USER,
+    LeaseRevoke: { ...OWN_LEASE, changesLease: () => true },
+    LeaseKeepAlive: OWN_LEASE,
+    LeaseTimeToLive: reading(mayListKeys),
+    // The request is empty. The handler submits each page of leases that it finds.
+    LeaseLeases: reading((access, { leases = [] }: { readonly leases?: readonly LeaseMessage[] }) =>
+      leases.every(({ ID }) => mayUseLease(access, 'read', ID)),
+    ),
+  },
+  'etcdserverpb.Cluster': {
+    MemberList: USER_READ,
+    MemberAdd: CLUSTER_ADMIN,
+    MemberRemove: CLUSTER_ADMIN,
+    MemberUpdate: CLUSTER_ADMIN,
+    MemberPromote: CLUSTER_ADMIN,
+  },
+  'etcdserverpb.Maintenance': {
+    Status: USER_READ,
+    Alarm: ALARM,
+    Snapshot: ADMIN_READ,
+    Hash: ADMIN_READ,
+    HashKV: ADMIN_READ,
+    MoveLeader: CLUSTER_ADMIN,
+    Defragment: ADMIN,
+  },
+  'etcdserverpb.Auth': {
+    Authenticate: OPEN,
+    AuthStatus: OPEN,
+    UserGet: reading(({ user }, { name }: { readonly name: string }) => name === user.name),
+    RoleGet: reading(({ user }, { role }: { readonly role: string }) => user.roles.includes(role)),
+    UserList: ADMIN_READ,
+    RoleList: ADMIN_READ,
+    ...adminOnly('AuthEnable', 'AuthDisable', 'UserAdd', 'UserDelete', 'UserChangePassword'),
+    ...adminOnly('UserGrantRole', 'UserRevokeRole', 'RoleAdd', 'RoleDelete'),
+    ...adminOnly('RoleGrantPermission', 'RoleRevokePermission'),
+  },
+  'v3lockpb.Lock': {
+    Lock: CONTEND,
+    Unlock: writing((access, { key }: { readonly key: Uint8Array }) => access.may('write', single(key))),
+  },
+  'v3electionpb.Election': { Campaign: CONTEND, Proclaim: LEAD, Resign: LEAD, Leader: OBSERVE, Observe: OBSERVE },
+  'grpc.health.v1.Health': { Check: OPEN, Watch: OPEN },
+};

@@ -1,0 +1,126 @@
+/** The tokens that `Authenticate` returns: this package's own, or JSON Web Tokens with etcd's claims. */
+import {
+  createHmac,
+  createPrivateKey,
+  createPublicKey,
+  createSecretKey,
+  type KeyObject,
+  timingSafeEqual,
+} from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import type { Algorithm } from 'jsonwebtoken';
+import { ConfigError } from 'zlayer-consensus';
+import { StatusError, status } from '../../grpc/status.ts';
+import type { JwtOptions } from '../../wire/options.ts';
+import { type AuthState, type AuthUser, authError } from './auth-state.ts';
+
+export interface Tokens {
+  /** Authentication must be enabled. */
+  issue(auth: AuthState, user: AuthUser, wallMs: number): string;
+  /** @throws StatusError unless the token was valid at `wallMs` and has not been withdrawn by a change to `auth` */
+  userOf(auth: AuthState, token: string, wallMs: number): AuthUser;
+}
+
+const LIFETIME_MS = 3_600_000;
+/** As in etcd. */
+const JWT_TTL_MS = 300_000;
+
+/** Signed with a replicated key, so every member accepts them until they expire or the user's password changes. */
+export const OWN_TOKENS: Tokens = {
+  issue: (auth, user, wallMs) => ownToken(auth, user, Math.floor(wallMs) + LIFETIME_MS),
+  userOf(auth, token, wallMs) {
+    const [encodedName = '', expiry] = token.split('.', 2);
+    const name = Buffer.from(encodedName, 'base64url').toString();
+    const user = auth.users.find((each) => each.name === name && each.password !== null);
+    const expiresAtMs = Number(expiry);
+    if (user !== undefined && wallMs < expiresAtMs && isSame(token, ownToken(auth, user, expiresAtMs))) {
+      return user;
+    }
+    throw authError('invalidToken');
+  },
+};
+
+function ownToken({ tokenKey }: AuthState, { name, password }: AuthUser, expiresAtMs: number): string {
+  if (tokenKey === null) {
+    throw authError('notEnabled');
+  }
+  const claims = `${Buffer.from(name).toString('base64url')}.${expiresAtMs}`;
+  return `${claims}.${createHmac('sha256', tokenKey).update(`${claims}.${password}`).digest('base64url')}`;
+}
+
+function isSame(left: string, right: string): boolean {
+  const [leftBytes, rightBytes] = [Buffer.from(left), Buffer.from(right)];
+  return leftBytes.byteLength === rightBytes.byteLength && timingSafeEqual(leftBytes, rightBytes);
+}
+
+/**
+ * As in etcd, any change to the users or roles withdraws all earlier tokens.
+ * @throws ConfigError if the keys cannot be read, or do not fit the method or each other
+ */
+export async function jsonWebTokens(options: JwtOptions): Promise<Tokens> {
+  const { default: jwt } = await import('jsonwebtoken');
+  // Safe: `keysOf` checks the name.
+  const algorithm = options.signMethod as Algorithm;
+  const { ttlMs = JWT_TTL_MS } = options;
+  let keys: ReturnType<typeof keysOf>;
+  try {
+    keys = keysOf(options);
+    if (keys.signing !== null) {
+      jwt.verify(jwt.sign({}, keys.signing, { algorithm }), keys.verifying, { algorithms: [algorithm] });
+    }
+  } catch (error) {
+    throw new ConfigError([
+      { field: 'jwt', rule: `must name a signing method and keys that fit it (${String(error)})` },
+    ]);
+  }
+  const claimsOf = (token: string, wallMs: number): { readonly username?: unknown; readonly revision?: unknown } => {
+    try {
+      return Object(jwt.verify(token, keys.verifying, { algorithms: [algorithm], clockTimestamp: wallMs / 1000 }));
+    } catch {
+      throw authError('invalidToken');
+    }
+  };
+  return {
+    issue({ revision }, { name: username }, wallMs) {
+      if (keys.signing === null) {
+        throw new StatusError(status.UNKNOWN, 'auth: JWT token provider is configured for verification only');
+      }
+      const claims = { username, revision, exp: Math.floor((wallMs + ttlMs) / 1000) };
+      return jwt.sign(claims, keys.signing, { algorithm, noTimestamp: true });
+    },
+    userOf(auth, token, wallMs) {
+      const { username, revision } = claimsOf(token, wallMs);
+      if (typeof username !== 'string' || typeof revision !== 'number') {
+        throw authError('invalidToken');
+      }
+      const user = auth.users.find(({ name }) => name === username);
+      if (revision < auth.revision || user === undefined) {
+        throw authError(revision < auth.revision ? 'oldRevision' : 'permissionDenied');
+      }
+      return user;
+    },
+  };
+}
+
+function keysOf({ signMethod, publicKeyFile, privateKeyFile }: JwtOptions): {
+  readonly signing: KeyObject | null;
+  readonly verifying: KeyObject;
+} {
+  if (!/^(HS|RS|PS|ES)(256|384|512)$/.test(signMethod)) {
+    throw new TypeError(`${signMethod} is not one of HS, RS, PS and ES with 256, 384 or 512`);
+  }
+  const isShared = signMethod.startsWith('HS');
+  const file = isShared ? privateKeyFile : (publicKeyFile ?? privateKeyFile);
+  if (file === undefined) {
+    throw new TypeError('the key is missing');
+  }
+  if (isShared) {
+    const secret = createSecretKey(readFileSync(file));
+    if (secret.symmetricKeySize === 0) {
+      throw new TypeError('the key is empty');
+    }
+    return { signing: secret, verifying: secret };
+  }
+  const signing = privateKeyFile === undefined ? null : createPrivateKey(readFileSync(privateKeyFile));
+  return { signing, verifying: createPublicKey(readFileSync(file)) };
+}

@@ -1,0 +1,202 @@
+/** Converts between etcd's KV messages and the store's requests and responses, which have the same semantics. */
+import type {
+  CompactRequest,
+  Comparison,
+  DeleteRequest,
+  DeleteResponse,
+  KeyRange,
+  KeyValue,
+  Operation,
+  OperationResponse,
+  PutRequest,
+  PutResponse,
+  RangeRequest,
+  RangeResponse,
+  SortField,
+  TransactionRequest,
+  TransactionResponse,
+} from 'zlayer-coordination';
+import { rejection, StatusError, status } from '../../grpc/status.ts';
+import type {
+  CompactionMessage,
+  CompareMessage,
+  DeleteRangeMessage,
+  PutMessage,
+  RangeMessage,
+  RequestOpMessage,
+  ResponseHeader,
+  TxnMessage,
+} from '../../wire/messages.ts';
+
+const SORT_TARGETS: readonly SortField[] = ['key', 'version', 'createRevision', 'modRevision', 'value'];
+const DESCENDING = 2;
+const COMPARE_RESULTS = ['=', '>', '<', '!='] as const;
+
+export function rangeRequest(message: RangeMessage): RangeRequest {
+  const { sortOrder, sortTarget, keysOnly, countOnly } = message;
+  const range = keyRange(message);
+  const sortBy = SORT_TARGETS[sortTarget];
+  if (sortBy === undefined || sortOrder < 0 || sortOrder > DESCENDING) {
+    throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: invalid sort option');
+  }
+  return {
+    type: 'range',
+    ...range,
+    revision: revisionOf(message.revision),
+    limit: revisionOf(message.limit),
+    sortBy,
+    isDescending: sortOrder === DESCENDING,
+    isKeysOnly: keysOnly,
+    withCount: true,
+    isCountOnly: countOnly,
+    minModRevision: revisionOf(message.minModRevision),
+    maxModRevision: revisionOf(message.maxModRevision),
+    minCreateRevision: revisionOf(message.minCreateRevision),
+    maxCreateRevision: revisionOf(message.maxCreateRevision),
+  };
+}
+
+export function putRequest({ key, value, lease, prevKv, ignoreValue, ignoreLease }: PutMessage): PutRequest {
+  checkKey(key);
+  if (ignoreValue && value.byteLength > 0) {
+    throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: value is provided');
+  }
+  if (ignoreLease && lease !== 0n) {
+    throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: lease is provided');
+  }
+  const request = { type: 'put', key, value: ignoreValue ? null : value } as const;
+  // Omit unset fields. Most puts have neither, and their entries are smaller and faster to decode.
+  return {
+    ...request,
+    ...(ignoreLease ? { lease: null } : lease !== 0n && { lease }),
+    ...(prevKv && { withPrevious: true }),
+  };
+}
+
+export function deleteRequest(message: DeleteRangeMessage): DeleteRequest {
+  return { type: 'delete', ...keyRange(message), withPrevious: message.prevKv };
+}
+
+export function transactionRequest({ compare, success, failure }: TxnMessage): TransactionRequest {
+  return {
+    type: 'transaction',
+    compare: compare.map(comparisonOf),
+    success: success.map(operationOf),
+    failure: failure.map(operationOf),
+  };
+}
+
+export function compactRequest({ revision }: CompactionMessage): CompactRequest {
+  if (revision < 0n) {
+    throw rejection('COMPACTED', 'a revision must not be negative');
+  }
+  return { type: 'compact', revision: revisionOf(revision) };
+}
+
+function operationOf({ requestRange, requestPut, requestDeleteRange, requestTxn }: RequestOpMessage): Operation {
+  if (requestRange !== undefined) {
+    return rangeRequest(requestRange);
+  }
+  if (requestPut !== undefined) {
+    return putRequest(requestPut);
+  }
+  if (requestDeleteRange !== undefined) {
+    return deleteRequest(requestDeleteRange);
+  }
+  if (requestTxn !== undefined) {
+    return transactionRequest(requestTxn);
+  }
+  throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: key not found');
+}
+
+function comparisonOf(message: CompareMessage): Comparison {
+  const is = COMPARE_RESULTS[message.result];
+  if (is === undefined) {
+    throw new StatusError(status.INVALID_ARGUMENT, `unknown comparison result ${message.result}`);
+  }
+  const range = { ...keyRange(message), is };
+  switch (message.target) {
+    case 0:
+      return { ...range, field: 'version', operand: safeOf(message.version) };
+    case 1:
+      return { ...range, field: 'createRevision', operand: safeOf(message.createRevision) };
+    case 2:
+      return { ...range, field: 'modRevision', operand: safeOf(message.modRevision) };
+    case 3:
+      return { ...range, field: 'value', operand: message.value ?? EMPTY };
+    case 4:
+      return { ...range, field: 'lease', operand: message.lease ?? 0n };
+    default:
+      throw new StatusError(status.INVALID_ARGUMENT, `unknown comparison target ${message.target}`);
+  }
+}
+
+const EMPTY = new Uint8Array(0);
+
+interface WithRange {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}
+
+/**
+ * etcd treats an inverted range as empty, whereas the store rejects it. It is converted to the empty range `[key,
+ * key)`.
+ */
+export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
+  checkKey(key);
+  if (rangeEnd.byteLength === 0) {
+    return { key };
+  }
+  const isOpen = rangeEnd.byteLength === 1 && rangeEnd[0] === 0;
+  return { key, end: isOpen || Buffer.compare(key, rangeEnd) < 0 ? rangeEnd : key };
+}
+
+/** The store checks this too, but later. Checking here reports the same error as etcd if a request has several. */
+function checkKey(key: Uint8Array): void {
+  if (key.byteLength === 0) {
+    throw rejection('EMPTY_KEY', 'a key must not be empty');
+  }
+}
+
+/** As in etcd, a negative value means that the field is unset. */
+export function revisionOf(value: bigint): number {
+  return Math.max(0, safeOf(value));
+}
+
+/** Clamps to the safe integer range, which no real revision exceeds. */
+function safeOf(value = 0n): number {
+  return Math.min(Math.max(Number(value), Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
+}
+
+/** Inside a transaction, etcd sets only the revision of a header. For a nested transaction, the header is empty. */
+export type Header = Partial<ResponseHeader>;
+
+export function rangeMessage({ keyValues, hasMore, count }: RangeResponse, header: Header): object {
+  return { header, kvs: keyValues, more: hasMore, count: count ?? 0 };
+}
+
+export function putMessage({ previous }: PutResponse, header: Header): object {
+  return { header, ...(previous && { prevKv: previous }) };
+}
+
+export function deleteMessage({ deleted, previous }: DeleteResponse, header: Header): object {
+  return { header, deleted, prevKvs: previous satisfies readonly KeyValue[] };
+}
+
+export function transactionMessage({ succeeded, responses }: TransactionResponse, header: Header): object {
+  return { header, succeeded, responses: responses.map(operationMessage) };
+}
+
+function operationMessage(response: OperationResponse): object {
+  const header = { revision: response.revision };
+  switch (response.type) {
+    case 'range':
+      return { responseRange: rangeMessage(response, header) };
+    case 'put':
+      return { responsePut: putMessage(response, header) };
+    case 'delete':
+      return { responseDeleteRange: deleteMessage(response, header) };
+    case 'transaction':
+      return { responseTxn: transactionMessage(response, {}) };
+  }
+}

@@ -1,0 +1,71 @@
+/** Scans keys and leases, yielding to the event loop between pages. */
+
+import { crc32 } from 'node:zlib';
+import { type CoordinationStateMachine, KEYS_PER_STEP, type KeyValue, type LeaseState } from 'zlayer-coordination';
+import { nextTurn } from '../../wire/system/timers.ts';
+
+const ZERO = Uint8Array.of(0);
+
+/** A page of keys and values ends with the pair that reaches this size. */
+export const PAGE_BYTES: number = 1024 * 1024;
+
+/** Returns the smallest key that is greater than `key`. */
+export function keyAfter(key: Uint8Array): Uint8Array {
+  return Buffer.concat([key, ZERO]);
+}
+
+/** Yields the pages that `read` returns, each after the last item of the one before, until one is not full. */
+async function* pagesOf<Item>(
+  read: (last: Item | undefined) => readonly Item[],
+): AsyncGenerator<readonly Item[], void, undefined> {
+  for (let page = read(undefined); ; page = read(page.at(-1))) {
+    yield page;
+    if (page.length < KEYS_PER_STEP) {
+      return;
+    }
+    await nextTurn();
+  }
+}
+
+/** Yields all keys at one revision. @throws RevisionCompactedError if it is compacted during the scan */
+export async function* scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
+  const request = { type: 'range', end: ZERO, revision, limit: KEYS_PER_STEP, limitBytes: PAGE_BYTES } as const;
+  for (let key: Uint8Array = ZERO; ; await nextTurn()) {
+    const { keyValues, hasMore } = await state.stepwise.range({ ...request, key });
+    yield keyValues;
+    const last = keyValues.at(-1);
+    if (!hasMore || last === undefined) {
+      return;
+    }
+    key = keyAfter(last.key);
+  }
+}
+
+/** Yields the leases. One that is granted or revoked during the scan may be missing. */
+export function scanLeases(state: Pick<CoordinationStateMachine, 'leases'>): AsyncIterable<readonly LeaseState[]> {
+  return pagesOf((last: LeaseState | undefined) => state.leases(last?.lease, KEYS_PER_STEP));
+}
+
+/** Yields the keys of a lease. One that is attached or detached during the scan may be missing. */
+export function scanLeasedKeys(state: CoordinationStateMachine, lease: bigint): AsyncIterable<readonly Uint8Array[]> {
+  return pagesOf((last: Uint8Array | undefined) => state.leasedKeys(lease, last && keyAfter(last), KEYS_PER_STEP));
+}
+
+/**
+ * Computes a checksum of all keys at a revision, for comparing members. The result does not depend on compactions.
+ * @throws RevisionCompactedError if the revision is compacted during the scan
+ */
+export async function hashKeys(state: CoordinationStateMachine, revision: number): Promise<number> {
+  let hash = 0;
+  for await (const keyValues of scanKeys(state, revision)) {
+    for (const each of keyValues) {
+      hash = hashOf(each, hash);
+    }
+  }
+  return hash;
+}
+
+function hashOf({ key, value, createRevision, modRevision, version, lease }: KeyValue, hash: number): number {
+  const numbers = `${key.byteLength} ${value.byteLength} ${createRevision} ${modRevision} ${version} ${lease} `;
+  return crc32(value, crc32(key, crc32(numbers, hash)));
+}

@@ -1,0 +1,279 @@
+/**
+ * Checks each request message against its method's rule before the handler sees it.
+ *
+ * The check uses this member's state, which may lag. A denial is therefore confirmed after a linearizable read, so that
+ * a new user or permission works at once on every member, and a read is checked again before it responds, so that it
+ * never returns keys after a revocation has completed. A write is checked again if the permissions have changed by the
+ * time that it is applied; see `Member.change`. The keys of a lease are not checked then, so a write that changes a
+ * lease is checked after a linearizable read.
+ */
+import type { IncomingHttpHeaders } from 'node:http2';
+import { ConsensusError } from 'zlayer-consensus';
+import { checkAccess, systemClock } from 'zlayer-consensus/toolkit';
+import type { Call, CallListener } from '../grpc/grpc-call.ts';
+import type { Handler, Service } from '../grpc/grpc-server.ts';
+import { nameOfStatus, type StatusError, statusOf } from '../grpc/status.ts';
+import type { AuditLog } from '../member/auth/audit-log.ts';
+import { type AuthState, type AuthUser, authError, firstDenied, isPermitted, ROOT } from '../member/auth/auth-state.ts';
+import { type Access, RULES, type Rule } from '../member/auth/rules.ts';
+import type { Tokens } from '../member/auth/tokens.ts';
+import type { Member } from '../member/member.ts';
+
+/** The number of messages of one call that may wait for the member to catch up. Beyond it, the call fails. */
+const WAITING_MAX = 1000;
+
+export interface GuardDeps {
+  readonly member: Member;
+  readonly audit: AuditLog;
+  readonly tokens: Tokens;
+  /** True if the common name of a verified client certificate identifies a user. */
+  readonly acceptsCertificates: boolean;
+}
+
+/** @throws TypeError for a method that has no rule */
+export function guardService(deps: GuardDeps, name: string, service: Service): Service {
+  const guarded = Object.entries(service).map(([method, handler]): [string, Handler] => {
+    // Safe: a rule receives the messages of its own method.
+    const rule = RULES[name]?.[method] as Rule<object> | undefined;
+    if (rule === undefined) {
+      throw new TypeError(`${name}.${method} has no access rule`);
+    }
+    const methodDeps = { ...deps, method, rule };
+    return [method, (call) => new GuardedCall(methodDeps, call, handler).listener];
+  });
+  return Object.fromEntries(guarded);
+}
+
+/** True if authentication is disabled, or if the headers have a valid token. */
+export function isAuthenticated(member: Member, tokens: Tokens, headers: IncomingHttpHeaders): boolean {
+  try {
+    const auth = member.setting('auth');
+    if (auth.tokenKey !== null) {
+      tokens.userOf(auth, tokenIn(headers) ?? '', systemClock.wallMs());
+    }
+    return true;
+  } catch {
+    // The call itself reports the reason to its client.
+    return false;
+  }
+}
+
+function tokenIn(headers: IncomingHttpHeaders): string | null {
+  const token = headers['token'] ?? headers.authorization;
+  return token === undefined ? null : `${token}`.replace(/^Bearer /, '');
+}
+
+class GuardedCall implements Call {
+  readonly listener: CallListener;
+  readonly #deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> };
+  readonly #call: Call;
+  /** Read at the start, because a stream that its client has reset no longer knows the address. */
+  readonly #address: string;
+  readonly #inner: CallListener;
+  /** A token has to be valid only at the start of a call, so that streams outlive it. */
+  readonly #startedAtMs = systemClock.wallMs();
+  /** The messages that wait for the member to catch up, or `null` for the end of the request. */
+  readonly #waiting: (object | null)[] = [];
+  #isCancelled = false;
+  /** The first message, which is the only one that the handler of a unary call uses. */
+  #request: object | null = null;
+  /** The version of the settings under which `#request` was admitted. */
+  #admittedVersion = -1;
+  /** Present while an administrative call is running. */
+  #logResult: ((result: string) => void) | null = null;
+
+  constructor(
+    deps: GuardDeps & { readonly method: string; readonly rule: Rule<object> },
+    call: Call,
+    handler: Handler,
+  ) {
+    this.#deps = deps;
+    this.#call = call;
+    this.#address = call.remoteAddress();
+    this.#inner = handler(this);
+    this.listener = {
+      onMessage: (message) => this.#receive(message),
+      onEnd: () => this.#receive(null),
+      onCancel: () => this.#cancel(),
+    };
+  }
+
+  get headers(): Call['headers'] {
+    return this.#call.headers;
+  }
+
+  get hasEnded(): boolean {
+    return this.#call.hasEnded;
+  }
+
+  remoteAddress(): string {
+    return this.#address;
+  }
+
+  certificateName(): string | null {
+    return this.#call.certificateName();
+  }
+
+  readonly authorize = (message?: object): void => {
+    if (message === undefined && this.#deps.member.state.settingsVersion === this.#admittedVersion) {
+      return;
+    }
+    const denial = this.#denialOf(message ?? this.#request ?? {});
+    if (denial !== null) {
+      this.#logRejection(denial);
+      throw denial;
+    }
+  };
+
+  send(message: object): void {
+    const isRead = this.#request !== null && this.#deps.rule.isRead?.(this.#request) === true;
+    const denial = isRead ? this.#denialOf(this.#request ?? {}) : null;
+    if (denial === null) {
+      this.#call.send(message);
+    } else {
+      this.#reject(denial);
+    }
+  }
+
+  whenWritable(): Promise<void> {
+    return this.#call.whenWritable();
+  }
+
+  end(): void {
+    this.#logResult?.('OK');
+    this.#logResult = null;
+    this.#call.end();
+  }
+
+  fail(error: unknown): void {
+    this.#logResult?.(nameOfStatus(statusOf(error).code));
+    this.#logResult = null;
+    if (this.#deps.method === 'Authenticate') {
+      this.#logRejection(error);
+    }
+    this.#call.fail(error);
+  }
+
+  #receive(message: object | null): void {
+    if (this.#waiting.length === 0 && (message === null || this.#isAllowedAtOnce(message))) {
+      this.#deliver(message);
+    } else if (this.#waiting.length === WAITING_MAX) {
+      this.#reject(authError('tooManyRequests'));
+    } else if (this.#waiting.push(message) === 1) {
+      this.#checkOnceCurrent().catch((error: unknown) => this.#reject(error));
+    }
+  }
+
+  #isAllowedAtOnce(message: object): boolean {
+    const { member, rule } = this.#deps;
+    if (rule.needsCurrentState?.(message) === true || this.#denialOf(message) !== null) {
+      return false;
+    }
+    const auth = member.setting('auth');
+    return auth.tokenKey === null || rule.changesLease?.(message) !== true || this.#userOf(auth).roles.includes(ROOT);
+  }
+
+  async #checkOnceCurrent(): Promise<void> {
+    await this.#deps.member.read('linearizable', () => null);
+    for (const message of this.#waiting.splice(0)) {
+      const denial = message && this.#denialOf(message);
+      if (denial === null) {
+        this.#deliver(message);
+      } else if (message !== null && 'createRequest' in message) {
+        this.#logRejection(denial);
+        // Only this watch fails. The Go client recognizes the reason by this text, and then renews its token.
+        const cancelReason = `rpc error: code = ${nameOfStatus(denial.code)} desc = ${denial.details}`;
+        this.#call.send({
+          header: this.#deps.member.header(),
+          watchId: -1,
+          created: true,
+          canceled: true,
+          cancelReason,
+        });
+      } else {
+        this.#logRejection(denial);
+        this.#reject(denial);
+      }
+    }
+  }
+
+  #deliver(message: object | null): void {
+    if (this.#isCancelled) {
+      return;
+    }
+    if (message === null) {
+      this.#inner.onEnd();
+      return;
+    }
+    if (this.#request === null) {
+      this.#request = message;
+      this.#admittedVersion = this.#deps.member.state.settingsVersion;
+      this.#logRequest(message);
+    }
+    this.#inner.onMessage(message);
+  }
+
+  /** Logs an administrative call even if its client has disconnected, because the handler still executes it. */
+  #logRequest(message: object): void {
+    const { audit, member, method, rule } = this.#deps;
+    if (rule.isAudited?.(message) === true) {
+      const auth = member.setting('auth');
+      const user = auth.tokenKey === null ? (this.certificateName() ?? 'anonymous') : this.#userOf(auth).name;
+      this.#logResult = audit.requested({ method, address: this.#address }, user, message);
+    }
+  }
+
+  #logRejection(error: unknown): void {
+    this.#deps.audit.rejected({ method: this.#deps.method, address: this.#address }, statusOf(error).details);
+  }
+
+  #reject(error: unknown): void {
+    this.fail(error);
+    this.#cancel();
+  }
+
+  #cancel(): void {
+    this.#isCancelled = true;
+    this.#inner.onCancel();
+  }
+
+  /** Returns `null` if the message is allowed. Any failure of the check denies it. */
+  #denialOf(message: object): StatusError | null {
+    const { member, method, rule } = this.#deps;
+    try {
+      const auth = member.setting('auth');
+      if (auth.tokenKey === null || rule.role === null || rule.isOpen?.(message) === true) {
+        return null;
+      }
+      const user = this.#userOf(auth);
+      const isRoot = user.roles.includes(ROOT);
+      const access: Access = {
+        user,
+        state: member.state,
+        may: (type, keys) => isPermitted(auth, user, type, keys),
+        firstDenied: (type, from) => firstDenied(auth, user, type, from),
+      };
+      const identity = { name: user.name, role: isRoot ? 'admin' : 'write', address: '' } as const;
+      const authorize = (): boolean => isRoot || (rule.allows?.(access, message) ?? true);
+      checkAccess({ identity, isAnonymous: false, authorize }, { method, role: rule.role });
+      return null;
+    } catch (error) {
+      return ConsensusError.is(error) && error.code === 'PERMISSION_DENIED'
+        ? authError('permissionDenied')
+        : statusOf(error);
+    }
+  }
+
+  #userOf(auth: AuthState): AuthUser {
+    const token = tokenIn(this.headers);
+    if (token !== null) {
+      return this.#deps.tokens.userOf(auth, token, this.#startedAtMs);
+    }
+    const name = this.#deps.acceptsCertificates ? this.certificateName() : null;
+    const user = auth.users.find((each) => each.name === name);
+    if (user === undefined) {
+      throw authError(name === null ? 'userEmpty' : 'permissionDenied');
+    }
+    return user;
+  }
+}

@@ -1,0 +1,222 @@
+/** The JSON gateway: serves each gRPC method over plain HTTP, at the same path as etcd's gRPC gateway. */
+import type { Writable } from 'node:stream';
+import { isError } from 'zlayer-consensus/toolkit';
+import { bodyStreamOf, type HttpRequest, type HttpResponse, setHead } from '../../grpc/exchange.ts';
+import { type Call, checkRequestSize } from '../../grpc/grpc-call.ts';
+import type { GrpcServer, Method } from '../../grpc/grpc-server.ts';
+import { whenDrained } from '../../grpc/http2-stream.ts';
+import { Outbox } from '../../grpc/outbox.ts';
+import { StatusError, status, statusOf } from '../../grpc/status.ts';
+import { type Chunks, JSON_TEXT } from '../../wire/encode-in-steps.ts';
+import { jsonToBinary, splitObjects } from '../../wire/json.ts';
+import type { MethodDescription } from '../../wire/schema.ts';
+
+const SERVICES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  'etcdserverpb.KV': {
+    ...{ 'kv/range': 'Range', 'kv/put': 'Put', 'kv/deleterange': 'DeleteRange', 'kv/txn': 'Txn' },
+    'kv/compaction': 'Compact',
+  },
+  'etcdserverpb.Watch': { watch: 'Watch' },
+  'etcdserverpb.Lease': {
+    ...{ 'lease/grant': 'LeaseGrant', 'lease/revoke': 'LeaseRevoke', 'kv/lease/revoke': 'LeaseRevoke' },
+    ...{ 'lease/keepalive': 'LeaseKeepAlive', 'lease/leases': 'LeaseLeases', 'kv/lease/leases': 'LeaseLeases' },
+    ...{ 'lease/timetolive': 'LeaseTimeToLive', 'kv/lease/timetolive': 'LeaseTimeToLive' },
+  },
+  'etcdserverpb.Cluster': {
+    ...{ 'cluster/member/add': 'MemberAdd', 'cluster/member/remove': 'MemberRemove' },
+    ...{ 'cluster/member/list': 'MemberList', 'cluster/member/promote': 'MemberPromote' },
+    'cluster/member/update': 'MemberUpdate',
+  },
+  'etcdserverpb.Maintenance': {
+    ...{ 'maintenance/alarm': 'Alarm', 'maintenance/status': 'Status', 'maintenance/defragment': 'Defragment' },
+    ...{ 'maintenance/hash': 'Hash', 'maintenance/hashkv': 'HashKV', 'maintenance/snapshot': 'Snapshot' },
+    'maintenance/transfer-leadership': 'MoveLeader',
+  },
+  'etcdserverpb.Auth': {
+    'auth/enable': 'AuthEnable',
+    'auth/disable': 'AuthDisable',
+    'auth/status': 'AuthStatus',
+    'auth/authenticate': 'Authenticate',
+    'auth/user/add': 'UserAdd',
+    'auth/user/get': 'UserGet',
+    'auth/user/list': 'UserList',
+    'auth/user/delete': 'UserDelete',
+    'auth/user/changepw': 'UserChangePassword',
+    'auth/user/grant': 'UserGrantRole',
+    'auth/user/revoke': 'UserRevokeRole',
+    'auth/role/add': 'RoleAdd',
+    'auth/role/get': 'RoleGet',
+    'auth/role/list': 'RoleList',
+    'auth/role/delete': 'RoleDelete',
+    'auth/role/grant': 'RoleGrantPermission',
+    'auth/role/revoke': 'RoleRevokePermission',
+  },
+  'v3lockpb.Lock': { 'lock/lock': 'Lock', 'lock/unlock': 'Unlock' },
+  'v3electionpb.Election': {
+    ...{ 'election/campaign': 'Campaign', 'election/proclaim': 'Proclaim', 'election/leader': 'Leader' },
+    ...{ 'election/observe': 'Observe', 'election/resign': 'Resign' },
+  },
+};
+
+/** The gRPC path of the method at each HTTP path. */
+export const ROUTES: ReadonlyMap<string, string> = new Map(
+  Object.entries(SERVICES).flatMap(([service, methods]) =>
+    Object.entries(methods).map(([path, method]) => [`/v3/${path}`, `/${service}/${method}`] as const),
+  ),
+);
+
+/** Applies unless the request limit is higher than the default. */
+const BODY_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Returns the method at an HTTP path, or `undefined` if the path is not part of the API. */
+export function findRoute(server: GrpcServer, path: string): Method | undefined {
+  const route = ROUTES.get(path.replace(/^\/v3beta\//, '/v3/'));
+  return route === undefined ? undefined : server.find(route);
+}
+
+export async function handleJson(
+  { description, handler, requestBytesMax, metrics }: Method,
+  request: HttpRequest,
+  response: HttpResponse,
+): Promise<void> {
+  const call = new JsonCall(request, response, description);
+  metrics.add(call, response);
+  try {
+    const messages = messagesIn(await bodyOf(request, requestBytesMax), description).map((text) => {
+      const bytes = jsonToBinary(description.request, text);
+      checkRequestSize(bytes.byteLength, requestBytesMax);
+      return description.request.decode(bytes);
+    });
+    const listener = handler(call);
+    response.once('close', () => listener.onCancel());
+    for (const message of messages) {
+      listener.onMessage(message);
+    }
+    listener.onEnd();
+  } catch (error) {
+    const message = isError(error) ? error.message : String(error);
+    call.fail(error instanceof StatusError ? error : new StatusError(status.INVALID_ARGUMENT, message));
+  }
+}
+
+/** As in etcd, an empty body is an empty message, and a method that takes one message ignores what follows it. */
+function messagesIn(body: string, { isRequestStream }: MethodDescription): readonly string[] {
+  const [first = '{}', ...rest] = splitObjects(body);
+  return isRequestStream ? [first, ...rest] : [first];
+}
+
+async function bodyOf(request: HttpRequest, requestBytesMax: number): Promise<string> {
+  // Base64 and field names make JSON larger than the binary format, to which the limit applies.
+  const bytesMax = Math.max(BODY_BYTES_MAX, 2 * requestBytesMax);
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of request) {
+    bytes += chunk.byteLength;
+    if (bytes > bytesMax) {
+      throw new StatusError(status.RESOURCE_EXHAUSTED, `the request body exceeds ${bytesMax} bytes`);
+    }
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
+
+const HTTP_CODES = new Map<number, number>([
+  [status.INVALID_ARGUMENT, 400],
+  [status.OUT_OF_RANGE, 400],
+  [status.UNAUTHENTICATED, 401],
+  [status.PERMISSION_DENIED, 403],
+  [status.NOT_FOUND, 404],
+  [status.FAILED_PRECONDITION, 400],
+  [status.RESOURCE_EXHAUSTED, 429],
+  [status.UNIMPLEMENTED, 501],
+  [status.UNAVAILABLE, 503],
+  [status.DEADLINE_EXCEEDED, 504],
+]);
+
+const [RESULT_START, RESULT_END, NEWLINE] = [Buffer.from('{"result":'), Buffer.from('}'), Buffer.from('\n')];
+
+/** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
+class JsonCall implements Call {
+  readonly headers: Call['headers'];
+  /** The status with which the call has ended, unless the client cancelled it. */
+  code: number = status.CANCELED;
+  /** Read before the body, because the client may disconnect as soon as it has sent that. */
+  readonly #address: string;
+  readonly #response: HttpResponse;
+  readonly #body: Writable;
+  readonly #method: MethodDescription;
+  readonly #outbox: Outbox;
+  /** Shared by all waiters, because one call may have thousands of watches. */
+  #drained: Promise<void> | null = null;
+
+  constructor({ headers, socket }: HttpRequest, response: HttpResponse, method: MethodDescription) {
+    const { authorization } = headers;
+    this.#address = socket.remoteAddress ?? 'unknown';
+    this.headers = authorization === undefined ? {} : { authorization };
+    this.#response = response;
+    this.#body = bodyStreamOf(response);
+    this.#method = method;
+    this.#outbox = new Outbox({
+      format: JSON_TEXT,
+      type: method.response.type,
+      write: (json) => this.#write(200, method.isResponseStream ? [RESULT_START, ...json, RESULT_END] : json),
+      fail: (error) => this.fail(error),
+    });
+  }
+
+  get hasEnded(): boolean {
+    return this.#body.writableEnded || this.#body.destroyed;
+  }
+
+  remoteAddress(): string {
+    return this.#address;
+  }
+
+  /** As in etcd, the gateway takes only tokens. A browser would present a certificate for any page's requests. */
+  certificateName(): null {
+    return null;
+  }
+
+  send(message: object): void {
+    this.#outbox.send(message);
+  }
+
+  async whenWritable(): Promise<void> {
+    await this.#outbox.whenEmpty;
+    if (this.#body.writableNeedDrain && !this.hasEnded) {
+      this.#drained ??= whenDrained(this.#body).then(() => {
+        this.#drained = null;
+      });
+      await this.#drained;
+    }
+  }
+
+  end(): void {
+    this.#outbox.enqueue(() => {
+      this.code = this.hasEnded ? this.code : status.OK;
+      this.#response.end();
+    });
+  }
+
+  fail(error: unknown): void {
+    const { code, details } = statusOf(error);
+    this.code = this.hasEnded ? this.code : code;
+    this.#write(HTTP_CODES.get(code) ?? 500, [Buffer.from(JSON.stringify({ error: details, message: details, code }))]);
+    this.#response.end();
+  }
+
+  #write(httpCode: number, json: Chunks): void {
+    if (this.hasEnded) {
+      return;
+    }
+    if (!this.#response.headersSent) {
+      setHead(this.#response, httpCode, 'application/json');
+    }
+    // The two kinds of response have incompatible overloads of `write`, but both are writable streams.
+    const response: Writable = this.#response;
+    // Clients of a stream expect each message in one HTTP chunk.
+    for (const chunk of this.#method.isResponseStream ? [Buffer.concat([...json, NEWLINE])] : json) {
+      response.write(chunk);
+    }
+  }
+}

@@ -1,0 +1,78 @@
+/** etcd's health probes: `/health`, and `/livez` and `/readyz` with their named checks (`etcdhttp/health.go`). */
+
+import { isError } from 'zlayer-consensus/toolkit';
+import type { Member } from '../../member/member.ts';
+
+/** Resolves with the reason for a failure, or with `null`. */
+type Check = (member: Member) => Promise<string | null> | string | null;
+
+const serializableRead: Check = (member) => failureOfRead(member, 'stale');
+
+/**
+ * Requires a quorum. On a ready member, the read waits for an election to end. A read can also succeed on a member that
+ * must get no traffic, so the node must be ready too.
+ */
+const linearizableRead: Check = async (member) => {
+  const isLeaderless = member.node.leaderId() === null && !member.node.health().ready;
+  const failure = isLeaderless ? 'RAFT NO LEADER' : await failureOfRead(member, 'linearizable');
+  const { ready, reasons } = member.node.health();
+  return failure ?? (ready ? null : `NOT READY:${reasons.map(({ code }) => code).join()}`);
+};
+
+const dataCorruption: Check = ({ node }) =>
+  node.health().reasons.find(({ code }) => code === 'STATE_DIVERGED')?.message ?? null;
+
+const nonLearner: Check = ({ isLearner }) => (isLearner ? 'not supported for learner' : null);
+
+const CHECKS: ReadonlyMap<string, Check> = new Map([
+  ['/livez/serializable_read', serializableRead],
+  ['/readyz/data_corruption', dataCorruption],
+  ['/readyz/serializable_read', serializableRead],
+  ['/readyz/linearizable_read', linearizableRead],
+  ['/readyz/non_learner', nonLearner],
+]);
+
+/** Returns the body of `/health`. With `?serializable=true`, it needs no quorum. */
+export async function health(member: Member, query: URLSearchParams): Promise<{ health: string; reason: string }> {
+  if (member.setting('alarms').length > 0 && !query.getAll('exclude').includes('NOSPACE')) {
+    return { health: 'false', reason: 'ALARM NOSPACE' };
+  }
+  const isSerializable = query.get('serializable') === 'true';
+  if (!isSerializable && member.node.leaderId() === null) {
+    return { health: 'false', reason: 'RAFT NO LEADER' };
+  }
+  const failure = await (isSerializable ? serializableRead : linearizableRead)(member);
+  return { health: `${failure === null}`, reason: failure ?? '' };
+}
+
+/** True for `/livez`, `/readyz` and the paths of their checks. */
+export function isProbe(path: string): boolean {
+  return path === '/livez' || path === '/readyz' || CHECKS.has(path);
+}
+
+/** Runs the checks at or below a path, except those named by `?exclude`. A failure or `?verbose` lists them. */
+export async function probe(
+  member: Member,
+  path: string,
+  query: URLSearchParams,
+): Promise<{ readonly isOk: boolean; readonly text: string }> {
+  let isOk = true;
+  let text = '';
+  for (const [checkPath, check] of CHECKS) {
+    const name = checkPath.slice(checkPath.lastIndexOf('/') + 1);
+    if (checkPath === path || (checkPath === `${path}/${name}` && !query.getAll('exclude').includes(name))) {
+      const failure = await check(member);
+      isOk &&= failure === null;
+      text += failure === null ? `[+]${name} ok\n` : `[-]${name} failed: ${failure}\n`;
+    }
+  }
+  return { isOk, text: isOk ? `${query.has('verbose') ? text : ''}ok\n` : text };
+}
+
+async function failureOfRead(member: Member, consistency: 'linearizable' | 'stale'): Promise<string | null> {
+  try {
+    return await member.read(consistency, () => null);
+  } catch (error) {
+    return `RANGE ERROR:${isError(error) ? error.message : String(error)}`;
+  }
+}

@@ -1,0 +1,228 @@
+/** `etcdserverpb.Watch`. One call multiplexes any number of watches, each identified by its watch ID. */
+import { eventBytes, type KeyEvent, RevisionCompactedError, type Watch, type WatchRequest } from 'zlayer-coordination';
+import type { Service } from '../grpc/grpc-server.ts';
+import { rejection, statusOf } from '../grpc/status.ts';
+import { keyRange, revisionOf } from '../member/kv/convert.ts';
+import type { Member } from '../member/member.ts';
+import type { WatchCreateMessage, WatchMessage } from '../wire/messages.ts';
+import { every } from '../wire/system/timers.ts';
+import { type BidiCall, bidiStream, type Listener } from './methods.ts';
+
+/** The watch ID of responses that concern the whole call or a watch that could not be created. */
+const NO_ID = -1n;
+
+interface OpenWatch {
+  readonly watched: Watch;
+  /** The requested start revision; 0 means the next revision. */
+  readonly startRevision: number;
+  readonly abort: AbortController;
+  /** True if the client requested periodic progress notifications. */
+  readonly wantsProgress: boolean;
+  readonly acceptsFragments: boolean;
+  /**
+   * The start revision if it is the compaction revision, or else `null`. etcd has no previous values for its events,
+   * and Kubernetes relies on that to end such a watch.
+   */
+  readonly compactedStart: number | null;
+  /** True if events were sent since the last progress interval. */
+  hadEvents: boolean;
+}
+
+export function watchService(member: Member): Service {
+  return { Watch: bidiStream(member, (call) => new WatchStream(member, call)) };
+}
+
+class WatchStream implements Listener<WatchMessage> {
+  readonly #member: Member;
+  readonly #call: BidiCall;
+  readonly #watches = new Map<bigint, OpenWatch>();
+  readonly #stopProgress: () => void;
+  /** The last automatically assigned watch ID. */
+  #lastId = NO_ID;
+
+  constructor(member: Member, call: BidiCall) {
+    this.#member = member;
+    this.#call = call;
+    this.#stopProgress = every(member.times.progressMs, () => this.#notifyProgress());
+  }
+
+  onMessage({ createRequest, cancelRequest, progressRequest }: WatchMessage): void {
+    if (createRequest !== undefined) {
+      this.#create(createRequest);
+    } else if (cancelRequest !== undefined && this.#end(cancelRequest.watchId)) {
+      this.#send({ watchId: cancelRequest.watchId, canceled: true });
+    } else if (progressRequest !== undefined) {
+      this.#handleProgressRequest();
+    }
+  }
+
+  onEnd(): void {
+    this.#stopProgress();
+    for (const id of [...this.#watches.keys()]) {
+      this.#end(id);
+    }
+  }
+
+  #create(message: WatchCreateMessage): void {
+    const { state } = this.#member;
+    const revision = state.newestRevision ?? 0;
+    const abort = new AbortController();
+    const id = message.watchId === 0n ? this.#freeId() : message.watchId;
+    try {
+      if (message.startRevision < 0n) {
+        throw rejection('COMPACTED', 'a revision must not be negative');
+      }
+      if (this.#watches.has(id)) {
+        throw new RangeError('mvcc: duplicate watch ID provided on the WatchStream');
+      }
+      const request = watchRequest(message, revision);
+      const watched = state.watch(request, { signal: abort.signal });
+      const startRevision = revisionOf(message.startRevision);
+      const { progressNotify: wantsProgress, fragment: acceptsFragments } = message;
+      const compactedStart = message.prevKv && startRevision === state.revisions.oldest ? startRevision : null;
+      const open = { watched, startRevision, compactedStart, abort, wantsProgress, acceptsFragments, hadEvents: false };
+      this.#watches.set(id, open);
+      this.#announce(id, message, revision);
+      void this.#deliver(id, open);
+    } catch (error) {
+      if (error instanceof RevisionCompactedError) {
+        this.#announce(id, message, revision);
+        this.#cancel(id, error);
+      } else {
+        this.#send({ watchId: NO_ID, created: true, canceled: true, cancelReason: statusOf(error).details });
+      }
+    }
+  }
+
+  #announce(id: bigint, message: WatchCreateMessage, revision: number): void {
+    this.#lastId = message.watchId === 0n ? id : this.#lastId;
+    this.#send({ watchId: id, created: true }, revision);
+  }
+
+  #freeId(): bigint {
+    let id = this.#lastId + 1n;
+    while (this.#watches.has(id)) {
+      id += 1n;
+    }
+    return id;
+  }
+
+  async #deliver(id: bigint, open: OpenWatch): Promise<void> {
+    try {
+      for await (const { revision, events } of open.watched) {
+        open.hadEvents = true;
+        // Use the event's revision, not the current one: after a reconnect, `etcd3` resumes from the header's revision.
+        const header = this.#member.header(revision);
+        // Send all fragments together. The Go client cannot reassemble fragments interleaved with those of another
+        // watch.
+        const sent = (open.acceptsFragments ? fragmentsOf(events) : [events]).map((part, index, { length }) => {
+          const messages = part.map((event) => eventMessage(event, revision, revision !== open.compactedStart));
+          return this.#call.send({ header, watchId: id, events: messages, fragment: index < length - 1 });
+        });
+        await Promise.all(sent);
+      }
+    } catch (error) {
+      if (error instanceof RevisionCompactedError) {
+        this.#watches.delete(id);
+        this.#cancel(id, error);
+      } else {
+        this.#call.fail(error);
+      }
+    }
+  }
+
+  /** Sends both the revision and a reason. etcd sends only the revision, which the `etcd3` client drops. */
+  #cancel(watchId: bigint, error: RevisionCompactedError): void {
+    const { compactRevision } = error;
+    this.#send({ watchId, canceled: true, compactRevision, cancelReason: statusOf(error).details });
+  }
+
+  #end(id: bigint): boolean {
+    this.#watches.get(id)?.abort.abort();
+    return this.#watches.delete(id);
+  }
+
+  /**
+   * Responds only if every watch of the call has delivered all events. Otherwise the client has to request it again.
+   */
+  #handleProgressRequest(): void {
+    const revisions = [...this.#watches.values()].map(progressOf);
+    const [revision] = revisions;
+    if (typeof revision === 'number' && !revisions.includes(null)) {
+      this.#send({ watchId: NO_ID }, revision);
+    }
+  }
+
+  #notifyProgress(): void {
+    for (const [id, open] of this.#watches) {
+      const revision = progressOf(open);
+      if (open.wantsProgress && !open.hadEvents && revision !== null) {
+        this.#send({ watchId: id }, revision);
+      }
+      open.hadEvents = false;
+    }
+  }
+
+  #send(message: object, revision?: number): void {
+    void this.#call.send({ header: this.#member.header(revision), ...message });
+  }
+}
+
+/** Returns the revision up to which a watch has delivered all events, or `null` if it is still catching up. */
+function progressOf({ watched: { idleRevision }, startRevision }: OpenWatch): number | null {
+  return idleRevision !== null && idleRevision >= startRevision ? idleRevision : null;
+}
+
+const FIRST_KEY = Uint8Array.of(0);
+/** An empty range. It cannot use `FIRST_KEY`, which as the end of a range means no upper bound. */
+const NO_KEYS = { key: Uint8Array.of(1), end: Uint8Array.of(1) };
+const NO_PUTS = 0;
+const NO_DELETES = 1;
+
+/** Converts etcd's create request to the store's form. @throws RangeError for an empty range */
+function watchRequest(
+  message: WatchCreateMessage,
+  newestRevision: number,
+): WatchRequest & { readonly fromRevision: number } {
+  const { startRevision, filters, prevKv } = message;
+  const key = message.key.byteLength === 0 ? FIRST_KEY : message.key;
+  const range = keyRange({ key, rangeEnd: message.rangeEnd });
+  if (range.end === key) {
+    throw new RangeError('mvcc: watcher range is empty');
+  }
+  const [isWithoutPuts, isWithoutDeletes] = [filters.includes(NO_PUTS), filters.includes(NO_DELETES)];
+  const only = isWithoutPuts ? 'delete' : isWithoutDeletes ? 'put' : null;
+  return {
+    ...(isWithoutPuts && isWithoutDeletes ? NO_KEYS : range),
+    fromRevision: revisionOf(startRevision) || newestRevision + 1,
+    withPrevious: prevKv,
+    ...(only && { only }),
+  };
+}
+
+/** Well below the 4 MiB message limit of most clients. */
+const FRAGMENT_BYTES = 1024 * 1024;
+
+/** Splits the events of one revision into non-empty fragments, for clients that reassemble them. */
+function fragmentsOf(events: readonly KeyEvent[]): readonly (readonly KeyEvent[])[] {
+  const fragments: KeyEvent[][] = [];
+  let bytesLeft = 0;
+  for (const event of events) {
+    const bytes = eventBytes(event);
+    if (bytes > bytesLeft) {
+      fragments.push([]);
+      bytesLeft = FRAGMENT_BYTES;
+    }
+    fragments.at(-1)?.push(event);
+    bytesLeft -= bytes;
+  }
+  return fragments;
+}
+
+/** Converts an event to etcd's form, in which a deletion carries its revision as `modRevision`. */
+function eventMessage(event: KeyEvent, revision: number, withPrevious: boolean): object {
+  const prevKv = withPrevious ? event.previous : null;
+  return event.type === 'put'
+    ? { type: 0, kv: event.keyValue, prevKv }
+    : { type: 1, kv: { key: event.key, modRevision: revision }, prevKv };
+}

@@ -1,0 +1,85 @@
+/**
+ * Starts a member's Raft node. Its listen addresses may differ from its advertised one, for example behind NAT.
+ */
+
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:http';
+import { createServer as createSecureServer } from 'node:https';
+import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
+import { limitConnections, TlsRotation } from 'zlayer-consensus/toolkit';
+import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
+import { membersOf } from '../member/member-list.ts';
+import type { EtcdOptions } from '../wire/options.ts';
+import type { ResolvedOptions } from './resolve-options.ts';
+
+/** @throws ConfigError, and the other errors of `startNode` */
+export async function startMemberNode(
+  { node: options, peerPorts }: ResolvedOptions,
+  deps: { readonly stateMachine: CoordinationStateMachine; readonly logger: Logger },
+): Promise<ConsensusNode<Request, Response>> {
+  const closing = new AbortController();
+  const open = async ({ host, port }: ResolvedOptions['peerPorts'][number]): Promise<Server> => {
+    const server = createPeerServer(options.tls, deps.logger, closing.signal);
+    // In Go, and therefore in etcd, 0.0.0.0 means all interfaces, including IPv6.
+    server.listen({ port, exclusive: true, signal: closing.signal, ...(host !== '0.0.0.0' && { host }) });
+    await once(server, 'listening').catch((error: unknown) => {
+      const rule = `must be a local address that is not in use (${String(error)})`;
+      throw new ConfigError([{ field: 'listenPeerUrls', value: `${host}:${port}`, rule }]);
+    });
+    return server;
+  };
+  try {
+    // Bind port 0 now, because the node needs the resulting address. Bind fixed ports once the directory is locked.
+    const free = peerPorts[0]?.port === 0 ? await open(peerPorts[0]) : null;
+    const bound = free?.address();
+    const address = typeof bound === 'object' && bound !== null ? `${bound.address}:${bound.port}` : null;
+    const listen: CommonNodeOptions['listen'] = async (service) => {
+      for (const endpoint of peerPorts) {
+        service.attach((free ?? (await open(endpoint))).on('request', service));
+      }
+    };
+    const node = await startNode({
+      ...options,
+      ...deps,
+      ...(peerPorts.length > 0 && { listen }),
+      ...(address !== null && { address, peers: [address] }),
+    });
+    node.signal.addEventListener('abort', () => closing.abort());
+    return node;
+  } catch (error) {
+    closing.abort();
+    throw error;
+  }
+}
+
+function createPeerServer(source: CommonNodeOptions['tls'], logger: Logger, signal: AbortSignal): Server {
+  if (source === undefined) {
+    const server = createServer();
+    limitConnections(server);
+    return server;
+  }
+  const rotation = new TlsRotation({ source, needsCa: true, logger });
+  const server = createSecureServer({ ...rotation.current, requestCert: true, rejectUnauthorized: true });
+  limitConnections(server);
+  rotation.serve(server);
+  rotation.start(signal);
+  return server;
+}
+
+/**
+ * etcd reads its `--initial-*` flags only at the first start, so operators often drop them later. Here they determine
+ * the peer address at every start. A member that fell back to the default would be unreachable for its peers.
+ * @throws ConfigError if the default peer URL differs from the one in the membership
+ */
+export function checkPeerUrl(
+  node: Pick<ConsensusNode<unknown, unknown>, 'nodeId' | 'address' | 'metrics'>,
+  { initialCluster, advertisePeerUrl }: EtcdOptions,
+): void {
+  const members = membersOf(node.metrics(), []);
+  const [known] = members.find(({ ID }) => ID === BigInt(node.nodeId))?.peerURLs ?? [];
+  const isDefault = initialCluster === undefined && advertisePeerUrl === undefined;
+  if (isDefault && members.length > 1 && known !== undefined && new URL(known).host !== node.address) {
+    const rule = `is required at every start; the other members know this member at ${known}`;
+    throw new ConfigError([{ field: 'advertisePeerUrl', rule }]);
+  }
+}

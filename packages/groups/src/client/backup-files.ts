@@ -1,0 +1,144 @@
+/**
+ * A backup of groups is a directory with the snapshot of each group in a file, and a manifest that describes them: one
+ * line of JSON per group, and a last line with the version and a checksum. The manifest is written last, so a directory
+ * without it is an incomplete backup.
+ */
+
+import { join } from 'node:path';
+import { CorruptionError, StorageError } from 'zlayer-consensus';
+import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
+import { crcOf, schema as is, isMissing, rejectNewerFormat } from 'zlayer-consensus/toolkit';
+import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from '../backup/protocol.ts';
+import type { GroupName } from '../catalogue/names.ts';
+
+export interface ManifestEntry extends GroupName {
+  /** The number in the name of the file. */
+  readonly number: number;
+  /** `null` if the group could not be backed up. */
+  readonly snapshot: SnapshotInfo | null;
+}
+
+const MANIFEST = 'manifest.jsonl';
+const FORMAT_VERSION = 1;
+const NEWLINE = 0x0a;
+
+const manifestEntry = is.object<ManifestEntry>({
+  kind: is.string,
+  key: is.string,
+  number: is.counter,
+  snapshot: is.nullable(snapshotInfo),
+});
+
+export class BackupFiles {
+  readonly #fileSystem: FileSystem;
+  readonly #directory: string;
+
+  constructor(fileSystem: FileSystem, directory: string) {
+    this.#fileSystem = fileSystem;
+    this.#directory = directory;
+  }
+
+  /** @throws StorageError if the directory has any contents, or cannot be created */
+  async create(): Promise<void> {
+    await this.#fileSystem.makeDirectory(this.#directory);
+    if ((await this.#fileSystem.list(this.#directory)).some((name) => name !== 'lost+found')) {
+      throw new StorageError(`${this.#directory} is not empty: back up into an empty or new directory`);
+    }
+  }
+
+  /** Lets `fill` write the file of a group. The file is removed if that fails. */
+  async writeSnapshot<T>(number: number, fill: (file: OpenFile) => Promise<T>): Promise<T> {
+    return await this.#write(this.#pathOf(number), fill);
+  }
+
+  /**
+   * Yields the parts of a group's file. It yields the last one only if the size and the checksum match.
+   * @throws CorruptionError
+   */
+  async *readSnapshot(number: number, snapshot: SnapshotInfo): AsyncGenerator<WritePart, void> {
+    const path = this.#pathOf(number);
+    const file = await this.#open(path);
+    try {
+      for (let offset = 0, checksum = 0, isLast = false; !isLast; offset += PART_BYTES) {
+        const bytes = await file.read(offset, PART_BYTES);
+        checksum = crcOf([bytes], checksum);
+        isLast = bytes.byteLength < PART_BYTES;
+        if (isLast && (offset + bytes.byteLength !== snapshot.sizeBytes || checksum !== snapshot.checksum)) {
+          throw new CorruptionError(`${path} does not match its size and checksum; use another backup`);
+        }
+        yield { snapshot, offset, bytes };
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  async writeManifest(entries: Iterable<ManifestEntry>): Promise<void> {
+    const path = join(this.#directory, MANIFEST);
+    const lines = Array.from(entries, lineOf);
+    lines.push(lineOf({ version: FORMAT_VERSION, checksum: crcOf(lines) }));
+    await this.#write(`${path}.partial`, (file) => file.write(0, Buffer.concat(lines)));
+    await this.#fileSystem.syncDirectory(this.#directory);
+    await this.#fileSystem.rename(`${path}.partial`, path);
+    await this.#fileSystem.syncDirectory(this.#directory);
+  }
+
+  /** @throws CorruptionError if the manifest is corrupt, or the backup was not completed */
+  async readManifest(): Promise<ManifestEntry[]> {
+    const path = join(this.#directory, MANIFEST);
+    // A wrong path is not a corrupt backup.
+    await this.#fileSystem.list(this.#directory);
+    const file = await this.#open(path);
+    const bytes = await file
+      .sizeBytes()
+      .then((sizeBytes) => file.read(0, sizeBytes))
+      .finally(() => file.close());
+    const lines: Uint8Array[] = [];
+    for (let start = 0, end = 0; start < bytes.byteLength; start = end) {
+      end = bytes.indexOf(NEWLINE, start) + 1 || bytes.byteLength;
+      lines.push(bytes.subarray(start, end));
+    }
+    const { version, checksum } = Object(parseLine(lines.pop()));
+    rejectNewerFormat(path, version, FORMAT_VERSION);
+    if (version !== FORMAT_VERSION || checksum !== crcOf(lines)) {
+      throw new CorruptionError(`${path} is corrupt or truncated; use another backup`);
+    }
+    return lines.map((line) => is.validate(manifestEntry, parseLine(line), path));
+  }
+
+  #pathOf(number: number): string {
+    return join(this.#directory, `${number}.snapshot`);
+  }
+
+  #open(path: string): Promise<OpenFile> {
+    return this.#fileSystem.openForReading(path).catch((error: unknown) => {
+      throw isMissing(error) ? new CorruptionError(`the backup is incomplete: ${path} is missing`, error) : error;
+    });
+  }
+
+  async #write<T>(path: string, fill: (file: OpenFile) => Promise<T>): Promise<T> {
+    const file = await this.#fileSystem.openForWriting(path);
+    try {
+      const result = await fill(file);
+      await file.sync();
+      await file.close();
+      return result;
+    } catch (error) {
+      await Promise.allSettled([file.close().then(() => this.#fileSystem.remove(path))]);
+      throw error;
+    }
+  }
+}
+
+function lineOf(value: object): Uint8Array {
+  return Buffer.from(`${JSON.stringify(value)}\n`);
+}
+
+/** Returns `null` unless the line is JSON. */
+function parseLine(line: Uint8Array | undefined): unknown {
+  try {
+    return JSON.parse(new TextDecoder().decode(line));
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,112 @@
+/** The client's side of a backup. */
+
+import { ConsensusError, CorruptionError, type NodeId } from 'zlayer-consensus';
+import type { OpenFile } from 'zlayer-consensus/ports';
+import { checkOptions, crcOf } from 'zlayer-consensus/toolkit';
+import { PART_BYTES, type ResultOf, type SnapshotCursor, type SnapshotInfo } from '../backup/protocol.ts';
+import { type GroupName, nameText } from '../catalogue/names.ts';
+import type { ManifestEntry } from './backup-files.ts';
+import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';
+
+/** The result of `GroupClient.backup`. */
+export interface BackupReport {
+  /** The number of groups in the backup. */
+  readonly groupCount: number;
+  /** The total size of their snapshots. */
+  readonly sizeBytes: number;
+}
+
+/** See `GroupClient.backup`. @internal */
+export async function backupGroups(deps: BatchDeps, options: BackupOptions): Promise<BackupReport> {
+  checkOptions('backup', options, BACKUP_OPTIONS);
+  const batch = new Batch(deps, options);
+  await batch.files.create();
+  const names = batch.name === null ? await listNames(batch) : [batch.name];
+  const entries = new Map<number, ManifestEntry>(
+    names.map(({ kind, key }, number) => [number, { kind, key, number, snapshot: null }]),
+  );
+  let sizeBytes = 0;
+  await batch.forEach([...entries.values()], async (entry) => {
+    try {
+      const snapshot = await batch.files.writeSnapshot(entry.number, (file) =>
+        transfer(entry, () => (options.force === true ? salvage : download)(batch, entry, file)),
+      );
+      entries.set(entry.number, { ...entry, snapshot });
+      sizeBytes += snapshot.sizeBytes;
+    } catch (error) {
+      const isDeletedMeanwhile = batch.name === null && ConsensusError.is(error) && error.code === 'NO_GROUP';
+      if (!isDeletedMeanwhile) {
+        throw error;
+      }
+      entries.delete(entry.number);
+    }
+  });
+  await batch.files.writeManifest(entries.values());
+  batch.throwIfFailed('backed up', entries.size);
+  return { groupCount: entries.size, sizeBytes };
+}
+
+async function listNames(batch: Batch): Promise<GroupName[]> {
+  // A group that is replaced meanwhile may be listed twice.
+  const names = new Map<string, GroupName>();
+  for (let after: number | null = 0; after !== null; ) {
+    const page: Awaited<ResultOf<'read-names'>> = await batch.call('read-names', {
+      after,
+      force: batch.options.force === true,
+    });
+    for (const name of page.names.filter(({ kind }) => kind === (batch.options.kind ?? kind))) {
+      names.set(nameText(name), name);
+    }
+    after = page.next;
+  }
+  if (names.size === 0 && batch.options.kind !== undefined) {
+    throw new ConsensusError('NO_GROUP', `the cluster has no group of the kind '${batch.options.kind}'`);
+  }
+  return [...names.values()];
+}
+
+/** The errors of a replica that is not intact. */
+const DAMAGED: readonly string[] = ['NO_REPLICA', 'CORRUPTION'];
+
+/** Like `download`, but from the most recent replica that is intact. */
+async function salvage(batch: Batch, { kind, key }: GroupName, file: OpenFile): Promise<SnapshotInfo | null> {
+  const hosts = await batch.call('rank-replicas', { kind, key });
+  for (const host of hosts.slice(0, -1)) {
+    try {
+      return await download(batch, { kind, key }, file, host);
+    } catch (error) {
+      if (!(ConsensusError.is(error) && DAMAGED.includes(error.code))) {
+        throw error;
+      }
+    }
+  }
+  return await download(batch, { kind, key }, file, hosts.at(-1));
+}
+
+/** Resolves with `null` if the transfer was interrupted, as by a change of the group's leader. */
+async function download(
+  batch: Batch,
+  { kind, key }: GroupName,
+  file: OpenFile,
+  host: NodeId | null = null,
+): Promise<SnapshotInfo | null> {
+  let cursor: SnapshotCursor = { snapshotId: null, offset: 0, host };
+  let checksum = 0;
+  await file.truncate(0);
+  for (;;) {
+    const part = await batch.call('read-snapshot', { kind, key, ...cursor });
+    if (part === null) {
+      return null;
+    }
+    const { snapshot, bytes } = part;
+    checksum = crcOf([bytes], checksum);
+    if (checksum !== snapshot.checksum) {
+      throw new CorruptionError('the snapshot that was received does not match its checksum');
+    }
+    await file.write(cursor.offset, bytes);
+    if (bytes.byteLength < PART_BYTES) {
+      return snapshot;
+    }
+    cursor = { snapshotId: snapshot.id, offset: snapshot.sizeBytes, host };
+  }
+}

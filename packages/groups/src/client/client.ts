@@ -1,0 +1,299 @@
+/** The client for processes that are not hosts. */
+
+import {
+  type CallOptions,
+  ConsensusError,
+  IndeterminateError,
+  type JsonValue,
+  MembershipError,
+  type NodeId,
+  type ReadOptions,
+  TimeoutError,
+} from 'zlayer-consensus';
+import type { ClientOptions } from 'zlayer-consensus/client';
+import type { PeerRequest } from 'zlayer-consensus/ports';
+import {
+  CALL_OPTIONS,
+  type ClientDeps,
+  Deadline,
+  encodeForSession,
+  Failover,
+  schema as is,
+  type OptionRules,
+  remoteCalls,
+  resolveClientOptions,
+  Session,
+  SYNC_FUNCTION,
+  sleep,
+  systemFileSystem,
+} from 'zlayer-consensus/toolkit';
+import { GROUP_REQUEST, groupRequest, type Operations } from '../backup/client-protocol.ts';
+import {
+  DELETE_OPTIONS,
+  type DeleteOptions,
+  type GroupPage,
+  LIST_OPTIONS,
+  type ListOptions,
+} from '../catalogue/listing.ts';
+import { checkKey, type GroupName, nameText } from '../catalogue/names.ts';
+import { type CallsOf, READ_OPTIONS } from '../routing/group.ts';
+import type { Kinds } from '../routing/kinds.ts';
+import type { GroupsStatus } from '../status/status.ts';
+import { type BackupReport, backupGroups } from './backup-groups.ts';
+import type { BackupOptions, BatchDeps } from './batch.ts';
+import { type RestoreOptions, type RestoreReport, restoreGroups } from './restore-groups.ts';
+import { type UpgradeOptions, type UpgradeReport, upgradeGroups } from './upgrade-groups.ts';
+
+type GroupSession = Session<unknown, unknown, CallOptions>;
+
+/** A session that is dropped from the client expires in its group, and a later write registers a new one. */
+const SESSIONS_MAX = 10_000;
+
+const DRAIN_POLL_MS = 1000;
+
+/** The options of `GroupClient.drain`. By default, it waits without a time limit. */
+export interface DrainOptions extends CallOptions {
+  /** Called about once per second with the number of replicas that the host still has. */
+  readonly onProgress?: ((replicaCount: number) => void) | undefined;
+}
+
+const DRAIN_OPTIONS: OptionRules<DrainOptions> = { ...CALL_OPTIONS, onProgress: SYNC_FUNCTION };
+
+/**
+ * Calls the groups of a cluster from a process that is not a host. Any host takes any call, and the client fails over
+ * between them. Each write is applied at most once. Only the type of the kinds is needed, not their code.
+ *
+ * ```ts
+ * const kinds = { counter: memoryKind({ initialState: () => ({ n: 0 }), apply: (state, by: number) => (state.n += by) }) };
+ * await using client = new GroupClient<typeof kinds>({ endpoints: ['10.0.0.1:9000'], authToken });
+ * await client.group('counter', 'visits').propose(1);
+ * ```
+ */
+export class GroupClient<Of extends Kinds = Kinds> {
+  readonly #deps: ClientDeps;
+  readonly #failover: Failover;
+  /** By `nameText`, the least recently used first. */
+  readonly #sessions = new Map<string, GroupSession>();
+
+  /**
+   * @param options - As for `ConsensusClient`.
+   * @throws TypeError for an unknown option, `CONFIG` for an invalid value
+   */
+  constructor(options: Omit<ClientOptions, 'codec'>) {
+    this.#deps = resolveClientOptions(options);
+    this.#failover = new Failover(this.#deps);
+  }
+
+  /**
+   * Returns the calls of a group, like `Host.group` without `read`. They reject with `INVALID_REQUEST` for an unknown kind.
+   * @throws RangeError for an empty or oversized key
+   */
+  group<Name extends keyof Of & string>(kind: Name, key: string): CallsOf<Of[Name]> {
+    checkKey(key);
+    const calls = {
+      propose: (request: unknown, options: CallOptions = {}) => this.#propose({ kind, key }, request, options),
+      query: (query: unknown, options: ReadOptions = {}) => this.#query({ kind, key }, query, options),
+    };
+    // Safe: these are the calls of every kind, and the replicas check which of them apply.
+    return { ...calls, ...remoteCalls(calls) } as never;
+  }
+
+  /** Returns the addresses of the hosts that have a replica of a group; an empty list if it does not exist. */
+  async locate(kind: keyof Of & string, key: string, options: CallOptions = {}): Promise<readonly string[]> {
+    return (await this.operate('locate', { kind, key }, this.#deadline(options)))?.addresses ?? [];
+  }
+
+  /** See `Host.delete`. */
+  async delete(kind: keyof Of & string, key: string, options: DeleteOptions = {}): Promise<boolean> {
+    const deadline = this.#deadline(options, DELETE_OPTIONS);
+    const location = await this.operate('locate', { kind, key }, deadline);
+    if (location === null) {
+      return false;
+    }
+    try {
+      await this.operate('delete', { kind, key, id: location.id, force: options.force === true }, deadline);
+      return true;
+    } catch (cause) {
+      // The call is retried like a read, so its error does not say whether the deletion has begun.
+      const isRejected = ConsensusError.is(cause) && cause.retry === 'never';
+      throw isRejected ? cause : new IndeterminateError('the deletion may still complete', { cause });
+    }
+  }
+
+  /** See `Host.list`. It needs the role `read`, and leaves out the groups that the `authorize` hook denies. */
+  async list(options: ListOptions = {}): Promise<GroupPage> {
+    const deadline = this.#deadline(options, LIST_OPTIONS);
+    const { kind, after, limit } = options;
+    return await this.operate('list', { kind, after, limit }, deadline);
+  }
+
+  /** See `Host.status`. It needs the role `read`, and does not name the groups that the `authorize` hook denies. */
+  async status(options: CallOptions = {}): Promise<GroupsStatus> {
+    return await this.operate('status', {}, this.#deadline(options));
+  }
+
+  /** See `Host.drain`. It needs the role `admin`. */
+  async drain(id: NodeId, options: DrainOptions = {}): Promise<void> {
+    const { clock, timers } = this.#deps;
+    const deadline = new Deadline(clock, options, Number.POSITIVE_INFINITY, DRAIN_OPTIONS);
+    const { signal } = deadline;
+    await this.operate('drain', { host: id, isDraining: true }, this.#deadline({ signal }));
+    for (;;) {
+      const { isDraining, replicaCount } = await this.operate(
+        'drain-progress',
+        { host: id },
+        this.#deadline({ signal }),
+      );
+      options.onProgress?.(replicaCount);
+      if (replicaCount === 0) {
+        return;
+      }
+      if (!isDraining) {
+        throw new MembershipError(`host ${id} is no longer being drained, and has ${replicaCount} replicas`);
+      }
+      if (deadline.remainingMs <= 0) {
+        throw new TimeoutError(`draining host ${id}`, deadline.timeoutMs, `it continues with ${replicaCount} replicas`);
+      }
+      await sleep(timers, Math.min(DRAIN_POLL_MS, deadline.remainingMs), signal);
+    }
+  }
+
+  /** See `Host.undrain`. It needs the role `admin`. */
+  async undrain(id: NodeId, options: CallOptions = {}): Promise<void> {
+    await this.operate('drain', { host: id, isDraining: false }, this.#deadline(options));
+  }
+
+  /**
+   * Copies one group, those of a kind, or all into an empty directory. Each copy has every write that was acknowledged
+   * before the call. It wakes `concurrency` groups at a time, and needs the role `admin`.
+   * @throws AggregateError if some groups could not be read; the backup then holds the others
+   * @throws `STORAGE` if the directory is not empty or cannot be written, `NO_GROUP` if `kind` and `key` select nothing
+   */
+  backup(options: BackupOptions): Promise<BackupReport> {
+    return backupGroups(this.#batchDeps, options);
+  }
+
+  /**
+   * Creates one group, those of a kind, or all from a backup. Repeating the call continues it. Needs the role `admin`.
+   * @throws `CORRUPTION` if the backup is corrupt or incomplete, `ALREADY_INITIALIZED` if the group exists, `NO_GROUP` if
+   * the backup does not have it, `INDETERMINATE` if its restore may still complete
+   * @throws AggregateError, without `key`: the errors of the groups that failed, as its errors' `cause`
+   */
+  restore(options: RestoreOptions): Promise<RestoreReport> {
+    return restoreGroups(this.#batchDeps, options);
+  }
+
+  /**
+   * Wakes the groups that are on an old request version, or that a crash has left with requests to replay. Once it has
+   * resolved, `versions.min` can be raised to the active version. Repeating the call continues it. Needs the role `admin`.
+   * @throws `MEMBERSHIP` if a host does not respond, `TIMEOUT` if some groups could not be upgraded
+   */
+  upgrade(options: UpgradeOptions = {}): Promise<UpgradeReport> {
+    return upgradeGroups({ ...this.#batchDeps, timers: this.#deps.timers }, options);
+  }
+
+  /** Closes all connections and rejects the pending calls. Idempotent. The client's sessions expire in their groups. */
+  close(): Promise<void> {
+    this.#sessions.clear();
+    return this.#failover.close();
+  }
+
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** Calls an operation on any host, or on the one at `address`. @internal */
+  async operate<Name extends keyof Operations>(
+    operation: Name,
+    args: Operations[Name][0],
+    deadline: Deadline,
+    address?: string,
+  ): Promise<Operations[Name][1]> {
+    const { codec } = this.#deps;
+    const request = { payload: codec.encodeRequest({ ...args, operation }) };
+    const { result } = await this.#failover.call({ method: 'call', request, address }, deadline);
+    // Safe: this is the result of the operation.
+    return codec.decodeResponse(result.payload) as Operations[Name][1];
+  }
+
+  get #batchDeps(): BatchDeps {
+    return { clock: this.#deps.clock, fileSystem: systemFileSystem, operate: this.operate.bind(this) };
+  }
+
+  async #propose(name: GroupName, given: unknown, options: CallOptions): Promise<unknown> {
+    const { codec } = this.#deps;
+    const deadline = this.#deadline(options);
+    // Copied at once, because the caller may modify the request, and an invalid one must not create the group.
+    const request = codec.decodeRequest(codec.encodeRequest(given));
+    const text = nameText(name);
+    for (;;) {
+      const session = this.#sessions.get(text) ?? (await this.#openSession(name, request, deadline));
+      this.#sessions.delete(text);
+      this.#sessions.set(text, session);
+      try {
+        return await session.propose(request, deadline.rest);
+      } catch (error) {
+        if (!ConsensusError.is(error) || error.code !== 'NO_GROUP') {
+          throw error;
+        }
+        // The group was deleted before the request reached it. The next attempt creates a new one.
+        if (this.#sessions.get(text) === session) {
+          this.#sessions.delete(text);
+        }
+      }
+    }
+  }
+
+  /** Creates the group if necessary, and returns a session that is bound to its ID. */
+  async #openSession(name: GroupName, firstRequest: unknown, creating: Deadline): Promise<GroupSession> {
+    const { timers, codec } = this.#deps;
+    const requestBytes = encodeForSession(codec, firstRequest).byteLength;
+    const wrap = wrapperOf(name, await this.operate('create', { ...name, requestBytes }, creating));
+    const session: GroupSession = new Session(
+      {},
+      {
+        timers,
+        deadline: (options = {}) => this.#deadline(options),
+        encode: (request) => encodeForSession(codec, request),
+        send: (payload, options = {}, toResult, recover) => {
+          const deadline = this.#deadline(options);
+          const proposing = this.#failover
+            .call({ method: 'propose', request: { payload }, wrap }, deadline)
+            .then(({ result }) => toResult(result.logId, codec.decodeResponse(result.payload), payload));
+          return recover ? proposing.catch((error) => recover(error, payload, options, deadline)) : proposing;
+        },
+        isStopped: () => this.#failover.isClosed,
+        lastError: () => this.#failover.freshness.error,
+      },
+    );
+    const [oldest] = this.#sessions.keys();
+    if (oldest !== undefined && this.#sessions.size >= SESSIONS_MAX) {
+      this.#sessions.delete(oldest);
+    }
+    // Concurrent first writes share the session of whichever got here first.
+    return this.#sessions.get(nameText(name)) ?? session;
+  }
+
+  async #query(name: GroupName, query: unknown, options: ReadOptions): Promise<unknown> {
+    const { codec } = this.#deps;
+    const deadline = this.#deadline(options, READ_OPTIONS);
+    const { consistency = 'linearizable', maxAgeMs } = options;
+    // Safe: a consistency level is plain data.
+    const request = { payload: codec.encodeRequest(query), consistency: consistency as JsonValue, maxAgeMs };
+    const { result } = await this.#failover.call({ method: 'query', request, wrap: wrapperOf(name, null) }, deadline);
+    return codec.decodeResponse(result.payload);
+  }
+
+  #deadline(options: CallOptions, rules?: OptionRules<CallOptions>): Deadline {
+    return new Deadline(this.#deps.clock, options, this.#deps.timeoutMs, rules);
+  }
+}
+
+function wrapperOf({ kind, key }: GroupName, id: number | null): (request: PeerRequest) => PeerRequest {
+  return (request) => ({
+    ...request,
+    method: GROUP_REQUEST,
+    body: is.encodeBody(groupRequest, { kind, key, id, request }),
+  });
+}

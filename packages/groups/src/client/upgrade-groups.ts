@@ -1,0 +1,92 @@
+/** `GroupClient.upgrade`: wakes the groups that depend on an earlier release. Each then upgrades and saves itself. */
+
+import { TimeoutError } from 'zlayer-consensus';
+import type { Timers } from 'zlayer-consensus/ports';
+import { checkOptions, Deadline, POSITIVE, SIGNAL, SYNC_FUNCTION, sleep, thrownOf } from 'zlayer-consensus/toolkit';
+import { CONCURRENT_GROUPS } from '../upkeep/mover.ts';
+import type { BackupOptions, BatchDeps } from './batch.ts';
+
+/** The options of `GroupClient.upgrade`. */
+export interface UpgradeOptions extends Pick<BackupOptions, 'signal' | 'onProgress'> {
+  /** The most groups that are woken in one second. Default 50. */
+  readonly groupsPerSecond?: number | undefined;
+  /** The time limit of each call to a host, and of the wait for the next group to be saved, in ms. Default 30,000. */
+  readonly timeoutMs?: number | undefined;
+}
+
+/** The result of `GroupClient.upgrade`. */
+export interface UpgradeReport {
+  /** The number of groups that needed the upgrade. */
+  readonly groupCount: number;
+}
+
+type UpgradeDeps = Pick<BatchDeps, 'clock' | 'operate'> & { readonly timers: Timers };
+
+const POLL_MS = 1000;
+
+/** @internal */
+export async function upgradeGroups(deps: UpgradeDeps, options: UpgradeOptions): Promise<UpgradeReport> {
+  const rules = { groupsPerSecond: POSITIVE, timeoutMs: POSITIVE, signal: SIGNAL, onProgress: SYNC_FUNCTION };
+  checkOptions('upgrade', options, rules);
+  const { clock, timers } = deps;
+  const { signal, timeoutMs = 30_000 } = options;
+  const newDeadline = (): Deadline => new Deadline(clock, { signal }, timeoutMs);
+  const ids = await listPending(deps, newDeadline);
+  let errors = await wakeAll(deps, ids, options, newDeadline);
+  let lowest = { count: ids.length, atMs: clock.nowMs() };
+  while (lowest.count > 0) {
+    await sleep(timers, POLL_MS, signal);
+    const left = await listPending(deps, newDeadline);
+    if (left.length < lowest.count) {
+      lowest = { count: left.length, atMs: clock.nowMs() };
+    } else if (clock.nowMs() - lowest.atMs < timeoutMs) {
+      // A replica may have missed the first wake.
+      errors = await wakeAll(deps, left, { ...options, onProgress: undefined }, newDeadline);
+    } else {
+      const cause = errors.length === 0 ? 'check the status for failed replicas' : thrownOf(errors[0]).message;
+      throw new TimeoutError('the upgrade', timeoutMs, `${left.length} of ${ids.length} groups are left (${cause})`);
+    }
+  }
+  return { groupCount: ids.length };
+}
+
+async function listPending({ operate }: UpgradeDeps, newDeadline: () => Deadline): Promise<number[]> {
+  const ids: number[] = [];
+  for (;;) {
+    const page = await operate('list-upgrades', { after: ids.at(-1) ?? 0 }, newDeadline());
+    if (page.length === 0) {
+      return ids;
+    }
+    ids.push(...page);
+  }
+}
+
+/** Returns the errors of the groups that failed. They do not hold up the others, unless the cluster is unavailable. */
+async function wakeAll(
+  { clock, timers, operate }: UpgradeDeps,
+  ids: readonly number[],
+  { groupsPerSecond = 50, signal, onProgress }: UpgradeOptions,
+  newDeadline: () => Deadline,
+): Promise<unknown[]> {
+  const errors: unknown[] = [];
+  const remaining = ids.toReversed();
+  let [done, dueMs] = [0, clock.nowMs()];
+  const work = async (): Promise<void> => {
+    for (let id = remaining.pop(); id !== undefined; id = remaining.pop()) {
+      const nowMs = clock.nowMs();
+      dueMs = Math.max(dueMs + 1000 / groupsPerSecond, nowMs);
+      await sleep(timers, dueMs - nowMs, signal);
+      await operate('upgrade', { id }, newDeadline()).catch((error: unknown) => {
+        errors.push(error);
+        // This call ends the upgrade if the cluster is unavailable. Otherwise every group would wait for its timeout.
+        return operate('list-upgrades', { after: ids.at(-1) ?? 0 }, newDeadline());
+      });
+      done += 1;
+      onProgress?.({ done, total: ids.length });
+    }
+  };
+  const workers = Array.from({ length: CONCURRENT_GROUPS }, () => work().finally(() => remaining.splice(0)));
+  await Promise.allSettled(workers);
+  await Promise.all(workers);
+  return errors;
+}

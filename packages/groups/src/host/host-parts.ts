@@ -1,0 +1,190 @@
+/** Constructs the components of a host around its node and its shared log. */
+
+import { rm } from 'node:fs/promises';
+import type { ConsensusNode } from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/extension';
+import { ApplyGuard, describeValue } from 'zlayer-consensus/toolkit';
+import { Restores } from '../backup/restores.ts';
+import { READ_SNAPSHOT, SnapshotSource } from '../backup/snapshot-source.ts';
+import { Catalogue } from '../catalogue/catalogue.ts';
+import type { CatalogueRequest, CatalogueResponse, CatalogueState } from '../catalogue/catalogue-state.ts';
+import { checkKey, type GroupName, labelOf } from '../catalogue/names.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import { type ReplicaDirectory, Replicas } from '../replicas/replicas.ts';
+import { type Kind, type Kinds, versionsOf } from '../routing/kinds.ts';
+import { directoryOf, type LocalReplicaDeps, replicaContext } from '../routing/local-replica.ts';
+import { Router } from '../routing/router.ts';
+import { Monitor } from '../status/monitor.ts';
+import { Deletion, SEAL, seal } from '../upkeep/deletion.ts';
+import { LogLoss } from '../upkeep/log-loss.ts';
+import { MOVE, moveReplicas, WAKE, wake } from '../upkeep/maintenance.ts';
+import { Mover } from '../upkeep/mover.ts';
+import { Readiness } from '../upkeep/readiness.ts';
+import { Releases } from '../upkeep/releases.ts';
+import { Repair } from '../upkeep/repair.ts';
+import { Scrub } from '../upkeep/scrub.ts';
+
+/** The options of a host that a node does not have. */
+export interface HostSettings<Of extends Kinds = Kinds> {
+  /** The state machines of the groups, by the name of their kind. Every host should have the same kinds. */
+  readonly kinds: Of;
+  /** The number of replicas of each group. It should be the same on all hosts. Default: 3, or all hosts if fewer. */
+  readonly replicationFactor?: number | undefined;
+  /** The failure domain of this host, such as an availability zone. Replicas are spread over zones. Default: none. */
+  readonly zone?: string | undefined;
+  /** A group hibernates when it has had no call for this long, in ms. Default 10,000. */
+  readonly hibernateAfterMs?: number | undefined;
+  /** The number of groups in the cluster at which creating another fails with `BUSY`. Default 1,000,000. */
+  readonly maxGroups?: number | undefined;
+  /**
+   * The number of awake replicas on this host at which a call for another group waits, and fails with `BUSY` at its
+   * deadline. From three quarters of it, groups hibernate as soon as they are idle. Default 2,000.
+   */
+  readonly maxAwakeGroups?: number | undefined;
+  /** The time over which this host verifies all its replicas once, in ms. Default: one day. */
+  readonly scrubIntervalMs?: number | undefined;
+}
+
+export interface HostDeps {
+  /** The host's own node, which runs the catalogue. */
+  readonly node: ConsensusNode<CatalogueRequest, CatalogueResponse>;
+  readonly state: () => CatalogueState;
+  readonly log: SharedLog;
+  readonly settings: HostSettings;
+  /** Holds a directory for each replica that stores files of its own. */
+  readonly stateDirectory: string | undefined;
+}
+
+export interface HostParts extends HostDeps {
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+  readonly deletion: Deletion;
+  readonly mover: Mover;
+  readonly snapshotSource: SnapshotSource;
+  readonly restores: Restores;
+  readonly monitor: Monitor;
+  readonly repair: Repair;
+  readonly readiness: Readiness;
+  readonly logLoss: LogLoss;
+  readonly scrub: Scrub;
+  readonly releases: Releases;
+  /** @throws TypeError for an unknown kind, and the errors of `checkKey` */
+  readonly checkName: (name: GroupName) => void;
+  /** Also accepts a kind that only other hosts have, and any existing group: a client may have reached any host. */
+  readonly checkClientName: (name: GroupName) => void;
+}
+
+export function createHostParts(deps: HostDeps): HostParts {
+  const { node, state, log, settings } = deps;
+  const { kinds, zone = null, replicationFactor, scrubIntervalMs = 86_400_000 } = settings;
+  const { hibernateAfterMs = 10_000, maxGroups = 1_000_000, maxAwakeGroups = 2000 } = settings;
+  const handle = handleOf(node);
+  const { instanceId } = handle.identity;
+  const versions = Object.entries(kinds).map(([kind, definition]) => ({ kind, ...versionsOf(definition) }));
+  const catalogue = new Catalogue({
+    node,
+    state,
+    own: { id: node.nodeId, instanceId, storeId: log.instanceId, zone, kinds: Object.keys(kinds), versions },
+    replicationFactor,
+    maxGroups,
+    seemsReachable: (host) => replicas.network.seemsReachable(host),
+  });
+  const directory = createDirectory(deps, catalogue, () => ({ ...deps, catalogue, replicas, router }));
+  const limits = { hibernateAfterMs, maxAwakeGroups };
+  const replicas: Replicas = new Replicas({
+    node: handle,
+    log,
+    directory,
+    ...limits,
+    onStopped: (id) => repair.add(id),
+  });
+  const snapshotSource = new SnapshotSource(handle.env.clock);
+  const maintenance = new Map([
+    [READ_SNAPSHOT, snapshotSource.serve],
+    [SEAL, seal],
+    [WAKE, wake],
+    [MOVE, moveReplicas],
+  ]);
+  const router: Router = new Router({ node: handle, catalogue, replicas, maintenance });
+  const mover = new Mover({ node: handle, catalogue, router });
+  const deletion = new Deletion({ node: handle, log, catalogue, replicas, router });
+  const restores = new Restores({ node: handle, log, catalogue, replicas, router, deletion });
+  const repair: Repair = new Repair({ node: handle, log, catalogue, replicas, router });
+  const logLoss = new LogLoss({ node: handle, log, catalogue, replicas, repair });
+  const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
+  const releases = new Releases({ node: handle, log, catalogue, replicas, versions });
+  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases });
+  const readiness = new Readiness({ ...deps, node: handle, catalogue, replicas, repair, mover });
+  const checkName = (name: GroupName): void => checkNameOn(deps, name);
+  const checkClientName = (name: GroupName): void =>
+    catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
+  const background = { deletion, mover, repair, readiness, logLoss, scrub, snapshotSource, restores };
+  return { ...deps, ...background, catalogue, replicas, router, monitor, releases, checkName, checkClientName };
+}
+
+function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: GroupName): void {
+  if (typeof kind !== 'string' || !Object.hasOwn(kinds, kind)) {
+    const known = Object.keys(kinds).join(', ');
+    throw new TypeError(`host ${node.nodeId} has no kind ${describeValue(kind).slice(0, 100)}; its kinds are ${known}`);
+  }
+  checkKey(key);
+}
+
+/** A kind that wraps another one may have left out `versions`, and its groups would then never be upgraded. */
+function checkDeclaredVersions(kind: Kind, stateMachine: Pick<Kind, 'versions'>): void {
+  const [declared, { min, max }] = [versionsOf(kind), versionsOf(stateMachine)];
+  if (declared.min !== min || declared.max !== max) {
+    throw new TypeError(`the kind must have the \`versions\` of its state machine, ${min} to ${max}`);
+  }
+}
+
+function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
+  const { node, log, settings } = deps;
+  const { nodeId, clock, logger } = handleOf(node).env;
+  const guard = new ApplyGuard({
+    mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
+    clock,
+    onViolation: (error) => logger.warn({ nodeId, error }, error.message),
+  });
+  return {
+    whenKnown: (generation, isStored) => catalogue.whenKnown(generation, isStored),
+    describe({ group: id, generation }, isBeingRestored) {
+      const record = isBeingRestored ? catalogue.state.restores.get(id)?.group : catalogue.state.groups.get(id);
+      const own = record && catalogue.ownReplica(record);
+      const stored = log.summary(id);
+      const mayStart = catalogue.mayStart(id, generation, stored && Number(stored.instanceId));
+      if (record === undefined || own?.generation !== generation || !mayStart) {
+        return null;
+      }
+      const { kind } = record;
+      const definition = Object.hasOwn(settings.kinds, kind) ? settings.kinds[kind] : undefined;
+      return {
+        label: labelOf(record),
+        founders: generation === id && record.founders.length > 0 ? record.founders : null,
+        rank: record.replicas.indexOf(own),
+        replicaCount: record.replicas.length,
+        firstVersion: Math.max(record.firstVersion, definition?.versions?.min ?? 1),
+        requiredVersion: () => catalogue.activeVersion(kind),
+        async instantiate() {
+          if (definition === undefined) {
+            throw new Error(`this host does not have the kind '${kind}'; add it to the option kinds`);
+          }
+          const { timers } = parts().replicas;
+          const instance = await definition.instantiate(
+            { guard, clock, timers },
+            replicaContext(parts(), record, { group: id, generation }),
+          );
+          checkDeclaredVersions(definition, instance.stateMachine);
+          return instance;
+        },
+      };
+    },
+    async eraseState(id) {
+      const directory = directoryOf(deps, id);
+      if (directory !== undefined) {
+        await rm(directory, { recursive: true, force: true });
+      }
+    },
+  };
+}

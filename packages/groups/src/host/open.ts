@@ -1,0 +1,53 @@
+/** `host.open`: finds or creates a group, and lets its kind make a handle for this host's replica. */
+
+import { type CallOptions, ConsensusError } from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/extension';
+import { BOOLEAN, CALL_OPTIONS, Deadline, type OptionRules } from 'zlayer-consensus/toolkit';
+import type { GroupName } from '../catalogue/names.ts';
+import type { Kind, OpenableKind } from '../routing/kinds.ts';
+import { replicaContext } from '../routing/local-replica.ts';
+import type { HostParts } from './host-parts.ts';
+
+/** The options of `open`. */
+export interface OpenOptions extends CallOptions {
+  /** If false, the call fails with `NO_GROUP` instead of creating the group. Default true. */
+  readonly create?: boolean | undefined;
+}
+
+const OPEN_OPTIONS: OptionRules<OpenOptions> = { ...CALL_OPTIONS, create: BOOLEAN };
+
+/** @internal */
+export async function openGroup(
+  parts: HostParts,
+  name: GroupName,
+  options: OpenOptions,
+  given?: OpenableKind<unknown>['open'],
+): Promise<unknown> {
+  const { node, router, settings, checkName } = parts;
+  const { clock, config } = handleOf(node).env;
+  checkName(name);
+  const kind = settings.kinds[name.kind];
+  const openHandle = given ?? (isOpenable(kind) ? kind.open.bind(kind) : null);
+  if (openHandle === null) {
+    throw new TypeError(`the kind '${name.kind}' has no handle to open; use \`host.group\``);
+  }
+  const deadline = new Deadline(clock, options, config.proposeTimeoutMs, OPEN_OPTIONS);
+  const open = (access: 'read' | 'write'): Promise<unknown> =>
+    router.route(
+      { name, access, local: (replica, limit) => openHandle(replicaContext(parts, name, replica), limit) },
+      deadline,
+    );
+  try {
+    // Not as a write at first, so that an existing group can be opened while the disk is full.
+    return await open('read');
+  } catch (error) {
+    if (options.create === false || !ConsensusError.is(error) || error.code !== 'NO_GROUP') {
+      throw error;
+    }
+  }
+  return await open('write');
+}
+
+function isOpenable(kind: Kind | undefined): kind is OpenableKind<unknown> {
+  return typeof Object(kind).open === 'function';
+}

@@ -1,0 +1,261 @@
+/** The remote calls that a host serves in addition to those of a node, and their access control. */
+
+import {
+  ConsensusError,
+  InvalidRequestError,
+  type NodeId,
+  PayloadTooLargeError,
+  ProtocolError,
+} from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/extension';
+import type { InboundRequestOptions, PeerRequest, Role } from 'zlayer-consensus/ports';
+import {
+  type Caller,
+  checkRole,
+  Deadline,
+  decodeReply,
+  decodeRequest,
+  encodeReply,
+  schema as is,
+  isClientId,
+  permissionDenied,
+  requestAccess,
+  thrownOf,
+  unwrapRequests,
+} from 'zlayer-consensus/toolkit';
+import { GROUP_REQUEST, groupRequest, type Operations } from '../backup/client-protocol.ts';
+import { listGroups } from '../catalogue/listing.ts';
+import type { GroupName } from '../catalogue/names.ts';
+import { REPLICA_MESSAGES, REPLICA_REQUEST } from '../replicas/shared-network.ts';
+import { accessOf } from '../routing/group.ts';
+import { GROUP_RELAY } from '../routing/router.ts';
+import { HOST_REPORT, hostReport } from '../status/host-report.ts';
+import { WAKE } from '../upkeep/maintenance.ts';
+import { REBUILDS, rebuilds } from '../upkeep/mover.ts';
+import { PENDING_UPGRADES } from '../upkeep/releases.ts';
+import { REPLICA_POSITIONS } from '../upkeep/repair.ts';
+import type { HostParts } from './host-parts.ts';
+import { BACKUP_OPERATIONS } from './operations.ts';
+
+interface Operation<Arguments, Result> {
+  readonly role: Role;
+  /** True if it concerns only the group that its arguments name. */
+  readonly isForGroup?: true;
+  /** The arguments come from the caller, and may have any shape. */
+  run(parts: HostParts, args: Arguments, deadline: Deadline, caller: Caller | undefined): Promise<Result>;
+}
+
+const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Name][0], Operations[Name][1]> } = {
+  ...BACKUP_OPERATIONS,
+  create: {
+    role: 'write',
+    isForGroup: true,
+    async run({ node, catalogue }, { requestBytes, ...name }, deadline) {
+      const { maxRequestBytes } = handleOf(node).env.config;
+      // A client does not know the limit, and a write that exceeds it must not leave an empty group.
+      if (Number.isSafeInteger(requestBytes) && requestBytes > maxRequestBytes) {
+        throw new PayloadTooLargeError(requestBytes, maxRequestBytes);
+      }
+      // An existing group must work without a quorum of the catalogue. If it was deleted, the write finds that out.
+      return (await catalogue.create(name, deadline)).id;
+    },
+  },
+  locate: {
+    role: 'read',
+    isForGroup: true,
+    async run({ catalogue }, name, deadline) {
+      await catalogue.sync(deadline);
+      const record = catalogue.find(name);
+      return record === undefined ? null : { id: record.id, addresses: catalogue.addressesOf(record) };
+    },
+  },
+  list: {
+    role: 'read',
+    run: ({ catalogue }, query, deadline, caller) => listGroups(catalogue, query, deadline, caller),
+  },
+  status: { role: 'read', run: ({ monitor }, _args, deadline, caller) => monitor.status(deadline, caller) },
+  drain: {
+    role: 'admin',
+    async run({ catalogue }, { host, isDraining }, deadline) {
+      await catalogue.setDraining(host, isDraining === true, deadline);
+      return null;
+    },
+  },
+  'drain-progress': {
+    role: 'admin',
+    async run({ catalogue }, { host }, deadline) {
+      await catalogue.sync(deadline);
+      const { hosts, replicaCounts } = catalogue.state;
+      return { isDraining: hosts.get(host)?.isDraining === true, replicaCount: replicaCounts.get(host) ?? 0 };
+    },
+  },
+  'list-upgrades': { role: 'admin', run: ({ releases }, { after }, deadline) => releases.listPending(after, deadline) },
+  upgrade: {
+    role: 'admin',
+    async run({ catalogue, router }, { id }, deadline) {
+      const record = catalogue.state.groups.get(id);
+      if (record !== undefined) {
+        await router.maintain(record, WAKE, new Uint8Array(0), deadline);
+      }
+      return null;
+    },
+  },
+  delete: {
+    role: 'write',
+    isForGroup: true,
+    async run({ catalogue, deletion }, { id, force, ...name }, deadline) {
+      await catalogue.sync(deadline);
+      const record = catalogue.find(name);
+      if (record !== undefined && record.id === id) {
+        await deletion.delete(record, deadline, force === true);
+      }
+      return null;
+    },
+  },
+};
+
+const PEER_METHODS: ReadonlySet<string> = new Set([
+  REPLICA_MESSAGES,
+  REPLICA_REQUEST,
+  GROUP_RELAY,
+  HOST_REPORT,
+  PENDING_UPGRADES,
+  REPLICA_POSITIONS,
+  REBUILDS,
+]);
+
+/** They would change the catalogue, or show the keys of all groups. */
+const CATALOGUE_METHODS: ReadonlySet<string> = new Set(['propose', 'query', 'changes']);
+
+/** The sender of a call on a network that admits only trusted senders. */
+const TRUSTED: Caller = { identity: { name: 'trusted', role: 'peer', address: 'unknown' }, isAnonymous: false };
+
+/** True for the methods that a host's node must not handle by itself. */
+export function isHostMethod(method: string): boolean {
+  return PEER_METHODS.has(method) || CATALOGUE_METHODS.has(method) || method === GROUP_REQUEST || method === 'call';
+}
+
+export class HostService {
+  readonly #parts: HostParts;
+
+  constructor(parts: HostParts) {
+    const { node } = parts;
+    const { clock } = handleOf(node).env;
+    this.#parts = parts;
+    node.onCall(
+      async (argument, { caller, ...limit }) => {
+        const operation = operationOf(argument);
+        if (operation.isForGroup === true) {
+          // A kind with a slash would name another group than the one that the `authorize` hook has seen.
+          parts.checkClientName(Object(argument));
+        }
+        return await operation.run(parts, argument, new Deadline(clock, limit, limit.timeoutMs), caller);
+      },
+      { roleOf: (argument) => (Object(argument).force === true ? 'admin' : operationOf(argument).role) },
+    );
+  }
+
+  /** Handles a method for which `isHostMethod` is true. */
+  async handle(from: NodeId, request: PeerRequest, options: InboundRequestOptions): Promise<Uint8Array> {
+    const { node, router, replicas } = this.#parts;
+    const { signal, caller = TRUSTED } = options;
+    const { method } = request;
+    if (method === GROUP_REQUEST) {
+      return await this.#handleGroupRequest(request, caller, signal);
+    }
+    if (method === 'call') {
+      return await handleOf(node).handleCall(from, request, { signal, caller: withGroupInHook(caller) });
+    }
+    if (!PEER_METHODS.has(method)) {
+      throw permissionDenied(caller.identity, method, 'this node is a host of groups; use a GroupClient');
+    }
+    checkRole(caller, { method, role: 'peer' });
+    if (isClientId(from)) {
+      throw permissionDenied(caller.identity, method, 'only a member may, not a client');
+    }
+    if (method === PENDING_UPGRADES) {
+      return await this.#parts.releases.handle(request.body);
+    }
+    if (method === HOST_REPORT) {
+      return is.encodeBody(hostReport, await this.#parts.monitor.reporter.report());
+    }
+    if (method === REBUILDS) {
+      return is.encodeBody(rebuilds, await this.#parts.mover.rebuildsFor(from));
+    }
+    if (method === REPLICA_POSITIONS) {
+      return this.#parts.repair.handle(request.body);
+    }
+    return await (method === GROUP_RELAY
+      ? router.handle(request, signal)
+      : replicas.network.handle(from, request, signal));
+  }
+
+  /** Authorizes a client's call here, so the host with the replica trusts it. */
+  async #handleGroupRequest(
+    { body, timeoutMs }: PeerRequest,
+    caller: Caller,
+    signal: AbortSignal,
+  ): Promise<Uint8Array> {
+    const { node, router, replicas, checkClientName } = this.#parts;
+    checkRole(caller, { method: GROUP_REQUEST, role: 'read' });
+    const { id, request, ...name } = is.decodeBody(groupRequest, body);
+    const { method } = request;
+    if (!(method === 'query' || (method === 'propose' && id !== null))) {
+      throw new ProtocolError('a client may only query a group, or propose to one whose ID it names');
+    }
+    const role = method === 'propose' ? 'write' : 'read';
+    checkRole(caller, { method, role });
+    const { payload, ...readOptions } = decodeRequest(method, request.body);
+    if (caller.authorize !== undefined) {
+      // The registration of a session contains no request, but must not reach a group that the caller may not use.
+      const [bytes] = method === 'propose' ? unwrapRequests(payload) : [payload];
+      const argument = bytes && replicas.codec.decodeRequest(bytes);
+      await requestAccess(caller, [{ method, role, group: name, argument }]);
+    }
+    try {
+      checkClientName(name);
+    } catch (error) {
+      throw new InvalidRequestError(thrownOf(error));
+    }
+    const { identity } = caller;
+    const response = await router.route(
+      {
+        name,
+        id,
+        access: method === 'propose' ? 'write' : accessOf(readOptions as object),
+        local: (replica, limit) => replica.handleCall(request, identity, limit),
+        remote: { identity, request: () => request, decode: (bytes) => bytes },
+      },
+      new Deadline(handleOf(node).env.clock, { signal }, Math.max(1, timeoutMs)),
+    );
+    // Each group has its own leader, so the client must not follow this one.
+    return encodeReply(method, { ...decodeReply(method, response), leader: null });
+  }
+}
+
+function operationOf(argument: unknown): Operation<unknown, unknown> {
+  const { operation } = Object(argument);
+  if (typeof operation !== 'string' || !Object.hasOwn(OPERATIONS, operation)) {
+    throw new ConsensusError('PROTOCOL', 'a host does not have this operation; the caller may run a newer release');
+  }
+  return Reflect.get(OPERATIONS, operation);
+}
+
+/** Makes the `authorize` hook see the group of an operation as it sees that of a `propose` or `query`. */
+function withGroupInHook(caller: Caller): Caller {
+  const { authorize } = caller;
+  if (authorize === undefined) {
+    return caller;
+  }
+  return {
+    ...caller,
+    authorize(identity, call) {
+      const { operation, kind, key } = Object(call.argument);
+      // Otherwise a caller could pass off any operation as one on a group of its own.
+      const { isForGroup } = operationOf(call.argument);
+      const isNamed = isForGroup === true && typeof kind === 'string' && typeof key === 'string';
+      const group: GroupName | null = isNamed ? { kind, key } : null;
+      return authorize(identity, { ...call, method: String(operation), ...(group && { group }) });
+    },
+  };
+}

@@ -1,0 +1,253 @@
+/** `startHost`: starts the node of the catalogue, opens the shared log beside it, and registers the host. */
+
+import { join } from 'node:path';
+import {
+  type AutopilotOptions,
+  type CommonNodeOptions,
+  type ConsensusNode,
+  createNode,
+  NotLeaderError,
+  StoppedError,
+  startAutopilot,
+} from 'zlayer-consensus';
+import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
+import { COMMON_NODE_OPTIONS, handleOf } from 'zlayer-consensus/extension';
+import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import {
+  abortable,
+  checkOptions,
+  gracePeriodMs,
+  type OptionRules,
+  POSITIVE,
+  required,
+  rule,
+  STRING,
+} from 'zlayer-consensus/toolkit';
+import {
+  applyToCatalogue,
+  type CatalogueRequest,
+  type CatalogueResponse,
+  type CatalogueState,
+  initialCatalogue,
+} from '../catalogue/catalogue-state.ts';
+import { KIND_PATTERN } from '../catalogue/names.ts';
+import type { SharedLogOptions } from '../log/recover-shared-log.ts';
+import { memorySharedLogStores, openSharedLog, SharedLog } from '../log/shared-log.ts';
+import { type Kinds, versionsOf } from '../routing/kinds.ts';
+import { Host } from './host.ts';
+import { createHostParts, type HostSettings } from './host-parts.ts';
+import { HostService, isHostMethod } from './service.ts';
+
+/** The options of `startHost`: those of `startNode`, with `kinds` in place of the state. `config` applies to all groups. */
+export interface HostOptions<Of extends Kinds = Kinds> extends CommonNodeOptions, HostSettings<Of> {
+  /**
+   * Promotes hosts to voters of the catalogue. Default: it keeps three voters, or five if the cluster was formed with at
+   * least five. Unlike on a node, `replaceAfterMs` has no default, so a host that is down is never removed.
+   */
+  readonly autopilot?: AutopilotOptions | undefined;
+}
+
+/** Replacing a voter removes its host, whose replicas then no longer count. That is left to the operator. */
+const NEVER_MS = Number.MAX_SAFE_INTEGER;
+
+const SETTINGS: OptionRules<HostSettings> = {
+  kinds: required(
+    rule(
+      'an object of results of memoryKind, sqliteKind or define, named with at most 64 letters, digits, _ and -',
+      (value) => {
+        const kinds = Object.entries(Object(value));
+        return (
+          kinds.length > 0 &&
+          kinds.every(([name, kind]) => KIND_PATTERN.test(name) && typeof Object(kind).instantiate === 'function')
+        );
+      },
+    ),
+  ),
+  replicationFactor: POSITIVE,
+  zone: STRING,
+  hibernateAfterMs: POSITIVE,
+  maxGroups: POSITIVE,
+  maxAwakeGroups: POSITIVE,
+  scrubIntervalMs: POSITIVE,
+};
+
+/**
+ * Starts a host of many Raft groups. Run the same program on every host, and start them in any order, as for `startNode`.
+ *
+ * ```ts
+ * const host = await startHost({
+ *   id: 1,
+ *   address: '10.0.0.1:9000',
+ *   peers: ['10.0.0.1:9000', '10.0.0.2:9000', '10.0.0.3:9000'],
+ *   directory: '/var/lib/carts',
+ *   authToken: process.env['CLUSTER_TOKEN'] ?? '',
+ *   kinds: {
+ *     cart: memoryKind({ initialState: () => new Set<string>(), apply: (items, item: string) => items.add(item).size }),
+ *   },
+ * });
+ * await host.group('cart', 'alice').propose('pen');
+ * ```
+ *
+ * @param options - The host's identity, peers, data directory and kinds.
+ * @returns The host, once the catalogue lists it. A restart waits for no other host, and wakes no group. It
+ * serves calls at once, but `node.health()` is ready only when another host may be stopped.
+ * @throws the errors of `startNode`
+ * @throws IdentityError (`IDENTITY`) if the data directory has the catalogue, but not the groups that this host had
+ * @throws StorageError (`STORAGE`) if a kind lacks its active request version, or one that a replica here still needs
+ */
+export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Promise<Host<Of>> {
+  checkOptions<HostOptions>('startHost', options, { ...COMMON_NODE_OPTIONS, ...SETTINGS });
+  const { directory, listen } = options;
+  const [needsDirectory] = Object.entries(options.kinds).find(([, kind]) => kind.needsDirectory) ?? [];
+  if (directory === undefined && needsDirectory !== undefined) {
+    throw new TypeError(`the kind '${needsDirectory}' stores files, so startHost requires the option \`directory\``);
+  }
+  const [startInThread, ...others] = new Set(Object.values(options.kinds).map((kind) => kind.startInThread));
+  // With `listen`, peers reach the host through the application's event loop, so a worker must not keep leading without it.
+  const start = startInThread !== undefined && others.length === 0 && listen === undefined ? startInThread : startHere;
+  // Safe: both functions take these options, and the proxy has every public member of a host.
+  return (await start(options as never)) as Host<Of>;
+}
+
+async function startHere(options: HostOptions): Promise<Host> {
+  const { directory, signal, autopilot } = options;
+  const nodeOptions = Object.entries(options).filter(([name]) => !Object.hasOwn(SETTINGS, name));
+  const builder = new HostBuilder(options, directory && join(directory, 'groups', 'state'));
+  // Safe: these are the options of a node, which `startHost` has checked.
+  const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
+  const node = await createNode({
+    ...given,
+    autopilot: autopilot && { ...autopilot, replaceAfterMs: autopilot.replaceAfterMs ?? NEVER_MS },
+    app: builder,
+  });
+  const host = await builder.open(node, (logOptions) =>
+    directory === undefined
+      ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
+      : openSharedLog({ ...logOptions, directory: join(directory, 'groups') }),
+  );
+  try {
+    await node.ready;
+    await abortable(builder.register(host), signal);
+  } catch (error) {
+    await host.shutdown();
+    throw error;
+  }
+  return host;
+}
+
+/** Assembles a host from any ports: build a node with `instantiate`, then call `open` and `register`. @internal */
+export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> {
+  readonly #settings: HostSettings<Of> & Partial<Pick<HostOptions, 'autopilot' | 'peers'>>;
+  readonly #stateDirectory: string | undefined;
+  #state: () => CatalogueState = initialCatalogue;
+  #service: HostService | null = null;
+
+  constructor(settings: HostSettings<Of>, stateDirectory?: string) {
+    for (const [name, kind] of Object.entries(settings.kinds)) {
+      const { min, max } = versionsOf(kind);
+      // The catalogue would keep an invalid version permanently. An activation stores it in 32 bits.
+      if (!(Number.isInteger(min) && Number.isInteger(max) && min >= 1 && max >= min && max < 2 ** 32)) {
+        throw new RangeError(`the versions of the kind '${name}' must be integers with 1 <= min <= max < 2^32`);
+      }
+    }
+    this.#settings = settings;
+    this.#stateDirectory = stateDirectory;
+  }
+
+  instantiate({ clock, timers }: AppHost = {}): AppInstance<unknown, unknown> {
+    const stateMachine = new MemStateMachine<CatalogueState, CatalogueRequest, CatalogueResponse>({
+      initialState: initialCatalogue,
+      apply: applyToCatalogue,
+      // A host that cannot apply a request must not act on its copy.
+      fatalApplyErrors: true,
+      ...(clock && timers && { clock, timers }),
+    });
+    const recoveryRequest = (bumpIndex: number): CatalogueRequest => ({ type: 'recover', bumpIndex });
+    this.#state = () => stateMachine.state;
+    return {
+      stateMachine: Object.assign(stateMachine, { recoveryRequest }),
+      attach: (node) => {
+        handleOf(node).extend({
+          // Deleting and moving groups frees up space. The placement of a new group checks the space.
+          ignoresDiskSpace: true,
+          startupProblem: () => (this.#service === null ? 'this host is opening its shared log' : null),
+          intercept: (from, request, options) => {
+            if (!isHostMethod(request.method)) {
+              return null;
+            }
+            if (this.#service === null) {
+              throw new NotLeaderError(node.nodeId, null, null, 'it is still opening its groups');
+            }
+            return this.#service.handle(from, request, options);
+          },
+        });
+        return node;
+      },
+    };
+  }
+
+  /** Opens the shared log and starts serving. The node is shut down if that fails. */
+  async open(
+    node: ConsensusNode<unknown, unknown>,
+    openLog: (options: SharedLogOptions) => Promise<SharedLog>,
+  ): Promise<Host<Of>> {
+    const { nodeId, config, clock, timers, random, logger, fail } = handleOf(node).env;
+    let log: SharedLog | null = null;
+    try {
+      log = await openLog({
+        nodeId,
+        clusterName: config.clusterName,
+        newInstanceId: random.uniqueId(),
+        clock,
+        timers,
+        storageTimeoutMs: config.storageTimeoutMs,
+        onFailure: fail,
+        onCleanupFailure: (error) => logger.warn({ nodeId, error }, 'failed to remove an obsolete file'),
+      });
+      for (const warning of log.warnings) {
+        logger.warn({ nodeId }, warning);
+      }
+      const parts = createHostParts({
+        // Safe: the node runs the state machine from `instantiate`.
+        node: node as ConsensusNode<CatalogueRequest, CatalogueResponse>,
+        state: this.#state,
+        log,
+        settings: this.#settings,
+        stateDirectory: this.#stateDirectory,
+      });
+      parts.catalogue.checkStore();
+      parts.catalogue.checkVersions();
+      await parts.releases.checkReplicas();
+      await parts.logLoss.check();
+      this.#service = new HostService(parts);
+      return new Host<Of>(parts);
+    } catch (error) {
+      await Promise.allSettled([log?.close()]);
+      await node.shutdown();
+      throw error;
+    }
+  }
+
+  /**
+   * Registers the host, and starts the default autopilot. Waits for the registration only if the catalogue does not list
+   * the host yet, since it needs a quorum.
+   */
+  async register({ parts }: Host<Of>): Promise<void> {
+    const { catalogue, logLoss, node } = parts;
+    const registering = catalogue.register(async () => {
+      await logLoss.check();
+      // The copy of the catalogue that `open` has used may have lacked the newest groups.
+      await parts.releases.checkReplicas();
+    });
+    // `STOPPED` means that the node is shutting down, which is not a failure.
+    registering.catch((error: unknown) => error instanceof StoppedError || handleOf(node).env.fail(error));
+    if (!catalogue.hasOwnRecord) {
+      await registering;
+    }
+    if (this.#settings.autopilot === undefined) {
+      const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
+      const stableMs = gracePeriodMs(handleOf(node).env.config);
+      startAutopilot(node, { voters, stableMs, replaceAfterMs: NEVER_MS, peers: this.#settings.peers });
+    }
+  }
+}

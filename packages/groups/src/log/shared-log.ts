@@ -1,0 +1,546 @@
+/** The storage that all groups on a host share. `docs/internals/groups.md` describes how it works. */
+import { join } from 'node:path';
+import type { LogId, LogIndex, Term } from 'zlayer-consensus';
+import { CorruptionError, StorageError } from 'zlayer-consensus';
+import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
+import type {
+  Entry,
+  FileSystem,
+  HardState,
+  LogStoreOpenOptions,
+  NodeStorage,
+  StateChecksum,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
+import { FileLogStore } from 'zlayer-consensus/storage/files';
+import { MemLogStore } from 'zlayer-consensus/storage/memory';
+import { checkOwner, isCounter, recordOf } from 'zlayer-consensus/toolkit';
+import { Compactor } from './compactor.ts';
+import {
+  type GroupChange,
+  type GroupHead,
+  type GroupImage,
+  type GroupId as Id,
+  LOST,
+  type SavedState,
+} from './group-image.ts';
+import { GroupLogStore } from './group-log-store.ts';
+import { GroupSnapshotStore } from './group-snapshot-store.ts';
+import { FileLargeSnapshots, MemLargeSnapshots } from './large-snapshots.ts';
+import type { OpenGroup } from './open-group.ts';
+import {
+  type RecoveredSharedLog,
+  recoverSharedLog,
+  type SharedLogOptions,
+  type SharedLogStores,
+} from './recover-shared-log.ts';
+import { scrubBlocks, scrubSnapshotStore } from './scrub.ts';
+
+/** Identifies a Raft group. A non-negative safe integer that is never reused. */
+export type GroupId = Id;
+
+const CHECKPOINT_BYTES = 4 * 1024 * 1024;
+const CHECKPOINT_BYTES_MIN = 1024;
+
+/** A start reads the last segment of both stores, so their segments are smaller than those of a single node. */
+const SEGMENT_BYTES = 4 * 1024 * 1024;
+
+/** A store keeps several free segments for reuse. The archive is written in the background, and can use smaller ones. */
+const ARCHIVE_SEGMENT_BYTES_MAX = 1024 * 1024;
+
+/** How long all groups get the same answer from `freeBytes`. */
+const FREE_BYTES_CACHE_MS = 1000;
+
+/** The initial state of a group of which the shared log has no record. */
+export interface InitialGroup {
+  readonly instanceId: string;
+  readonly clusterId: string | null;
+  /** Index 1 in term 0, with the founders' membership; `null` for a replica that joins later. */
+  readonly firstEntry: Entry | null;
+  /** See `SavedState.version`. Default 1. */
+  readonly version?: number;
+}
+
+/** The state of a group's storage. For an open group, it includes writes that are not durable yet. */
+export interface GroupSummary {
+  readonly instanceId: string;
+  readonly term: Term;
+  readonly lastLogId: LogId;
+  /** The size of the entries and the snapshot. */
+  readonly bytes: number;
+  /** The size of the entries alone. */
+  readonly logBytes: number;
+  readonly wakeAtMs: number | null;
+  /** See `SavedState.version`. */
+  readonly version: number;
+  /** The latest checksum of the state. */
+  readonly checksum: StateChecksum | null;
+  /** True if the group has applied requests since it last saved its state, as far as its checksum shows. */
+  readonly needsReplay: boolean;
+  /** See `SharedLog.isSuspect`. */
+  readonly isSuspect: boolean;
+  /** True if the group's hard state has a loss mark, which only a leader or an election clears. */
+  readonly hasLossMark: boolean;
+  /** True if data of the group was found to be missing or corrupt. The group cannot be opened. */
+  readonly isCorrupt: boolean;
+}
+
+/**
+ * The logs, hard states and snapshots of many groups, on top of two ordinary log stores. The writes of all groups in one
+ * turn of the event loop share one write to the disk. A closed group has no file and no object of its own.
+ */
+export class SharedLog {
+  /** The instance ID of the underlying stores. */
+  readonly instanceId: string;
+  /** Non-fatal problems that the stores found when they were opened, to report to the operator. */
+  readonly warnings: readonly string[];
+  readonly #options: SharedLogStores & SharedLogOptions;
+  readonly #parts: RecoveredSharedLog;
+  readonly #compactor: Compactor;
+  /** Groups in which a read found corruption since the start. */
+  readonly #corrupt = new Set<GroupId>();
+  /** The scrub or removal that is using the large snapshots of a closed group. These promises never reject. */
+  readonly #busy = new Map<GroupId, Promise<unknown>>();
+  #free: { readonly atMs: number; readonly bytes: Promise<number> } | null = null;
+  #stampedIndex: LogIndex | null = null;
+  #closing: Promise<void> | null = null;
+
+  private constructor(options: SharedLogStores & SharedLogOptions, parts: RecoveredSharedLog) {
+    const { clock, timers, checkpointBytes = CHECKPOINT_BYTES } = options;
+    this.instanceId = parts.instanceId;
+    this.warnings = parts.warnings;
+    this.#options = options;
+    this.#parts = parts;
+    this.#compactor = new Compactor({ ...parts, clock, timers, checkpointBytes });
+    this.#compactor.start();
+  }
+
+  /**
+   * Opens the stores and replays the journal. It reads no block of the archive.
+   * @throws IdentityError (`IDENTITY`) if the stores belong to another node or cluster, or not to each other
+   * @throws CorruptionError (`CORRUPTION`) if the journal is corrupt, or one of the two stores is missing
+   * @throws StorageError (`STORAGE`) if a store cannot be read or written
+   */
+  static async open(options: SharedLogStores & SharedLogOptions): Promise<SharedLog> {
+    const { checkpointBytes = CHECKPOINT_BYTES } = options;
+    if (!(checkpointBytes >= CHECKPOINT_BYTES_MIN)) {
+      throw new RangeError(`checkpointBytes must be ${CHECKPOINT_BYTES_MIN} or more, not ${checkpointBytes}`);
+    }
+    try {
+      return new SharedLog(options, await recoverSharedLog(options));
+    } catch (error) {
+      await Promise.allSettled([options.archive.close(), options.log.close()]);
+      throw error;
+    }
+  }
+
+  /** True once acknowledged writes may have been lost, until `clearLossMark`. */
+  get mayHaveLostWrites(): boolean {
+    return !this.#parts.loss.last.isCleared;
+  }
+
+  /** True if `mayHaveLostWrites`, and the cause is not just a write that a crash may have interrupted. */
+  get isLossConfirmed(): boolean {
+    return this.mayHaveLostWrites && this.#parts.loss.last.isConfirmed;
+  }
+
+  /** A durable counter that no ordinary write changes. An older copy thus keeps its lower one, however much it grows. */
+  get stamp(): number {
+    return this.#parts.loss.stamp;
+  }
+
+  /** True if this process has added a stamp, and nothing was written after it. */
+  get endsWithStamp(): boolean {
+    return this.#parts.journal.mark().index === this.#stampedIndex;
+  }
+
+  /**
+   * Returns the unopened stores of a replica. Only one log store of a group can be open at a time. Closing it closes the
+   * snapshot store too. Opening it rejects with a `CorruptionError` if the group is corrupt.
+   * @param initial Used if the group has no record. It becomes durable with the next write, or at `close`.
+   */
+  storage(group: GroupId, initial: InitialGroup): NodeStorage {
+    checkGroupId(group);
+    const { isDurable, freeBytes } = this.#options.log;
+    const snapshotStore = new GroupSnapshotStore(isDurable, () => logStore.group);
+    const logStore: GroupLogStore = new GroupLogStore({
+      isDurable,
+      open: (options) => this.#openGroup(group, initial, options),
+      closeSnapshots: () => snapshotStore.close(),
+      freeBytes: freeBytes === undefined ? undefined : () => this.#cachedFreeBytes(),
+    });
+    return { logStore, snapshotStore };
+  }
+
+  /** Returns `null` if the group has no record. Does no I/O. */
+  summary(group: GroupId): GroupSummary | null {
+    const image = this.#parts.table.get(group);
+    if (image === undefined) {
+      return null;
+    }
+    const { instanceId, hardState, wakeAtMs, saved, checksum } = image.head;
+    return {
+      instanceId,
+      term: hardState.term,
+      lastLogId: image.lastLogId,
+      bytes: image.sizeBytes,
+      logBytes: image.logBytes,
+      wakeAtMs,
+      version: saved.version,
+      checksum,
+      needsReplay: image.replayChecksum !== null,
+      isSuspect: this.#parts.loss.isSuspect(group, image.head),
+      hasLossMark: hardState.lostUpTo !== null,
+      isCorrupt: this.#isCorrupt(group, image),
+    };
+  }
+
+  /** The groups that have a record. */
+  groups(): Iterable<GroupId> {
+    return this.#parts.table.ids();
+  }
+
+  /**
+   * True if the group may have lost acknowledged writes, and was neither opened nor confirmed since. It then opens with
+   * a loss mark, in a term that is at least any that it may have lost. While `mayHaveLostWrites`, this also applies to
+   * groups without a record.
+   */
+  isSuspect(group: GroupId): boolean {
+    return this.#parts.loss.isSuspect(group, this.#parts.table.get(group)?.head);
+  }
+
+  /** Returns the group's loss mark, or the one that it gets when it is opened. */
+  lossMark(group: GroupId): HardState['lostUpTo'] {
+    const { table, loss } = this.#parts;
+    const hardState = table.get(group)?.head.hardState ?? INITIAL_HARD_STATE;
+    return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
+  }
+
+  /** Increments `stamp`, and resolves with it once it is durable together with all earlier writes. */
+  async addStamp(): Promise<number> {
+    const { loss, journal } = this.#writable('addStamp');
+    const stamp = loss.stamp + 1;
+    loss.setStamp(stamp);
+    await journal.sync();
+    this.#stampedIndex = journal.mark().index;
+    return stamp;
+  }
+
+  /**
+   * Makes every group suspect, because the log is an older copy. An open group is marked when it is opened again.
+   * @param stamp The stamp that the log should have had. It gets that in the same write as the mark.
+   * @param bound At least every term and promise that a group may have lost.
+   */
+  async markRolledBack(stamp: number, bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
+    const { loss, journal } = this.#writable('markRolledBack');
+    loss.cover(bound);
+    loss.record(true);
+    loss.setStamp(stamp);
+    await journal.acknowledge();
+  }
+
+  /**
+   * Records that a suspect group has lost nothing that matters; does nothing for any other group. The caller must have
+   * learned, since this log was opened, that *all* other replicas are closed and have the same term and last LogId.
+   */
+  async confirm(group: GroupId): Promise<void> {
+    const { table, loss, journal } = this.#writable('confirm');
+    const head = table.get(group)?.head;
+    if (!loss.isSuspect(group, head)) {
+      // An earlier call may not be durable yet.
+      return await journal.acknowledge();
+    }
+    if (head === undefined) {
+      loss.confirmAbsent(group);
+    } else {
+      const hardState = loss.assumeVoted(head.hardState);
+      this.#change(group, { type: 'hard-state', hardState, lossNumber: loss.last.number });
+    }
+    await journal.acknowledge();
+  }
+
+  /**
+   * Records that no group without a record has lost anything. Call it once every group that should be on this host was
+   * opened or confirmed. A suspect group that has a record stays suspect.
+   */
+  async clearLossMark(): Promise<void> {
+    const { loss, journal } = this.#writable('clearLossMark');
+    loss.clear();
+    await journal.acknowledge();
+  }
+
+  /**
+   * Durably records when a group must be woken, in milliseconds since 1970, or with `null` that it need not be.
+   * @throws StorageError (`STORAGE`) if the group has no record
+   * @throws RangeError if the time is negative or not finite
+   */
+  async setWakeTime(group: GroupId, wakeAtMs: number | null): Promise<void> {
+    const { table, journal } = this.#writable('setWakeTime');
+    const head = table.get(group)?.head;
+    if (head === undefined) {
+      throw new StorageError(`setWakeTime: group ${group} is not on this host`);
+    }
+    if (head.wakeAtMs !== wakeAtMs) {
+      table.change(group, { type: 'wake-time', wakeAtMs });
+    }
+    await journal.acknowledge();
+  }
+
+  /** Records that a group has saved its state. It becomes durable with the next write, or at `close`. */
+  setSaved(group: GroupId, saved: Partial<SavedState>): void {
+    const { table } = this.#parts;
+    const head = table.get(group)?.head;
+    if (head !== undefined) {
+      table.change(group, { type: 'saved', saved: { ...head.saved, ...saved } });
+    }
+  }
+
+  /**
+   * Durably removes all data of a group. Does nothing if it has none.
+   * @throws StorageError (`STORAGE`) if the group is open
+   */
+  async erase(group: GroupId): Promise<void> {
+    const { table, journal } = this.#writable('erase');
+    const { largeSnapshots, onCleanupFailure } = this.#options;
+    if (table.isOpen(group)) {
+      throw new StorageError(`erase: group ${group} is open`);
+    }
+    const head = table.get(group)?.head;
+    if (head !== undefined) {
+      table.erase(group);
+      this.#corrupt.delete(group);
+    }
+    if (head?.snapshot?.type === 'large') {
+      await this.#exclusive(group, async () => {
+        await journal.seal();
+        await largeSnapshots.remove(group).catch((error: unknown) => onCleanupFailure?.(error));
+      });
+    }
+    await journal.acknowledge();
+  }
+
+  /**
+   * Reads a group's archived entries and its snapshot, and verifies their checksums. Resolves with false, and sets
+   * `isCorrupt`, if any is missing or corrupt. A large snapshot is skipped if the group is or gets opened.
+   */
+  async scrub(group: GroupId): Promise<boolean> {
+    const { table, archive } = this.#writable('scrub');
+    const isCancelled = (): boolean => table.isOpen(group) || this.#closing !== null;
+    const scrubLarge = async (): Promise<boolean> => {
+      const head = table.get(group)?.head;
+      return (
+        head?.snapshot?.type !== 'large' ||
+        isCancelled() ||
+        (await scrubSnapshotStore(this.#options.largeSnapshots.store(group), this.#identityOf(head), isCancelled))
+      );
+    };
+    const isIntact = (await scrubBlocks(table, archive, group)) && (await this.#exclusive(group, scrubLarge));
+    if (!isIntact && table.has(group)) {
+      this.#corrupt.add(group);
+    } else if (!isCancelled()) {
+      this.#corrupt.delete(group);
+    }
+    return isIntact;
+  }
+
+  /** Does now what otherwise happens in the background: archives all groups, and frees obsolete data. */
+  async compact(): Promise<void> {
+    const { journal } = this.#writable('compact');
+    await this.#compactor.compact();
+    journal.checkUsable('compact');
+  }
+
+  /** The free disk space; infinite if the stores are not on a disk. */
+  async freeBytes(): Promise<number> {
+    const { log, archive } = this.#options;
+    const free = await Promise.all([log.freeBytes?.(), archive.freeBytes?.()]);
+    return Math.min(...free.filter((bytes) => bytes !== undefined));
+  }
+
+  /** The disk space of the journal, the archive and the latest large snapshots. */
+  async usedBytes(): Promise<number> {
+    const { log, archive } = this.#options;
+    const [logBytes = 0, archiveBytes = 0] = await Promise.all([log.usedBytes?.(), archive.usedBytes?.()]);
+    return logBytes + archiveBytes + this.#parts.table.largeSnapshotBytes;
+  }
+
+  /** See `LogStore.checkFiles`. */
+  async checkFiles(): Promise<void> {
+    await Promise.all([this.#options.log.checkFiles?.(), this.#options.archive.checkFiles?.()]);
+  }
+
+  /** Waits for pending writes, and closes the stores. Groups should be closed first; their later writes fail. */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #openGroup(id: GroupId, initial: InitialGroup, options: LogStoreOpenOptions): Promise<OpenGroup> {
+    const { table, loss, journal, archive } = this.#writable('open');
+    checkOwner(this.#identityOf(initial), options, `group ${id}`);
+    if (table.isOpen(id)) {
+      throw new StorageError(`group ${id} is already open`);
+    }
+    if (!table.has(id)) {
+      this.#create(id, initial);
+    }
+    const image = table.open(id);
+    const group: OpenGroup = {
+      id,
+      image,
+      identity: this.#identityOf(image.head),
+      journal,
+      archive,
+      largeSnapshots: this.#options.largeSnapshots,
+      change: (change) => this.#change(id, change),
+      checkWritable: (action) => void this.#writable(action),
+      markCorrupt: () => void this.#corrupt.add(id),
+      release: () => this.#release(id),
+    };
+    try {
+      await this.#busy.get(id);
+      if (this.#isCorrupt(id, image)) {
+        throw new CorruptionError(`data of group ${id} is missing or corrupt: replace this replica`);
+      }
+      if (loss.isSuspect(id, image.head)) {
+        const hardState = loss.assumeLost(image.head.hardState);
+        this.#change(id, { type: 'hard-state', hardState, lossNumber: loss.last.number });
+        await journal.acknowledge();
+      }
+    } catch (error) {
+      group.release();
+      throw error;
+    }
+    return group;
+  }
+
+  #create(group: GroupId, { instanceId, clusterId, firstEntry, version = 1 }: InitialGroup): void {
+    const { table, loss } = this.#parts;
+    if (firstEntry !== null) {
+      // Encoded first, so that an invalid entry throws before the group exists.
+      recordOf(firstEntry);
+      if (firstEntry.logId.index !== 1) {
+        throw new RangeError(`the first entry of a group has index 1, not ${firstEntry.logId.index}`);
+      }
+    }
+    const head: GroupHead = {
+      instanceId,
+      clusterId,
+      hardState: INITIAL_HARD_STATE,
+      lossNumber: loss.isSuspect(group, undefined) ? 0 : loss.last.number,
+      committed: NO_LOG_ID,
+      lastPurged: NO_LOG_ID,
+      wakeAtMs: null,
+      saved: { version, index: 0 },
+      checksum: null,
+      snapshot: null,
+      extents: [],
+    };
+    table.create(group, head);
+    if (firstEntry !== null) {
+      table.change(group, { type: 'entry', entry: firstEntry });
+    }
+  }
+
+  #change(group: GroupId, change: GroupChange): void {
+    this.#parts.table.change(group, change);
+    if (change.type === 'hard-state') {
+      this.#parts.loss.cover(change.hardState);
+    }
+  }
+
+  #release(group: GroupId): void {
+    const { table } = this.#parts;
+    table.close(group);
+    if (table.unpacked.has(group)) {
+      this.#compactor.archiveClosedSoon();
+    }
+  }
+
+  #isCorrupt(group: GroupId, image: GroupImage): boolean {
+    return this.#corrupt.has(group) || image.blocks().some(({ position }) => position === LOST);
+  }
+
+  #identityOf({ instanceId, clusterId }: Pick<GroupHead, 'instanceId' | 'clusterId'>): StoreIdentity {
+    const { nodeId, clusterName } = this.#options;
+    return { nodeId, instanceId, clusterId, clusterName };
+  }
+
+  async #exclusive<T>(group: GroupId, run: () => Promise<T>): Promise<T> {
+    const result = (this.#busy.get(group) ?? Promise.resolve()).then(run);
+    const settled = Promise.allSettled([result]);
+    this.#busy.set(group, settled);
+    await settled;
+    if (this.#busy.get(group) === settled) {
+      this.#busy.delete(group);
+    }
+    return await result;
+  }
+
+  #cachedFreeBytes(): Promise<number> {
+    const nowMs = this.#options.clock.nowMs();
+    if (this.#free === null || nowMs - this.#free.atMs >= FREE_BYTES_CACHE_MS) {
+      this.#free = { atMs: nowMs, bytes: this.freeBytes() };
+    }
+    return this.#free.bytes;
+  }
+
+  #writable(action: string): RecoveredSharedLog {
+    if (this.#closing !== null) {
+      throw new StorageError(`${action}: the shared log is closed`);
+    }
+    this.#parts.journal.checkUsable(action);
+    return this.#parts;
+  }
+
+  async #close(): Promise<void> {
+    await Promise.all([this.#compactor.stop(), ...this.#busy.values()]);
+    // A failure was reported to `onFailure`.
+    await Promise.allSettled([this.#parts.journal.sync()]);
+    try {
+      await this.#options.archive.close();
+    } finally {
+      await this.#options.log.close();
+    }
+  }
+}
+
+/** Options for `openSharedLog`. */
+export interface FileSharedLogOptions extends SharedLogOptions {
+  /** A directory on a local disk, used by this log only. It is created if it does not exist. */
+  readonly directory: string;
+  /** Default: the real file system. With a custom file system, the directory is not locked. */
+  readonly fileSystem?: FileSystem | undefined;
+  /** The maximum size of a segment file in bytes, at least 4096. Default 4 MiB; at most 1 MiB in the archive. */
+  readonly segmentBytes?: number | undefined;
+}
+
+/**
+ * Opens or creates a shared log in the subdirectories `journal`, `archive` and `snapshots` of a directory.
+ * @throws See `SharedLog.open`
+ */
+export async function openSharedLog(options: FileSharedLogOptions): Promise<SharedLog> {
+  const { directory, fileSystem, segmentBytes = SEGMENT_BYTES, timers } = options;
+  const common = { segmentBytes, timers, ...(fileSystem === undefined ? {} : { fileSystem }) };
+  return await SharedLog.open({
+    ...options,
+    log: new FileLogStore({ directory: join(directory, 'journal'), ...common }),
+    archive: new FileLogStore({
+      directory: join(directory, 'archive'),
+      ...common,
+      segmentBytes: Math.min(segmentBytes, ARCHIVE_SEGMENT_BYTES_MAX),
+    }),
+    largeSnapshots: new FileLargeSnapshots(join(directory, 'snapshots'), fileSystem),
+  });
+}
+
+/** Returns stores in memory for `SharedLog.open`. After `close`, a shared log can be opened on them again. */
+export function memorySharedLogStores(): SharedLogStores {
+  return { log: new MemLogStore(), archive: new MemLogStore(), largeSnapshots: new MemLargeSnapshots() };
+}
+
+function checkGroupId(group: GroupId): void {
+  if (!isCounter(group)) {
+    throw new RangeError(`a group ID must be a non-negative safe integer, not ${group}`);
+  }
+}

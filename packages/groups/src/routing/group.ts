@@ -1,0 +1,205 @@
+/** The handle through which the application on a host calls a group. */
+
+import {
+  type CallOptions,
+  ConsensusError,
+  type DeepReadonly,
+  InvalidRequestError,
+  type JsonValue,
+  PayloadTooLargeError,
+  type ReadOptions,
+} from 'zlayer-consensus';
+import type { OperatorApi } from 'zlayer-consensus/app';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Codec } from 'zlayer-consensus/ports';
+import {
+  CALL_OPTIONS,
+  Deadline,
+  decodeReply,
+  encodeRequest,
+  type OptionRules,
+  remoteCalls,
+  thrownOf,
+  wrapPlain,
+} from 'zlayer-consensus/toolkit';
+import type { GroupName } from '../catalogue/names.ts';
+import type { Replica } from '../replicas/replica.ts';
+import type { Kind } from './kinds.ts';
+import type { Access, Router } from './router.ts';
+
+/** The interface of every group on a host, whatever its kind. */
+export interface GroupReader<View> extends GroupName {
+  /**
+   * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so this
+   * works only where a replica is. Named queries work everywhere.
+   * @throws `NO_GROUP` if the group does not exist
+   * @throws NoReplicaError (`NO_REPLICA`), with the addresses of the replicas, if this host has none
+   */
+  read<T>(query: (view: DeepReadonly<View>) => T, options?: ReadOptions): Promise<T>;
+}
+
+/** The typed calls of a kind: `propose` and `query` for a `memoryKind`, `commands` and `queries` for an application. */
+export type CallsOf<Of extends Kind> = NonNullable<Of['calls']>;
+
+/**
+ * The result of `host.group`. That of an application also has `timers`, `effects` and `deadLetters`. Like `read`, their
+ * methods work only on a host that has a replica, and never create the group.
+ */
+export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> &
+  CallsOf<Of> &
+  (CallsOf<Of> extends { readonly commands: unknown } ? OperatorApi : unknown);
+
+export interface GroupHandleDeps {
+  readonly node: NodeHandle;
+  readonly router: Router;
+  readonly codec: Codec<unknown, unknown>;
+}
+
+/** @internal */
+export const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
+
+/** The header of a request counts towards `maxRequestBytes`. */
+const HEADER_BYTES = wrapPlain(new Uint8Array(0)).byteLength;
+
+/** Holds only the name, so it stays valid when its group hibernates, moves or is deleted. @internal */
+export class GroupHandle implements GroupReader<unknown> {
+  readonly kind: string;
+  readonly key: string;
+  readonly #deps: GroupHandleDeps;
+
+  constructor({ kind, key }: GroupName, deps: GroupHandleDeps) {
+    this.kind = kind;
+    this.key = key;
+    this.#deps = deps;
+  }
+
+  get commands(): unknown {
+    return Reflect.get(remoteCalls(this), 'commands');
+  }
+
+  get queries(): unknown {
+    return Reflect.get(remoteCalls(this), 'queries');
+  }
+
+  get timers(): OperatorApi['timers'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.timers.list(limited)),
+      get: (key, options) => this.#operate(options, (api, limited) => api.timers.get(key, limited)),
+      cancel: (key, options) => this.#operate(options, (api, limited) => api.timers.cancel(key, limited)),
+    };
+  }
+
+  get effects(): OperatorApi['effects'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.effects.list(limited)),
+      discard: (key, options) => this.#operate(options, (api, limited) => api.effects.discard(key, limited)),
+    };
+  }
+
+  get deadLetters(): OperatorApi['deadLetters'] {
+    return {
+      list: (options) => this.#operate(options, (api, limited) => api.deadLetters.list(limited)),
+      retry: (key, options) => this.#operate(options, (api, limited) => api.deadLetters.retry(key, limited)),
+      discard: (key, options) => this.#operate(options, (api, limited) => api.deadLetters.discard(key, limited)),
+    };
+  }
+
+  async propose(request: unknown, options: CallOptions = {}): Promise<unknown> {
+    const { node, router, codec } = this.#deps;
+    const { clock, config } = node.env;
+    const deadline = new Deadline(clock, options, config.proposeTimeoutMs);
+    // Encoded at once, because the caller may modify the request, and an invalid one must not create the group.
+    const bytes = codec.encodeRequest(request);
+    const sizeBytes = HEADER_BYTES + bytes.byteLength;
+    if (sizeBytes > config.maxRequestBytes) {
+      throw new PayloadTooLargeError(sizeBytes, config.maxRequestBytes);
+    }
+    return await router.route(
+      {
+        name: this,
+        access: 'write',
+        local: async (replica, limit) => {
+          const decoded = codec.decodeRequest(bytes);
+          const preparing = replica.handle.prepareRequest(decoded);
+          return await replica.node.propose(preparing === null ? decoded : await preparing, limit);
+        },
+        remote: {
+          request: () => encodeRequest('propose', { payload: wrapPlain(bytes) }, 0),
+          decode: (response) => codec.decodeResponse(decodeReply('propose', response).result.payload),
+        },
+      },
+      deadline,
+    );
+  }
+
+  async query(query: unknown, options: ReadOptions = {}): Promise<unknown> {
+    const { router, codec } = this.#deps;
+    const deadline = this.#readDeadline(options);
+    const { consistency = 'linearizable', maxAgeMs } = options;
+    const payload = codec.encodeRequest(query);
+    // Errors of the application look the same as they would from another host.
+    const asRemote = (error: unknown): never => {
+      const isOwn = ConsensusError.is(error) || deadline.signal?.aborted === true;
+      throw isOwn ? error : new InvalidRequestError(thrownOf(error));
+    };
+    return await router.route(
+      {
+        name: this,
+        access: accessOf(options),
+        local: (replica, limit) =>
+          unlessSealed(replica, replica.node.query(codec.decodeRequest(payload), { ...options, ...limit })).catch(
+            asRemote,
+          ),
+        remote: {
+          // Safe: a consistency level is plain data.
+          request: () => encodeRequest('query', { payload, consistency: consistency as JsonValue, maxAgeMs }, 0),
+          decode: (response) => codec.decodeResponse(decodeReply('query', response).result.payload),
+        },
+      },
+      deadline,
+    );
+  }
+
+  async read<T>(query: (view: unknown) => T, options: ReadOptions = {}): Promise<T> {
+    return await this.#deps.router.route(
+      {
+        name: this,
+        access: accessOf(options),
+        local: (replica, limit) => unlessSealed(replica, replica.node.read(query, { ...options, ...limit })),
+      },
+      this.#readDeadline(options),
+    );
+  }
+
+  /** Changes are routed like reads, so that they create no group. The router repeats no call that may have had an effect. */
+  async #operate<T>(
+    options: ReadOptions = {},
+    call: (api: OperatorApi, options: CallOptions) => Promise<T>,
+  ): Promise<T> {
+    const { signal, timeoutMs } = options;
+    const local = async (replica: Replica, limit: CallOptions): Promise<T> => {
+      if (replica.handle.appStatus() === null) {
+        throw new TypeError(`the kind '${this.kind}' is not an application, and has no timers or effects`);
+      }
+      // Safe: an application has added these members to its node.
+      return await unlessSealed(replica, call(replica.node as unknown as OperatorApi, { ...options, ...limit }));
+    };
+    const deadline = this.#readDeadline({ signal, timeoutMs });
+    return await this.#deps.router.route({ name: this, access: accessOf(options), local }, deadline);
+  }
+
+  #readDeadline(options: ReadOptions): Deadline {
+    const { clock, config } = this.#deps.node.env;
+    return new Deadline(clock, options, config.proposeTimeoutMs, READ_OPTIONS);
+  }
+}
+
+/** @internal */
+export function accessOf({ consistency, maxAgeMs }: { consistency?: unknown; maxAgeMs?: unknown }): Access {
+  return consistency === 'stale' && maxAgeMs === undefined ? 'stale-read' : 'read';
+}
+
+/** A read that has seen the seal may have begun after the deletion was acknowledged, so its outcome is discarded. */
+function unlessSealed<T>(replica: Replica, reading: Promise<T>): Promise<T> {
+  return reading.finally(() => replica.assertNotSealed());
+}

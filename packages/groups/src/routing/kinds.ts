@@ -1,0 +1,134 @@
+/** Kinds: the state machines that groups run. */
+
+import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
+import type { AppHost } from 'zlayer-consensus/app';
+import type { RequestVersions } from 'zlayer-consensus/ports';
+import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
+import type { KindInstance } from '../replicas/replica.ts';
+import type { ReplicaContext } from './local-replica.ts';
+
+/** The state machine of some groups: the result of `memoryKind`, of `sqliteKind` or of an application's `define`. */
+export interface Kind<View = unknown, Calls = unknown> {
+  /** Creates the state machine of one replica. The host calls it every time that the replica wakes. */
+  instantiate(host: AppHost, replica: ReplicaContext): KindInstance<View> | Promise<KindInstance<View>>;
+  /** The request versions of the state machine, which the host registers at its start. Default: version 1 only. */
+  readonly versions?: RequestVersions | undefined;
+  /** If true, a host without a data directory does not start. */
+  readonly needsDirectory?: boolean;
+  /** Lets the scrub verify the files that the kind keeps in a replica's `directory`. */
+  readonly files?: KindFiles;
+  /**
+   * Takes the options of `startHost`, starts the host in a worker thread, and resolves with a proxy for it. It is used if
+   * all kinds of a host have the same function.
+   * @internal
+   */
+  readonly startInThread?: (options: never) => Promise<unknown>;
+  /** Never set at run time. Groups of this kind take the types of their calls from here. */
+  readonly calls?: Calls;
+}
+
+/** Lets the scrub verify the files of a kind. */
+export interface KindFiles {
+  /**
+   * Checks the files of a replica against their checksums, without waking it. It may wake or hibernate meanwhile. A replica
+   * that is awake must repair its files itself.
+   * @throws CorruptionError if they are missing, unreadable or damaged
+   */
+  verify(replica: ReplicaContext, options: { readonly isAwake: boolean; readonly signal: AbortSignal }): Promise<void>;
+  /** Called while the replica is stopped. It must not serve the files again, to the application or to another replica. */
+  markCorrupt(replica: ReplicaContext): void;
+}
+
+/** A kind with a handle of its own, which `host.open` returns. `sqliteKind` from `zlayer-sqlite/groups` is one. */
+export interface OpenableKind<Handle> extends Kind<undefined> {
+  /** Called as by `LocalReplica.run`, while the replica is awake. The handle must stay valid when it hibernates. */
+  open(replica: ReplicaContext, limit: CallOptions & { readonly timeoutMs: number }): Promise<Handle>;
+}
+
+/** The names of the kinds that `host.open` accepts. */
+export type OpenableNames<Of extends Kinds> = {
+  [Name in keyof Of & string]: Of[Name] extends OpenableKind<unknown> ? Name : never;
+}[keyof Of & string];
+
+/** The result of `host.open`. */
+export type HandleOf<Of extends Kind> = Of extends OpenableKind<infer Handle> ? Handle : never;
+
+/** The kinds of a cluster, by name. Names have at most 64 letters, digits, `_` and `-`, and must stay the same. */
+export type Kinds = Readonly<Record<string, Kind>>;
+
+/** The options of `memoryKind`. All but `query` are as for `startNode`. */
+export interface MemoryKindOptions<State, Request, Response, Query, Result>
+  extends MemoryStateOptions<State, Request, Response> {
+  /** Answers `group.query`, which works on any host and from clients. It must not modify the state. */
+  readonly query?: ((state: DeepReadonly<State>, query: Query) => Result) | undefined;
+}
+
+/** The calls of a group whose kind is from `memoryKind`. */
+export interface MemoryCalls<Request, Response, Query, Result> {
+  /**
+   * Replicates a request and resolves with the result of `apply`. It creates the group if that does not exist.
+   * @throws the errors of `ConsensusNode.propose`
+   * @throws `BUSY` (`maxGroups`) or `MEMBERSHIP` if the group cannot be created, `NO_REPLICA` if all replicas have failed
+   */
+  propose(request: Request, options?: CallOptions): Promise<Response>;
+  /**
+   * Runs the kind's `query` function on a replica, by default linearizably.
+   * @throws `NO_GROUP` if the group does not exist, `INVALID_REQUEST` if the function throws, and the errors of `read`
+   */
+  query(query: Query, options?: ReadOptions): Promise<Result>;
+}
+
+/**
+ * Defines a kind whose state is held in memory while the group is awake.
+ *
+ * ```ts
+ * const cart = memoryKind({
+ *   initialState: () => new Set<string>(),
+ *   apply: (items, item: string) => items.add(item).size,
+ *   query: (items, item: string) => items.has(item),
+ * });
+ * ```
+ *
+ * @param options - The state, and the functions that change and read it.
+ * @returns A value for the option `kinds` of `startHost`.
+ * @throws TypeError for an unknown option or an option of the wrong type
+ */
+export function memoryKind<State, Request, Response, Query = never, Result = never>(
+  options: MemoryKindOptions<State, Request, Response, Query, Result>,
+): Kind<State, MemoryCalls<Request, Response, Query, Result>> {
+  checkOptions('memoryKind', options, {
+    initialState: required(SYNC_FUNCTION),
+    apply: required(SYNC_FUNCTION),
+    validate: SYNC_FUNCTION,
+    versions: true,
+    migrations: true,
+    query: SYNC_FUNCTION,
+  });
+  checkMigrations(options.migrations, options.versions);
+  const { query = rejectQuery, ...state } = options;
+  return {
+    versions: options.versions,
+    instantiate: ({ guard, clock, timers }) => ({
+      stateMachine: new MemStateMachine<State, Request, Response>({
+        ...state,
+        ...(clock && timers && { clock, timers }),
+        apply: guard?.wrap(state.apply, { isInMemory: true }) ?? state.apply,
+      }),
+      attach(node) {
+        // Safe: the node runs the state machine above.
+        node.onQuery(query as (state: unknown, query: unknown) => unknown);
+        return node;
+      },
+    }),
+  };
+}
+
+/** Returns the request versions of a kind or a state machine. @internal */
+export function versionsOf({ versions }: Pick<Kind, 'versions'>): RequestVersions {
+  return versions === undefined ? { min: 1, max: 1 } : { min: versions.min, max: versions.max };
+}
+
+function rejectQuery(): never {
+  throw new TypeError('this kind has no `query` function; pass one to memoryKind');
+}

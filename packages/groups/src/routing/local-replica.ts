@@ -1,0 +1,206 @@
+/** The host's services for one replica. A kind with its own files and handle, such as a database, needs them. */
+
+import { join } from 'node:path';
+import {
+  type CallOptions,
+  type ConsensusConfig,
+  ConsensusError,
+  type ConsensusNode,
+  type Logger,
+  type NodeId,
+  NoReplicaError,
+} from 'zlayer-consensus';
+import { handleOf } from 'zlayer-consensus/extension';
+import { Deadline } from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import type { CatalogueRequest, CatalogueResponse } from '../catalogue/catalogue-state.ts';
+import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import { type Replicas, withLabel } from '../replicas/replicas.ts';
+import type { ReplicaId } from '../replicas/shared-network.ts';
+import type { Router } from './router.ts';
+
+/** Identifies a replica on this host, as plain data. */
+export interface ReplicaInfo extends GroupName {
+  /** Differs from that of any earlier group with the same name. */
+  readonly id: number;
+  /** Differs from that of any earlier replica of the same group on this host. */
+  readonly generation: number;
+  /**
+   * A directory for the files of this replica, which the kind must create if it needs it. The host removes it with the
+   * replica. `undefined` if the host has no data directory.
+   */
+  readonly directory: string | undefined;
+}
+
+/** The replica for which a kind is instantiated. */
+export interface ReplicaContext extends ReplicaInfo {
+  /** The host's services for this replica. They remain valid while it hibernates. */
+  readonly local: LocalReplica;
+}
+
+/**
+ * One replica on this host, whether it is awake or not. It never refers to a later group with the same name, or to a
+ * later replica of the same group.
+ */
+export interface LocalReplica {
+  readonly hostId: NodeId;
+  readonly config: ConsensusConfig;
+  /** Names the group in every line. */
+  readonly logger: Logger;
+  /** Aborts when the host begins to shut down, which waits for the replicas that are starting. */
+  readonly closing: AbortSignal;
+  /**
+   * Checks this host's copy of the catalogue.
+   * @throws `NO_GROUP` if the group was deleted, `NO_REPLICA` if the replica was moved, `STOPPED` after a shutdown
+   */
+  assertPresent(): void;
+  /**
+   * A read must call this after it has confirmed that the state is recent.
+   * @throws BusyError (`deletion`), which `run` retries until it can report `NO_GROUP`
+   */
+  assertNotSealed(): void;
+  /**
+   * Wakes the replica, and keeps it awake while `call` runs. `call` is repeated after an error that shows that it had no
+   * effect, such as a change of leader. A `stale-read` wakes no other replica, and a `write` needs disk space.
+   * @throws the errors of `call` and `assertPresent`; `TIMEOUT`; `NO_SPACE`; `NO_REPLICA` if the replica has failed
+   */
+  run<T>(
+    access: 'write' | 'read' | 'stale-read',
+    options: CallOptions,
+    call: (limit: CallOptions & { readonly timeoutMs: number }) => Promise<T>,
+  ): Promise<T>;
+  /** Keeps the replica awake, if it is, until the returned function is called. That function is idempotent. */
+  retain(): () => void;
+  /** The other replicas of the group, according to the catalogue. They can be called while this one is starting. */
+  peers(): readonly PeerReplica[];
+}
+
+/** A replica of the same group on another host. */
+export interface PeerReplica {
+  readonly hostId: NodeId;
+  /** Wakes the replica and calls its `onCall` handler, once. It stays awake until the handler has finished. */
+  call(argument: unknown, limit: { readonly signal: AbortSignal; readonly timeoutMs: number }): Promise<unknown>;
+}
+
+export interface LocalReplicaDeps {
+  readonly node: ConsensusNode<CatalogueRequest, CatalogueResponse>;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+  readonly stateDirectory: string | undefined;
+}
+
+/** @internal */
+export function replicaContext(deps: LocalReplicaDeps, { kind, key }: GroupName, id: ReplicaId): ReplicaContext {
+  const directory = directoryOf(deps, id.group);
+  return {
+    id: id.group,
+    generation: id.generation,
+    kind,
+    key,
+    directory,
+    local: new HostedReplica(deps, { kind, key }, id),
+  };
+}
+
+/** @internal */
+export function directoryOf(
+  { stateDirectory }: Pick<LocalReplicaDeps, 'stateDirectory'>,
+  group: number,
+): string | undefined {
+  return stateDirectory && join(stateDirectory, String(group));
+}
+
+class HostedReplica implements LocalReplica {
+  readonly hostId: NodeId;
+  readonly config: ConsensusConfig;
+  readonly closing: AbortSignal;
+  readonly #deps: LocalReplicaDeps;
+  readonly #name: GroupName;
+  readonly #id: ReplicaId;
+
+  constructor(deps: LocalReplicaDeps, { kind, key }: GroupName, { group, generation }: ReplicaId) {
+    this.hostId = deps.node.nodeId;
+    this.config = handleOf(deps.node).env.config;
+    this.closing = deps.replicas.closing;
+    this.#deps = deps;
+    this.#name = { kind, key };
+    this.#id = { group, generation };
+  }
+
+  get logger(): Logger {
+    return withLabel(handleOf(this.#deps.node).env.logger, labelOf(this.#name));
+  }
+
+  assertPresent(): void {
+    const { node, catalogue } = this.#deps;
+    handleOf(node).assertRunning();
+    const record = catalogue.state.groups.get(this.#id.group);
+    if (record === undefined) {
+      throw noGroupError(this.#name);
+    }
+    if (catalogue.ownReplica(record)?.generation !== this.#id.generation) {
+      const addresses = catalogue.addressesOf(record);
+      const problem = `the replica of ${labelOf(record)} on host ${this.hostId} was removed`;
+      throw new NoReplicaError(`${problem}: open the group again at ${addresses.join(', ')}`, addresses);
+    }
+  }
+
+  assertNotSealed(): void {
+    this.#deps.replicas.get(this.#id)?.assertNotSealed();
+  }
+
+  async run<T>(
+    access: 'write' | 'read' | 'stale-read',
+    { signal, timeoutMs }: CallOptions,
+    call: (limit: CallOptions & { readonly timeoutMs: number }) => Promise<T>,
+  ): Promise<T> {
+    const { node, router } = this.#deps;
+    const deadline = new Deadline(handleOf(node).env.clock, { signal, timeoutMs }, this.config.proposeTimeoutMs);
+    this.assertPresent();
+    const outcome = await router.route<{ readonly value: T } | { readonly error: unknown }>(
+      {
+        name: this.#name,
+        id: this.#id.group,
+        access,
+        local: async (replica, limit) => {
+          this.assertPresent();
+          try {
+            return { value: await call(limit) };
+          } catch (error) {
+            // The application's function may have used something else that has stopped, which no retry would change.
+            if (ConsensusError.is(error) && error.code === 'STOPPED' && replica.handle.stopped === null) {
+              return { error };
+            }
+            throw error;
+          }
+        },
+      },
+      deadline,
+    );
+    if ('error' in outcome) {
+      throw outcome.error;
+    }
+    return outcome.value;
+  }
+
+  retain(): () => void {
+    let replica = this.#deps.replicas.get(this.#id);
+    replica?.retain();
+    return () => {
+      replica?.release();
+      replica = null;
+    };
+  }
+
+  peers(): readonly PeerReplica[] {
+    const { catalogue, replicas } = this.#deps;
+    const { group } = this.#id;
+    return (catalogue.state.groups.get(group)?.replicas ?? [])
+      .filter(({ host }) => host !== this.hostId)
+      .map(({ host, generation }) => ({
+        hostId: host,
+        call: (argument, limit) => replicas.call(host, { group, generation }, argument, limit),
+      }));
+  }
+}

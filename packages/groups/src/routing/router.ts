@@ -1,0 +1,444 @@
+/**
+ * Takes a call to a replica of its group: the one on this host if there is one, and otherwise one on another host, which
+ * does not pass it on. It retries every attempt that certainly had no effect until the deadline.
+ */
+
+import {
+  BusyError,
+  ConsensusError,
+  IndeterminateError,
+  type NodeId,
+  NoReplicaError,
+  NoSpaceError,
+  NotLeaderError,
+  StoppedError,
+  TimeoutError,
+} from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Identity, PeerRequest } from 'zlayer-consensus/ports';
+import {
+  abortable,
+  Deadline,
+  decodePeerRequest,
+  encodePeerRequest,
+  fromRemoteFailure,
+  schema as is,
+  isLeaderChange,
+  isTransient,
+  ROLES,
+  type Schema,
+  sleep,
+  type TimeLimit,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import type { Replica } from '../replicas/replica.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { ReplicaId } from '../replicas/shared-network.ts';
+
+/**
+ * - `write`: creates the group, and is never repeated if it may have had an effect.
+ * - `read`, `maintenance`: need a leader, and may be repeated.
+ * - `stale-read`: wakes only one replica.
+ * - `salvage`: like `maintenance`, but runs on any replica, and needs no quorum.
+ */
+export type Access = 'write' | 'read' | 'stale-read' | 'maintenance' | 'salvage';
+
+export interface GroupCall<T> {
+  readonly name: GroupName;
+  /** If set, the call is only for the group with this ID, and not for a later one with the same name. */
+  readonly id?: number | null;
+  /** If set, the call is only for the replica on this host. */
+  readonly host?: NodeId | null;
+  readonly access: Access;
+  readonly local: (replica: Replica, limit: TimeLimit) => Promise<T>;
+  /** Omitted for a call that cannot be sent, such as a function. */
+  readonly remote?: {
+    readonly identity?: Identity;
+    readonly request: () => Pick<PeerRequest, 'method' | 'body'>;
+    readonly decode: (response: Uint8Array) => T;
+  };
+}
+
+/** Runs on the leader of a group, unless it is a `salvage`, for another part of the same cluster. It must be idempotent. */
+export type Maintenance = (leader: Replica, body: Uint8Array, limit: TimeLimit) => Promise<Uint8Array>;
+
+export interface RouterDeps {
+  readonly node: NodeHandle;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly maintenance: ReadonlyMap<string, Maintenance>;
+}
+
+/** The remote method by which a host passes a call to a host with a replica. */
+export const GROUP_RELAY = 'group-relay';
+
+export const peerRequest: Schema<PeerRequest> = is.encoded(
+  (request) => Buffer.concat(encodePeerRequest(request)),
+  decodePeerRequest,
+);
+
+interface Relayed extends ReplicaId {
+  readonly access: Access;
+  readonly identity: Identity;
+  readonly request: PeerRequest;
+}
+
+const relayed = is.object<Relayed>({
+  group: is.counter,
+  generation: is.counter,
+  access: is.oneOf('write', 'read', 'stale-read', 'maintenance', 'salvage'),
+  identity: is.object<Identity>({ name: is.string, role: is.oneOf(...ROLES), address: is.string }),
+  request: peerRequest,
+});
+
+/** The identity for calls that the application makes on a host. */
+const HOST_IDENTITY: Identity = { name: 'host', role: 'peer', address: 'unknown' };
+
+/** The error codes of a replica that has stopped, or whose host was replaced. */
+const UNUSABLE_REPLICA: readonly string[] = ['STOPPED', 'FATAL', 'PEER_REFUSED'];
+
+/** The attempts of one call so far. */
+interface Attempts {
+  /** The hosts that were tried since the last pause. */
+  readonly tried: Set<NodeId>;
+  /** The hosts whose replica has failed or has no disk space, with their errors. */
+  readonly failed: Map<NodeId, ConsensusError>;
+  leaderId: NodeId | null;
+  error: unknown;
+}
+
+export class Router {
+  readonly #deps: RouterDeps;
+  /** The writes that are in flight to other hosts. */
+  readonly #relayedWrites = new Set<Promise<unknown>>();
+  #isClosed = false;
+
+  constructor(deps: RouterDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws ConsensusError (`NO_GROUP`), NoReplicaError, and the errors of the call and of `Catalogue.create` */
+  async route<T>(call: GroupCall<T>, deadline: Deadline): Promise<T> {
+    const { node, catalogue } = this.#deps;
+    let attempts: Attempts | null = null;
+    for (;;) {
+      node.assertRunning();
+      const found = catalogue.find(call.name);
+      const record =
+        found !== undefined && (call.id ?? found.id) === found.id ? found : await this.#resolve(call, deadline);
+      if (this.#isClosed) {
+        throw new StoppedError(node.env.nodeId);
+      }
+      const target = this.#choose(call, record, attempts);
+      if (target === undefined) {
+        await this.#pause(call, record, attempts, deadline);
+        continue;
+      }
+      try {
+        return await this.#attempt(call, { ...target, group: record.id }, deadline);
+      } catch (error) {
+        attempts ??= { tried: new Set(), failed: new Map(), leaderId: null, error };
+        this.#onError(call, target.host, error, attempts);
+        deadline.signal?.throwIfAborted();
+        if (deadline.remainingMs < 1) {
+          throw this.#finalError(call, attempts);
+        }
+      }
+    }
+  }
+
+  /** Runs one of the `maintenance` methods on the leader of a group or, as a `salvage`, on its replica on `host`. */
+  maintain(
+    record: GroupRecord & { readonly host?: NodeId | null },
+    method: string,
+    body: Uint8Array,
+    deadline: Deadline,
+  ): Promise<Uint8Array> {
+    const { host = null } = record;
+    const request = { method, body };
+    const access = host === null ? 'maintenance' : 'salvage';
+    return this.route(
+      {
+        name: record,
+        id: record.id,
+        host,
+        access,
+        local: (replica, limit) => this.#runMaintenance(replica, access, request, limit),
+        remote: { request: () => request, decode: (response) => response },
+      },
+      deadline,
+    );
+  }
+
+  /** Handles `GROUP_RELAY` from a host that the caller has authenticated. */
+  async handle({ body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
+    const { access, identity, request, ...id } = is.decodeBody(relayed, body);
+    const deadline = new Deadline(this.#deps.node.env.clock, { signal }, Math.max(1, timeoutMs));
+    const local = (replica: Replica, limit: TimeLimit): Promise<Uint8Array> =>
+      isMaintenance(access)
+        ? this.#runMaintenance(replica, access, request, limit)
+        : replica.handleCall(request, identity, limit);
+    try {
+      return await this.#runHere({ access, local }, id, deadline);
+    } catch (error) {
+      // The call had no effect, but the other host would turn a remote `UNREACHABLE` into `INDETERMINATE`.
+      const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
+      throw isUnreachable ? new NotLeaderError(this.#deps.node.env.nodeId, null, null, error.message) : error;
+    }
+  }
+
+  /** Refuses further attempts, and waits up to `electionTimeoutMaxMs` for the outcomes of the writes that it has relayed. */
+  async close(): Promise<void> {
+    const { env, stopped } = this.#deps.node;
+    this.#isClosed = true;
+    if (stopped === null && this.#relayedWrites.size > 0) {
+      const { promise: timedOut, resolve } = Promise.withResolvers<void>();
+      const timer = env.timers.setTimer(env.config.electionTimeoutMaxMs, resolve);
+      await Promise.race([Promise.allSettled(this.#relayedWrites), timedOut]);
+      timer.cancel();
+    }
+  }
+
+  /** Finds or creates a group that the local copy of the catalogue does not have. */
+  async #resolve({ name, id = null, access }: GroupCall<unknown>, deadline: Deadline): Promise<GroupRecord> {
+    const { catalogue } = this.#deps;
+    if (access === 'write' && id === null) {
+      return await catalogue.create(name, deadline);
+    }
+    if (access !== 'stale-read') {
+      await catalogue.sync(deadline);
+    }
+    const record = catalogue.find(name);
+    if (record === undefined || (id ?? record.id) !== record.id) {
+      throw noGroupError(name);
+    }
+    return record;
+  }
+
+  /** Returns the replicas that could take the call. */
+  #targets({ remote, host }: GroupCall<unknown>, record: GroupRecord): readonly ReplicaRecord[] {
+    const { node, catalogue } = this.#deps;
+    return record.replicas.filter(
+      (replica) =>
+        !isLost(catalogue.state, replica) &&
+        (host ?? replica.host) === replica.host &&
+        (remote !== undefined || replica.host === node.env.nodeId),
+    );
+  }
+
+  /** Prefers the leader that an attempt has named, then this host, then the first host that seems reachable. */
+  #choose(call: GroupCall<unknown>, record: GroupRecord, attempts: Attempts | null): ReplicaRecord | undefined {
+    const { node, catalogue, replicas } = this.#deps;
+    // No replica of a sealed group takes the call, so it waits for the catalogue.
+    if (attempts !== null && attempts.tried.size > 0 && Object(attempts.error).limit === 'deletion') {
+      return undefined;
+    }
+    const targets = this.#targets(call, record).filter(
+      ({ host }) => attempts === null || !(attempts.tried.has(host) || attempts.failed.has(host)),
+    );
+    return (
+      targets.find(({ host }) => host === attempts?.leaderId) ??
+      targets.find(({ host }) => host === node.env.nodeId) ??
+      targets.find(({ host }) => replicas.network.seemsReachable(host) && !catalogue.state.hosts.get(host)?.isDown) ??
+      targets.find(({ host }) => replicas.network.seemsReachable(host)) ??
+      targets[0]
+    );
+  }
+
+  /** Waits before all replicas are tried again, or throws if none is left. */
+  async #pause(
+    call: GroupCall<unknown>,
+    record: GroupRecord,
+    attempts: Attempts | null,
+    deadline: Deadline,
+  ): Promise<void> {
+    const { node, catalogue, replicas } = this.#deps;
+    const { nodeId, config } = node.env;
+    const targets = this.#targets(call, record);
+    if (targets.length === 0 || attempts === null) {
+      const addresses = catalogue.addressesOf(record);
+      const advice =
+        addresses.length === 0
+          ? 'all its replicas are lost; restore it from a backup'
+          : `a function can only run at ${addresses.join(', ')}; a named query works on any host`;
+      throw new NoReplicaError(`host ${nodeId} has no replica of ${labelOf(record)}: ${advice}`, addresses);
+    }
+    if (targets.every(({ host }) => attempts.failed.has(host))) {
+      // The latest error may be that of a replica that has since been removed.
+      throw [...attempts.failed.values()].at(-1);
+    }
+    await sleep(replicas.timers, Math.min(config.heartbeatIntervalMs / 4, deadline.remainingMs), deadline.signal);
+    if (deadline.remainingMs < 1) {
+      throw this.#finalError(call, attempts);
+    }
+    attempts.tried.clear();
+  }
+
+  /** Throws the error unless the call may be attempted again. */
+  #onError({ access }: GroupCall<unknown>, host: NodeId, error: unknown, attempts: Attempts): void {
+    if (!ConsensusError.is(error)) {
+      throw error;
+    }
+    if (error.code === 'NO_REPLICA' || error.code === 'NO_SPACE') {
+      attempts.failed.set(host, error);
+    } else if (!isAboutReplica(error) && !(isMaintenance(access) && isTransient(error))) {
+      throw error;
+    }
+    attempts.tried.add(host);
+    attempts.leaderId = error instanceof NotLeaderError ? error.leaderId : null;
+    attempts.error = error;
+  }
+
+  /** Replaces errors that would mislead: a group's leader has no real address, and the others concern one replica. */
+  #finalError({ name }: GroupCall<unknown>, { error, failed }: Attempts): unknown {
+    if (!ConsensusError.is(error) || !['NOT_LEADER', ...UNUSABLE_REPLICA].includes(error.code)) {
+      return error;
+    }
+    const [failure] = failed.values();
+    if (failure !== undefined) {
+      return failure;
+    }
+    const refusal = error.code === 'PEER_REFUSED' ? ` (${error.message})` : '';
+    const hint = `${labelOf(name)} has no leader that can be reached${refusal}; retry after an election`;
+    return new NotLeaderError(this.#deps.node.env.nodeId, null, null, hint);
+  }
+
+  #attempt<T>(call: GroupCall<T>, target: ReplicaRecord & ReplicaId, deadline: Deadline): Promise<T> {
+    const { remote, access } = call;
+    if (remote === undefined || target.host === this.#deps.node.env.nodeId) {
+      return this.#runHere(call, target, deadline);
+    }
+    const { group, generation } = target;
+    // The other host gives up first, so that its error arrives in place of an unknown outcome.
+    const timeoutMs = Math.max(
+      1,
+      Math.floor(deadline.remainingMs - this.#deps.node.env.config.heartbeatIntervalMs / 4),
+    );
+    const request = { ...remote.request(), timeoutMs, isUrgent: false };
+    const body = is.encodeBody(relayed, {
+      group,
+      generation,
+      access,
+      identity: remote.identity ?? HOST_IDENTITY,
+      request,
+    });
+    const sent = this.#send(target.host, { ...request, method: GROUP_RELAY, body }, access, deadline);
+    if (access === 'write') {
+      this.#relayedWrites.add(sent);
+    }
+    return sent.finally(() => this.#relayedWrites.delete(sent)).then(remote.decode);
+  }
+
+  async #runHere<T>(call: Pick<GroupCall<T>, 'access' | 'local'>, id: ReplicaId, deadline: Deadline): Promise<T> {
+    const { node, replicas } = this.#deps;
+    const { nodeId } = node.env;
+    if (call.access === 'write') {
+      this.#checkDiskSpace(id.group);
+    }
+    const replica = replicas.get(id) ?? (await this.#wake(id, deadline));
+    if (!replica.isVoter && call.access !== 'salvage') {
+      throw new NotLeaderError(nodeId, null, null, 'its replica is being moved');
+    }
+    replica.retain();
+    try {
+      if (call.access !== 'stale-read' && call.access !== 'salvage') {
+        replica.campaign();
+        if (!replica.hasLeader) {
+          await replica.waitForLeader(deadline.rest);
+        }
+        if (replica.handle.needsActivation && call.access !== 'maintenance') {
+          await replica.waitForVersion(deadline.rest);
+        }
+      }
+      return await call.local(replica, deadline.rest);
+    } finally {
+      replica.release(isMaintenance(call.access));
+    }
+  }
+
+  /**
+   * A group learns of full disks only after it has been awake for a while, and many groups get just one write per wake.
+   * The host therefore checks its own disk, and what the catalogue has recorded about the others.
+   */
+  #checkDiskSpace(group: number): void {
+    const { node, catalogue, replicas } = this.#deps;
+    const { nodeId, config } = node.env;
+    if (!replicas.shared.diskSpace.hasSpace) {
+      throw new NoSpaceError([nodeId], config.minFreeDiskBytes);
+    }
+    const full = catalogue.hostsBlockingWrites(group);
+    if (full.length > 0) {
+      throw new NoSpaceError(full, config.minFreeDiskBytes);
+    }
+  }
+
+  #wake(id: ReplicaId, deadline: Deadline): Promise<Replica> {
+    const { replicas } = this.#deps;
+    return new Promise((resolve, reject) => {
+      const timer = replicas.timers.setTimer(deadline.remainingMs, () =>
+        reject(new TimeoutError('waking the group', deadline.timeoutMs)),
+      );
+      abortable(replicas.wake(id), deadline.signal)
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
+  }
+
+  async #send(host: NodeId, request: PeerRequest, access: Access, deadline: Deadline): Promise<Uint8Array> {
+    const { network, timers } = this.#deps.replicas;
+    const context = { peerAddr: `host ${host}`, mayHaveAppended: access === 'write' };
+    const response = await withTimeout(timers, deadline.rest, (signal) =>
+      network.call(host, request, signal).catch((error: unknown) => {
+        const isAborted = signal.aborted && error === signal.reason;
+        if (!isAborted && ConsensusError.is(error) && error.code !== 'INDETERMINATE') {
+          throw error;
+        }
+        if (access === 'write') {
+          throw new IndeterminateError(`host ${host} did not respond`, { cause: error });
+        }
+        deadline.signal?.throwIfAborted();
+        throw isAborted
+          ? new TimeoutError(`the call to host ${host}`, deadline.timeoutMs)
+          : new ConsensusError('UNREACHABLE', `the connection to host ${host} was lost`, error);
+      }),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, context);
+    }
+    return response.body;
+  }
+
+  async #runMaintenance(
+    replica: Replica,
+    access: Access,
+    { method, body }: Pick<PeerRequest, 'method' | 'body'>,
+    limit: TimeLimit,
+  ): Promise<Uint8Array> {
+    const run = this.#deps.maintenance.get(method);
+    if (run === undefined) {
+      throw new ConsensusError(
+        'PROTOCOL',
+        `unknown method "${method.slice(0, 100)}"; the caller may run a newer release`,
+      );
+    }
+    if (access !== 'salvage') {
+      await replica.requireLeader(limit);
+    }
+    return await run(replica, body, limit);
+  }
+}
+
+function isMaintenance(access: Access): boolean {
+  return access === 'maintenance' || access === 'salvage';
+}
+
+/** True if the call had no effect, and another replica, or the same one a moment later, may succeed. */
+function isAboutReplica(error: ConsensusError): boolean {
+  if (error instanceof BusyError) {
+    return error.limit === 'maxAwakeGroups' || error.limit === 'deletion' || error.limit === 'version';
+  }
+  return isLeaderChange(error) || UNUSABLE_REPLICA.includes(error.code);
+}

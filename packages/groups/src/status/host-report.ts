@@ -1,0 +1,196 @@
+/** Measures the replicas on this host, for the cluster's status and for the metrics. */
+
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { schema as is, type Schema, sleep } from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { CachedScan, inSteps, top } from '../catalogue/scan.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { Outdated, Releases } from '../upkeep/releases.ts';
+import type { Repair } from '../upkeep/repair.ts';
+import type { GroupMetrics } from './metrics.ts';
+import type { HostLoad } from './status.ts';
+import { findUnhealthyGroups } from './unhealthy-groups.ts';
+
+/** The remote method by which a host fetches the report of another. */
+export const HOST_REPORT = 'host-report';
+
+export interface MonitorDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly repair: Repair;
+  readonly releases: Releases;
+  readonly stateDirectory: string | undefined;
+}
+
+/** A group's ID, and its size or rate. */
+export interface Measured {
+  readonly id: number;
+  readonly value: number;
+}
+
+export interface HostReport {
+  readonly load: HostLoad;
+  /** True if the host has registered, follows a leader of the catalogue, and has lost none of its entries. */
+  readonly hasCatalogue: boolean;
+  readonly outdated: Outdated;
+  readonly largest: readonly Measured[];
+  readonly busiest: readonly Measured[];
+  readonly failed: readonly { readonly id: number; readonly message: string }[];
+  /** The number of groups in `Repair.unrepaired`, and some of them. */
+  readonly unrepaired: { readonly count: number; readonly ids: readonly number[] };
+  /** The unrepaired replicas whose vote is limited by a loss mark. */
+  readonly incomplete: readonly number[];
+}
+
+const measured = is.array(is.object<Measured>({ id: is.counter, value: is.number }));
+
+export const hostReport: Schema<HostReport> = is.object<HostReport>({
+  load: is.object<HostLoad>({
+    awakeCount: is.counter,
+    leaderCount: is.counter,
+    failedCount: is.counter,
+    callsPerSecond: is.number,
+    bytes: is.nullable(is.counter),
+  }),
+  hasCatalogue: is.boolean,
+  outdated: is.object<Outdated>({ replicaCount: is.counter, groupShare: is.number }),
+  largest: measured,
+  busiest: measured,
+  failed: is.array(is.object({ id: is.counter, message: is.string })),
+  unrepaired: is.object({ count: is.counter, ids: is.array(is.counter) }),
+  incomplete: is.array(is.counter),
+});
+
+/** More than a status shows, because the calls to a group may be spread over its replicas. */
+const REPORTED_GROUPS_MAX = 30;
+const MESSAGE_LENGTH_MAX = 1000;
+
+/** One loss affects all replicas of a host. This many IDs keep a report below about 50 kB. */
+const INCOMPLETE_MAX = 5000;
+
+/** If measuring takes longer, a report has the previous result, so that the host does not seem unreachable. */
+const SIZES_WAIT_MS = 1000;
+
+interface Sizes {
+  readonly bytes: number;
+  readonly largest: readonly Measured[];
+}
+
+/** It does nothing until a report or the metrics are requested. */
+export class HostReporter {
+  readonly #deps: MonitorDeps;
+  readonly #sizes: CachedScan<Sizes>;
+  readonly #underReplicatedCount: CachedScan<number>;
+
+  constructor(deps: MonitorDeps) {
+    this.#deps = deps;
+    this.#sizes = new CachedScan(deps.node, 'measure the size of the replicas', () => this.#measure());
+    this.#underReplicatedCount = new CachedScan(deps.node, 'count the under-replicated groups', () => this.#count());
+  }
+
+  async report(): Promise<HostReport> {
+    const { node, catalogue, replicas, repair } = this.#deps;
+    const waiting = new AbortController();
+    await Promise.race([this.#sizes.refresh(), sleep(node.env.timers, SIZES_WAIT_MS, waiting.signal)]);
+    waiting.abort();
+    const outdated = await this.#deps.releases.countOutdated();
+    const rates = [...replicas.awake].map(([id, replica]) => ({ id, value: replica.callsPerSecond }));
+    const callsPerSecond = rates.reduce((sum, { value }) => sum + value, 0);
+    const unrepaired = repair.unrepaired();
+    return {
+      load: { ...this.#countReplicas(), callsPerSecond, bytes: this.#sizes.value?.bytes ?? null },
+      hasCatalogue: catalogue.isRegistered && node.leaderId !== null && node.status.lostUpTo === null,
+      outdated,
+      largest: this.#sizes.value?.largest ?? [],
+      busiest: topGroups(rates.filter(({ value }) => value > 0)),
+      failed: [...replicas.failures]
+        .slice(0, REPORTED_GROUPS_MAX)
+        .map(([id, { error }]) => ({ id, message: error.message.slice(0, MESSAGE_LENGTH_MAX) })),
+      unrepaired: { count: unrepaired.length, ids: unrepaired.slice(0, REPORTED_GROUPS_MAX) },
+      incomplete: unrepaired.filter((id) => this.#isIncomplete(id)).slice(0, INCOMPLETE_MAX),
+    };
+  }
+
+  /** A scrape cannot wait, so it gets the results of the scans that the previous one has started. */
+  metrics(): GroupMetrics {
+    const { node, catalogue, replicas } = this.#deps;
+    const { groups, replicaCounts, moves } = catalogue.state;
+    void this.#sizes.refresh();
+    void this.#underReplicatedCount.refresh();
+    return {
+      ...this.#countReplicas(),
+      ...replicas.utilization,
+      groupCount: groups.size,
+      replicaCount: replicaCounts.get(node.env.nodeId) ?? 0,
+      underReplicatedCount: this.#underReplicatedCount.value,
+      moveCount: moves.size,
+      bytes: this.#sizes.value?.bytes ?? null,
+    };
+  }
+
+  /** The only replica of a group elects itself, unless its loss is certain. */
+  #isIncomplete(id: number): boolean {
+    const { log, catalogue } = this.#deps;
+    const mark = log.lossMark(id);
+    return mark !== null && (mark.isConfirmed || catalogue.state.groups.get(id)?.replicas.length !== 1);
+  }
+
+  #countReplicas(): Pick<HostLoad, 'awakeCount' | 'leaderCount' | 'failedCount'> {
+    const { awake, failures } = this.#deps.replicas;
+    const leaderCount = [...awake.values()].filter(({ handle }) => handle.isLeader).length;
+    return { awakeCount: awake.size, leaderCount, failedCount: failures.size };
+  }
+
+  /** Asks no other host: it relies on what the catalogue's leader has recorded about them. */
+  async #count(): Promise<number> {
+    const { node, catalogue, replicas, repair } = this.#deps;
+    const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
+    const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
+    hosts.set(node.env.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
+    const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map() };
+    return (await findUnhealthyGroups(catalogue, findings, node.env.timers, () => false)).underReplicatedCount;
+  }
+
+  async #measure(): Promise<Sizes> {
+    const { log, stateDirectory } = this.#deps;
+    const withFiles = new Set(stateDirectory === undefined ? [] : await readdir(stateDirectory).catch(ifMissing([])));
+    let bytes = 0;
+    let largest: Measured[] = [];
+    for await (const ids of inSteps(log.groups(), this.#deps.node.env.timers)) {
+      for (const id of ids) {
+        const hasFiles = stateDirectory !== undefined && withFiles.has(String(id));
+        const fileBytes = hasFiles ? await directoryBytes(join(stateDirectory, String(id))) : 0;
+        const value = fileBytes + (log.summary(id)?.bytes ?? 0);
+        bytes += value;
+        largest.push({ id, value });
+      }
+      largest = topGroups(largest);
+    }
+    return { bytes, largest };
+  }
+}
+
+function topGroups(groups: readonly Measured[]): Measured[] {
+  return top(groups, REPORTED_GROUPS_MAX, ({ value }) => value);
+}
+
+async function directoryBytes(directory: string): Promise<number> {
+  const names = await readdir(directory, { recursive: true }).catch(ifMissing([]));
+  const files = await Promise.all(names.map((name) => stat(join(directory, name)).catch(ifMissing(null))));
+  return files.reduce((sum, file) => sum + (file?.isFile() === true ? file.size : 0), 0);
+}
+
+/** A replica may remove its files, or be erased, while it is being measured. */
+function ifMissing<T>(fallback: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (error.code !== 'ENOENT') {
+      throw error;
+    }
+    return fallback;
+  };
+}

@@ -1,0 +1,191 @@
+/** Computes the status of the cluster from the catalogue and the reports of all hosts. */
+
+import type { NodeId } from 'zlayer-consensus';
+import {
+  type Caller,
+  Deadline,
+  fromRemoteFailure,
+  includesRole,
+  schema as is,
+  isError,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
+import { mayView } from '../catalogue/listing.ts';
+import { NOTABLE_MAX, top } from '../catalogue/scan.ts';
+import {
+  HOST_REPORT,
+  type HostReport,
+  HostReporter,
+  hostReport,
+  type Measured,
+  type MonitorDeps,
+} from './host-report.ts';
+import { hostMetrics } from './metrics.ts';
+import type { GroupsStatus, HostStatus, NotableGroups } from './status.ts';
+import { type Findings, findUnhealthyGroups } from './unhealthy-groups.ts';
+
+/** A host that does not respond within this time counts as unreachable. */
+const REPORT_TIMEOUT_MS = 3000;
+
+/** The reports of the hosts that have responded. */
+type Reports = ReadonlyMap<NodeId, HostReport>;
+
+export class Monitor {
+  readonly reporter: HostReporter;
+  readonly #deps: MonitorDeps;
+
+  constructor(deps: MonitorDeps) {
+    this.reporter = new HostReporter(deps);
+    this.#deps = deps;
+    const { clock, config } = deps.node.env;
+    deps.node.extend({
+      metrics: hostMetrics(() => this.reporter.metrics()),
+      groupsStatus: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
+    });
+  }
+
+  /**
+   * Needs no quorum, and wakes no group.
+   * @param caller - Limits the groups that are named. Omitted for the application on this host.
+   */
+  async status(deadline: Deadline, caller?: Caller): Promise<GroupsStatus> {
+    const { node, catalogue } = this.#deps;
+    node.assertRunning();
+    const reports = new Map<NodeId, HostReport>();
+    const hosts = await Promise.all(this.#hostIds().map((id) => this.#hostStatus(id, reports, deadline)));
+    deadline.signal?.throwIfAborted();
+    const maySeeKeys = caller === undefined || includesRole(caller.identity.role, 'read');
+    const { unavailableCount, examples, ...found } = await findUnhealthyGroups(
+      catalogue,
+      findingsOf(reports),
+      node.env.timers,
+      (group) => maySeeKeys && mayView(caller, 'status', group),
+    );
+    // A report names only a few of the groups that wait for a repair.
+    const unrepairedCounts = [...reports.values()].map(({ unrepaired }) => unrepaired.count);
+    const underReplicatedCount = Math.max(found.underReplicatedCount, ...unrepairedCounts);
+    const hasCatalogueLeader = node.status.leaderId !== null;
+    const areHostsWorking = hosts.every(({ load, hasSpace }) => load?.failedCount === 0 && hasSpace);
+    const needsCatalogueVoters = this.#needsVoters(reports);
+    const isHealthy = areHostsWorking && hasCatalogueLeader && !needsCatalogueVoters && underReplicatedCount === 0;
+    return {
+      health: unavailableCount > 0 ? 'unavailable' : isHealthy ? 'healthy' : 'degraded',
+      hostId: node.env.nodeId,
+      hasCatalogueLeader,
+      needsCatalogueVoters,
+      groupCount: catalogue.state.groups.size,
+      underReplicatedCount,
+      unavailableCount,
+      versions: Object.fromEntries(catalogue.state.versions),
+      outdatedCount: outdatedCountOf(reports),
+      moveCount: catalogue.state.moves.size,
+      hosts,
+      groups: maySeeKeys ? { ...(await this.#rankGroups(reports, caller)), unhealthy: examples } : null,
+    };
+  }
+
+  /** See `GroupsStatus.needsCatalogueVoters`. */
+  #needsVoters(reports: Reports): boolean {
+    const { node, catalogue } = this.#deps;
+    const { configs, nodes } = node.status.membership.membership;
+    const survivesFailure = (voters: readonly NodeId[]): boolean =>
+      2 * (voters.filter((id) => reports.get(id)?.hasCatalogue).length - 1) > voters.length;
+    const isSingleHost = nodes.size === 1 && catalogue.state.founderCount === 1;
+    return !isSingleHost && !configs.every(survivesFailure);
+  }
+
+  /** Returns the members, and the former members that still have replicas. */
+  #hostIds(): NodeId[] {
+    const assigned = this.#deps.catalogue.state.replicaCounts.keys();
+    const { nodes } = this.#deps.node.status.membership.membership;
+    return [...new Set([...nodes.keys(), ...assigned])].sort((a, b) => a - b);
+  }
+
+  /** Adds the host's report to `reports`, if it responds. */
+  async #hostStatus(id: NodeId, reports: Map<NodeId, HostReport>, deadline: Deadline): Promise<HostStatus> {
+    let error: string | null = null;
+    try {
+      reports.set(id, await this.#fetchReport(id, deadline));
+    } catch (cause) {
+      error = isError(cause) ? cause.message : String(cause);
+    }
+    const { hosts, replicaCounts } = this.#deps.catalogue.state;
+    return {
+      id,
+      address: this.#deps.node.addressOf(id),
+      zone: hosts.get(id)?.zone ?? null,
+      isVoter: this.#deps.node.status.membership.membership.configs.flat().includes(id),
+      isReachable: error === null,
+      error,
+      hasSpace: hosts.get(id)?.hasSpace !== false,
+      isDraining: hosts.get(id)?.isDraining === true,
+      versions: Object.fromEntries((hosts.get(id)?.versions ?? []).map(({ kind, ...range }) => [kind, range])),
+      replicaCount: replicaCounts.get(id) ?? 0,
+      load: reports.get(id)?.load ?? null,
+    };
+  }
+
+  async #fetchReport(host: NodeId, { signal, remainingMs }: Deadline): Promise<HostReport> {
+    const { nodeId, timers } = this.#deps.node.env;
+    if (host === nodeId) {
+      return await this.reporter.report();
+    }
+    // The other half of the time is left for the response to a client.
+    const timeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, Math.floor(remainingMs / 2)));
+    const request = { method: HOST_REPORT, body: new Uint8Array(0), timeoutMs, isUrgent: true };
+    const response = await withTimeout(timers, { signal, timeoutMs }, (limited) =>
+      this.#deps.replicas.network.call(host, request, limited),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+    }
+    return is.decodeBody(hostReport, response.body);
+  }
+
+  async #rankGroups(reports: Reports, caller: Caller | undefined): Promise<Omit<NotableGroups, 'unhealthy'>> {
+    const { groups } = this.#deps.catalogue.state;
+    const all = [...reports.values()];
+    const ranked = async (measured: readonly Measured[], combine: (a: number, b: number) => number) => {
+      const values = new Map<number, number>();
+      for (const { id, value } of measured) {
+        values.set(id, combine(values.get(id) ?? 0, value));
+      }
+      const named = [...values].flatMap(([id, value]) => {
+        const record = groups.get(id);
+        return record === undefined ? [] : { record, value };
+      });
+      const isVisible = await Promise.all(named.map(({ record }) => mayView(caller, 'status', record)));
+      const visible = named.filter((_, index) => isVisible[index]);
+      return top(visible, NOTABLE_MAX, ({ value }) => value);
+    };
+    const sizes = await ranked(
+      all.flatMap(({ largest }) => largest),
+      Math.max,
+    );
+    const rates = await ranked(
+      all.flatMap(({ busiest }) => busiest),
+      (a, b) => a + b,
+    );
+    return {
+      largest: sizes.map(({ record: { kind, key }, value }) => ({ kind, key, bytes: value })),
+      busiest: rates.map(({ record: { kind, key }, value }) => ({ kind, key, callsPerSecond: value })),
+    };
+  }
+}
+
+/** Exact if all hosts have responded and the replicas of each group agree; otherwise a lower bound. */
+function outdatedCountOf(reports: Reports): number {
+  const all = [...reports.values()].map(({ outdated }) => outdated);
+  const shares = all.reduce((sum, { groupShare }) => sum + groupShare, 0);
+  return Math.max(Math.round(shares), ...all.map(({ replicaCount }) => replicaCount));
+}
+
+function findingsOf(reports: Reports): Findings {
+  const messagesOf = ({ failed }: HostReport): Map<number, string> =>
+    new Map(failed.map(({ id, message }) => [id, message]));
+  return {
+    hosts: new Map([...reports].map(([host, report]) => [host, messagesOf(report)])),
+    unrepaired: new Set([...reports.values()].flatMap(({ unrepaired }) => unrepaired.ids)),
+    incomplete: new Map([...reports].map(([host, { incomplete }]) => [host, new Set(incomplete)])),
+  };
+}

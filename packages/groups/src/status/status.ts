@@ -1,0 +1,104 @@
+/** The status of a cluster of hosts, as plain data. */
+
+import type { NodeId } from 'zlayer-consensus';
+import type { RequestVersions } from 'zlayer-consensus/ports';
+import type { GroupName } from '../catalogue/names.ts';
+
+/** The load that a host has reported. */
+export interface HostLoad {
+  readonly awakeCount: number;
+  /** The number of awake groups that it leads. */
+  readonly leaderCount: number;
+  /** The number of its replicas that have stopped with an error, or could not start. */
+  readonly failedCount: number;
+  /** The calls that its replicas have served, averaged over about ten seconds. */
+  readonly callsPerSecond: number;
+  /** The size of its replicas: their logs, snapshots and files. Up to ten seconds old; `null` until measured. */
+  readonly bytes: number | null;
+}
+
+/** One host of the cluster. */
+export interface HostStatus {
+  readonly id: NodeId;
+  /** `null` for a host that was removed from the membership, and whose replicas have not all been replaced. */
+  readonly address: string | null;
+  readonly zone: string | null;
+  /** True if it votes in the catalogue. */
+  readonly isVoter: boolean;
+  /** True if the host has responded to this request. */
+  readonly isReachable: boolean;
+  /** Why it has not responded; otherwise `null`. */
+  readonly error: string | null;
+  /** False while it has less than `minFreeDiskBytes`. */
+  readonly hasSpace: boolean;
+  /** True if its replicas are being moved to other hosts, or have been. */
+  readonly isDraining: boolean;
+  /** The request versions that it has last registered, by kind. */
+  readonly versions: Readonly<Record<string, RequestVersions>>;
+  /** The number of replicas that the catalogue has assigned to it. */
+  readonly replicaCount: number;
+  /** `null` unless it is reachable. */
+  readonly load: HostLoad | null;
+}
+
+/**
+ * - `no-quorum`: at most half of the group's replicas work, so its calls fail. A replica that may have lost writes
+ *   counts only if all others work.
+ * - `failed`: a replica has stopped with an error, or could not start.
+ * - `unreachable`: the host of a replica does not respond.
+ * - `lost`: the host of a replica was removed, or has lost its data.
+ * - `corrupt`: the stored data of a replica is corrupt.
+ * - `too-few`: the group has fewer replicas than the `replicationFactor`.
+ * - `behind`: the group hibernates, and a replica that was away has not been compared or repaired yet, or the states
+ *   of the replicas differ.
+ */
+export type UnhealthyReason = 'no-quorum' | 'failed' | 'unreachable' | 'lost' | 'corrupt' | 'too-few' | 'behind';
+
+/** A group that does not have all its replicas. */
+export interface UnhealthyGroup extends GroupName {
+  readonly reason: UnhealthyReason;
+  /** The host of a replica that has the problem, if the reason is about one. */
+  readonly host: NodeId | null;
+  /** The error, for the reason `failed`. For `no-quorum`, the error or the loss of writes that causes it, if any. */
+  readonly message: string | null;
+}
+
+/** Up to ten groups each, the most notable first. They have only groups that the caller may see. */
+export interface NotableGroups {
+  /** By the size of the largest replica. */
+  readonly largest: readonly (GroupName & { readonly bytes: number })[];
+  readonly busiest: readonly (GroupName & { readonly callsPerSecond: number })[];
+  readonly unhealthy: readonly UnhealthyGroup[];
+}
+
+/** The result of `status`. It is the view of one host, so a host that this one cannot reach counts as failed. */
+export interface GroupsStatus {
+  /**
+   * `healthy` means that any one host can fail now: every host has responded and has disk space, the catalogue has a
+   * leader and enough voters, and every group has all its replicas. A cluster that was formed with one host and still has
+   * one, or whose `replicationFactor` is below 3, can be `healthy` without surviving that. `unavailable` if a group has no
+   * quorum.
+   */
+  readonly health: 'healthy' | 'degraded' | 'unavailable';
+  /** The host whose view this is. */
+  readonly hostId: NodeId;
+  /** If false, groups cannot be created, deleted or moved, and this host's list of groups may be out of date. */
+  readonly hasCatalogueLeader: boolean;
+  /** True if too few voters of the catalogue work for it to keep a quorum without one of them. It needs at least three. */
+  readonly needsCatalogueVoters: boolean;
+  readonly groupCount: number;
+  /** At least this many groups have fewer working, up-to-date replicas than the `replicationFactor`. */
+  readonly underReplicatedCount: number;
+  /** At least this many of them have no quorum. */
+  readonly unavailableCount: number;
+  /** The active request version of each kind that has had a group. */
+  readonly versions: Readonly<Record<string, number>>;
+  /** At least this many groups have a replica that needs an older version. If 0, no host that has responded has one. */
+  readonly outdatedCount: number;
+  /** The number of replicas that are being moved. */
+  readonly moveCount: number;
+  /** Sorted by ID. */
+  readonly hosts: readonly HostStatus[];
+  /** `null` for a caller with the role `monitor`, because keys are the application's data. */
+  readonly groups: NotableGroups | null;
+}

@@ -1,0 +1,103 @@
+/** Finds the groups that have fewer working replicas than they should. */
+
+import type { NodeId } from 'zlayer-consensus';
+import type { Timers } from 'zlayer-consensus/ports';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+import { inSteps, NOTABLE_MAX, top } from '../catalogue/scan.ts';
+import type { UnhealthyGroup, UnhealthyReason } from './status.ts';
+
+/** The problems that the hosts have reported. */
+export interface Findings {
+  /** For each host that is up, the error message of each of its failed replicas, by group ID. */
+  readonly hosts: ReadonlyMap<NodeId, ReadonlyMap<number, string>>;
+  /** See `Repair.unrepaired`. */
+  readonly unrepaired: ReadonlySet<number>;
+  /** See `HostReport.incomplete`. */
+  readonly incomplete: ReadonlyMap<NodeId, ReadonlySet<number>>;
+}
+
+export interface UnhealthyGroups {
+  /** Includes those without a quorum. */
+  readonly underReplicatedCount: number;
+  readonly unavailableCount: number;
+  /** The most severe cases that `isVisible` accepts. */
+  readonly examples: readonly UnhealthyGroup[];
+}
+
+/** A failed replica ranks above the many groups that one unreachable host affects. */
+const BY_SEVERITY: readonly UnhealthyReason[] = [
+  'behind',
+  'too-few',
+  'unreachable',
+  'lost',
+  'corrupt',
+  'failed',
+  'no-quorum',
+];
+
+/** Visits every group in the local copy of the catalogue. */
+export async function findUnhealthyGroups(
+  catalogue: Catalogue,
+  findings: Findings,
+  timers: Timers,
+  isVisible: (group: UnhealthyGroup) => boolean | Promise<boolean>,
+): Promise<UnhealthyGroups> {
+  let [underReplicatedCount, unavailableCount] = [0, 0];
+  let examples: UnhealthyGroup[] = [];
+  for await (const records of inSteps(catalogue.state.groups.values(), timers)) {
+    const found = records.flatMap((record) => examine(catalogue, findings, record) ?? []);
+    underReplicatedCount += found.length;
+    unavailableCount += found.filter(({ reason }) => reason === 'no-quorum').length;
+    // `isVisible` calls the application, so it is asked only about groups that would be kept.
+    for (const group of found) {
+      const last = examples[NOTABLE_MAX - 1];
+      if ((last === undefined || severityOf(group) > severityOf(last)) && (await isVisible(group))) {
+        examples = top([...examples, group], NOTABLE_MAX, severityOf);
+      }
+    }
+  }
+  return { underReplicatedCount, unavailableCount, examples };
+}
+
+function examine(catalogue: Catalogue, findings: Findings, record: GroupRecord): UnhealthyGroup | null {
+  const { hosts, unrepaired, incomplete } = findings;
+  const { id, kind, key } = record;
+  const problemOf = (replica: ReplicaRecord): UnhealthyReason | null => {
+    if (isLost(catalogue.state, replica) || !catalogue.isMember(replica.host)) {
+      return 'lost';
+    }
+    if (replica.isCorrupt === true) {
+      return 'corrupt';
+    }
+    const failures = hosts.get(replica.host);
+    return failures === undefined ? 'unreachable' : failures.has(id) ? 'failed' : null;
+  };
+  // The target of a move may have nothing yet.
+  const target = catalogue.state.moves.get(id)?.to;
+  const voters = record.replicas.filter(({ host }) => host !== target);
+  const problems = voters.flatMap((replica) => {
+    const { host } = replica;
+    const reason = problemOf(replica);
+    return reason === null ? [] : { kind, key, reason, host, message: hosts.get(host)?.get(id) ?? null };
+  });
+  const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
+  if (2 * problems.length >= voters.length) {
+    return { ...worst, reason: 'no-quorum' };
+  }
+  // The vote of a replica with a loss mark counts only in a unanimous election with other voters.
+  const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
+  const mayBeUnanimous = problems.length === 0 && voters.length > 1;
+  if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {
+    const { host } = marked[0];
+    return { kind, key, reason: 'no-quorum', host, message: `the replica on host ${host} may have lost writes` };
+  }
+  if (voters.length - problems.length < catalogue.replicationFactor) {
+    return worst;
+  }
+  return unrepaired.has(id) ? { kind, key, reason: 'behind', host: null, message: null } : null;
+}
+
+function severityOf({ reason }: UnhealthyGroup): number {
+  return BY_SEVERITY.indexOf(reason);
+}

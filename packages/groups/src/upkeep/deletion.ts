@@ -1,0 +1,112 @@
+/**
+ * Deletes groups, in three steps that can each be repeated:
+ *
+ * 1. The catalogue records the intent, so that its leader can finish a deletion whose caller has failed.
+ * 2. The group commits a seal, after which it rejects every call. Without it, a host with an old copy of the catalogue
+ *    could still acknowledge writes after the deletion had been acknowledged.
+ * 3. The catalogue removes the group. Each host then erases its replica.
+ */
+
+import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { type Deadline, isError } from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isRemoved } from '../catalogue/catalogue-state.ts';
+import { labelOf } from '../catalogue/names.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { Maintenance, Router } from '../routing/router.ts';
+
+export interface DeletionDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+}
+
+export const SEAL = 'seal';
+
+const NO_BYTES = new Uint8Array(0);
+
+export const seal: Maintenance = async (leader, _body, limit) => {
+  await leader.seal(limit);
+  return NO_BYTES;
+};
+
+export class Deletion {
+  readonly #deps: DeletionDeps;
+  /** The deletions that had begun at the previous call of `finishAbandoned`. */
+  #seen: ReadonlySet<number> = new Set();
+  /** The catalogue's index at the last complete `eraseRemoved`. */
+  #erasedIndex = -1;
+
+  constructor(deps: DeletionDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * @param isForced - Skips the seal, for a group that has lost its quorum.
+   * @throws IndeterminateError if the deletion may have begun; it then continues in the background
+   */
+  async delete(record: GroupRecord, deadline: Deadline, isForced: boolean): Promise<void> {
+    const { catalogue } = this.#deps;
+    try {
+      await catalogue.write({ type: isForced ? 'delete' : 'begin-delete', id: record.id }, deadline);
+      if (!isForced) {
+        await this.#finish(record, deadline);
+      }
+    } catch (cause) {
+      const reason = isError(cause) ? cause.message : String(cause);
+      throw new IndeterminateError(`the deletion of ${labelOf(record)} may still complete (${reason})`, { cause });
+    }
+  }
+
+  /** Finishes the deletions that were already in progress at the previous call. Only the catalogue's leader does so. */
+  async finishAbandoned(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { deleting, groups } = catalogue.state;
+    const abandoned = [...this.#seen].flatMap((id) => (deleting.has(id) ? (groups.get(id) ?? []) : []));
+    this.#seen = new Set(node.isLeader ? deleting : []);
+    await Promise.all(abandoned.map((record) => this.#finish(record, catalogue.newDeadline())));
+  }
+
+  /** Erases the replicas on this host that the catalogue has removed. */
+  async eraseRemoved(): Promise<void> {
+    const { node, log, catalogue, replicas } = this.#deps;
+    const { state } = catalogue;
+    const { index, removalIndex } = state;
+    const host = node.env.nodeId;
+    if (removalIndex <= this.#erasedIndex || !catalogue.isRegistered) {
+      return;
+    }
+    const erasures: Promise<void>[] = [];
+    // A replica that is starting, or has failed to, may not be in the log.
+    for (const group of [...log.groups(), ...replicas.starting, ...replicas.failures.keys()]) {
+      // Most groups have never moved, and so have no removed replica.
+      if (state.groups.get(group)?.settledIndex === group) {
+        continue;
+      }
+      const isObsolete = (generation: number): boolean => isRemoved(catalogue.state, group, { host, generation });
+      if (isObsolete(Number(log.summary(group)?.instanceId ?? 0))) {
+        erasures.push(replicas.erase(group, isObsolete));
+      }
+    }
+    await Promise.all(erasures);
+    this.#erasedIndex = index;
+  }
+
+  async #finish(record: GroupRecord, deadline: Deadline): Promise<void> {
+    const { catalogue, router } = this.#deps;
+    try {
+      await router.maintain(record, SEAL, NO_BYTES, deadline);
+    } catch (error) {
+      // Another call has finished this deletion.
+      if (ConsensusError.is(error) && error.code === 'NO_GROUP') {
+        return;
+      }
+      throw error;
+    }
+    await catalogue.write({ type: 'delete', id: record.id }, deadline);
+  }
+}

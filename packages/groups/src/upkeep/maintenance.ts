@@ -1,0 +1,158 @@
+/**
+ * The operations that the leader of a group runs for the mover and for repair.
+ *
+ * An instruction may arrive late, twice, or from a catalogue leader that has been deposed. Each one therefore carries the
+ * index of its move, which the group commits in the metadata of its members with the first change that it makes. The
+ * leader ignores an instruction with a lower index, so that it can never add a replica that has since been erased.
+ */
+
+import { type BasicNode, type LogIndex, type Membership, type NodeId, NotLeaderError } from 'zlayer-consensus';
+import { Deadline, schema as is, type MembershipChange, type Schema } from 'zlayer-consensus/toolkit';
+import { includesReplica, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+import { memberOf, type Replica } from '../replicas/replica.ts';
+import type { Maintenance } from '../routing/router.ts';
+
+export const WAKE = 'wake';
+export const MOVE = 'move';
+
+/** Makes `after` the voters if `before` are the voters, and removes all other members. */
+export interface MoveInstruction {
+  readonly index: LogIndex;
+  readonly before: readonly ReplicaRecord[];
+  readonly after: readonly ReplicaRecord[];
+}
+
+export interface MoveResult {
+  /**
+   * - `done`: `voters` are the only members, and no instruction up to this index can change that.
+   * - `pending`: the new replica is catching up; repeat the instruction.
+   * - `stalled`: the new replica does not respond.
+   * - `superseded`: the group has seen a later instruction.
+   */
+  readonly outcome: 'done' | 'pending' | 'stalled' | 'superseded';
+  readonly voters: readonly ReplicaRecord[];
+}
+
+const replicaList = is.array(is.object<Omit<ReplicaRecord, 'isCorrupt'>>({ host: is.nodeId, generation: is.counter }));
+
+export const moveInstruction: Schema<MoveInstruction> = is.object<MoveInstruction>({
+  index: is.counter,
+  before: replicaList,
+  after: replicaList,
+});
+
+export const moveResult: Schema<MoveResult> = is.object<MoveResult>({
+  outcome: is.oneOf('done', 'pending', 'stalled', 'superseded'),
+  voters: replicaList,
+});
+
+/** Proves that the group has a quorum. Its leader then updates every reachable replica before it hibernates. */
+export const wake: Maintenance = async (leader, body, limit) => {
+  const { handle } = leader;
+  const { blankIndex, committed } = handle.status;
+  if (blankIndex === null || committed.index >= blankIndex) {
+    await leader.node.ensureLinearizable(limit);
+    return body;
+  }
+  // The commit of a new leader's first entry is proof enough, and needs no further round of heartbeats.
+  const isCommitted = (): boolean => handle.status.committed.index >= blankIndex;
+  await handle.waitUntil(() => isCommitted() || !handle.isLeader, limit);
+  if (!isCommitted()) {
+    throw handle.notLeader();
+  }
+  return body;
+};
+
+export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutMs }) => {
+  const { handle } = leader;
+  const { nodeId, clock } = handle.env;
+  const instruction = is.decodeBody(moveInstruction, body);
+  const deadline = new Deadline(clock, { signal }, timeoutMs);
+  // After a graceful stop, the log still has the requests of the previous release. If a new replica applied them
+  // differently and then replaced the only other one, no comparison would notice. It must receive the snapshot.
+  if (instruction.before.length === 1 && handle.hasChecksum) {
+    handle.purgeLog();
+  }
+  let hasCaughtUp = false;
+  for (;;) {
+    await handle.waitUntil(() => !handle.status.isChanging, deadline.rest);
+    // Nothing is awaited from here until the change is posted. The core rejects it if another one comes first.
+    const { role, isChanging, membership: stored } = handle.status;
+    if (role !== 'leader' || isChanging || !leader.isVoter) {
+      throw new NotLeaderError(nodeId, null, null, 'it cannot change the members of the group now');
+    }
+    leader.assertNotSealed();
+    const { membership } = stored;
+    const voters = votersOf(membership);
+    const respond = (outcome: MoveResult['outcome']): Uint8Array => is.encodeBody(moveResult, { outcome, voters });
+    if (lastMoveIndex(membership) > instruction.index) {
+      return respond('superseded');
+    }
+    const goal = isSameSet(voters, instruction.before) ? instruction.after : voters;
+    const added = goal.find((replica) => !includesReplica(voters, replica));
+    let change: MembershipChange;
+    if (lastMoveIndex(membership) < instruction.index) {
+      change = firstChange(membership, instruction.index, added);
+    } else if (isSameSet(voters, goal)) {
+      return respond('done');
+    } else if (added === undefined || hasCaughtUp) {
+      change = { type: 'replace-all-voters', ids: goal.map(({ host }) => host) };
+    } else {
+      const progress = await catchUp(leader, added.host, deadline);
+      if (progress !== 'caught-up') {
+        return respond(progress);
+      }
+      hasCaughtUp = true;
+      continue;
+    }
+    await handle.changeMembership(change, deadline.rest);
+  }
+};
+
+/** Records the index of the move in all voters, and makes `added` the only learner. */
+function firstChange(membership: Membership, moveIndex: LogIndex, added: ReplicaRecord | undefined): MembershipChange {
+  const members = [...membership.nodes].filter(([id]) => membership.configs.flat().includes(id));
+  if (added !== undefined) {
+    members.push([added.host, memberOf(added.host, added.generation)]);
+  }
+  const marked = members.map(([id, node]): [NodeId, BasicNode] => [
+    id,
+    { ...node, metadata: { ...Object(node.metadata), moveIndex } },
+  ]);
+  return { type: 'replace-all-nodes', nodes: new Map(marked) };
+}
+
+/** Waits, for half of the remaining time, until a learner has the entries that the leader has now. */
+async function catchUp(
+  { handle }: Replica,
+  learner: NodeId,
+  { signal, remainingMs }: Deadline,
+): Promise<'caught-up' | 'pending' | 'stalled'> {
+  const { clock, config } = handle.env;
+  const targetIndex = handle.status.last.index;
+  const progress = (): 'caught-up' | 'pending' | 'stalled' => {
+    const peer = handle.progressOf(learner);
+    if (peer === null) {
+      return 'pending';
+    }
+    if (peer.matchIndex >= targetIndex && !peer.isRecovering) {
+      return 'caught-up';
+    }
+    return clock.nowMs() - peer.contactMs > config.electionTimeoutMaxMs ? 'stalled' : 'pending';
+  };
+  const hasEnded = (): boolean => !handle.isLeader || progress() !== 'pending';
+  await handle.waitUntil(hasEnded, { signal, timeoutMs: Math.ceil(remainingMs / 2) });
+  return progress();
+}
+
+function votersOf({ configs, nodes }: Membership): ReplicaRecord[] {
+  return configs.flat().map((host) => ({ host, generation: Number(nodes.get(host)?.instanceId) }));
+}
+
+function lastMoveIndex({ nodes }: Membership): LogIndex {
+  return Math.max(...[...nodes.values()].map(({ metadata }) => Object(metadata).moveIndex ?? 0));
+}
+
+function isSameSet(a: readonly ReplicaRecord[], b: readonly ReplicaRecord[]): boolean {
+  return a.length === b.length && a.every((replica) => includesReplica(b, replica));
+}

@@ -1,0 +1,383 @@
+/**
+ * Moves replicas, a few groups at a time. It runs on the catalogue's leader, and is the one loop behind adding, draining
+ * and replacing hosts. The catalogue records the plan, but only a group's own membership decides who votes:
+ *
+ * 1. `begin-move` lists the new replica, so that its host may create it.
+ * 2. The group's leader adds it as a learner, waits until it has caught up, and changes the voters (maintenance.ts).
+ * 3. `end-move` lists exactly the voters that the group has committed. The other replica is then erased.
+ *
+ * A move that fails is cancelled, which repeats the last two steps without changing the voters. The next leader of the
+ * catalogue continues every move that has begun.
+ */
+
+import { type LogIndex, type NodeId, TimeoutError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { schema as is, isError, type Schema, sleep } from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import type { GroupRecord, MovePlan, MoveRecord } from '../catalogue/catalogue-state.ts';
+import { labelOf } from '../catalogue/names.ts';
+import { type ClusterLayout, type HostView, intactHosts, planBalance, planRepair } from '../catalogue/placement.ts';
+import { inSteps, NOTABLE_MAX } from '../catalogue/scan.ts';
+import type { Router } from '../routing/router.ts';
+import { MOVE, type MoveInstruction, type MoveResult, moveInstruction, moveResult, WAKE } from './maintenance.ts';
+
+export interface MoverDeps {
+  readonly node: NodeHandle;
+  readonly catalogue: Catalogue;
+  readonly router: Router;
+}
+
+/** The remote method by which a starting host gets its `Rebuilds` from the catalogue's leader. */
+export const REBUILDS = 'rebuilds';
+
+/** The groups that have too few replicas, because one host has lost its replica or has yet to receive one. */
+export interface Rebuilds {
+  readonly pendingCount: number;
+  /** The groups for which no move is possible, or whose moves keep failing. */
+  readonly blockedCount: number;
+  readonly blockedExamples: readonly number[];
+}
+
+export const rebuilds: Schema<Rebuilds> = is.object<Rebuilds>({
+  pendingCount: is.counter,
+  blockedCount: is.counter,
+  blockedExamples: is.array(is.counter),
+});
+
+type Planner = (record: GroupRecord, layout: ClusterLayout) => MovePlan | null;
+
+/** The number of groups that are repaired at the same time, and that are moved at first. */
+export const CONCURRENT_GROUPS = 8;
+
+/** The number of groups that are moved at the same time while moves are fast. See `Mover.#adaptLimit`. */
+const CONCURRENT_MOVES_MAX = 32;
+
+/** The number of groups that a background task examines before it yields to the event loop. */
+const GROUPS_PER_SLICE = 1000;
+
+/**
+ * In units of `electionTimeoutMaxMs`: how long a group and its target are left alone after a failed move, and how soon
+ * new and deleted groups lead to another pass over all groups.
+ */
+const PAUSE_TIMEOUTS = 10;
+
+/** A move is cancelled if its new replica responds, but has not caught up after this long. */
+const CATCH_UP_LIMIT_MS = 3_600_000;
+
+/** A group counts as blocked after this many failed moves in a row. A single failure may be due to an election. */
+const BLOCKING_FAILURES = 2;
+
+const NO_BYTES = new Uint8Array(0);
+
+export class Mover {
+  readonly #deps: MoverDeps;
+  /** The moves that this process is working on. These promises never reject. */
+  readonly #running = new Map<
+    number,
+    { readonly plan: MovePlan; readonly startedMs: number; readonly ended: Promise<void> }
+  >();
+  /** When the groups whose last move failed may be moved again. */
+  readonly #pausedGroups = new Map<number, number>();
+  /** The number of failed moves in a row of each group, since the hosts last changed. */
+  #failures = { hostsIndex: 0, counts: new Map<number, number>() };
+  /** Until when the targets of failed moves are avoided. */
+  readonly #avoidedHosts = new Map<NodeId, number>();
+  /** The inputs of the last complete pass over the groups; `null` if another pass is due. */
+  #lastPass: { readonly conditions: string; readonly index: LogIndex; readonly endedMs: number } | null = null;
+  /** The number of moves that may run now. */
+  #limit = CONCURRENT_GROUPS;
+
+  constructor(deps: MoverDeps) {
+    this.#deps = deps;
+  }
+
+  /** Records which hosts are down or full, so that all hosts know it. Forgets those that have left and are empty. */
+  async updateHosts(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { config } = node.env;
+    for (const { id, isDown, hasSpace, isFull, versions } of [...catalogue.state.hosts.values()]) {
+      const view = node.view();
+      if (view === null || view.isChanging) {
+        return;
+      }
+      const member = view.members.find((each) => each.id === id);
+      if (member === undefined) {
+        if (!catalogue.state.replicaCounts.has(id) || versions.length > 0) {
+          await catalogue.write({ type: 'forget', host: id });
+        }
+      } else if (isDown ? hasContact(member) : member.contactAgeMs >= config.electionTimeoutMaxMs) {
+        await catalogue.write({ type: 'contact', host: id, isDown: !isDown });
+      } else if (member.report !== null) {
+        const { hasDiskSpace, details } = member.report;
+        const freeBytes = id === view.leaderId ? node.freeDiskBytes : details?.freeDiskBytes;
+        const isFullNow = !hasDiskSpace && (freeBytes ?? Number.POSITIVE_INFINITY) < config.minFreeDiskBytes / 2;
+        if (hasDiskSpace !== hasSpace || isFullNow !== isFull) {
+          await catalogue.write({ type: 'space', host: id, hasSpace: hasDiskSpace, isFull: isFullNow });
+        }
+      }
+    }
+  }
+
+  /** Starts the moves that are due. It examines the groups only if something has changed since it last did. */
+  async run(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { clock } = node.env;
+    if (!node.isLeader || !catalogue.isRegistered) {
+      return;
+    }
+    this.#endPauses();
+    const conditions = this.#conditions();
+    const { index, moves } = catalogue.state;
+    const last = this.#lastPass;
+    if (last?.conditions === conditions && (last.index === index || clock.nowMs() < last.endedMs + this.#pauseMs)) {
+      return;
+    }
+    const pass = { conditions, index, endedMs: Number.POSITIVE_INFINITY };
+    this.#lastPass = pass;
+    this.#limit = this.#running.size === 0 ? CONCURRENT_GROUPS : this.#limit;
+    await this.#pass([...moves.keys()], () => null, conditions);
+    // Missing replicas are more urgent than balance.
+    await this.#pass([...catalogue.state.groups.keys()], planRepair, conditions);
+    await this.#pass([...catalogue.state.groups.keys()], planBalance, conditions);
+    pass.endedMs = clock.nowMs();
+  }
+
+  /** @throws NotLeaderError, and the errors of a linearizable read */
+  async rebuildsFor(host: NodeId): Promise<Rebuilds> {
+    const { node, catalogue } = this.#deps;
+    await catalogue.sync(catalogue.newDeadline());
+    if (node.view() === null) {
+      throw node.notLeader();
+    }
+    // A host that has not responded to a new leader yet must not make its groups seem blocked.
+    const layout = this.#layout(() => true);
+    const blocked: number[] = [];
+    let pendingCount = 0;
+    for await (const ids of inSteps(catalogue.state.groups.keys(), node.env.timers)) {
+      const states = ids.map((id) => this.#rebuildState(id, host, layout));
+      pendingCount += states.filter((state) => state === 'pending').length;
+      blocked.push(...ids.filter((_, position) => states[position] === 'blocked'));
+    }
+    return { pendingCount, blockedCount: blocked.length, blockedExamples: blocked.slice(0, NOTABLE_MAX) };
+  }
+
+  /** Returns `null` if the group is not one of the host's `Rebuilds`. */
+  #rebuildState(id: number, host: NodeId, layout: ClusterLayout): 'pending' | 'blocked' | null {
+    const { groups, moves, deleting } = this.#deps.catalogue.state;
+    const record = groups.get(id);
+    if (record === undefined || deleting.has(id)) {
+      return null;
+    }
+    const voters = intactHosts(record, layout).filter((each) => each !== moves.get(id)?.to);
+    if (voters.length >= layout.replicationFactor || voters.includes(host)) {
+      return null;
+    }
+    const plan = moves.get(id) ?? planRepair(record, layout);
+    // Once a lost replica is removed, the record no longer shows which host had it.
+    const mayBeOwn = plan !== null && (plan.to === host || plan.from === null);
+    if (!mayBeOwn && !record.replicas.some((replica) => replica.host === host)) {
+      return null;
+    }
+    return plan === null || (this.#failureCounts.get(id) ?? 0) >= BLOCKING_FAILURES ? 'blocked' : 'pending';
+  }
+
+  get #failureCounts(): Map<number, number> {
+    const { hostsIndex } = this.#deps.catalogue.state;
+    if (this.#failures.hostsIndex !== hostsIndex) {
+      this.#failures = { hostsIndex, counts: new Map() };
+    }
+    return this.#failures.counts;
+  }
+
+  get #pauseMs(): number {
+    return PAUSE_TIMEOUTS * this.#deps.node.env.config.electionTimeoutMaxMs;
+  }
+
+  #endPauses(): void {
+    const nowMs = this.#deps.node.env.clock.nowMs();
+    for (const pauses of [this.#pausedGroups, this.#avoidedHosts]) {
+      for (const [id, untilMs] of pauses) {
+        if (untilMs <= nowMs) {
+          pauses.delete(id);
+          this.#lastPass = null;
+        }
+      }
+    }
+  }
+
+  /** Changes whenever a group may need a move that it did not need before, except by the hosts' replica counts. */
+  #conditions(): string {
+    const { node, catalogue } = this.#deps;
+    const { hostsIndex, corruptionIndex } = catalogue.state;
+    const { term, role, membership } = node.status;
+    const usable = [...this.#layout().hosts.values()].filter((host) => host.seemsReachable);
+    const ids = usable.map(({ id }) => id).sort((a, b) => a - b);
+    return [term, role, membership.logId.index, hostsIndex, corruptionIndex, ...ids].join();
+  }
+
+  #layout(responds = hasContact): ClusterLayout {
+    const { node, catalogue } = this.#deps;
+    const { hosts, replicaCounts, moves } = catalogue.state;
+    const counts = new Map(replicaCounts);
+    const add = (host: NodeId | null, change: number): unknown =>
+      host !== null && counts.set(host, (counts.get(host) ?? 0) + change);
+    for (const { from, to, isCancelled } of moves.values()) {
+      add(isCancelled ? to : from, -1);
+    }
+    for (const [id, { plan }] of this.#running) {
+      if (!moves.has(id)) {
+        add(plan.from, -1);
+        add(plan.to, 1);
+      }
+    }
+    const views = (node.view()?.members ?? []).flatMap((member): HostView[] => {
+      const { id } = member;
+      const record = hosts.get(id);
+      if (record === undefined || !catalogue.isMember(id)) {
+        return [];
+      }
+      const seemsReachable = !record.isDown && responds(member);
+      const isAvoided = this.#avoidedHosts.has(id);
+      return [{ ...record, replicaCount: counts.get(id) ?? 0, seemsReachable, isAvoided }];
+    });
+    views.sort((a, b) => a.replicaCount - b.replicaCount);
+    return { hosts: new Map(views.map((view) => [view.id, view])), replicationFactor: catalogue.replicationFactor };
+  }
+
+  /** Starts or continues a move for each of the groups that needs one. Ends early if the conditions change. */
+  async #pass(ids: readonly number[], planner: Planner, conditions: string): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    let layout: ClusterLayout | null = null;
+    for (const [position, id] of ids.entries()) {
+      if (position % GROUPS_PER_SLICE === GROUPS_PER_SLICE - 1) {
+        await sleep(node.env.timers, 1);
+        layout = null;
+      }
+      if (layout === null) {
+        if (this.#running.size >= this.#limit) {
+          await this.#waitForBatch();
+        }
+        if (node.stopped !== null || this.#conditions() !== conditions) {
+          this.#lastPass = null;
+          return;
+        }
+        layout = this.#layout();
+      }
+      const { groups, moves, deleting } = catalogue.state;
+      const record = groups.get(id);
+      if (record === undefined || deleting.has(id) || this.#running.has(id) || this.#pausedGroups.has(id)) {
+        continue;
+      }
+      const plan = moves.get(id) ?? planner(record, layout);
+      if (plan !== null) {
+        this.#start(record, plan);
+        layout = null;
+      }
+    }
+  }
+
+  /**
+   * Moves that start together pass their steps together, and so share their writes to sockets and disks. The next ones
+   * therefore start when most have ended, and not one by one.
+   */
+  async #waitForBatch(): Promise<void> {
+    while (this.#running.size >= CONCURRENT_GROUPS) {
+      await Promise.race([...this.#running.values()].map(({ ended }) => ended));
+    }
+  }
+
+  #start(record: GroupRecord, plan: MovePlan): void {
+    const { node, catalogue } = this.#deps;
+    const { nodeId, clock, logger } = node.env;
+    const ended = this.#move(record, plan)
+      .then(() => void this.#failureCounts.delete(record.id))
+      .catch((error: unknown) => {
+        if (node.stopped === null && node.isLeader && catalogue.state.groups.has(record.id)) {
+          this.#pausedGroups.set(record.id, clock.nowMs() + this.#pauseMs);
+          this.#failureCounts.set(record.id, (this.#failureCounts.get(record.id) ?? 0) + 1);
+          const reason = isError(error) ? error.message : String(error);
+          logger.warn({ nodeId, error }, `failed to move a replica of ${labelOf(record)}, and will retry: ${reason}`);
+        }
+      })
+      .finally(() => {
+        this.#adaptLimit();
+        this.#running.delete(record.id);
+        this.#lastPass = null;
+      });
+    this.#running.set(record.id, { plan, startedMs: clock.nowMs(), ended });
+  }
+
+  /**
+   * The move of a small group mostly waits for round trips and syncs, which concurrent moves share. Each move that ends
+   * within an election timeout therefore allows one more. A slower one shows that the groups are large or the hosts are
+   * busy, where more moves would only delay the calls of other groups, and so allows fewer.
+   */
+  #adaptLimit(): void {
+    const { clock, config } = this.#deps.node.env;
+    // Moves that are still running count too, or a few large groups among many small ones would fill every place.
+    const [oldest] = this.#running.values();
+    const isFast = oldest !== undefined && clock.nowMs() - oldest.startedMs <= config.electionTimeoutMinMs;
+    this.#limit = Math.max(CONCURRENT_GROUPS, Math.min(CONCURRENT_MOVES_MAX, this.#limit + (isFast ? 1 : -1)));
+  }
+
+  async #move(record: GroupRecord, { from, to }: MovePlan): Promise<void> {
+    const { catalogue, router } = this.#deps;
+    const { id, settledIndex } = record;
+    if (!catalogue.state.moves.has(id)) {
+      // A group without a quorum could neither complete the move nor cancel it.
+      await router.maintain(record, WAKE, NO_BYTES, catalogue.newDeadline());
+      await catalogue.write({ type: 'begin-move', id, settledIndex, from, to });
+    }
+    const move = catalogue.state.moves.get(id);
+    try {
+      await this.#complete(id);
+    } catch (error) {
+      if (move?.isCancelled === false && this.#deps.node.isLeader) {
+        await catalogue.write({ type: 'cancel-move', id, index: move.index });
+        await this.#complete(id);
+      }
+      throw error;
+    }
+  }
+
+  /** Carries out the move of a group that the catalogue lists, if there is one. */
+  async #complete(id: number): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    const { clock } = node.env;
+    const startedMs = clock.nowMs();
+    while (node.isLeader) {
+      const record = catalogue.state.groups.get(id);
+      const move = catalogue.state.moves.get(id);
+      if (record === undefined || move === undefined) {
+        return;
+      }
+      const { outcome, voters } = await this.#instruct(record, move);
+      if (outcome === 'done') {
+        await catalogue.write({ type: 'end-move', id, index: move.index, voters });
+        return;
+      }
+      if (outcome === 'superseded') {
+        throw new Error('the group has seen a later move than this copy of the catalogue');
+      }
+      const elapsedMs = Math.round(clock.nowMs() - startedMs);
+      if (move.to !== null && (outcome === 'stalled' || elapsedMs >= CATCH_UP_LIMIT_MS)) {
+        this.#avoidedHosts.set(move.to, clock.nowMs() + 2 * this.#pauseMs);
+        throw new TimeoutError(`copying it to host ${move.to}`, elapsedMs, 'the move is cancelled');
+      }
+    }
+  }
+
+  async #instruct(record: GroupRecord, { index, from, to, isCancelled }: MoveRecord): Promise<MoveResult> {
+    const { catalogue, router } = this.#deps;
+    const replicas = isCancelled ? [] : record.replicas.map(({ host, generation }) => ({ host, generation }));
+    const without = (host: NodeId | null): MoveInstruction['before'] =>
+      replicas.filter((replica) => replica.host !== host);
+    const body = is.encodeBody(moveInstruction, { index, before: without(to), after: without(from) });
+    return is.decodeBody(moveResult, await router.maintain(record, MOVE, body, catalogue.newDeadline()));
+  }
+}
+
+/** A new leader counts a member as reachable before it has responded. */
+function hasContact({ health, matchIndex }: { readonly health: string; readonly matchIndex: LogIndex }): boolean {
+  return health !== 'unreachable' && matchIndex > 0;
+}

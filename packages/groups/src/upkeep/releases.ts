@@ -1,0 +1,136 @@
+/** Finds the replicas that depend on an earlier release. It reads only memory, and wakes none of them. */
+
+import { MembershipError, type NodeId, StorageError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { Deadline, schema as is, sleep } from 'zlayer-consensus/toolkit';
+import { askHost } from '../catalogue/ask-host.ts';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import type { GroupRecord, HostInfo } from '../catalogue/catalogue-state.ts';
+import { labelOf } from '../catalogue/names.ts';
+import { inSteps } from '../catalogue/scan.ts';
+import type { GroupSummary, SharedLog } from '../log/shared-log.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+
+export interface ReleasesDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly versions: HostInfo['versions'];
+}
+
+/** The remote method that returns a host's part of `Releases.listPending`. */
+export const PENDING_UPGRADES = 'pending-upgrades';
+
+/** The replicas of one host that need an older version than the active one. */
+export interface Outdated {
+  readonly replicaCount: number;
+  /** Each replica counts as its share of its group, so that the sum over all hosts counts no group twice. */
+  readonly groupShare: number;
+}
+
+/** Keeps a response below 100 kB. */
+const PAGE_IDS_MAX = 10_000;
+
+const groupIds = is.array(is.counter);
+
+interface Stored {
+  readonly record: GroupRecord;
+  readonly summary: GroupSummary;
+}
+
+export class Releases {
+  readonly #deps: ReleasesDeps;
+
+  constructor(deps: ReleasesDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws StorageError if a replica on this host needs an older version than the `versions.min` of its kind */
+  async checkReplicas(): Promise<void> {
+    const { node, versions } = this.#deps;
+    for (const { kind, min } of versions.filter((each) => each.min > 1)) {
+      const stranded = await this.#find(({ record, summary }) => record.kind === kind && summary.version < min);
+      if (stranded[0] !== undefined) {
+        throw new StorageError(
+          `host ${node.env.nodeId} does not start, because ${stranded.length} of its replicas, such as ` +
+            `${labelOf(stranded[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
+            'release with both versions on all hosts, and then `zlayer-consensus groups upgrade`',
+        );
+      }
+    }
+  }
+
+  async countOutdated(): Promise<Outdated> {
+    const hasVersions = [...this.#deps.catalogue.state.versions.values()].some((version) => version > 1);
+    const records = hasVersions ? await this.#find((stored) => this.#isOutdated(stored)) : [];
+    const groupShare = records.reduce((sum, { replicas }) => sum + 1 / replicas.length, 0);
+    return { replicaCount: records.length, groupShare };
+  }
+
+  /**
+   * Returns the next IDs above `after` of the groups that an upgrade must wake, in order. They have a replica that is
+   * outdated, or that a crash has left with requests to replay.
+   * @throws MembershipError unless all hosts respond
+   */
+  async listPending(after: number, deadline: Deadline): Promise<number[]> {
+    const { catalogue } = this.#deps;
+    await catalogue.sync(deadline);
+    const hosts = [...catalogue.state.replicaCounts.keys()].filter((host) => catalogue.isMember(host));
+    const pages = await Promise.all(hosts.map((host) => this.#ask(host, after, deadline)));
+    return firstPage(pages.flat());
+  }
+
+  /** Handles `PENDING_UPGRADES` from a host that the caller has authenticated. */
+  async handle(body: Uint8Array): Promise<Uint8Array> {
+    const { catalogue, replicas } = this.#deps;
+    const after = is.decodeBody(is.counter, body);
+    // With an older copy of the catalogue, the replicas would seem to be up to date.
+    await catalogue.sync(catalogue.newDeadline());
+    const isPending = (stored: Stored): boolean =>
+      this.#isOutdated(stored) || (stored.summary.needsReplay && !replicas.awake.has(stored.record.id));
+    return is.encodeBody(groupIds, firstPage((await this.#find(isPending, after)).map(({ id }) => id)));
+  }
+
+  /** Retries for half of the remaining time, because the host may still be starting after the deployment. */
+  async #ask(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
+    const { node, replicas } = this.#deps;
+    const { nodeId, clock, timers, config } = node.env;
+    const body = is.encodeBody(is.counter, after);
+    const deadline = new Deadline(clock, { signal }, Math.max(1, Math.floor(remainingMs / 2)));
+    do {
+      const request = { method: PENDING_UPGRADES, body, timeoutMs: deadline.rest.timeoutMs };
+      const response = await (host === nodeId ? this.handle(body) : askHost(node, replicas, host, request));
+      if (response !== null) {
+        return is.decodeBody(groupIds, response);
+      }
+      await sleep(timers, config.heartbeatIntervalMs, signal);
+    } while (deadline.remainingMs > 0);
+    throw new MembershipError(`an upgrade needs all hosts: start or remove host ${host}`);
+  }
+
+  #isOutdated({ record, summary }: Stored): boolean {
+    return summary.version < this.#deps.catalogue.activeVersion(record.kind);
+  }
+
+  /** Leaves out the replicas that are corrupt or removed, which no release will start. */
+  async #find(matches: (stored: Stored) => boolean, after = 0): Promise<GroupRecord[]> {
+    const { node, log, catalogue } = this.#deps;
+    const found: GroupRecord[] = [];
+    for await (const ids of inSteps(log.groups(), node.env.timers)) {
+      for (const record of ids.flatMap((id) => (id > after && catalogue.state.groups.get(id)) || [])) {
+        const own = catalogue.ownReplica(record);
+        const summary = log.summary(record.id);
+        const isUsable = own !== undefined && own.isCorrupt !== true && summary?.instanceId === String(own.generation);
+        if (isUsable && matches({ record, summary })) {
+          found.push(record);
+        }
+      }
+    }
+    return found;
+  }
+}
+
+function firstPage(ids: readonly number[]): number[] {
+  return [...new Set(ids)].sort((a, b) => a - b).slice(0, PAGE_IDS_MAX);
+}

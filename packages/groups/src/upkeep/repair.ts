@@ -1,0 +1,414 @@
+/**
+ * Brings hibernating replicas up to date. Nothing replicates while a group hibernates, so a replica that was away would
+ * stay behind until the next call.
+ *
+ * A host compares each of its replicas with the group's other replicas: after its own start, and whenever the replica has
+ * stopped. A comparison reads only memory, and covers many groups. A group is woken only if its replicas differ. Every
+ * write involves replicas that later stop or restart, so no difference is missed, and nothing has to be stored.
+ */
+
+import { ConsensusError, type LogId, type NodeId } from 'zlayer-consensus';
+import { compareLogIds, NO_LOG_ID } from 'zlayer-consensus/core';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { StateChecksum } from 'zlayer-consensus/ports';
+import { schema as is, isError } from 'zlayer-consensus/toolkit';
+import { askHost } from '../catalogue/ask-host.ts';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isLost, isRemoved, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+import { labelOf } from '../catalogue/names.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { ReplicaId } from '../replicas/shared-network.ts';
+import { areDifferent, optionalChecksum } from '../replicas/state-comparison.ts';
+import type { Router } from '../routing/router.ts';
+import { WAKE } from './maintenance.ts';
+import { CONCURRENT_GROUPS } from './mover.ts';
+
+export interface RepairDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+}
+
+/** The remote method that returns the `Position` of each of a list of replicas. */
+export const REPLICA_POSITIONS = 'replica-positions';
+
+/** A replica that has never started is in term 0, and has an empty log. */
+interface Position {
+  readonly term: number;
+  readonly last: LogId;
+  readonly checksum: StateChecksum | null;
+  readonly isActive: boolean;
+}
+
+const replicaIds = is.array(is.object<ReplicaId>({ group: is.counter, generation: is.counter }));
+
+const positions = is.array(
+  is.nullable(
+    is.object<Position>({
+      term: is.counter,
+      last: is.logId,
+      checksum: optionalChecksum,
+      isActive: is.boolean,
+    }),
+  ),
+);
+
+/** One group in a round of comparisons. */
+export interface Comparison {
+  readonly record: GroupRecord;
+  readonly own: ReplicaRecord;
+  /** The other replicas that can run. */
+  readonly peers: readonly ReplicaRecord[];
+  /** Has no entry for a host that did not respond, and `null` for one that does not know the replica. */
+  readonly positions: Map<NodeId, Position | null>;
+}
+
+/** The number of groups in one round. A run ends once it has woken as many, which leaves them time to hibernate. */
+const GROUPS_PER_ROUND = 128;
+
+/** The pause before a group is woken again starts at `electionTimeoutMaxMs`, and doubles this many times. */
+const PAUSE_DOUBLINGS_MAX = 8;
+
+const NO_BYTES = new Uint8Array(0);
+
+export class Repair {
+  readonly #deps: RepairDeps;
+  readonly #due = new Set<number>();
+  /** The groups that wait for a host that has not responded. */
+  readonly #waiting = new Map<NodeId, Set<number>>();
+  /** The groups that were woken, and have not been found equal since. */
+  readonly #woken = new Map<number, { readonly count: number; readonly pausedUntilMs: number }>();
+  /** The groups that differed or could not be compared, and those that have not been compared since the start. */
+  readonly #unrepaired = new Set<number>();
+  /** The replicas that may have been lost without a trace; `null` until the first run. */
+  #absentSuspects: number[] | null = null;
+
+  constructor(deps: RepairDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the groups on this host of which a replica may be behind, and that have no leader to update it. */
+  unrepaired(): number[] {
+    const { catalogue, replicas } = this.#deps;
+    const groups = this.#absentSuspects === null ? this.ownGroups() : [...this.#unrepaired];
+    return groups.filter((group) => catalogue.state.groups.has(group) && replicas.awake.get(group)?.hasLeader !== true);
+  }
+
+  /** Schedules a comparison for a replica that has stopped, or has failed to start. */
+  add(group: number): void {
+    this.#due.add(group);
+    for (const groups of this.#waiting.values()) {
+      groups.delete(group);
+    }
+  }
+
+  /** Makes the next run compare all replicas, as after a start. */
+  restart(): void {
+    this.#absentSuspects = null;
+  }
+
+  /** Compares the replicas that are due, and repairs those that need it. */
+  async run(): Promise<void> {
+    const { node, catalogue } = this.#deps;
+    // An older copy of the catalogue could lack replicas that this host has had.
+    if (!catalogue.isRegistered) {
+      return;
+    }
+    this.#absentSuspects ??= this.#addAll();
+    await Promise.all([...this.#waiting].map(([host, groups]) => this.#resumeIfBack(host, groups)));
+    const nowMs = node.env.clock.nowMs();
+    const due = [...this.#due].filter((group) => (this.#woken.get(group)?.pausedUntilMs ?? nowMs) <= nowMs);
+    const silentHosts = new Set(this.#waiting.keys());
+    let wokenCount = 0;
+    for (let start = 0; start < due.length && wokenCount < GROUPS_PER_ROUND; start += GROUPS_PER_ROUND) {
+      wokenCount += await this.#round(due.slice(start, start + GROUPS_PER_ROUND), silentHosts);
+    }
+    await this.#clearLossMark();
+  }
+
+  /** Handles `REPLICA_POSITIONS` from a host that the caller has authenticated. */
+  handle(body: Uint8Array): Uint8Array {
+    const found = is.decodeBody(replicaIds, body).map((id) => this.positionOf(id));
+    return is.encodeBody(positions, found);
+  }
+
+  /** Returns the end of a replica's log, without waking it; `null` if its host does not respond or lacks it. */
+  async lastLogIdOf(group: number, { host, generation }: ReplicaRecord): Promise<LogId | null> {
+    const id = { group, generation };
+    const found = host === this.#deps.node.env.nodeId ? this.positionOf(id) : (await this.#ask(host, [id]))?.[0];
+    return found?.last ?? null;
+  }
+
+  /** Yields the positions of the other replicas for each of the groups that has a usable replica here. Repairs nothing. */
+  async *compare(groups: readonly number[]): AsyncGenerator<Comparison> {
+    const { hosts } = this.#deps.catalogue.state;
+    const silentHosts = new Set([...hosts.keys()].filter((id) => hosts.get(id)?.isDown));
+    for (let start = 0; start < groups.length; start += GROUPS_PER_ROUND) {
+      const round = groups.slice(start, start + GROUPS_PER_ROUND).flatMap((group) => this.#comparisonOf(group) ?? []);
+      await this.#collectAll(round, silentHosts);
+      yield* round;
+    }
+  }
+
+  async responds(host: NodeId): Promise<boolean> {
+    return (await this.#ask(host, [])) !== null;
+  }
+
+  /** True if the repair has woken the group, and has not found its replicas equal since. */
+  hasWoken(group: number): boolean {
+    return this.#woken.has(group);
+  }
+
+  /** True if the repair will mark this host's replica as corrupt. */
+  needsReplacement(group: number, own: ReplicaRecord): boolean {
+    return this.#isCorrupt(group, own) || !this.#mayStart(group, own.generation);
+  }
+
+  /** Schedules every replica of this host. Returns the suspect ones of which the shared log has no record. */
+  #addAll(): number[] {
+    const { node, log, catalogue } = this.#deps;
+    const { nodeId, logger } = node.env;
+    const { state } = catalogue;
+    const groups = this.ownGroups();
+    for (const group of groups) {
+      this.#due.add(group);
+      this.#unrepaired.add(group);
+    }
+    const isUnknown = (group: number): boolean =>
+      !this.#due.has(group) &&
+      !isRemoved(state, group, { host: nodeId, generation: Number(log.summary(group)?.instanceId) });
+    const count = state.gaps.length === 0 ? 0 : [...log.groups()].filter(isUnknown).length;
+    if (count > 0) {
+      logger.warn({ nodeId, count }, `keeping ${count} replicas that the catalogue has not listed since its recovery`);
+    }
+    return groups.filter((group) => this.#isAbsentSuspect(group));
+  }
+
+  ownGroups(): number[] {
+    const { catalogue } = this.#deps;
+    return [...catalogue.state.groups.values()].filter((record) => catalogue.ownReplica(record)).map(({ id }) => id);
+  }
+
+  #isAbsentSuspect(group: number): boolean {
+    const { log, catalogue } = this.#deps;
+    const record = catalogue.state.groups.get(group);
+    const own = record && catalogue.ownReplica(record);
+    return own !== undefined && log.isSuspect(group) && log.summary(group)?.instanceId !== String(own.generation);
+  }
+
+  /** The host's mark must stay while a suspect replica has no record, or that would start empty and without a mark. */
+  async #clearLossMark(): Promise<void> {
+    const { log } = this.#deps;
+    if (log.mayHaveLostWrites && this.#absentSuspects?.some((group) => this.#isAbsentSuspect(group)) === false) {
+      await log.clearLossMark();
+    }
+  }
+
+  async #resumeIfBack(host: NodeId, groups: ReadonlySet<number>): Promise<void> {
+    if (groups.size === 0 || !this.#deps.catalogue.isMember(host) || (await this.responds(host))) {
+      this.#waiting.delete(host);
+      for (const group of groups) {
+        this.#due.add(group);
+      }
+    }
+  }
+
+  /** Returns the number of groups that it has woken. */
+  async #round(groups: readonly number[], silentHosts: Set<NodeId>): Promise<number> {
+    const comparisons = groups.flatMap((group) => this.#begin(group) ?? []);
+    try {
+      await this.#collectAll(comparisons, silentHosts);
+      const needsWake = await Promise.all(comparisons.map((comparison) => this.#decide(comparison)));
+      const queue = comparisons.filter((_, position) => needsWake[position]).values();
+      const work = async (): Promise<void> => {
+        for (const { record } of queue) {
+          await this.#wake(record);
+        }
+      };
+      await Promise.all(Array.from({ length: CONCURRENT_GROUPS }, work));
+      return needsWake.filter(Boolean).length;
+    } catch (error) {
+      for (const { record } of comparisons) {
+        this.add(record.id);
+      }
+      throw error;
+    }
+  }
+
+  /** Takes a group off the schedule. Returns `null` if there is nothing to compare. */
+  #begin(group: number): Comparison | null {
+    const comparison = this.#comparisonOf(group);
+    this.#due.delete(group);
+    if (comparison === null) {
+      this.#forget(group);
+    }
+    // An awake replica is scheduled again when it stops.
+    return this.#deps.replicas.awake.has(group) ? null : comparison;
+  }
+
+  #comparisonOf(group: number): Comparison | null {
+    const { catalogue } = this.#deps;
+    const record = catalogue.state.groups.get(group);
+    const own = record && catalogue.ownReplica(record);
+    if (record === undefined || own === undefined || own.isCorrupt === true) {
+      return null;
+    }
+    const peers = record.replicas.filter((peer) => peer !== own && this.canRun(record, peer));
+    return { record, own, peers, positions: new Map() };
+  }
+
+  #forget(group: number): void {
+    this.#woken.delete(group);
+    this.#unrepaired.delete(group);
+  }
+
+  /** False if a wake cannot update the replica. The mover then replaces it, or its host compares it at its next start. */
+  canRun({ kind }: GroupRecord, replica: ReplicaRecord): boolean {
+    const { catalogue } = this.#deps;
+    const hasKind = catalogue.state.hosts.get(replica.host)?.kinds.includes(kind) === true;
+    return (
+      hasKind && replica.isCorrupt !== true && !isLost(catalogue.state, replica) && catalogue.isMember(replica.host)
+    );
+  }
+
+  async #collectAll(comparisons: readonly Comparison[], silentHosts: Set<NodeId>): Promise<void> {
+    const hosts = new Set(comparisons.flatMap(({ peers }) => peers.map(({ host }) => host)));
+    await Promise.all([...hosts].map((host) => this.#collect(host, comparisons, silentHosts)));
+  }
+
+  async #collect(host: NodeId, comparisons: readonly Comparison[], silentHosts: Set<NodeId>): Promise<void> {
+    const asked = comparisons.flatMap((comparison) =>
+      comparison.peers
+        .filter((peer) => peer.host === host)
+        .map(({ generation }) => ({ comparison, id: { group: comparison.record.id, generation } })),
+    );
+    const ids = asked.map(({ id }) => id);
+    const found = silentHosts.has(host) ? null : await this.#ask(host, ids);
+    if (found === null) {
+      silentHosts.add(host);
+      return;
+    }
+    for (const [position, { comparison }] of asked.entries()) {
+      comparison.positions.set(host, found[position] ?? null);
+    }
+  }
+
+  /** Returns `null` if the host cannot respond now. */
+  async #ask(host: NodeId, ids: readonly ReplicaId[]): Promise<readonly (Position | null)[] | null> {
+    const { node, replicas } = this.#deps;
+    const { rpcTimeoutMs: timeoutMs } = node.env.config;
+    const response = await askHost(node, replicas, host, {
+      method: REPLICA_POSITIONS,
+      body: is.encodeBody(replicaIds, ids),
+      timeoutMs,
+    });
+    return response && is.decodeBody(positions, response);
+  }
+
+  /** Returns `null` unless the replica is stored here, or is certain never to have started. */
+  positionOf({ group, generation }: ReplicaId): Position | null {
+    const { log, catalogue, replicas } = this.#deps;
+    const summary = log.summary(group);
+    const isActive = replicas.isActive(group);
+    if (summary?.instanceId === String(generation)) {
+      return { term: summary.term, last: summary.lastLogId, checksum: summary.checksum, isActive };
+    }
+    const record = catalogue.state.groups.get(group);
+    const isListed = catalogue.isRegistered && record && catalogue.ownReplica(record)?.generation === generation;
+    return isListed && this.#mayStart(group, generation)
+      ? { term: 0, last: NO_LOG_ID, checksum: null, isActive }
+      : null;
+  }
+
+  #mayStart(group: number, generation: number): boolean {
+    const stored = this.#deps.log.summary(group);
+    return this.#deps.catalogue.mayStart(group, generation, stored && Number(stored.instanceId));
+  }
+
+  /** True if the shared log or the replica's last start has found corruption. */
+  #isCorrupt(group: number, { generation }: ReplicaRecord): boolean {
+    const summary = this.#deps.log.summary(group);
+    const cause = this.#deps.replicas.failures.get(group)?.error.cause;
+    const hasFailed = ConsensusError.is(cause) && cause.code === 'CORRUPTION';
+    return summary?.instanceId === String(generation) && (summary.isCorrupt || hasFailed);
+  }
+
+  /** Does what is possible without waking the group, and schedules it again if necessary. True if it must be woken. */
+  async #decide(comparison: Comparison): Promise<boolean> {
+    const { log, catalogue } = this.#deps;
+    const { record, own, peers, positions: found } = comparison;
+    const { id: group } = record;
+    if (this.needsReplacement(group, own)) {
+      await catalogue.write({ type: 'corrupt', id: group, host: own.host, generation: own.generation });
+      return false;
+    }
+    const verdict = this.#verdict(comparison);
+    const silent = peers.find(({ host }) => !found.has(host));
+    if (verdict === 'confirm') {
+      await log.confirm(group);
+    }
+    if (verdict === 'wake' || silent !== undefined) {
+      this.#unrepaired.add(group);
+    }
+    if (verdict === 'wake' && !this.canRun(record, own)) {
+      return false;
+    }
+    if (verdict === 'wake' || verdict === 'later') {
+      this.add(group);
+    } else if (silent === undefined) {
+      this.#forget(group);
+    } else if (!this.#due.has(group)) {
+      this.#waiting.set(silent.host, (this.#waiting.get(silent.host) ?? new Set<number>()).add(group));
+    }
+    return verdict === 'wake';
+  }
+
+  /** `nothing` means that the replicas that have responded need nothing, or cannot elect a leader without the others. */
+  #verdict({ record, own, peers, positions: found }: Comparison): 'nothing' | 'confirm' | 'wake' | 'later' {
+    const { log, catalogue } = this.#deps;
+    const { id: group, replicas } = record;
+    const { moves, deleting } = catalogue.state;
+    const local = this.positionOf({ group, generation: own.generation });
+    const others = [...found.values()].filter((position) => position !== null);
+    if (local === null || local.isActive || others.length < found.size || moves.has(group) || deleting.has(group)) {
+      return 'later';
+    }
+    const isEqual = others.every(
+      ({ last, checksum }) => compareLogIds(last, local.last) === 0 && !areDifferent(checksum, local.checksum),
+    );
+    const isSuspect = log.isSuspect(group);
+    // Only a wake clears a loss mark, or shows that a replica that has failed works again.
+    const needsWake = log.summary(group)?.hasLossMark === true || this.#deps.replicas.failures.has(group);
+    const isComplete = others.length === peers.length;
+    const mayElect = isComplete || (!isSuspect && 2 * (others.length + 1) > replicas.length);
+    if ((isEqual && !isSuspect && !needsWake) || !mayElect) {
+      return 'nothing';
+    }
+    if (others.some(({ isActive }) => isActive)) {
+      return 'later';
+    }
+    // These are the conditions of `SharedLog.confirm`. A single replica has no witness.
+    const areAllWitnesses = others.length > 0 && others.length === replicas.length - 1;
+    const isConfirmed = isEqual && areAllWitnesses && others.every(({ term }) => term === local.term);
+    return isConfirmed && !needsWake ? 'confirm' : 'wake';
+  }
+
+  async #wake(record: GroupRecord): Promise<void> {
+    const { node, catalogue, router } = this.#deps;
+    const { nodeId, clock, config, logger } = node.env;
+    const count = this.#woken.get(record.id)?.count ?? 0;
+    const pauseMs = config.electionTimeoutMaxMs * 2 ** Math.min(count, PAUSE_DOUBLINGS_MAX);
+    this.#woken.set(record.id, { count: count + 1, pausedUntilMs: clock.nowMs() + pauseMs });
+    try {
+      await router.maintain(record, WAKE, NO_BYTES, catalogue.newDeadline());
+    } catch (error) {
+      if (node.stopped === null && catalogue.state.groups.has(record.id)) {
+        const reason = isError(error) ? error.message : String(error);
+        logger.warn({ nodeId, error }, `failed to wake ${labelOf(record)} for a repair, and will retry: ${reason}`);
+      }
+    }
+  }
+}

@@ -1,0 +1,73 @@
+/** The `backup` and `restore` commands. They must not run in the process of a node. */
+
+import { createHash } from 'node:crypto';
+import { createReadStream, existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { CorruptionError } from 'zlayer-consensus';
+import { fileModeFor, fillDirectory } from 'zlayer-consensus/toolkit';
+import { markRestored, RESTORED_NAME } from '../../database/import/restored-file.ts';
+import { encodeCopyEnd } from '../../file/copy-format.ts';
+import { writeBackup } from '../../file/database-file.ts';
+import { PageChecksums } from '../../file/page-checksums.ts';
+import { checkPlatform } from '../../file/replica-file.ts';
+import { DatabaseSync } from '../../sql/system/node-sqlite.ts';
+import { FileView } from './inspect-file.ts';
+
+const CHUNK_PAGES = 256;
+
+/**
+ * Atomically writes a point-in-time copy of a node's file. The node keeps running, but cannot checkpoint meanwhile.
+ * @throws CorruptionError if the file is damaged
+ */
+export async function backupFile(source: string, path: string): Promise<void> {
+  if (existsSync(path)) {
+    throw new TypeError(`${path} already exists: remove it, or choose another path`);
+  }
+  const file = new FileView(source);
+  try {
+    await writeBackup(path, readChunks(file, source));
+  } finally {
+    file.close();
+  }
+}
+
+/**
+ * Atomically places a copy of any SQLite database where `openDatabase` will import it. The directory must be missing or
+ * empty, except for the leftovers of an interrupted restore.
+ * @throws StorageError if the directory is not empty, or a node or another restore has locked it
+ */
+export async function restoreFile(source: string, directory: string): Promise<void> {
+  checkPlatform();
+  await fillDirectory(directory, [RESTORED_NAME], (staging) => writeRestored(source, join(staging, RESTORED_NAME)));
+}
+
+async function writeRestored(source: string, copy: string): Promise<void> {
+  const database = new DatabaseSync(source, { readOnly: true });
+  try {
+    // SQLite would create the file readable by all users.
+    writeFileSync(copy, '', { flag: 'wx', mode: fileModeFor(copy) });
+    database.prepare('VACUUM INTO ?').run(copy);
+  } finally {
+    database.close();
+  }
+  const hash = createHash('sha256');
+  for (const path of [source, `${source}-wal`].filter(existsSync)) {
+    await createReadStream(path).forEach((chunk) => void hash.update(chunk));
+  }
+  markRestored(copy, hash.digest('hex'));
+}
+
+async function* readChunks(file: FileView, source: string): AsyncIterable<Uint8Array> {
+  const [checksums, { pageCount }] = [new PageChecksums(), file];
+  for (let first = 1; first <= pageCount; first += CHUNK_PAGES) {
+    const length = Math.min(CHUNK_PAGES, pageCount - first + 1);
+    const pages = Array.from({ length }, (_, index) => file.readPage(first + index));
+    checksums.update({ pages, pageCount });
+    yield Buffer.concat(pages.map(({ bytes }) => bytes));
+  }
+  const damage = file.findDamage(checksums);
+  if (damage !== null) {
+    throw new CorruptionError(`cannot back up ${source}: ${damage}; use the database of another node`);
+  }
+  yield encodeCopyEnd(checksums.checksum);
+}

@@ -1,0 +1,251 @@
+/** `zlayer-sqlite sql`: runs a script, standard input, or what the user types, on a node that serves remote SQL. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable, Writable } from 'node:stream';
+import { isError } from 'zlayer-consensus/toolkit';
+import type { WireResult } from '../../remote/protocol.ts';
+import { parseStatement, splitScript } from '../../remote/sql-text.ts';
+import { ShellClient } from './client.ts';
+import { countOf, printable, toJson, toTable } from './format.ts';
+
+const HISTORY_MAX = 1000;
+/** How much of a failed statement is quoted. */
+const QUOTE_LENGTH_MAX = 100;
+/** Statements of a dump that create or fill one of the package's tables, which describe the cluster it came from. */
+const OWN_TABLE = /^(?:CREATE TABLE(?: IF NOT EXISTS)?|INSERT INTO) "?(zlayer_\w+)/;
+
+const HELP = `End a statement with a semicolon. Ctrl+C discards it, and Ctrl+D exits.
+.tables          list tables and views
+.schema [TABLE]  show CREATE statements
+.help            show this text
+.quit            exit`;
+
+export interface Terminal {
+  readonly stdin: Readable & { readonly isTTY?: boolean };
+  readonly stdout: Writable;
+  readonly stderr: Writable;
+}
+
+export interface ShellOptions {
+  /** The first node that accepts a connection is used. */
+  readonly urls: readonly string[];
+  /** If undefined, statements are read from standard input. */
+  readonly script?: string | undefined;
+  readonly tokenFile?: string | undefined;
+  readonly json?: boolean | undefined;
+  /** Receives the results. */
+  readonly print: (text: string) => void;
+  /** Default: `.zlayer_sqlite_history` in the home directory. */
+  readonly historyFile?: string;
+}
+
+/** Resolves with false if a statement of a script failed, or no node could be used. Errors go to standard error. */
+export async function runShell(options: ShellOptions, terminal: Terminal = process): Promise<boolean> {
+  const { script, tokenFile, urls } = options;
+  const token = tokenFile === undefined ? null : (readFileSync(tokenFile, 'utf8').split('\n')[0] ?? '').trim();
+  if (token !== null && !/^[!-~]+$/.test(token)) {
+    throw new TypeError(`--token-file ${tokenFile} has no token on its first line`);
+  }
+  const client = new ShellClient(urls.map(toUrl), token);
+  const shell = new Shell(client, options, terminal);
+  try {
+    if (script !== undefined) {
+      return await shell.runScript([script]);
+    }
+    return await (terminal.stdin.isTTY ? shell.interact() : shell.runScript(terminal.stdin));
+  } finally {
+    await client.close();
+  }
+}
+
+function toUrl(given: string): string {
+  const url = URL.parse(given.includes('://') ? given : `http://${given}`);
+  if (url === null || !/^https?:$/.test(url.protocol) || url.search !== '' || url.username + url.password !== '') {
+    throw new TypeError('each URL must look like http://host:port or https://host:port');
+  }
+  return url.href.replace(/\/$/, '');
+}
+
+class Shell {
+  readonly #client: ShellClient;
+  readonly #options: ShellOptions;
+  readonly #terminal: Terminal;
+  readonly #skippedTables = new Set<string>();
+  #isInteractive = false;
+
+  constructor(client: ShellClient, options: ShellOptions, terminal: Terminal) {
+    this.#client = client;
+    this.#options = options;
+    this.#terminal = terminal;
+  }
+
+  /** Stops at the first error. The statements of each chunk are sent together. */
+  async runScript(chunks: AsyncIterable<Uint8Array> | readonly string[]): Promise<boolean> {
+    // Otherwise invalid bytes would be stored as replacement characters.
+    const decoder = new TextDecoder('utf-8', { fatal: true });
+    let pending = '';
+    for await (const chunk of chunks) {
+      pending += typeof chunk === 'string' ? chunk : decoder.decode(chunk, { stream: true });
+      const { statements, end } = splitScript(pending);
+      pending = pending.slice(end);
+      if (!(await this.#run(statements.filter((text) => !this.#skips(text))))) {
+        return false;
+      }
+    }
+    const { rest } = splitScript(pending + decoder.decode());
+    if (!(await (rest.startsWith('.') ? this.#runCommand(rest) : this.#run(rest === '' ? [] : [rest])))) {
+      return false;
+    }
+    if (this.#client.hasTransaction) {
+      this.#warn('error: the input ends without the COMMIT for its BEGIN, so it may be truncated; it was rolled back');
+    }
+    return !this.#client.hasTransaction;
+  }
+
+  async interact(): Promise<boolean> {
+    // This needs no majority, and reports a wrong URL or token before the user types anything.
+    if (!(await this.#run(['PRAGMA foreign_keys = on']))) {
+      return false;
+    }
+    this.#isInteractive = true;
+    this.#options.print('Type .help for help.');
+    const { stdin: input, stdout: output } = this.#terminal;
+    const { historyFile = join(homedir(), '.zlayer_sqlite_history') } = this.#options;
+    const history = this.#readHistory(historyFile);
+    const lines = createInterface({ input, output, terminal: true, history, historySize: HISTORY_MAX });
+    let [pending, isRunning, isClosed] = ['', false, false];
+    const prompt = (): void => {
+      lines.setPrompt(pending !== '' ? '...> ' : this.#client.hasTransaction ? 'sql*> ' : 'sql> ');
+      if (!isClosed) {
+        lines.prompt();
+      }
+    };
+    lines.on('close', () => {
+      isClosed = true;
+    });
+    lines.on('history', (entries) => this.#writeHistory(historyFile, entries));
+    lines.on('SIGINT', () => {
+      if (isRunning) {
+        // A statement that has been sent cannot be cancelled, so this ends the process as it would any other.
+        process.kill(process.pid, 'SIGINT');
+      }
+      pending = '';
+      lines.write(null, { ctrl: true, name: 'e' });
+      output.write('^C\n');
+      lines.write(null, { ctrl: true, name: 'u' });
+      prompt();
+    });
+    prompt();
+    for await (const line of lines) {
+      if (pending === '' && /^\s*\.(?:quit|exit)\s*;?\s*$/.test(line)) {
+        break;
+      }
+      isRunning = true;
+      pending = await this.#runLine(pending, line);
+      isRunning = false;
+      prompt();
+    }
+    lines.close();
+    if (this.#client.hasTransaction) {
+      this.#warn('the open transaction was rolled back');
+    }
+    return true;
+  }
+
+  /** Returns the incomplete statement that is left. */
+  async #runLine(pending: string, line: string): Promise<string> {
+    if (pending === '' && line.trimStart().startsWith('.')) {
+      await this.#runCommand(line);
+      return '';
+    }
+    const text = `${pending}${line}\n`;
+    const { statements, rest, end } = splitScript(text);
+    await this.#run(statements);
+    // A comment may continue on the next line.
+    return rest !== '' || /\/\*(?![\s\S]*\*\/)/.test(text.slice(end)) ? text.slice(end) : '';
+  }
+
+  async #runCommand(line: string): Promise<boolean> {
+    const [command, table] = line.trim().replace(/;$/, '').split(/\s+/);
+    const objects = "FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*'";
+    if (command === '.tables') {
+      return await this.#run([`SELECT name, type ${objects} AND type IN ('table', 'view') ORDER BY name`]);
+    }
+    if (command === '.schema') {
+      const filter = table === undefined ? '' : `AND tbl_name = '${table.replaceAll("'", "''")}' COLLATE NOCASE`;
+      return await this.#run([`SELECT sql ${objects} ${filter} ORDER BY tbl_name, type != 'table', name`], toScript);
+    }
+    if (command === '.help') {
+      this.#options.print(HELP);
+    } else {
+      this.#warn(`error: unknown command ${command}; see .help`);
+    }
+    return command === '.help';
+  }
+
+  /** Prints the results, and the error if there is one. */
+  async #run(statements: readonly string[], format: (result: WireResult) => string = toTable): Promise<boolean> {
+    if (statements.length === 0) {
+      return true;
+    }
+    const { results, error } = await this.#client.run(statements);
+    const { print, json } = this.#options;
+    for (const [index, result] of results.entries()) {
+      if (result.cols.length > 0) {
+        print(json ? toJson(result) : format(result));
+      } else if (this.#isInteractive && parseStatement(statements[index] ?? '').command.type === 'change') {
+        print(`(${countOf(result.affected_row_count)} changed)`);
+      }
+    }
+    if (error !== null) {
+      this.#warn(`error: ${error.message} (${error.code})`);
+    }
+    // An error of the whole request belongs to no particular statement.
+    if (error !== null && !isError(error) && !this.#isInteractive) {
+      this.#warn(`  in: ${statements[results.length]?.slice(0, QUOTE_LENGTH_MAX)}`);
+    }
+    return error === null;
+  }
+
+  /** True for a statement of a dump that belongs to one of the package's tables. */
+  #skips(statement: string): boolean {
+    const [, table = ''] = OWN_TABLE.exec(statement) ?? [];
+    if (table !== '' && statement.startsWith('CREATE')) {
+      this.#skippedTables.add(table);
+      this.#warn(`skipping the internal table ${table}`);
+    }
+    return this.#skippedTables.has(table);
+  }
+
+  /** The file has the oldest line first, and `readline` the newest. */
+  #readHistory(path: string): string[] {
+    try {
+      return readFileSync(path, 'utf8').split('\n').filter(Boolean).reverse();
+    } catch (error) {
+      if (Object(error).code !== 'ENOENT') {
+        this.#warn(`cannot read the history: ${error}`);
+      }
+      return [];
+    }
+  }
+
+  #writeHistory(path: string, entries: readonly string[]): void {
+    try {
+      writeFileSync(path, `${entries.toReversed().join('\n')}\n`, { mode: 0o600 });
+    } catch (error) {
+      this.#warn(`cannot save the history: ${error}`);
+    }
+  }
+
+  #warn(text: string): void {
+    this.#terminal.stderr.write(`${printable(text)}\n`);
+  }
+}
+
+function toScript({ rows }: WireResult): string {
+  const statements = rows.map(([value]) => (value?.type === 'text' ? `${value.value};` : ''));
+  const lines = statements.flatMap((statement) => statement.replaceAll('\t', '  ').split(/\r?\n/));
+  return lines.map(printable).join('\n');
+}

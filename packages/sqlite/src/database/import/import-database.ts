@@ -1,0 +1,200 @@
+/**
+ * Imports an existing database into an empty cluster. Its pages are replicated in chunks and staged beyond the end of
+ * the empty database, where SQLite ignores them. The last batch writes the first pages, which makes all of them live at
+ * once.
+ */
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import type { Logger } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
+import { ENTRY_BYTES_MAX } from '../../file/batch/large-batch.ts';
+import { PAGE_BYTES } from '../../file/database-file.ts';
+import { ReplicaFile } from '../../file/replica-file.ts';
+import type { Page, PageCommit } from '../../file/wal-format.ts';
+import type { DatabaseNode } from '../../node/thread/database-node.ts';
+import { movePosition, type NextPosition, NO_BATCH_ID } from '../../replica/position.ts';
+import { writeOffset } from '../../replica/position-offset.ts';
+import type { AddPages } from '../../replica/replica.ts';
+import type { SqliteStateMachine } from '../../replica/state-machine/sqlite-state-machine.ts';
+import { sql } from '../../sql/sql.ts';
+import { pause } from '../../sql/system/pause.ts';
+import { connect, type UserCode } from '../../sql/user-code.ts';
+import type { View } from '../../sql/view.ts';
+
+export interface ImportOptions {
+  /** Path of the existing database. */
+  readonly source: string;
+  /** Path for a temporary copy of it. */
+  readonly copy: string;
+  readonly signal: AbortSignal | undefined;
+  readonly logger: Logger;
+  /** The schema may depend on it. */
+  readonly code: UserCode;
+}
+
+/** Small enough for a chunk to fit in one log entry. */
+const CHUNK_PAGES: number = (3 * ENTRY_BYTES_MAX) / 4 / PAGE_BYTES;
+/** How often a node without the source file checks whether another node has imported it. */
+const POLL_INTERVAL_MS = 100;
+/** One day. */
+const TIMEOUT_MS = 24 * 3600 * 1000;
+
+const TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name NOT LIKE 'zlayer^_%' ESCAPE '^'`;
+
+/** True if the database has tables of the application. */
+export function hasTables(view: View): boolean {
+  return view.get(TABLE) !== undefined;
+}
+
+/** Another node has written since the previous chunk. */
+class InterruptedError extends Error {}
+
+/**
+ * Resolves once the database has tables, either imported from `source` or already present. A node that lacks the source
+ * file waits for another node to import it.
+ */
+export async function importDatabase(
+  node: DatabaseNode,
+  state: SqliteStateMachine,
+  { source, copy, signal, logger, code }: ImportOptions,
+): Promise<void> {
+  const options = { signal, timeoutMs: TIMEOUT_MS };
+  // Remove any copy left by a crash during an import that another node has since completed.
+  removeCopy(copy);
+  let hasWarned = false;
+  while (await node.read((view) => !hasTables(view), options)) {
+    if (existsSync(source)) {
+      await send(ImportedFile.copy(source, copy, code), (add) => state.addPages(add, options));
+    } else {
+      if (!hasWarned) {
+        logger.warn(
+          { from: source },
+          `${source} does not exist: waiting for another node to import it; if no node has it, correct 'from'`,
+        );
+      }
+      hasWarned = true;
+      await pause(POLL_INTERVAL_MS);
+    }
+  }
+}
+
+async function send(file: ImportedFile, addPages: (add: AddPages) => Promise<void>): Promise<void> {
+  let previousId: string | null = null;
+  const addNext = async (add: AddPages): Promise<void> => {
+    let batchId: string | null = null;
+    await addPages((batch) => {
+      const isNext =
+        previousId === null ? batch.connection.get(TABLE) === undefined : previousId === batch.next.previousId;
+      // A write by another node may have overwritten the staged pages.
+      if (!isNext) {
+        throw new InterruptedError();
+      }
+      const added = add(batch);
+      batchId = added.batchId;
+      return added;
+    });
+    previousId = batchId;
+  };
+  try {
+    for (let first = 1; first <= file.pageCount; first += CHUNK_PAGES) {
+      await addNext(({ batchId, usedPages, pageCount }) => {
+        const pages = file.readPages(first, CHUNK_PAGES).filter(({ number }) => number > usedPages);
+        return { batchId, pages, pageCount: Math.max(pageCount, ...pages.map(({ number }) => number)) };
+      });
+    }
+    await addNext(({ next, usedPages }) => {
+      const { batchId, changed } = file.finish(next);
+      const others = changed.pages.filter(({ number }) => number > usedPages);
+      const pages = [...file.readPages(1, usedPages), ...others];
+      return { batchId, pages, pageCount: changed.pageCount };
+    });
+  } catch (error) {
+    if (!(error instanceof InterruptedError)) {
+      throw error;
+    }
+  } finally {
+    file.remove();
+  }
+}
+
+/** A temporary copy of the source database, converted to the page size and vacuum mode that nodes use. */
+class ImportedFile {
+  readonly #file: ReplicaFile;
+  readonly #path: string;
+
+  private constructor(file: ReplicaFile, path: string) {
+    this.#file = file;
+    this.#path = path;
+  }
+
+  /**
+   * Copies the database `source`, which may be in use, to `path`. Overwrites `path`.
+   * @throws TypeError if `source` has no tables or is not UTF-8; SQLite's error if it is not a database
+   */
+  static copy(source: string, path: string, code: UserCode): ImportedFile {
+    removeCopy(path);
+    const database = connect(source, code, { readOnly: true });
+    try {
+      const { encoding } = database.prepare('PRAGMA encoding').get() ?? {};
+      if (encoding !== 'UTF-8') {
+        throw new TypeError(`${source} uses the encoding ${encoding}: convert it to UTF-8 first`);
+      }
+      const table = database.prepare("SELECT 1 FROM sqlite_schema WHERE name NOT LIKE 'zlayer^_%' ESCAPE '^'").get();
+      if (table === undefined) {
+        throw new TypeError(`${source} has no tables`);
+      }
+      database.exec(`PRAGMA page_size = ${PAGE_BYTES}`);
+      // This sets the mode for VACUUM INTO. If auto-vacuum is already enabled, the pragma would write to the source.
+      if (database.prepare('PRAGMA auto_vacuum').get()?.['auto_vacuum'] === 0) {
+        database.exec('PRAGMA auto_vacuum = incremental');
+      }
+      // SQLite would create the file readable by all users.
+      writeFileSync(path, '', { flag: 'wx', mode: fileModeFor(path) });
+      database.prepare('VACUUM INTO ?').run(path);
+    } finally {
+      database.close();
+    }
+    const file = ReplicaFile.open(path, { code });
+    const imported = new ImportedFile(file, path);
+    try {
+      file.write(writeOffset);
+    } catch (error) {
+      imported.remove();
+      throw error;
+    }
+    file.confirm();
+    // Create the position row now, so that the final update of that row changes few pages.
+    imported.finish({ previousId: NO_BATCH_ID, previousChecksum: file.checksum, appliedBefore: new Uint8Array(0) });
+    return imported;
+  }
+
+  get pageCount(): number {
+    return this.#file.pageCount;
+  }
+
+  /** Reads up to `count` pages, beginning at page `first`. */
+  readPages(first: number, count: number): readonly Page[] {
+    const length = Math.max(0, Math.min(count, this.pageCount - first + 1));
+    return Array.from({ length }, (_, index) => this.#file.readPage(first + index));
+  }
+
+  /** Writes the log position into the copy, and returns the changed pages. */
+  finish(next: NextPosition): { readonly batchId: string; readonly changed: PageCommit } {
+    const { result: batchId, batch } = this.#file.write((writer) => movePosition(writer, next));
+    if (batch === null) {
+      throw new TypeError('internal error: writing the position changed no pages');
+    }
+    this.#file.confirm();
+    return { batchId, changed: batch.written };
+  }
+
+  remove(): void {
+    this.#file.close();
+    removeCopy(this.#path);
+  }
+}
+
+function removeCopy(path: string): void {
+  for (const end of ['', '-journal', '-wal', '-shm', '-checksums']) {
+    rmSync(`${path}${end}`, { force: true });
+  }
+}

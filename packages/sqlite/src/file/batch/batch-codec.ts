@@ -1,0 +1,313 @@
+/**
+ * Encodes a batch for the replicated log: the byte ranges that changed in each page.
+ *
+ * ```text
+ *   0  format version: 1 : u8
+ *      page size in bytes
+ *      number of pages that SQLite used before the batch
+ *      number of pages in the database after the batch
+ *      number of changed pages
+ *   for each changed page, in ascending order:
+ *      page number, as a delta from the previous page in this list
+ *      number of changes
+ *      for each change:
+ *         offset from the end of the previous change
+ *         length
+ *         bytes
+ * ```
+ *
+ * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
+ */
+import { isError } from 'zlayer-consensus/toolkit';
+import { ReplicaFileError } from '../../sql/errors.ts';
+import { BufferArena } from '../buffer-arena.ts';
+import { readUsedPages } from '../page-layout.ts';
+import type { Batch } from '../page-reader.ts';
+import type { Page, PageCommit } from '../wal-format.ts';
+
+const FORMAT_VERSION = 1;
+const PAGE_BYTES_MAX = 65_536;
+/** SQLite's maximum page count: https://sqlite.org/limits.html. */
+const PAGES_MAX = 4_294_967_294;
+
+/** The database to which a batch is applied. */
+export interface PageSource {
+  readonly pageBytes: number;
+  readonly pageCount: number;
+  /** Reads the latest version of a page, into the buffer `into` if one is given. */
+  readonly readPage: (pageNumber: number, into?: Uint8Array) => Page;
+}
+
+/**
+ * Encodes a batch. `usedPages` is the page count in SQLite's header before the batch. The file can be longer, because
+ * imports and large batches stage pages beyond that count.
+ */
+export function encodeBatch(
+  { written, replaced }: Batch,
+  usedPages: number = replaced.pageCount,
+  arena: BufferArena = new BufferArena(),
+): Uint8Array {
+  const known = replaced.pages.filter(({ number }) => number <= usedPages);
+  const before = new Map(known.map(({ number, bytes }) => [number, bytes]));
+  const pages = written.pages.toSorted((left, right) => left.number - right.number);
+  const pageBytes = pages[0]?.bytes.byteLength ?? 0;
+  const nothing = arena.allocate(pageBytes).fill(0);
+  const writer = new VarintWriter(arena.allocate(pages.length * pageBytes));
+  for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
+    writer.number(value);
+  }
+  let previous = 0;
+  for (const { number, bytes } of pages) {
+    writer.number(number - previous);
+    writeChanges(writer, findChanges(before.get(number) ?? nothing, bytes));
+    previous = number;
+  }
+  return writer.finish();
+}
+
+/**
+ * Computes the pages that result from applying an encoded batch to `database`, without changing the database.
+ * @throws ReplicaFileError `MALFORMED` if the bytes are not a valid batch; `DIVERGED` if `database` has another size
+ * than the one on which the batch was executed
+ */
+export function decodeBatch(
+  bytes: Uint8Array,
+  database: PageSource,
+  arena: BufferArena = new BufferArena(),
+): PageCommit {
+  try {
+    return readBatch(new VarintReader(bytes), database, arena);
+  } catch (error) {
+    if (!isError(error, RangeError)) {
+      throw error;
+    }
+    throw new ReplicaFileError('MALFORMED', `cannot decode the batch in a log entry: ${error.message}`, error);
+  }
+}
+
+function readBatch(reader: VarintReader, database: PageSource, arena: BufferArena): PageCommit {
+  const version = reader.number(PAGES_MAX);
+  if (version !== FORMAT_VERSION) {
+    throw new RangeError(`unknown format version ${version}`);
+  }
+  const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
+  const usedPages = readUsedPages(database.readPage(1, arena.allocate(database.pageBytes)).bytes);
+  if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
+    const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
+    throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, but the batch expects ${there}`);
+  }
+  const pageCount = reader.number(PAGES_MAX);
+  const pages: Page[] = [];
+  for (let left = reader.number(pageCount), previous = 0; left > 0; left -= 1) {
+    const number = previous + reader.number(pageCount - previous);
+    if (number === previous) {
+      throw new RangeError(`page ${number} appears twice`);
+    }
+    const into = arena.allocate(pageBytes);
+    const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
+    pages.push({ number, bytes: applyChanges(before, readChanges(reader, pageBytes)) });
+    previous = number;
+  }
+  reader.finish();
+  if (pages.length === 0) {
+    throw new RangeError('the batch contains no pages');
+  }
+  return { pages, pageCount };
+}
+
+function writeChanges(writer: VarintWriter, changes: readonly PageChange[]): void {
+  writer.number(changes.length);
+  let end = 0;
+  for (const { start, bytes } of changes) {
+    writer.number(start - end);
+    writer.number(bytes.byteLength);
+    writer.bytes(bytes);
+    end = start + bytes.byteLength;
+  }
+}
+
+function readChanges(reader: VarintReader, pageBytes: number): readonly PageChange[] {
+  const changes: PageChange[] = [];
+  for (let left = reader.number(pageBytes), end = 0; left > 0; left -= 1) {
+    const start = end + reader.number(pageBytes - end);
+    const bytes = reader.bytes(reader.number(pageBytes - start));
+    changes.push({ start, bytes });
+    end = start + bytes.byteLength;
+  }
+  return changes;
+}
+
+/** A range of a page that is overwritten with `bytes`, beginning at offset `start`. */
+export interface PageChange {
+  readonly start: number;
+  readonly bytes: Uint8Array;
+}
+
+/**
+ * Changes that are separated by at most this many equal words are merged, which is cheaper than encoding two ranges.
+ */
+const GAP_WORDS_MAX = 1;
+const WORD_BYTES = 4;
+
+/**
+ * Returns the changes that turn `before` into `after`, as views of `after`. Both must have the same length, a multiple
+ * of 4 bytes.
+ */
+export function findChanges(before: Uint8Array, after: Uint8Array): readonly PageChange[] {
+  const [left, right] = [wordsOf(before), wordsOf(after)];
+  const changes: PageChange[] = [];
+  for (let word = nextChanged(left, right, 0); word < right.length; ) {
+    const end = endOfChange(left, right, word);
+    changes.push(trim(before, after, word * WORD_BYTES, end * WORD_BYTES));
+    word = nextChanged(left, right, end);
+  }
+  return changes;
+}
+
+/**
+ * Returns the index of the next word that differs. Compares four words at a time, since most of a page is unchanged.
+ */
+function nextChanged(left: Int32Array, right: Int32Array, from: number): number {
+  const differs = (at: number): number => (left[at] ?? 0) ^ (right[at] ?? 0);
+  const { length } = right;
+  let word = from;
+  while (word + 4 <= length && (differs(word) | differs(word + 1) | differs(word + 2) | differs(word + 3)) === 0) {
+    word += 4;
+  }
+  while (word < length && differs(word) === 0) {
+    word += 1;
+  }
+  return word;
+}
+
+function endOfChange(left: Int32Array, right: Int32Array, first: number): number {
+  let last = first;
+  for (let next = first + 1; next < right.length && next - last <= GAP_WORDS_MAX + 1; next += 1) {
+    if (left[next] !== right[next]) {
+      last = next;
+    }
+  }
+  return last + 1;
+}
+
+/** Modifies `page` in place and returns it. Throws if a change extends past the end of the page. */
+export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): Uint8Array {
+  for (const { start, bytes } of changes) {
+    page.set(bytes, start);
+  }
+  return page;
+}
+
+/** Removes the equal bytes at both ends of a range. The range must contain a difference. */
+function trim(before: Uint8Array, after: Uint8Array, from: number, to: number): PageChange {
+  let [start, end] = [from, to];
+  while (before[start] === after[start]) {
+    start += 1;
+  }
+  while (before[end - 1] === after[end - 1]) {
+    end -= 1;
+  }
+  return { start, bytes: after.subarray(start, end) };
+}
+
+function wordsOf(bytes: Uint8Array): Int32Array {
+  const aligned = bytes.byteOffset % WORD_BYTES === 0 ? bytes : bytes.slice();
+  return new Int32Array(aligned.buffer, aligned.byteOffset, aligned.byteLength / WORD_BYTES);
+}
+
+/** Writes unsigned LEB128 varints and raw bytes to a growing buffer. */
+class VarintWriter {
+  #bytes: Uint8Array;
+  #length = 0;
+
+  /** `buffer` is used until it is full, and is then replaced by a larger one. */
+  constructor(buffer: Uint8Array) {
+    this.#bytes = buffer;
+  }
+
+  /** Writes an integer from 0 to 2^32 - 1 as a varint. */
+  number(value: number): void {
+    this.#reserve(5);
+    let rest = value;
+    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) {
+      this.#put((rest % 0x80) + 0x80);
+    }
+    this.#put(rest);
+  }
+
+  bytes(bytes: Uint8Array): void {
+    this.#reserve(bytes.byteLength);
+    this.#bytes.set(bytes, this.#length);
+    this.#length += bytes.byteLength;
+  }
+
+  /** Returns a view of the bytes written so far. */
+  finish(): Uint8Array {
+    return this.#bytes.subarray(0, this.#length);
+  }
+
+  #put(byte: number): void {
+    this.#bytes[this.#length] = byte;
+    this.#length += 1;
+  }
+
+  #reserve(byteCount: number): void {
+    if (this.#length + byteCount <= this.#bytes.byteLength) {
+      return;
+    }
+    const larger = new Uint8Array(Math.max(2 * this.#bytes.byteLength, this.#length + byteCount));
+    larger.set(this.#bytes);
+    this.#bytes = larger;
+  }
+}
+
+/** Reads the output of `VarintWriter`. Throws a RangeError on truncated or invalid input. */
+class VarintReader {
+  readonly #bytes: Uint8Array;
+  #offset = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  /** Reads a varint. Throws if it exceeds `max`. */
+  number(max: number): number {
+    const at = this.#offset;
+    let [value, factor, byte] = [0, 1, 0x80];
+    for (; byte >= 0x80; factor *= 0x80) {
+      byte = this.#byte();
+      value += (byte % 0x80) * factor;
+      if (value > max || factor > 2 ** 28) {
+        throw new RangeError(`the varint at byte ${at} exceeds ${max}`);
+      }
+    }
+    return value;
+  }
+
+  /** Returns a view of the next `byteCount` bytes. */
+  bytes(byteCount: number): Uint8Array {
+    return this.#bytes.subarray(this.#pass(byteCount), this.#offset);
+  }
+
+  /** Throws if unread bytes remain. */
+  finish(): void {
+    const rest = this.#bytes.byteLength - this.#offset;
+    if (rest > 0) {
+      throw new RangeError(`${rest} unexpected trailing bytes`);
+    }
+  }
+
+  #byte(): number {
+    return this.#bytes[this.#pass(1)] ?? 0;
+  }
+
+  /** Advances by `byteCount` bytes and returns the previous offset. */
+  #pass(byteCount: number): number {
+    const start = this.#offset;
+    if (start + byteCount > this.#bytes.byteLength) {
+      throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${start + byteCount}`);
+    }
+    this.#offset += byteCount;
+    return start;
+  }
+}

@@ -1,0 +1,97 @@
+/**
+ * Two marker files next to the database, which a starting node reads before it opens the database:
+ *
+ * ```text
+ *   db-ahead   exists while the database, copied from another node, may be ahead of this node's log
+ *   db-status  the size and mtime of the database at the last clean close; or 'unverified'; or 'corrupt'
+ * ```
+ */
+
+import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
+import { syncDirectoryOf } from '../../file/database-file.ts';
+
+type Suspicion = 'unverified' | 'corrupt';
+
+export class FileMarkers {
+  readonly #path: string;
+  #isAhead = false;
+
+  /** `path` is the path of the database file. */
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  get isAhead(): boolean {
+    return this.#isAhead;
+  }
+
+  /**
+   * Reads the markers and returns the status of the database file:
+   * - `intact`: the file is as this node left it, or does not exist;
+   * - `unverified`: another program may have written to the file while the node was down;
+   * - `corrupt`: the file was found not to match its checksum.
+   */
+  load(): 'intact' | Suspicion {
+    const path = this.#path;
+    this.#isAhead = existsSync(`${path}-ahead`);
+    if (!existsSync(path)) {
+      return 'intact';
+    }
+    const status = this.#readStatus();
+    if (status === 'corrupt') {
+      return status;
+    }
+    // A killed node leaves the WAL behind. If the WAL is gone, another program has opened and closed the database.
+    const isUntouched = status === null ? existsSync(`${path}-wal`) : status === this.#stamp();
+    return isUntouched ? 'intact' : 'unverified';
+  }
+
+  /** True if the last close left the file in the state that `db-node` describes, whatever has happened to it since. */
+  get wasClosedCleanly(): boolean {
+    return /^\d/.test(this.#readStatus() ?? '');
+  }
+
+  markAhead(): void {
+    writeFileSync(`${this.#path}-ahead`, '', { mode: fileModeFor(this.#path) });
+    syncDirectoryOf(this.#path);
+    this.#isAhead = true;
+  }
+
+  markCaughtUp(): void {
+    rmSync(`${this.#path}-ahead`, { force: true });
+    this.#isAhead = false;
+  }
+
+  /** The marker persists across restarts until `markInUse` is called. */
+  markSuspect(suspicion: Suspicion): void {
+    // Writing the marker again would empty it for a moment, in which another thread could take the file as usable.
+    if (this.#readStatus() === suspicion) {
+      return;
+    }
+    writeFileSync(`${this.#path}-status`, suspicion, { flush: true, mode: fileModeFor(this.#path) });
+    syncDirectoryOf(this.#path);
+  }
+
+  markInUse(): void {
+    rmSync(`${this.#path}-status`, { force: true });
+  }
+
+  /** Records a clean close. An existing 'unverified' or 'corrupt' marker is preserved. */
+  markClosed({ isVerified = true }: { readonly isVerified?: boolean } = {}): void {
+    if (!existsSync(`${this.#path}-status`)) {
+      writeFileSync(`${this.#path}-status`, isVerified ? this.#stamp() : 'unverified', {
+        mode: fileModeFor(this.#path),
+      });
+    }
+  }
+
+  #readStatus(): string | null {
+    return existsSync(`${this.#path}-status`) ? readFileSync(`${this.#path}-status`, 'utf8') : null;
+  }
+
+  #stamp(): string {
+    const { size, mtimeNs } = statSync(this.#path, { bigint: true });
+    return `${size} ${mtimeNs} ${statSync(`${this.#path}-wal`, { throwIfNoEntry: false })?.size ?? 0}`;
+  }
+}

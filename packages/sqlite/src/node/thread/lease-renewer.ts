@@ -1,0 +1,107 @@
+/**
+ * Renews this node's write lease (see replica/write-token.ts). It runs on the consensus thread, so the lease survives a
+ * statement that blocks the application's thread, and ends soon after the process does. For a host without such a
+ * thread, see `blocksRenewals` in replica/transaction-queue.ts.
+ */
+import { ConsensusError, type ConsensusNode, type Logger, type NodeId } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { decodeEnvelope, encodeEnvelope } from '../../replica/envelope.ts';
+import { RENEWAL_INTERVAL_MS } from '../../replica/write-token.ts';
+import { after, nowMs } from '../../sql/system/pause.ts';
+
+/** A transaction that holds the lease for this long is reported as `LONG_WRITE_LEASE`. */
+const LONG_HOLD_MS = 2000;
+/** Bounds the number of renewals in flight, and how long a release can delay shutdown. */
+const PROPOSE_TIMEOUT_MS = 1000;
+
+interface Hold {
+  readonly renewal: Uint8Array;
+  readonly sinceMs: number;
+  readonly limitMs: number;
+  /** True once an entry was not confirmed. Only the first such failure is logged as a warning. */
+  hasFailed: boolean;
+}
+
+type Proposer = Pick<ConsensusNode<Uint8Array, unknown>, 'propose'>;
+
+export interface LeaseContext {
+  readonly nodeId: NodeId;
+  readonly logger: Logger;
+  /** The node's health, which also logs the problems that are reported to it. */
+  readonly health: Pick<NodeHandle['health'], 'state' | 'withdraw'>;
+}
+
+export class LeaseRenewer {
+  readonly #node: Proposer;
+  readonly #context: LeaseContext;
+  #hold: Hold | null = null;
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(node: Proposer, context: LeaseContext) {
+    this.#node = node;
+    this.#context = context;
+  }
+
+  /** How long the current transaction has held the lease, or 0. */
+  get heldMs(): number {
+    return this.#hold === null ? 0 : Math.round(nowMs() - this.#hold.sinceMs);
+  }
+
+  /** Proposes the entry `renewal` at intervals, until `stop` or for `limitMs`. A short transaction needs none. */
+  start(renewal: Uint8Array, limitMs: number): void {
+    this.stop();
+    this.#hold = { renewal, sinceMs: nowMs(), limitMs, hasFailed: false };
+    this.#schedule(this.#hold);
+  }
+
+  stop(): void {
+    this.#context.health.withdraw('LONG_WRITE_LEASE');
+    this.#cancelTimer?.();
+    this.#hold = null;
+  }
+
+  /** Releases the lease before a shutdown, so that the other nodes need not wait for it to expire. */
+  async release(): Promise<void> {
+    const hold = this.#hold;
+    this.stop();
+    if (hold !== null) {
+      const release = { ...decodeEnvelope(hold.renewal), wantsToken: false, holdsLease: false };
+      await this.#propose(encodeEnvelope(release), hold);
+    }
+  }
+
+  #schedule(hold: Hold): void {
+    this.#cancelTimer = after(RENEWAL_INTERVAL_MS, () => {
+      if (this.heldMs >= hold.limitMs) {
+        this.stop();
+        return;
+      }
+      if (this.heldMs >= LONG_HOLD_MS) {
+        const { nodeId, health } = this.#context;
+        health.state(
+          'LONG_WRITE_LEASE',
+          `a transaction of node ${nodeId} has held the write lease for over ${LONG_HOLD_MS} ms, and the writes of all ` +
+            `nodes wait for it: it may take up to ${hold.limitMs} ms`,
+        );
+      }
+      // Not awaited: a proposal resolves only once the application's thread has applied it.
+      void this.#propose(hold.renewal, hold);
+      this.#schedule(hold);
+    });
+  }
+
+  /** It fails while there is no leader or the application is blocked. At worst, the lease expires. */
+  async #propose(entry: Uint8Array, hold: Hold): Promise<void> {
+    try {
+      await this.#node.propose(entry, { timeoutMs: PROPOSE_TIMEOUT_MS });
+    } catch (error) {
+      const { nodeId, logger } = this.#context;
+      const usual = hold.hasFailed ? 'debug' : 'warn';
+      hold.hasFailed = true;
+      logger[ConsensusError.is(error) ? usual : 'error'](
+        { nodeId },
+        `node ${nodeId} could not confirm a renewal or release of its write lease: ${error}`,
+      );
+    }
+  }
+}

@@ -1,0 +1,156 @@
+/** The consensus thread's proxy for the database file, and the handlers that serve it on the application thread. */
+
+import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
+import { releaseBuffer } from 'zlayer-consensus/toolkit';
+import { NOTHING_APPLIED, type Outcomes, SNAPSHOT_CODEC_ID, type Step } from '../../replica/state-machine/entries.ts';
+import type { FileCondition, SqliteStateMachine } from '../../replica/state-machine/sqlite-state-machine.ts';
+import { type Call, callHere, type Handlers } from './thread-rpc.ts';
+
+/** A handle to a snapshot that is open on the application thread. */
+export interface SnapshotHead {
+  readonly applied: AppliedState;
+  readonly id: number;
+  readonly condition: FileCondition;
+}
+
+export class RemoteFile {
+  readonly #call: Call;
+  #applied: AppliedState = NOTHING_APPLIED;
+  #restoring: AsyncIterator<Uint8Array> | null = null;
+
+  constructor(call: Call) {
+    this.#call = call;
+  }
+
+  get applied(): AppliedState {
+    return this.#applied;
+  }
+
+  async open(identity: StoreIdentity): Promise<void> {
+    // Safe, here and below: the casts match the results of `stateHandlers`.
+    this.#applied = (await this.#call('open', [identity])) as AppliedState;
+  }
+
+  /** Transfers the batches to the other thread. The codec has decoded each into a buffer of its own. */
+  async apply(steps: readonly Step[]): Promise<Outcomes> {
+    // Safe: the codec never returns shared memory.
+    const transfer = steps.flatMap(({ batch }) => (batch === null ? [] : [batch.buffer as ArrayBuffer]));
+    const outcomes = (await this.#call('apply', [steps], { transfer })) as Outcomes;
+    this.#applied = steps.at(-1)?.applied ?? this.#applied;
+    return outcomes;
+  }
+
+  async persist(): Promise<void> {
+    await this.#call('persist', []);
+  }
+
+  async condition(): Promise<FileCondition> {
+    return (await this.#call('condition', [])) as FileCondition;
+  }
+
+  async readPages(first: number, count: number): Promise<Uint8Array> {
+    return (await this.#call('readPages', [first, count])) as Uint8Array;
+  }
+
+  async openSnapshot(): Promise<SnapshotHead> {
+    return (await this.#call('snapshot', [])) as SnapshotHead;
+  }
+
+  /** Returns the next chunk, or null at the end. */
+  async readSnapshot(id: number): Promise<Uint8Array | null> {
+    return (await this.#call('readSnapshot', [id])) as Uint8Array | null;
+  }
+
+  async closeSnapshot(id: number): Promise<void> {
+    await this.#call('closeSnapshot', [id]);
+  }
+
+  /** Replaces the file atomically. */
+  async restore(
+    applied: AppliedState,
+    chunks: AsyncIterable<Uint8Array>,
+    codecId: string = SNAPSHOT_CODEC_ID,
+  ): Promise<void> {
+    this.#restoring = chunks[Symbol.asyncIterator]();
+    try {
+      await this.#call('restore', [applied, codecId]);
+      this.#applied = applied;
+    } finally {
+      await this.#restoring.return?.();
+      this.#restoring = null;
+    }
+  }
+
+  /** Returns the next chunk of the file being restored, or null at the end. */
+  async nextChunk(): Promise<Uint8Array | null> {
+    const next = await this.#restoring?.next();
+    return next === undefined || next.done === true ? null : next.value;
+  }
+
+  /** Resolves with `SqliteStateMachine.isSaved`. */
+  async close(): Promise<boolean> {
+    return (await this.#call('close', [])) === true;
+  }
+}
+
+/** Returns the proxy for a node that runs on the application thread. */
+export function localFile(state: SqliteStateMachine): RemoteFile {
+  const file: RemoteFile = new RemoteFile(
+    callHere(stateHandlers(state, callHere({ nextChunk: () => file.nextChunk() }))),
+  );
+  return file;
+}
+
+interface OpenSnapshot {
+  readonly snapshot: StateSnapshot;
+  readonly chunks: AsyncIterator<Uint8Array>;
+}
+
+/** Returns the handlers that serve `RemoteFile` on the application thread. `call` calls the consensus thread. */
+export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
+  const snapshots = new Map<number, OpenSnapshot>();
+  let lastId = 0;
+  const readRestored = async function* (): AsyncGenerator<Uint8Array, void> {
+    for (;;) {
+      // Safe: this is the result of `RemoteFile.nextChunk`.
+      const chunk = (await call('nextChunk', [])) as Uint8Array | null;
+      if (chunk === null) {
+        return;
+      }
+      yield chunk;
+    }
+  };
+  return {
+    open: (_signal, identity: StoreIdentity) => state.open(identity),
+    apply(_signal, steps: readonly Step[]) {
+      const results = state.applySteps(steps);
+      for (const { batch } of steps) {
+        if (batch !== null) {
+          releaseBuffer(batch);
+        }
+      }
+      return results;
+    },
+    persist: () => state.persist(),
+    condition: () => state.condition,
+    readPages: (_signal, first: number, count: number) => state.readPages(first, count),
+    async snapshot(): Promise<SnapshotHead> {
+      const { condition } = state;
+      const snapshot = await state.snapshot();
+      lastId += 1;
+      snapshots.set(lastId, { snapshot, chunks: snapshot.chunks()[Symbol.asyncIterator]() });
+      return { id: lastId, applied: snapshot.applied, condition };
+    },
+    async readSnapshot(_signal, id: number): Promise<Uint8Array | null> {
+      const next = await snapshots.get(id)?.chunks.next();
+      return next === undefined || next.done === true ? null : next.value;
+    },
+    async closeSnapshot(_signal, id: number): Promise<void> {
+      await snapshots.get(id)?.snapshot.close();
+      snapshots.delete(id);
+    },
+    restore: (_signal, { lastApplied, ...rest }: AppliedState, codecId: string) =>
+      state.restore({ ...rest, id: '', lastLogId: lastApplied }, codecId, readRestored()),
+    close: () => state.close().then(() => state.isSaved),
+  };
+}

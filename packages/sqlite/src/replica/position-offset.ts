@@ -1,0 +1,44 @@
+/**
+ * Keeps `Database.position` increasing when a new cluster starts from an existing database.
+ *
+ * The new log starts at index 1, but applications may remember positions from the old cluster, and a watch that resumed
+ * from one would skip all changes up to it. So the import stores an offset that is added to every log index. The offset
+ * is the index to which the library's recovery would jump: the current time in microseconds. A later recovery moves the
+ * log itself past the offset, which then no longer applies.
+ */
+import type { DatabaseSync } from 'node:sqlite';
+import type { LogIndex } from 'zlayer-consensus';
+import { recoveryIndex } from 'zlayer-consensus/toolkit';
+import { Connection } from '../sql/connection.ts';
+import { sql } from '../sql/sql.ts';
+import { readPosition } from './position.ts';
+import { decodeAppliedState } from './state-machine/entries.ts';
+
+const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_offset'`;
+const READ = sql`SELECT value FROM zlayer_offset`;
+
+/** Returns the stored offset, or 0 if the database was not imported. */
+export function readOffset(connection: Connection): number {
+  return connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ)).value);
+}
+
+/**
+ * Stores a new offset. Call it on the copy being imported, while that still has its position from the old cluster.
+ * @throws RangeError if the wall clock is behind that position
+ */
+export function writeOffset(writer: DatabaseSync): void {
+  const connection = Connection.of(writer);
+  const { appliedBefore } = readPosition(connection);
+  const oldIndex = appliedBefore === null ? 0 : decodeAppliedState(appliedBefore).lastApplied.index;
+  const offset = recoveryIndex({ lastIndex: positionOf(oldIndex, readOffset(connection)) });
+  writer.exec(`DROP TABLE IF EXISTS zlayer_offset; CREATE TABLE zlayer_offset AS SELECT ${offset} AS value`);
+}
+
+export function positionOf(index: LogIndex, offset: number): number {
+  return index < offset ? index + offset : index;
+}
+
+/** Returns the log index at which a node reaches `position`. A position from an earlier cluster is already reached. */
+export function indexOf(position: number, offset: number, appliedIndex: LogIndex): LogIndex {
+  return appliedIndex < offset ? Math.max(0, position - offset) : position;
+}

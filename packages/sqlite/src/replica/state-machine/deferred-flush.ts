@@ -1,0 +1,65 @@
+/**
+ * Delays writing other nodes' batches to the file, because each appended commit makes SQLite reread the whole WAL.
+ * While another node keeps writing, its batches are verified immediately but buffered. They are flushed when this
+ * process needs the file, or after a short delay for the benefit of other programs.
+ *
+ * The library considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
+ * and reads that promise freshness must fail until a copy replaces the file.
+ */
+import { after } from '../../sql/system/pause.ts';
+
+export const FLUSH_DELAY_MS = 100;
+
+export class DeferredFlush {
+  readonly #flush: () => void;
+  readonly #onFailure: () => void;
+  /** Null unless a flush is scheduled. */
+  #cancelTimer: (() => void) | null = null;
+  #failure: { readonly error: unknown } | null = null;
+
+  constructor({ flush, onFailure }: { readonly flush: () => void; readonly onFailure: () => void }) {
+    this.#flush = flush;
+    this.#onFailure = onFailure;
+  }
+
+  get hasFailed(): boolean {
+    return this.#failure !== null;
+  }
+
+  /** Call when a batch has been buffered. */
+  schedule(): void {
+    this.#cancelTimer ??= after(FLUSH_DELAY_MS, () => this.tryNow());
+  }
+
+  /** Flushes if a flush is scheduled. Never throws, so the caller may see an older state afterwards. */
+  tryNow(): void {
+    if (this.#cancelTimer === null) {
+      return;
+    }
+    this.#cancelTimer();
+    this.#cancelTimer = null;
+    try {
+      this.#flush();
+    } catch (error) {
+      this.#failure = { error };
+      this.#onFailure();
+    }
+  }
+
+  /** Flushes, and throws unless the file then contains every applied batch. */
+  now(): void {
+    this.tryNow();
+    this.assertNotFailed();
+  }
+
+  assertNotFailed(): void {
+    if (this.#failure !== null) {
+      throw this.#failure.error;
+    }
+  }
+
+  /** Call after the file has been replaced with a copy. */
+  clearFailure(): void {
+    this.#failure = null;
+  }
+}

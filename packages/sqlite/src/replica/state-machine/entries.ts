@@ -1,0 +1,68 @@
+/** Helpers for log entries and applied state, shared by the consensus thread and the application thread. */
+
+import { types } from 'node:util';
+import type { AppliedState, Commands } from 'zlayer-consensus/ports';
+import type { ApplyOutcome } from '../replica.ts';
+
+/** Identifies snapshots that consist of a database file. */
+export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
+
+/** Rejects a proposal that is not a byte array, before it reaches the log. */
+export function checkBatch(entry: unknown): asserts entry is Uint8Array {
+  if (types.isUint8Array(entry)) {
+    return;
+  }
+  throw new TypeError('the proposal is not a transaction batch: use `Database.transaction` instead of `propose`');
+}
+
+/** A batch to apply, and the position that the file has afterwards. Without a batch, only the position changes. */
+export interface Step {
+  readonly batch: Uint8Array | null;
+  readonly applied: AppliedState;
+}
+
+/** The outcome of each step; `undefined` for a step without a batch. */
+export type Outcomes = readonly (ApplyOutcome | undefined)[];
+
+/** Takes all commands of a call at once, because they are applied together. */
+export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonly Step[] {
+  const steps: Step[] = [];
+  for (let command = commands.next(); command !== null; command = commands.next()) {
+    // A request that is not binary data becomes an empty batch, which the replica rejects.
+    const batch = types.isUint8Array(command.request) ? command.request : new Uint8Array(0);
+    steps.push({ batch, applied: commands.applied });
+  }
+  const { applied } = commands;
+  const isLast = steps.at(-1)?.applied.lastApplied.index === applied.lastApplied.index;
+  return isLast ? steps : [...steps, { batch: null, applied }];
+}
+
+export function respondAll(commands: Commands<Uint8Array, ApplyOutcome>, outcomes: Outcomes): void {
+  for (const outcome of outcomes) {
+    if (outcome !== undefined) {
+      commands.respond(outcome);
+    }
+  }
+}
+
+export const NOTHING_APPLIED: AppliedState = {
+  lastApplied: { term: 0, index: 0 },
+  lastTimeMs: 0,
+  membership: {
+    logId: { term: 0, index: 0 },
+    membership: { configs: [], nodes: new Map(), retainRemoved: false },
+  },
+};
+
+/** Encodes an applied state as JSON, with maps as lists of pairs. */
+export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: AppliedState): Uint8Array {
+  const { logId, membership: config } = membership;
+  const text = JSON.stringify({ lastApplied, lastTimeMs, logId, ...config, nodes: [...config.nodes] });
+  return Buffer.from(text);
+}
+
+/** Decodes the output of `encodeAppliedState` without validation: the database is as trusted as the log. */
+export function decodeAppliedState(bytes: Uint8Array): AppliedState {
+  const { lastApplied, lastTimeMs, logId, nodes, ...config } = JSON.parse(Buffer.from(bytes).toString());
+  return { lastApplied, lastTimeMs, membership: { logId, membership: { ...config, nodes: new Map(nodes) } } };
+}

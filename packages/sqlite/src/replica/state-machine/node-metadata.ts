@@ -1,0 +1,106 @@
+/**
+ * Per-node metadata, stored in `db-node` because the database file must be identical on all nodes. It records which log
+ * the database belongs to, and the applied state at a certain batch. That pair never becomes false, so the metadata may
+ * lag behind the database. It then says nothing about the database's later batches.
+ */
+
+import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { IdentityError } from 'zlayer-consensus';
+import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
+import { fileModeFor, rejectNewerFormat } from 'zlayer-consensus/toolkit';
+import { emptyChecksum, syncDirectoryOf } from '../../file/database-file.ts';
+import type { DatabaseState } from '../batch-entry.ts';
+import { NO_BATCH_ID } from '../position.ts';
+import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';
+
+/** Format version of the metadata, the database file and the log entries. */
+const FORMAT = 1;
+
+/** The latest batch, and the checksum of the database, at the time when the log had been applied up to `applied`. */
+export interface SavedPosition extends DatabaseState {
+  readonly applied: AppliedState;
+}
+
+export class NodeMetadata {
+  readonly #path: string;
+  readonly #owner: string;
+  #position: SavedPosition;
+
+  private constructor(path: string, owner: string, position: SavedPosition) {
+    this.#path = path;
+    this.#owner = owner;
+    this.#position = position;
+  }
+
+  /** Call before the database file is created. */
+  static create(databasePath: string, identity: StoreIdentity): NodeMetadata {
+    const metadata = new NodeMetadata(pathOf(databasePath), nameOf(identity), {
+      batchId: NO_BATCH_ID,
+      checksum: emptyChecksum(),
+      applied: NOTHING_APPLIED,
+    });
+    metadata.#write();
+    return metadata;
+  }
+
+  /**
+   * @throws IdentityError if the database belongs to a different log
+   * @throws StorageError if a newer version of this package wrote the database
+   */
+  static open(databasePath: string, identity: StoreIdentity): NodeMetadata {
+    const path = pathOf(databasePath);
+    const owner = nameOf(identity);
+    const text = existsSync(path) ? readFileSync(path, 'utf8') : '{}';
+    const { format, owner: found = 'no node', batchId, checksum, applied } = JSON.parse(text);
+    rejectNewerFormat(databasePath, format, FORMAT);
+    if (found !== owner) {
+      throw new IdentityError(
+        `${databasePath} belongs to ${found}, but the log belongs to ${owner}: if the log was restored or is the right ` +
+          `one, move ${databasePath} away; if the log was lost, delete this node's data and add it as a new node`,
+      );
+    }
+    return new NodeMetadata(path, owner, {
+      batchId,
+      checksum,
+      applied: decodeAppliedState(Buffer.from(applied)),
+    });
+  }
+
+  /** Reads the position of a database that this process has opened before, and so has checked. */
+  static readPosition(databasePath: string): SavedPosition {
+    const { batchId, checksum, applied } = JSON.parse(readFileSync(pathOf(databasePath), 'utf8'));
+    return { batchId, checksum, applied: decodeAppliedState(Buffer.from(applied)) };
+  }
+
+  get position(): SavedPosition {
+    return this.#position;
+  }
+
+  save(position: SavedPosition): void {
+    this.#position = position;
+    this.#write();
+  }
+
+  /** Replaces the file atomically. */
+  #write(): void {
+    const { batchId, checksum, applied } = this.#position;
+    const metadata = {
+      format: FORMAT,
+      owner: this.#owner,
+      batchId,
+      checksum,
+      applied: Buffer.from(encodeAppliedState(applied)).toString(),
+    };
+    writeFileSync(`${this.#path}-new`, JSON.stringify(metadata), { flush: true, mode: fileModeFor(this.#path) });
+    renameSync(`${this.#path}-new`, this.#path);
+    syncDirectoryOf(this.#path);
+  }
+}
+
+function pathOf(databasePath: string): string {
+  return `${databasePath}-node`;
+}
+
+function nameOf({ nodeId, clusterName, instanceId }: StoreIdentity): string {
+  return `node ${nodeId} of cluster '${clusterName}', store ${instanceId}`;
+}

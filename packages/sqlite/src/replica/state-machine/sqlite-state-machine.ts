@@ -1,0 +1,624 @@
+/**
+ * A SQLite database as a state machine of zlayer-consensus. Log entries carry batches of transactions, and a snapshot
+ * is a copy of the database file. It runs on the application thread; copy/in-place-state.ts adapts it for the consensus
+ * thread.
+ */
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
+import type { DatabaseSync } from 'node:sqlite';
+import {
+  BusyError,
+  type CallOptions,
+  ConsensusError,
+  FatalError,
+  type NodeId,
+  SnapshotError,
+  StoppedError,
+  StorageError,
+} from 'zlayer-consensus';
+import type {
+  AppliedState,
+  Commands,
+  SnapshotFormat,
+  SnapshotMeta,
+  StateMachine,
+  StateSnapshot,
+  StoreIdentity,
+} from 'zlayer-consensus/ports';
+import { ENTRY_BYTES_MAX } from '../../file/batch/large-batch.ts';
+import { createDatabaseFile, installCopy, PAGE_BYTES, SQLITE_CORRUPT, writeCopy } from '../../file/database-file.ts';
+import { readChunks } from '../../file/file-snapshot.ts';
+import { type Checksum, checksumsPathOf, type PageChecksums } from '../../file/page-checksums.ts';
+import { checkPlatform, ReplicaFile } from '../../file/replica-file.ts';
+import { CHUNK_PAGES, hashClosedFile, scrubFile } from '../../file/scrub.ts';
+import type { Connection } from '../../sql/connection.ts';
+import { isCorruption, ReplicaFileError } from '../../sql/errors.ts';
+import { pause } from '../../sql/system/pause.ts';
+import type { UserCode } from '../../sql/user-code.ts';
+import { View } from '../../sql/view.ts';
+import { decodeEnvelope, encodeEnvelope } from '../envelope.ts';
+import { type OpenTransaction, openReadOnly } from '../open-transaction.ts';
+import { indexOf, positionOf, readOffset } from '../position-offset.ts';
+import { type AddPages, type ApplyOutcome, type ExecuteOptions, Replica } from '../replica.ts';
+import type { EntryLog, StartOptions, TransactionQueueOptions } from '../transaction-queue.ts';
+import { TransactionQueue } from '../transaction-queue.ts';
+import { awaitWithTimeout, checkTime } from '../waiting-transaction.ts';
+import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
+import { LIMIT_MAX_MS } from '../write-token.ts';
+import { DeferredFlush } from './deferred-flush.ts';
+import {
+  checkBatch,
+  decodeAppliedState,
+  encodeAppliedState,
+  NOTHING_APPLIED,
+  type Outcomes,
+  respondAll,
+  SNAPSHOT_CODEC_ID,
+  type Step,
+  takeSteps,
+} from './entries.ts';
+import { NodeMetadata, type SavedPosition } from './node-metadata.ts';
+
+/** Maximum number of parts of a large batch in flight. */
+const PARTS_MAX = 8;
+/** Delay before an entry is proposed again. */
+const RETRY_MS = 20;
+
+/** True for the errors that are reported to the caller immediately instead of being retried. */
+function isFinal(error: ConsensusError): boolean {
+  const isBeingDeleted = error instanceof BusyError && error.limit === 'deletion';
+  return isBeingDeleted || error.code === 'PAYLOAD_TOO_LARGE' || error.code === 'NO_SPACE';
+}
+
+/** The part of a `ConsensusNode` that transactions need. */
+export interface Proposer {
+  propose(entry: Uint8Array): Promise<ApplyOutcome>;
+  /** See `LeaseRenewer.start`; null stops it. Without this method, the write lease is not renewed. */
+  renewLease?(renewal: Uint8Array | null, limitMs: number): void;
+}
+
+/**
+ * - `valid`: no problem with the file is known;
+ * - `unverified`: its latest batch has not been seen in the log since a crash, or the file has failed, for example
+ *   because another program wrote to it;
+ * - `corrupt`: the file does not match its checksum, and must be replaced.
+ */
+export type FileCondition = 'valid' | 'unverified' | 'corrupt';
+
+export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
+  readonly isDurable = true;
+  readonly snapshotFormat: SnapshotFormat = { ids: [SNAPSHOT_CODEC_ID] };
+  /** Reads the local file. Unlike `read`, it does not fail if the file is behind the applied index. */
+  readonly view: View = new View(() => this.connection);
+  readonly #path: string;
+  readonly #code: UserCode;
+  readonly #queue: TransactionQueue;
+  #file: ReplicaFile | null = null;
+  #replica: Replica | null = null;
+  #metadata: NodeMetadata | null = null;
+  #nodeId: NodeId | null = null;
+  #applied: AppliedState = NOTHING_APPLIED;
+  #node: Proposer | null = null;
+  /** The reason why the file must be replaced. Nothing is written until then. */
+  #corruption: ReplicaFileError | null = null;
+  #isSaved = false;
+  #scrubbing: Promise<void> | null = null;
+  readonly #checkpoints = new CheckpointPolicy();
+  readonly #flush: DeferredFlush = new DeferredFlush({
+    flush: () => {
+      this.#replica?.flush();
+      this.#checkpoints.recordAppend(this.#openFile().walFrames);
+    },
+    onFailure: () => this.#queue.requestEntry(),
+  });
+  /** Null unless there is a watcher, or there recently was one. */
+  #changes: TableChanges | null = null;
+  /** One promise per open snapshot, which resolves when that snapshot is closed. */
+  readonly #views = new Set<Promise<void>>();
+  readonly #closing = new AbortController();
+  /** Aborts when the database is closed, for whatever reason. */
+  readonly closed: AbortSignal = this.#closing.signal;
+
+  /** `path` is the database file, which `open` creates if it does not exist. */
+  constructor(path: string, code: UserCode = {}, queueOptions: TransactionQueueOptions = {}) {
+    checkPlatform();
+    this.#code = code;
+    this.#path = path;
+    const log: EntryLog = {
+      append: (entry) => void this.#propose(entry),
+      startRenewing: (renewal, limitMs) => this.#node?.renewLease?.(renewal, limitMs),
+      stopRenewing: () => this.#node?.renewLease?.(null, 0),
+      appliedState: () => encodeAppliedState(this.#applied),
+    };
+    this.#queue = new TransactionQueue(null, log, queueOptions);
+  }
+
+  /** The connection for reading applied state. Do not retain it: installing a snapshot replaces it. */
+  get connection(): Connection {
+    if (this.#file === null && this.#nodeId !== null) {
+      throw new StoppedError(this.#nodeId);
+    }
+    this.#flush.tryNow();
+    return this.#openFile().connection;
+  }
+
+  /** The applied index as applications see it: see position-offset.ts. */
+  get position(): number {
+    return positionOf(this.#applied.lastApplied.index, readOffset(this.connection));
+  }
+
+  /** The log index that this node must apply to be at `position`. */
+  indexOf(position: number): number {
+    return indexOf(position, readOffset(this.connection), this.#applied.lastApplied.index);
+  }
+
+  get condition(): FileCondition {
+    this.#flush.tryNow();
+    if (this.#corruption !== null) {
+      return 'corrupt';
+    }
+    return this.#openFile().isUsable && this.#replica?.isVerified && !this.#flush.hasFailed ? 'valid' : 'unverified';
+  }
+
+  /** The checksum of the database at the applied index. It is reliable only if `condition` is `valid`. */
+  get contentChecksum(): Checksum {
+    return this.#replica?.state.checksum ?? '';
+  }
+
+  /** True if the file has been closed in exactly the state that `db-node` describes. */
+  get isSaved(): boolean {
+    return this.#isSaved;
+  }
+
+  /** The number of chunks that `verifyChunk` takes. */
+  get chunkCount(): number {
+    return Math.ceil((this.#file?.pageCount ?? 1) / CHUNK_PAGES);
+  }
+
+  /**
+   * Verifies one chunk of the file, unless the file is closed, or is not `valid` anyway.
+   * @throws ReplicaFileError `DIVERGED` if a page is damaged; the file is then replaced
+   */
+  verifyChunk(chunk: number): void {
+    if (this.#file !== null && this.condition === 'valid') {
+      this.#file.verifyPages(1 + chunk * CHUNK_PAGES, CHUNK_PAGES);
+    }
+  }
+
+  /**
+   * Reads those of the requested pages that exist, without verifying them. A copy skips the pages that already match.
+   * Returns no pages if the disk cannot read one of them, so that the donor sends all of them.
+   */
+  readPages(first: number, count: number): Uint8Array {
+    this.#flush.tryNow();
+    const file = this.#openFile();
+    const length = file.isUsable ? Math.min(count, file.pageCount - first + 1) : 0;
+    try {
+      return Buffer.concat(Array.from({ length }, (_, index) => file.readPage(first + index).bytes));
+    } catch (error) {
+      if (Object(error).code !== 'EIO') {
+        throw error;
+      }
+      return new Uint8Array(0);
+    }
+  }
+
+  /** Sets the node that proposes entries. Call it before the first transaction. */
+  connect(node: Proposer): void {
+    this.#node = node;
+  }
+
+  /**
+   * Runs a transaction, and settles with the result or error of `run` once the log has accepted its batch. `run` is
+   * called again if another node's batch wins, so it must only affect the database. There is no default timeout.
+   * @throws BusyError, TimeoutError, StoppedError, or the signal's reason: the transaction was not applied
+   * @throws IndeterminateError: the transaction may or may not be applied
+   */
+  transaction<T>(run: (writer: DatabaseSync) => T, options: CallOptions & StartOptions = {}): Promise<T> {
+    return awaitWithTimeout(() => this.#queue.start(run, options), options).catch(this.#scrubIfMalformed);
+  }
+
+  /** Opens a transaction that blocks all other writes in the cluster for up to `limitMs`. */
+  async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
+    checkTime('limitMs', limitMs, LIMIT_MAX_MS);
+    return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
+  }
+
+  /** Opens a transaction that reads the applied state for up to `limitMs`, while writes continue. */
+  openReadOnly(limitMs: number): OpenTransaction {
+    checkTime('limitMs', limitMs, LIMIT_MAX_MS);
+    // Throws if the node has stopped.
+    void this.connection;
+    this.#flush.now();
+    this.#replica?.stash();
+    return openReadOnly(this.#openFile(), limitMs);
+  }
+
+  /** Replicates a batch of raw pages, after which this node has the write lease. */
+  addPages(addPages: AddPages, options: CallOptions): Promise<void> {
+    return awaitWithTimeout(() => this.#queue.startPages(addPages), options);
+  }
+
+  /** Reports changes to `tables` as this node applies them. */
+  watch(tables: readonly string[], options: WatchOptions): AsyncGenerator<TableChange, void> {
+    this.#flush.now();
+    this.#changes ??= new TableChanges(this.#openFile(), this.#applied.lastApplied.index);
+    return this.#changes.watch(tables, options);
+  }
+
+  /**
+   * Ends all watches normally. Call it before a requested shutdown; `close` fails the remaining ones with `FatalError`.
+   */
+  endWatches(): void {
+    this.#changes?.end(null);
+  }
+
+  /** Rejects all transactions that are not in flight, now and later. Resolves once none is in flight. */
+  stopWrites(): Promise<void> {
+    return this.#queue.drain(new StoppedError(this.#nodeId ?? 0));
+  }
+
+  read<T>(query: (view: View) => T): T {
+    this.#flush.now();
+    return query(this.view);
+  }
+
+  async open(identity: StoreIdentity): Promise<AppliedState> {
+    this.#nodeId = identity.nodeId;
+    this.#undoSetAside();
+    this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
+    const saved = this.#metadata.position;
+    const wasClosed = !existsSync(`${this.#path}-wal`);
+    try {
+      this.#recover(saved);
+    } catch (error) {
+      const isLocked = error instanceof ReplicaFileError && error.code === 'LOCKED';
+      this.#file?.close();
+      this.#file = null;
+      if (!wasClosed || isLocked || hashClosedFile(this.#path) === saved.checksum) {
+        throw error;
+      }
+      this.#setAside(saved, error);
+    }
+    return this.#applied;
+  }
+
+  #recover(saved: SavedPosition): void {
+    const replica = Replica.recover(this.#reopenFile(), saved.batchId);
+    this.#replica = replica;
+    const { batchId, previousId, appliedBefore } = replica.position;
+    // Prefer the saved state: the log may be compacted up to it, and the writer of the next batch may have applied
+    // less.
+    if (batchId === saved.batchId || previousId === saved.batchId) {
+      this.#applied = saved.applied;
+    } else if (appliedBefore !== null) {
+      this.#applied = decodeAppliedState(appliedBefore);
+    }
+    try {
+      if (replica.isVerified) {
+        replica.verifyChecksum(saved.checksum);
+      }
+      this.#queue.attach(replica);
+    } catch (error) {
+      if (!isCorruption(error)) {
+        throw error;
+      }
+      this.#corruption = error;
+    }
+  }
+
+  /**
+   * Puts an empty database in the place of one that is too damaged to be opened, so that a copy can be fetched. The
+   * damaged file is kept until then.
+   */
+  #setAside({ applied }: SavedPosition, cause: unknown): void {
+    const error = new ReplicaFileError('DIVERGED', `${this.#path} is damaged, and cannot be opened: ${cause}`, cause);
+    if (applied.membership.membership.nodes.size <= 1) {
+      throw error;
+    }
+    renameSync(this.#path, `${this.#path}-damaged`);
+    this.#createFile();
+    this.#replica = Replica.open(this.#reopenFile(), false);
+    this.#applied = applied;
+    this.#corruption = error;
+  }
+
+  /**
+   * Gives a damaged file its name back, unless a copy has replaced it. Otherwise the empty database would be taken for
+   * the node's data, or be set aside over the damaged file. Call it only while the file is closed.
+   */
+  #undoSetAside(): void {
+    const sizeOf = (end: string): number => statSync(this.#path + end, { throwIfNoEntry: false })?.size ?? 0;
+    if (existsSync(`${this.#path}-damaged`) && sizeOf('') <= PAGE_BYTES && sizeOf('-wal') === 0) {
+      this.#removeSideFiles();
+      renameSync(`${this.#path}-damaged`, this.#path);
+    }
+  }
+
+  validate(entry: unknown): void {
+    checkBatch(entry);
+  }
+
+  applied(): AppliedState {
+    return this.#applied;
+  }
+
+  apply(commands: Commands<Uint8Array, ApplyOutcome>): void {
+    respondAll(commands, this.applySteps(takeSteps(commands)));
+  }
+
+  /** Like `apply`, for commands that were taken on another thread. */
+  applySteps(steps: readonly Step[]): Outcomes {
+    const file = this.#openFile();
+    try {
+      this.#flush.assertNotFailed();
+      file.assertUsable();
+      if (this.#corruption !== null) {
+        throw this.#corruption;
+      }
+      const responses = steps.map(({ batch, applied }, at) => {
+        const next = steps[at + 1]?.batch ?? null;
+        const outcome = batch === null ? undefined : this.#applyBatch(batch, applied.lastApplied.index, next);
+        this.#applied = applied;
+        return outcome;
+      });
+      this.#limitWal(file);
+      return responses;
+    } catch (error) {
+      this.#flush.tryNow();
+      if (isCorruption(error)) {
+        this.#corruption = error;
+        this.#queue.detach();
+      }
+      throw error;
+    }
+  }
+
+  #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
+    const file = this.#openFile();
+    const { walFrames } = file;
+    // Watchers need the file's pointer map after each batch, so batches are not buffered while there are any.
+    const applied = this.#changes === null ? this.#queue.apply(batch, next, true) : this.#queue.apply(batch);
+    if (this.#replica?.isAheadOfFile) {
+      this.#flush.schedule();
+    }
+    if (file.walFrames !== walFrames) {
+      this.#checkpoints.recordAppend(file.walFrames);
+    }
+    if (this.#changes === null || applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
+      return applied;
+    }
+    const pageNumbers = this.#replica?.changedPages ?? [];
+    this.#changes.record(file, { index, pageNumbers });
+    if (this.#changes.isAbandoned) {
+      this.#changes = null;
+    }
+    return applied;
+  }
+
+  /** Makes all applied batches durable, so that a restart needs no earlier log entries. */
+  persist(): void {
+    this.#flush.now();
+    this.#openFile().sync();
+    if (this.#replica !== null) {
+      const { position, state, isVerified } = this.#replica;
+      const known = isVerified ? state : { batchId: position.previousId, checksum: position.previousChecksum };
+      this.#metadata?.save({ ...known, applied: this.#applied });
+    }
+  }
+
+  /** Opens a snapshot of the accepted batches. Writes continue while it is read. */
+  async snapshot(): Promise<StateSnapshot & { readonly applied: AppliedState }> {
+    this.#flush.now();
+    const fileSnapshot = this.#openFile().openSnapshot();
+    const applied = this.#applied;
+    const { promise: closed, resolve } = Promise.withResolvers<void>();
+    this.#views.add(closed);
+    return {
+      applied,
+      codecId: SNAPSHOT_CODEC_ID,
+      chunks: () => readChunks(fileSnapshot),
+      close: async () => {
+        this.#views.delete(closed);
+        fileSnapshot.close();
+        resolve();
+      },
+    };
+  }
+
+  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    if (codecId !== SNAPSHOT_CODEC_ID) {
+      throw new SnapshotError(`cannot restore a snapshot in format ${codecId}: expected ${SNAPSHOT_CODEC_ID}`);
+    }
+    const checksums = await writeCopy(this.#path, chunks);
+    // Wait for backups in progress, which would fail if the file were replaced.
+    await Promise.all(this.#views);
+    this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership }, checksums);
+    this.persist();
+    rmSync(`${this.#path}-damaged`, { force: true });
+    this.#changes?.recordAll(this.#openFile(), meta.lastLogId.index);
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    if (this.#file === null || this.#nodeId === null) {
+      return;
+    }
+    this.#flush.tryNow();
+    this.#queue.close(new StoppedError(this.#nodeId));
+    this.#changes?.end(new FatalError(this.#nodeId, 'see its log or `node.metrics()` for the cause'));
+    try {
+      if (this.#file.isUsable && this.#corruption === null && !this.#flush.hasFailed) {
+        this.persist();
+        this.#isSaved = this.condition === 'valid';
+      }
+    } finally {
+      this.#file.close();
+      this.#file = null;
+      this.#undoSetAside();
+    }
+  }
+
+  /** Swaps in the copy synchronously, so that no read finds the database closed. */
+  #install(applied: AppliedState, checksums: PageChecksums): void {
+    const wasValid = this.condition === 'valid';
+    let isInstalled = false;
+    this.#queue.detach();
+    this.#file?.close();
+    try {
+      installCopy(this.#path);
+      isInstalled = true;
+      this.#applied = applied;
+      this.#corruption = null;
+      this.#flush.clearFailure();
+    } finally {
+      this.#replica = Replica.open(this.#reopenFile(isInstalled ? checksums : undefined), isInstalled || wasValid);
+      if (this.#corruption === null) {
+        this.#queue.attach(this.#replica);
+      }
+    }
+  }
+
+  #create(identity: StoreIdentity): NodeMetadata {
+    const metadata = NodeMetadata.create(this.#path, identity);
+    this.#createFile();
+    return metadata;
+  }
+
+  /** Creates an empty database, after removing the files that an older database left behind. */
+  #createFile(): void {
+    this.#removeSideFiles();
+    createDatabaseFile(this.#path);
+  }
+
+  #removeSideFiles(): void {
+    for (const path of [`${this.#path}-wal`, `${this.#path}-shm`, checksumsPathOf(this.#path)]) {
+      rmSync(path, { force: true });
+    }
+  }
+
+  #reopenFile(checksums?: PageChecksums): ReplicaFile {
+    this.#file = ReplicaFile.open(this.#path, { code: this.#code, checksums, onDamage: this.#onDamage });
+    return this.#file;
+  }
+
+  readonly #onDamage = (error: ReplicaFileError): void => {
+    this.#corruption ??= error;
+    this.#queue.requestEntry();
+  };
+
+  /** SQLite fails before it changes a page that it cannot parse, so the check of the batch would not find that page. */
+  readonly #scrubIfMalformed = (error: unknown): never => {
+    if (Object(error).errcode === SQLITE_CORRUPT) {
+      this.#scrubbing ??= scrubFile(this)
+        .catch((cause: unknown) => {
+          const message = `SQLite reports that ${this.#path} is malformed, and its verification failed: ${cause}`;
+          this.#onDamage(new ReplicaFileError('DIVERGED', message, cause));
+        })
+        .finally(() => {
+          this.#scrubbing = null;
+        });
+    }
+    throw error;
+  };
+
+  #limitWal(file: ReplicaFile): void {
+    if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen) {
+      this.#replica?.stash();
+      file.checkpoint();
+      this.#checkpoints.recordCheckpoint(file.walFrames);
+    } else if (this.#checkpoints.takeSync(file.walFrames)) {
+      file.syncInBackground();
+    }
+  }
+
+  #openFile(): ReplicaFile {
+    if (this.#file === null) {
+      throw new StorageError(`${this.#path} is not open`);
+    }
+    return this.#file;
+  }
+
+  async #propose(entry: Uint8Array): Promise<void> {
+    const entries = this.#split(entry);
+    const parts = entries.slice(0, -1);
+    while (parts.length > 0) {
+      await Promise.all(parts.splice(0, PARTS_MAX).map((part) => this.#proposeFor(entry, part, () => true)));
+    }
+    for (const last of entries.slice(-1)) {
+      await this.#proposeFor(entry, last, () => false);
+    }
+  }
+
+  #split(entry: Uint8Array): readonly Uint8Array[] {
+    const envelope = decodeEnvelope(entry);
+    if (envelope.batch.byteLength <= ENTRY_BYTES_MAX) {
+      return [entry];
+    }
+    return (this.#replica?.split(envelope.batch) ?? []).map((batch) => encodeEnvelope({ ...envelope, batch }));
+  }
+
+  /**
+   * Proposes `next` until it succeeds and `isDone` returns true, or until `entry` is decided. Retrying after an unknown
+   * outcome is safe, because a duplicate entry has no effect.
+   */
+  async #proposeFor(entry: Uint8Array, next: Uint8Array, isDone: () => boolean): Promise<void> {
+    let mayBeInLog = false;
+    while (this.#queue.isPending(entry)) {
+      try {
+        await this.#node?.propose(next);
+        if (isDone() || !this.#queue.isPending(entry)) {
+          return;
+        }
+      } catch (error) {
+        if (!ConsensusError.is(error)) {
+          throw error;
+        }
+        if (error.retry === 'unsafe') {
+          mayBeInLog = true;
+        } else if (!mayBeInLog && isFinal(error)) {
+          this.#queue.reject(entry, error);
+        }
+      }
+      await pause(RETRY_MS);
+    }
+  }
+}
+
+/**
+ * Decides when to checkpoint. A checkpoint costs three disk syncs, but postponing it is not free either: each appended
+ * commit makes SQLite reread the whole WAL. So a checkpoint is due when the frames reread since the last one have cost
+ * about as much as the syncs, or when the WAL is long.
+ */
+const READ_FRAMES_MAX = 10_000;
+const LOG_FRAMES_MAX = 2000;
+/** Minimum number of new frames between attempts. A reader of an old state can prevent the WAL from restarting. */
+const NEW_FRAMES_MIN = 250;
+/** The WAL sync is the slowest of the three, so the WAL is synced in the background after this many new frames. */
+const SYNC_FRAMES = 400;
+
+export class CheckpointPolicy {
+  #readFrames = 0;
+  #leftFrames = 0;
+  #syncedFrames = 0;
+
+  recordAppend(walFrames: number): void {
+    this.#readFrames += walFrames;
+  }
+
+  recordCheckpoint(walFrames: number): void {
+    this.#readFrames = 0;
+    this.#leftFrames = walFrames;
+    this.#syncedFrames = walFrames;
+  }
+
+  /** Returns true if a background sync is due, and records it as started. */
+  takeSync(walFrames: number): boolean {
+    const isDue = walFrames - this.#syncedFrames >= SYNC_FRAMES;
+    this.#syncedFrames = isDue ? walFrames : this.#syncedFrames;
+    return isDue;
+  }
+
+  isDue(walFrames: number): boolean {
+    return walFrames - this.#leftFrames >= (this.#readFrames < READ_FRAMES_MAX ? LOG_FRAMES_MAX : NEW_FRAMES_MIN);
+  }
+}
