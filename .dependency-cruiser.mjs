@@ -8,6 +8,7 @@ const folder = (name) => `${source}${name}/`;
 const entryPoints =
   '^packages/[^/]+/src/(index|(core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
 const internal = `${source}(extension|toolkit)\\.ts$`;
+const processHelpers = '^test/support/(free-addresses|node-process|source-flags)\\.ts$';
 const testSupport = `${source}test-support\\.ts$`;
 
 // Plain functions that a published package needs, and the tools as well.
@@ -59,11 +60,15 @@ const layers = [
     from: '^packages/(?!consensus|lmdb|testing|(?:sqlite|coordination|etcd|groups)/src/)([^/]+)/src/',
     mayImport: [entryPoints, '^packages/$1/'],
   },
-  { name: 'examples', from: '^examples/', mayImport: [entryPoints] },
-  { name: 'bench', from: '^tools/bench/(?!packages/|test/)', mayImport: [entryPoints, internal, testSupport] },
+  { name: 'examples', from: '^examples/', mayImport: [entryPoints, processHelpers] },
+  {
+    name: 'bench',
+    from: '^tools/bench/(?!packages/|test/)',
+    mayImport: [entryPoints, internal, testSupport, processHelpers],
+  },
   // The workload `sqlite` damages and compares the files of a database, with the helpers of that package's tests.
-  { name: 'chaos', from: '^tools/chaos/(?!sqlite/|test/)', mayImport: [entryPoints, shared] },
-  { name: 'mutants', from: '^tools/mutants/(?!test/)', mayImport: [] },
+  { name: 'chaos', from: '^tools/chaos/(?!sqlite/|test/)', mayImport: [entryPoints, shared, processHelpers] },
+  { name: 'mutants', from: '^tools/mutants/(?!test/)', mayImport: [processHelpers] },
 ];
 
 const layerRules = layers.map(({ name, from, mayImport }) => ({
@@ -128,6 +133,13 @@ export default {
       comment: 'what is published must not depend on tests, examples or tools',
       from: { path: '^packages/[^/]+/src/' },
       to: { path: '^(test|examples|tools)/|^packages/[^/]+/(?!src/)' },
+    },
+    {
+      name: 'tests-of-packages-import-no-tools',
+      severity: 'error',
+      comment: 'helpers that tests and tools share belong in test/support',
+      from: { path: '^(packages/[^/]+/test|test/support)/' },
+      to: { path: '^tools/' },
     },
     ...['^(examples|tools/(bench|chaos(?!/sqlite/)))/(?!packages/|test/)', '^packages/([^/]+)/src/'].map((path) => ({
       name: 'packages-use-the-package-name',

@@ -14,7 +14,7 @@ import { globSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { COMPILE_CACHE, SOURCE_FLAGS } from './shared/source-flags.ts';
+import { COMPILE_CACHE, SOURCE_FLAGS } from '../test/support/source-flags.ts';
 
 const OWN_FLAGS = ['--full', '--slow-only', '--track-promises'];
 

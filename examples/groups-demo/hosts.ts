@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { GroupClient } from 'zlayer-groups';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../test/support/free-addresses.ts';
 import type { Kinds } from './shop.ts';
 
 const HOST_FILE = fileURLToPath(new URL('./host.ts', import.meta.url));

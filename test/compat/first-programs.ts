@@ -1,8 +1,8 @@
 /** Runs the first program of a package's README in a project that has the package installed. */
 import assert from 'node:assert/strict';
 import type { Workspace } from '../../tools/package/workspaces.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { findCodeBlocks } from '../docs/markdown.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { freeAddressPrefix, runReadmeProgram } from './programs.ts';
 import type { Project } from './project.ts';
 

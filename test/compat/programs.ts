@@ -4,8 +4,8 @@ import { cpSync, existsSync, globSync, realpathSync, renameSync, rmSync } from '
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import library from '../../packages/consensus/package.json' with { type: 'json' };
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, findLinks, readRepositoryFile } from '../docs/markdown.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { documentedCommand, type Project } from './project.ts';
 
 const MODULES = fileURLToPath(new URL('../../node_modules/', import.meta.url));

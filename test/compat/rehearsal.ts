@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { stopOnSignals } from 'zlayer-consensus';
 import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { publishedWorkspaces, withRequiredPackages } from '../../tools/package/workspaces.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { runFirstProgram } from './first-programs.ts';
 import { checkDocuments } from './programs.ts';
 import { killAllCommands, Project } from './project.ts';

@@ -6,8 +6,8 @@ import { request } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from '../docs/markdown.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { type Command, documentedCommand, type Project } from './project.ts';
 

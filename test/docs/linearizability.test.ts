@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { DEFAULT_CHECK_LIMITS } from '../../packages/testing/src/index.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../tools/shared/node-process.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { startTestCluster } from '../../packages/testing/src/index.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 

@@ -16,7 +16,7 @@ import {
 import { corruptionErrorIn } from '../../packages/consensus/src/codec/bytes.ts';
 import { RECORD_HEADER_BYTES } from '../../packages/consensus/src/codec/record.ts';
 import { fnv1a } from '../../packages/etcd/src/snapshot/bolt-pages.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { goldenSharedLog } from './golden-shared-log.ts';
 import { PRODUCTS, productNamed, singleNode } from './products.ts';
 import { copyOf, NEWEST_RELEASE, unpack } from './releases.ts';

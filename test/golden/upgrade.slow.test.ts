@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { PRODUCTS, productNamed, type Running, singleNode } from './products.ts';
 import { archivesIn, NEWEST_RELEASE, RELEASES, unpack } from './releases.ts';
 import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';

@@ -1,7 +1,7 @@
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../tools/shared/node-process.ts';
+import { freeAddresses } from './free-addresses.ts';
+import { NodeProcess } from './node-process.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));

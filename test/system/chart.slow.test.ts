@@ -9,8 +9,8 @@ import { describe, type TestContext, test } from 'node:test';
 import { parseAllDocuments } from 'yaml';
 import { type Manifest, renderChart, variablesOf } from '../../tools/chaos/lifecycle/chart.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../tools/shared/node-process.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const skip = spawnSync('helm', ['version']).status !== 0 && 'helm is not installed';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { startCoordination } from 'zlayer-coordination';
 import { openDatabase } from 'zlayer-sqlite';
 import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
-import { freeAddresses } from '../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 process.umask(0o022);

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
-import { SOURCE_FLAGS } from '../shared/source-flags.ts';
+import { SOURCE_FLAGS } from '../../test/support/source-flags.ts';
 import type { Patch } from './mutant.ts';
 
 /** The same limit as in `npm test`. */

@@ -8,8 +8,8 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { startNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { runCli } from '../src/run-cli.ts';
 
 function certificates(t: TestContext, ...args: readonly string[]): Promise<number> {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { describe, type TestContext, test } from 'node:test';
 import { startNode } from 'zlayer-consensus';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { backUp, compact, contentOf, Workspace, write } from '../../consensus/test/features/offline/durable-cluster.ts';
 import { addressOf, SILENT } from '../../consensus/test/support/cluster.ts';
 import { InterruptedError, runCli } from '../src/run-cli.ts';

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { type GroupsStatus, type Host, memoryKind, startHost } from 'zlayer-groups';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { formatName } from '../src/groups/format-status.ts';
 import { type CommandResult, type FakeTerminalOptions, runCommand } from './fake-terminal.ts';
 

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { movesFor } from '../../../examples/orchestrator/scheduler.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import type { Item } from '../src/client/items.ts';
 
 const MAIN = fileURLToPath(new URL('../../../examples/orchestrator/main.ts', import.meta.url));

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('./support/holder-process.ts', import.meta.url));
 

@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { ChangeQueue, type SingleRequest } from 'zlayer-coordination';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { GrpcServer } from '../src/grpc/grpc-server.ts';
 import { status } from '../src/grpc/status.ts';

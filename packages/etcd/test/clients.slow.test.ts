@@ -6,7 +6,7 @@ import { after, before, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Etcd3 } from 'etcd3';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { type Etcd, startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';

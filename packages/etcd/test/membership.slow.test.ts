@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { status } from '../src/grpc/status.ts';
 import { Member } from '../src/member/member.ts';
 import { checkHealthy } from '../src/member/member-changes.ts';

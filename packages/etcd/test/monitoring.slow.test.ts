@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { NO_SPACE, status } from '../src/grpc/status.ts';
 import { memberIdOf } from '../src/member/member-id.ts';
 import { startMember, type TestMember } from './support/start-member.ts';

@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 

@@ -3,8 +3,8 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 import { OWN_PROGRAM } from './support/cluster.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 

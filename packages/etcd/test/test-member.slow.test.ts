@@ -4,7 +4,7 @@ import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { credentials } from '@grpc/grpc-js';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { readFlags } from '../src/cli/flags.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import type { MemberMessage } from '../src/wire/messages.ts';

@@ -4,7 +4,7 @@ import { connect } from 'node:http2';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { status } from '../src/grpc/status.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
 import { rawCall } from './support/raw-call.ts';

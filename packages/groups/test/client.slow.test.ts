@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import type { AccessCall, Identity } from 'zlayer-consensus/ports';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { GroupClient, type Host, startHost } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 

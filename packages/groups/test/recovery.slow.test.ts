@@ -5,8 +5,8 @@ import { cp, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { recoverQuorum } from 'zlayer-consensus/offline';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { type Host, startHost } from '../src/index.ts';
 import { list } from './support/kinds.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 import { ReplicaFile } from '../src/file/replica-file.ts';
 import { OtherProcess } from './support/other-process.ts';
 import { openReplica, readTexts } from './support/replica.ts';

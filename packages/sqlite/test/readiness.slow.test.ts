@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { sql } from '../src/sql/sql.ts';
 import { newCluster } from './support/databases.ts';
 

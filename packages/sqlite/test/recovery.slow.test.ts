@@ -4,7 +4,7 @@ import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { recoverQuorum } from 'zlayer-consensus/offline';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { restoreFile } from '../src/cli/offline/backup-restore.ts';
 import type { Database } from '../src/database/database.ts';
 import { sql } from '../src/sql/sql.ts';

@@ -6,8 +6,8 @@ import { createInterface } from 'node:readline';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('../../../examples/shop/shop.ts', import.meta.url));
 const IDS = [1, 2, 3];

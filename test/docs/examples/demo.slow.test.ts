@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 
 const DEMO = 'examples/kv/demo.ts';
 const STAY = ['--stay', '--keys', '100'];

@@ -15,8 +15,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { msgpackCodec } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { inspectStorage } from 'zlayer-consensus/offline';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 
 const SERVICE = new URL('../../../examples/service/service.ts', import.meta.url);
 const ROUNDS = Number(process.env['SERVICE_ROUNDS'] ?? 1);

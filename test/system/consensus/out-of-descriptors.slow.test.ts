@@ -14,7 +14,7 @@ import { backupStorage } from '../../../packages/consensus/src/features/offline/
 import { type ConsensusConfig, startNode } from '../../../packages/consensus/src/index.ts';
 import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
 import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 
 const hasLimit = spawnSync('prlimit', ['--pid', String(process.pid), '--nofile=1024:']).status === 0;
 const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };

@@ -9,7 +9,7 @@ import {
   runLogProcess,
   temporaryDirectory,
 } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
-import { NodeProcess } from '../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 
 test('rejects a read-only directory and suggests a remedy', async (t) => {
   const directory = join(temporaryDirectory(t), 'log');

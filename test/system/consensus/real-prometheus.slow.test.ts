@@ -10,8 +10,8 @@ import { setInterval } from 'node:timers/promises';
 import { operationsService } from '../../../packages/consensus/src/features/operations/index.ts';
 import { closeServer, listen } from '../../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 import { REAL_TIME, startCluster, writeMany } from '../../../packages/consensus/test/support/cluster.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from '../../docs/markdown.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const ALERTS = new URL('../../../examples/monitoring/alerts.yml', import.meta.url);

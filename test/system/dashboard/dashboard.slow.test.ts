@@ -11,7 +11,7 @@ import { memoryKind, startHost } from 'zlayer-groups';
 import { clusterStatus } from '../../../packages/consensus/src/node/telemetry/cluster-status.ts';
 import { closeServer, listen } from '../../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 import { buildPage, TARGET } from '../../../packages/dashboard/build-page.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 
 type Node = ConsensusNode<string, number, string[]>;
 

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { after, before, describe, test } from 'node:test';
 import { EtcdProcess } from '../../../packages/etcd/test/support/etcd-process.ts';
 import { quickDirectory } from '../../../packages/etcd/test/support/quick-directory.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 
 const ENVIRONMENT = { ...process.env, ETCDCTL_API: '3' };
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;

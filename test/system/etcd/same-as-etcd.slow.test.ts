@@ -10,7 +10,7 @@ import { quickDirectory } from '../../../packages/etcd/test/support/quick-direct
 import { randomCall } from '../../../packages/etcd/test/support/random-messages.ts';
 import { etcdVersion, hasEtcd, RealEtcd } from '../../../packages/etcd/test/support/real-etcd.ts';
 import { WatchCall } from '../../../packages/etcd/test/support/watch-call.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 import { Random } from '../../support/random.ts';
 
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;

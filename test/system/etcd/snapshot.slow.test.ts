@@ -11,7 +11,7 @@ import { OWN_PROGRAM } from '../../../packages/etcd/test/support/cluster.ts';
 import { quickDirectory } from '../../../packages/etcd/test/support/quick-directory.ts';
 import { hasEtcd, RealEtcd } from '../../../packages/etcd/test/support/real-etcd.ts';
 import { startMember } from '../../../packages/etcd/test/support/start-member.ts';
-import { freeAddresses } from '../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../support/free-addresses.ts';
 
 const skip =
   !(hasEtcd && spawnSync('etcdctl', ['version']).status === 0) && 'needs Debian packages etcd-server, etcd-client';

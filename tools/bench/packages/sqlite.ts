@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type DatabaseOptions, listBackups } from 'zlayer-sqlite';
 import { storeAt } from '../../../packages/sqlite/test/backup/store-option.ts';
-import { freeAddresses } from '../../shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
 import { makeScratch } from '../support/disk.ts';
 import type { Figure } from '../support/figure.ts';

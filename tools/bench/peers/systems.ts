@@ -3,7 +3,7 @@ import { type ChildProcess, execFileSync, fork, spawn, spawnSync } from 'node:ch
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { freeAddresses } from '../../shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { makeScratch } from '../support/disk.ts';
 import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import type { NodeMethods, NodeStatus } from '../support/node-methods.ts';

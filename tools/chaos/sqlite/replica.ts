@@ -12,7 +12,7 @@ import {
   type View,
 } from 'zlayer-sqlite';
 import { storeAt } from '../../../packages/sqlite/test/backup/store-option.ts';
-import { freeAddresses } from '../../shared/free-addresses.ts';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { tokenOf } from '../cleanup/run-id.ts';
 import { NOT_APPLIED } from '../client/call-node.ts';
 import { OPERATION_MS, OperationError, type StartReplica } from '../cluster/replica.ts';

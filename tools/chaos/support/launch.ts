@@ -2,8 +2,8 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
-import { launch } from '../../shared/node-process.ts';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
+import { launch } from '../../../test/support/node-process.ts';
+import { SOURCE_FLAGS } from '../../../test/support/source-flags.ts';
 import { RUN_ID_VARIABLE, type RunId } from '../cleanup/run-id.ts';
 
 /**

@@ -4,7 +4,7 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
-import { NodeProcess } from '../../shared/node-process.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 import { runIdOf } from '../cleanup/run-id.ts';
 import { leftoversOf } from '../cleanup/sweep.ts';
 import type { ChaosResult } from '../report/result.ts';

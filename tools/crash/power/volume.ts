@@ -3,7 +3,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { launch } from '../../shared/node-process.ts';
+import { launch } from '../../../test/support/node-process.ts';
 import { RpcClient } from '../../shared/rpc.ts';
 
 export type DiskCommands = Readonly<Record<'format' | 'restart' | 'close', { params: null; result: null }>> & {

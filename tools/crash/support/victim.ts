@@ -1,5 +1,5 @@
 /** Runs a workload in a child process and kills it at its kill point. */
-import { NodeProcess } from '../../shared/node-process.ts';
+import { NodeProcess } from '../../../test/support/node-process.ts';
 import { type KillPoint, spin } from './kill-point.ts';
 
 export interface Report {

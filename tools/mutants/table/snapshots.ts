@@ -63,7 +63,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         // This represents an application's state machine.
-        file: 'tools/simulator/kv/durable-kv.ts',
+        file: 'test/support/durable-kv.ts',
         search: '    await this.#disk.save({ state, applied });\n',
         replace:
           '    await this.#disk.save({ state, applied: this.#disk.saved?.applied ?? NOTHING_APPLIED });\n' +
@@ -79,7 +79,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         // This represents an application's state machine.
-        file: 'tools/simulator/kv/durable-kv.ts',
+        file: 'test/support/durable-kv.ts',
         search: '      commands.respond(applyToCopy(state, ',
         replace:
           '      applyToCopy(state, command.request, command.context);\n' +

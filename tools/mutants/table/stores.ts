@@ -2,7 +2,7 @@
 import type { TestMutant } from '../mutant.ts';
 
 const STORAGE = 'packages/consensus/src/adapters/storage';
-const DURABLE_KV = 'tools/simulator/kv/durable-kv.ts';
+const DURABLE_KV = 'test/support/durable-kv.ts';
 
 /** Only the cases of one suite and capability may catch the mutant. */
 function caughtBy(cases: string): Pick<TestMutant, 'origin' | 'test' | 'titles'> {

@@ -5,9 +5,9 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { NodeProcess } from '../../../test/support/node-process.ts';
+import { SOURCE_FLAGS } from '../../../test/support/source-flags.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { NodeProcess } from '../../shared/node-process.ts';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { MUTANTS } from '../all-mutants.ts';
 
 const COMMAND = join(import.meta.dirname, '../main.ts');
@@ -126,7 +126,7 @@ describe('npm run mutants', () => {
 });
 
 describe('a mutant that names a test file', () => {
-  const file = 'tools/shared/source-flags.ts';
+  const file = 'test/support/source-flags.ts';
   const search = "'--conditions=zlayer-source'";
   // The import is inside the test, where a load error would look like a failure of that test.
   const passing = `test('has the flag', async () => {

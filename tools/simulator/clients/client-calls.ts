@@ -3,8 +3,8 @@ import { ApplyFailedError, ConsensusError } from '../../../packages/consensus/sr
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { ReadOptions } from '../../../packages/consensus/src/node/reader.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import { type KvRequest, THREW } from '../../../test/support/kv.ts';
 import type { KvNode, SimNode } from '../cluster/sim-node.ts';
-import { type KvRequest, THREW } from '../kv/kv.ts';
 import type {
   CallInput,
   CallOutcome,

@@ -5,8 +5,8 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { KvRequest, KvResponse } from '../../../test/support/kv.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
-import type { KvRequest, KvResponse } from '../kv/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { CallOutput } from '../observation/client-call.ts';
 

@@ -2,8 +2,8 @@
 import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import type { KvOperation, KvRequest } from '../../../test/support/kv.ts';
 import type { SimNode } from '../cluster/sim-node.ts';
-import type { KvOperation, KvRequest } from '../kv/kv.ts';
 import type { ReadLevel, SettledCall } from '../observation/client-call.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import type { Caller, CallPlan, ClientCalls } from './client-calls.ts';

@@ -22,9 +22,9 @@ import type { VirtualNetwork } from '../../../packages/testing/src/simulated/net
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
-import { DurableKv } from '../kv/durable-kv.ts';
-import type { KvRequest, KvResponse, KvState } from '../kv/kv.ts';
-import { makeMemKv } from '../kv/kv.ts';
+import { DurableKv } from '../../../test/support/durable-kv.ts';
+import type { KvRequest, KvResponse, KvState } from '../../../test/support/kv.ts';
+import { makeMemKv } from '../../../test/support/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { LogImage } from '../observation/log-image.ts';
 import { LogJournal } from '../observation/log-journal.ts';

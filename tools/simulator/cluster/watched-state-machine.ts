@@ -28,7 +28,7 @@ import {
   stateHash,
   THREW,
   WRONG_KEY,
-} from '../kv/kv.ts';
+} from '../../../test/support/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { AppliedEntry } from '../observation/node-view.ts';
 import type { RestoredState } from '../oracles/oracle.ts';

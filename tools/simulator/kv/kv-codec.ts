@@ -1,7 +1,7 @@
 /** The codec of the simulated application. */
 import { SerializationError } from '../../../packages/consensus/src/base/errors.ts';
 import type { Codec } from '../../../packages/consensus/src/base/ports/codec.ts';
-import type { KvOperation, KvRequest, KvResponse } from './kv.ts';
+import type { KvOperation, KvRequest, KvResponse } from '../../../test/support/kv.ts';
 
 /** Field sizes in bytes: callId 4, value 4, expected 4 (all ones for none), operation 1, key 2. Padding follows. */
 const REQUEST_BYTES = 15;

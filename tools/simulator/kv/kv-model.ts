@@ -4,8 +4,8 @@ import { checkLinearizability } from '../../../packages/testing/src/linearizabil
 import type { CheckResult } from '../../../packages/testing/src/linearizability/check-result.ts';
 import { accepted, type Model, perKey, REJECTED } from '../../../packages/testing/src/linearizability/model.ts';
 import type { Operation } from '../../../packages/testing/src/linearizability/operation.ts';
+import { isListKey, type KvResponse, THREW } from '../../../test/support/kv.ts';
 import type { SettledCall, StartedCall } from '../observation/client-call.ts';
-import { isListKey, type KvResponse, THREW } from './kv.ts';
 
 /** An operation on one key. */
 export type KvInput =

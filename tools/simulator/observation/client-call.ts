@@ -1,6 +1,6 @@
 /** The record of a client's call and its outcome. */
 import type { LogIndex, NodeId } from '../../../packages/consensus/src/core/ids.ts';
-import type { KvRequest, KvResponse } from '../kv/kv.ts';
+import type { KvRequest, KvResponse } from '../../../test/support/kv.ts';
 
 /** See `ReadConsistency`. */
 export type ReadLevel = 'linearizable' | 'lease' | 'leader' | 'stale' | 'at-least';

@@ -19,7 +19,7 @@ import {
   type KvState,
   listOf,
   THREW,
-} from '../kv/kv.ts';
+} from '../../../test/support/kv.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import { SafetyViolation } from '../oracles/oracle.ts';
 import { SessionModel } from './session-model.ts';

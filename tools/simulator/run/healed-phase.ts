@@ -3,12 +3,12 @@
  * members to the same state, and serve writes and linearizable reads on every member.
  */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { KvState } from '../../../test/support/kv.ts';
+import { stateHash } from '../../../test/support/kv.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import type { Operator } from '../cluster/operator.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimNode } from '../cluster/sim-node.ts';
-import type { KvState } from '../kv/kv.ts';
-import { stateHash } from '../kv/kv.ts';
 import { timeUnitMs } from '../settings.ts';
 
 /** Time limits in election timeouts (`electionTimeoutMaxMs`), each measured from the end of the previous step. */

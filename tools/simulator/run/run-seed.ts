@@ -1,7 +1,6 @@
 /** Runs one seed from start to finish. */
 
 import { checkOptions, type OptionRules } from '../../../packages/consensus/src/base/validation.ts';
-import { CoordinationRun } from '../../../packages/coordination/test/simulated/sim-run.ts';
 import { formatViolation } from '../../../packages/testing/src/linearizability/render/timeline.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { LivelockError } from '../../../packages/testing/src/simulated/time/timeline.ts';
@@ -11,6 +10,7 @@ import { RemoteClient, serveQueries } from '../clients/remote-client.ts';
 import { SimClient } from '../clients/sim-client.ts';
 import { Operator } from '../cluster/operator.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
+import { CoordinationRun } from '../coordination/sim-run.ts';
 import { runDeploySeed } from '../deploy/run-deploy-seed.ts';
 import { runGroupsSeed } from '../groups/run-groups-seed.ts';
 import { checkCalls } from '../kv/kv-model.ts';

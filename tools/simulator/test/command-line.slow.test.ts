@@ -5,8 +5,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { SOURCE_FLAGS } from '../../../test/support/source-flags.ts';
 import { UsageError } from '../../shared/command.ts';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { parseArguments } from '../cli/sim-arguments.ts';
 
 const SCRIPT = join(import.meta.dirname, '../main.ts');

@@ -4,8 +4,8 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { SOURCE_FLAGS } from '../../../test/support/source-flags.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { SOURCE_FLAGS } from '../../shared/source-flags.ts';
 import { runSeed } from '../run/run-seed.ts';
 
 const OPTIONS = { seed: 5, durationMs: 4000 };

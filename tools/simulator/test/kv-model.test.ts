@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { checkLinearizability } from '../../../packages/testing/src/linearizability/check-linearizability.ts';
-import type { KvOperation } from '../kv/kv.ts';
+import type { KvOperation } from '../../../test/support/kv.ts';
 import { checkCalls, kvModel, operationsOfCalls } from '../kv/kv-model.ts';
 import type { ReadLevel, SettledCall } from '../observation/client-call.ts';
 import { readCall, settled, writeCall } from './oracles/node-views.ts';

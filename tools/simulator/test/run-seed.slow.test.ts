@@ -145,3 +145,8 @@ test('shrinks a schedule to a minimal one', async () => {
   assert.deepEqual(result.schedule, []);
   assert.ok(runs < 20);
 });
+
+test('an unknown option is rejected', async () => {
+  // The cast imitates a caller without type checks.
+  await assert.rejects(async () => await runSeed({ timeoutMS: 1 } as never), /has no option 'timeoutMS'/);
+});

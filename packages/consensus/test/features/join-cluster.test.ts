@@ -1,8 +1,8 @@
 /** Nodes that add themselves to a cluster, without an operator. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import { type JoinClient, joinCluster } from '../../src/features/join-cluster.ts';
 import { startNode } from '../../src/index.ts';
 import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
-import { NODE_COMMAND, NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process.ts';
 import { startNode, stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { runSeed } from '../../../../tools/simulator/run/run-seed.ts';
 import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
 import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
 import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
@@ -63,7 +62,6 @@ const MAKERS: Readonly<Record<string, () => unknown>> = {
   inspectBackup: () => inspectBackup(MISSPELT),
   restoreBackup: () => restoreBackup(MISSPELT),
   recoverQuorum: () => recoverQuorum(MISSPELT),
-  runSeed: () => runSeed(MISSPELT),
   'withPorts, when the node is built': () => {
     const builder = new ConsensusNodeBuilder(1, addressOf(1)).withPorts(MISSPELT);
     return builder.buildWith(new MemStorage(), {} as never, new MemHub().network(addressOf(1)));

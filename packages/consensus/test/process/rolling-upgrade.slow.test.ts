@@ -4,9 +4,9 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 type News =
   | { readonly type: 'ready' }

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 import type { LockMessage } from '../support/lock-process.ts';
 
 const KILLS = 4;

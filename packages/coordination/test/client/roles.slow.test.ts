@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { SILENT } from '../../../consensus/test/support/cluster.ts';
 import { prefixRange } from '../../src/client/items.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 
 const PROGRAM = fileURLToPath(new URL('./examples-process.ts', import.meta.url));
 

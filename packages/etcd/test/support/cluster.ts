@@ -3,9 +3,9 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { type Exit, NodeProcess } from '../../../../tools/shared/node-process.ts';
-import { SOURCE_FLAGS } from '../../../../tools/shared/source-flags.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { type Exit, NodeProcess } from '../../../../test/support/node-process.ts';
+import { SOURCE_FLAGS } from '../../../../test/support/source-flags.ts';
 import { ApiClient } from './api-client.ts';
 import { quickDirectory } from './quick-directory.ts';
 

@@ -1,5 +1,5 @@
 /** Runs one member in a child process, through the `zlayer-etcd` command. */
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { OWN_PROGRAM } from './cluster.ts';
 
 export class EtcdProcess extends NodeProcess {

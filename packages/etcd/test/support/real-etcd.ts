@@ -2,8 +2,8 @@
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { quickDirectory } from './quick-directory.ts';
 
 /** The major and minor version, such as `3.4`. */

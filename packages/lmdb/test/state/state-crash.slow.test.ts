@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { NODE_COMMAND, NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import {
   history,

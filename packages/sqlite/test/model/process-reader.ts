@@ -1,5 +1,5 @@
 /** Starts and controls `reader-process.ts`. */
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 
 export class ProcessReader {
   readonly #process = new NodeProcess(null, [new URL('reader-process.ts', import.meta.url)]);

@@ -7,7 +7,7 @@ import { get } from 'node:https';
 import { test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
 import { wrapPlain } from 'zlayer-consensus/toolkit';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { encodeRequest } from '../../../consensus/src/codec/rpc/methods.ts';
 import { openStream } from '../../../consensus/test/adapters/network/http/open-stream.ts';
 import { makeCertificate } from '../../../consensus/test/adapters/network/http/self-signed.ts';

@@ -5,7 +5,7 @@ import { createServer, request } from 'node:http';
 import { type TestContext, test } from 'node:test';
 import { createClient } from '@libsql/client/http';
 import { connect } from '@tursodatabase/serverless';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { sql } from '../../src/index.ts';
 import { BodyOutline } from '../../src/remote/protocol.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';

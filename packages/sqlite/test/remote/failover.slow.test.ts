@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '@libsql/client/http';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { newCluster } from '../support/databases.ts';
 import { GENEROUS } from './support.ts';
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { PassThrough, Readable } from 'node:stream';
 import { test } from 'node:test';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { ShellClient } from '../../src/cli/shell/client.ts';
 import { runShell, type ShellOptions } from '../../src/cli/shell/shell.ts';

@@ -1,7 +1,7 @@
 /** Nodes that serve remote SQL, and clients for them. */
 import type { TestContext } from 'node:test';
 import { type Client, createClient } from '@libsql/client/http';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { buildForThisMachine } from '../../build-extension.ts';
 import type { Database, RemoteOptions } from '../../src/index.ts';
 import type { WireError, WireResult } from '../../src/remote/protocol.ts';

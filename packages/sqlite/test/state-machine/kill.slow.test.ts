@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
 
 const IN_FLIGHT = 4;
 

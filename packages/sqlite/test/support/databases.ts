@@ -2,9 +2,9 @@
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { Logger } from 'zlayer-consensus';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
 import type { Database } from '../../src/database/database.ts';
 import type { NodeThread } from '../../src/node/thread/start-node.ts';
 import { type DatabaseOptions, openDatabase, openDatabaseOn } from '../../src/open-database.ts';

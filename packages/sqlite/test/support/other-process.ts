@@ -1,7 +1,7 @@
 /** A child process that runs SQL on its own connection to a database. */
 
 import type { TestContext } from 'node:test';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 
 export interface SqlResponse {
   /** The values of the first row. */

@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import type { Worker } from 'node:worker_threads';
 import { ConsensusError, MembershipError, TimeoutError } from 'zlayer-consensus';
 import { GroupClient } from 'zlayer-groups';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { sql } from '../../src/index.ts';
 import { CONFIG, insert, Shops, textsOf } from './support.ts';
 

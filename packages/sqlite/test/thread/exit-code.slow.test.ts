@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../tools/shared/free-addresses.ts';
-import { NodeProcess } from '../../../../tools/shared/node-process.ts';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { newPath } from '../support/replica.ts';
 
 /** Resolves with the exit code and the output. */

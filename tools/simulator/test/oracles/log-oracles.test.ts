@@ -5,7 +5,7 @@ import type { HardState } from '../../../../packages/consensus/src/core/hard-sta
 import { logId, NO_LOG_ID } from '../../../../packages/consensus/src/core/ids.ts';
 import type { AppendRequest } from '../../../../packages/consensus/src/core/message.ts';
 import { heartbeatResponse } from '../../../../packages/consensus/test/support/core-kit.ts';
-import { THREW } from '../../kv/kv.ts';
+import { THREW } from '../../../../test/support/kv.ts';
 import { CommittedLog } from '../../observation/committed-log.ts';
 import { KnownEntries } from '../../observation/entries.ts';
 import type { LogImage } from '../../observation/log-image.ts';

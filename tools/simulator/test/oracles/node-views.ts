@@ -16,7 +16,7 @@ import {
   type StoredMembership,
 } from '../../../../packages/consensus/src/core/membership/membership.ts';
 import type { RoleName } from '../../../../packages/consensus/src/core/role/role.ts';
-import type { KvRequest } from '../../kv/kv.ts';
+import type { KvRequest } from '../../../../test/support/kv.ts';
 import { kvCodec } from '../../kv/kv-codec.ts';
 import type { SettledCall, StartedCall } from '../../observation/client-call.ts';
 import { LogImage } from '../../observation/log-image.ts';

@@ -3,8 +3,8 @@ import cluster from 'node:cluster';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
-import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
+import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
+import { SOURCE_FLAGS } from '../../../../../test/support/source-flags.ts';
 import type { CommonNodeOptions } from '../../../src/index.ts';
 import { temporaryDirectory } from '../storage/durable/run-log-process.ts';
 

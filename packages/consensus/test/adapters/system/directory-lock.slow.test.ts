@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
+import { NodeProcess } from '../../../../../test/support/node-process.ts';
+import { SOURCE_FLAGS } from '../../../../../test/support/source-flags.ts';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
-import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
-import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
 import { isDirectoryInUse, lockDirectory } from '../../../src/adapters/system/directory-lock.ts';
 
 const IN_USE = { code: 'STORAGE', message: /is in use by another process/ };

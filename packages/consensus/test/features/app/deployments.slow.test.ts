@@ -12,11 +12,11 @@ import { describe, type TestContext, test } from 'node:test';
 import { type CommonNodeOptions, type ConsensusNode, ReplayDiffersError, startNode } from 'zlayer-consensus';
 import { appBuilder, reject } from 'zlayer-consensus/app';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
+import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../../test/support/real-time.ts';
+import { SOURCE_FLAGS } from '../../../../../test/support/source-flags.ts';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../../test/support/until.ts';
-import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
-import { SOURCE_FLAGS } from '../../../../../tools/shared/source-flags.ts';
 
 interface Release {
   readonly fee: () => number;

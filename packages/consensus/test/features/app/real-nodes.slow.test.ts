@@ -9,8 +9,8 @@ import { appBuilder, reject } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { z } from 'zod';
+import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../../test/support/real-time.ts';
-import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
 import { failureOf, sameType } from './support.ts';
 
 /** Returns the options of silent nodes, which are shut down after the test. */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { createServer, request } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
 import {
   type OperationsOptions,
   type OperationsTarget,

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { NodeProcess } from '../../../../../tools/shared/node-process.ts';
+import { NodeProcess } from '../../../../../test/support/node-process.ts';
 import {
   AlreadyInitializedError,
   FatalError,

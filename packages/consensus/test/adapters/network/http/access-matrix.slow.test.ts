@@ -1,7 +1,7 @@
 /** Every credential against every entry point. The entry points come from the method and route tables. */
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import type { Credentials } from '../../../../src/adapters/network/http/index.ts';
 import { type AccessCall, ROLES, type Role } from '../../../../src/base/ports/access.ts';
 import { encodeRequest, METHODS, type MethodName } from '../../../../src/codec/rpc/methods.ts';

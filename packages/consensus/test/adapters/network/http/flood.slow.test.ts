@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import { UNAUTHENTICATED_CONNECTIONS_MAX } from '../../../../src/adapters/network/http/connection-limits.ts';
 import { ConsensusClient } from '../../../../src/features/client/index.ts';
 import { startNode } from '../../../../src/index.ts';

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { type AddressInfo, createServer as createNetServer, type Server as NetServer, type Socket } from 'node:net';
-import { freeAddresses } from '../../../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import type { NetworkEndpoint, NetworkFixture } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { freeAddresses } from '../../../../../../tools/shared/free-addresses.ts';
+import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
 import { diskStateMachine } from '../../../../../coordination/src/index.ts';
 import { FileSnapshotStore } from '../../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../../src/adapters/system/system-file-system.ts';

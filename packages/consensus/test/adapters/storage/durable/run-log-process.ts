@@ -5,7 +5,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { NODE_COMMAND, NodeProcess } from '../../../../../../tools/shared/node-process.ts';
+import { NODE_COMMAND, NodeProcess } from '../../../../../../test/support/node-process.ts';
 import type { LogReport, LogTask } from './log-process.ts';
 
 const PROGRAM = new URL('log-process.ts', import.meta.url).pathname;

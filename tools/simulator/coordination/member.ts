@@ -3,16 +3,16 @@ import assert from 'node:assert/strict';
 import { ConsensusNodeBuilder, FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
 import type { Command } from 'zlayer-consensus/ports';
 import { guardLogger } from 'zlayer-consensus/toolkit';
-import type { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { SimDisk } from '../../../testing/src/simulated/disk/sim-disk.ts';
-import { SimTransport } from '../../../testing/src/simulated/network/sim-transport.ts';
-import type { VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
-import { addressOf } from '../../../testing/src/simulated/network/virtual-network.ts';
-import { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import { type Coordination, coordinate } from '../../src/client/coordination.ts';
-import type { Request, Response } from '../../src/core/requests.ts';
-import type { CoordinationStateMachine } from '../../src/state-machine/coordination-state-machine.ts';
-import { memoryStateMachine } from '../../src/state-machine/memory-state-machine.ts';
+import { type Coordination, coordinate } from '../../../packages/coordination/src/client/coordination.ts';
+import type { Request, Response } from '../../../packages/coordination/src/core/requests.ts';
+import type { CoordinationStateMachine } from '../../../packages/coordination/src/state-machine/coordination-state-machine.ts';
+import { memoryStateMachine } from '../../../packages/coordination/src/state-machine/memory-state-machine.ts';
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
+import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
+import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 
 /** One run of a member's process, after its node has started. */
 export interface Incarnation {

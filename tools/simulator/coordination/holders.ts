@@ -1,10 +1,10 @@
 /** Tracks which processes believe that they hold locks and leases, and checks that against the store. */
 import assert from 'node:assert/strict';
-import type { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import { prefixRange } from '../../src/client/items.ts';
-import { contenderPrefix, type HeldLock } from '../../src/client/lock.ts';
-import type { Lease } from '../../src/lease/lease.ts';
-import type { ReferenceStore } from '../support/reference-store.ts';
+import { prefixRange } from '../../../packages/coordination/src/client/items.ts';
+import { contenderPrefix, type HeldLock } from '../../../packages/coordination/src/client/lock.ts';
+import type { Lease } from '../../../packages/coordination/src/lease/lease.ts';
+import type { ReferenceStore } from '../../../packages/coordination/test/support/reference-store.ts';
+import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 
 /** The contended lock, and the key that only its holder may write. */
 export const LOCK = 'lock';

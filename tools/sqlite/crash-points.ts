@@ -1,7 +1,7 @@
 /** From the command line: `npm run crash -w zlayer-sqlite -- --seed 1 --points 10000`. */
 import { program } from 'commander';
-import { integer } from '../../../../tools/shared/command.ts';
-import { runCrashPoints } from './run-crash-points.ts';
+import { runCrashPoints } from '../../packages/sqlite/test/crash-points/run-crash-points.ts';
+import { integer } from '../shared/command.ts';
 
 const { seed, points } = program
   .description('Crashes nodes at seeded points, and checks the database file after recovery.')

@@ -1,7 +1,7 @@
 /** The model test from the command line: `npm run model -w zlayer-sqlite -- --seed 1 --steps 1000000`. */
 import { program } from 'commander';
-import { integer } from '../../../../tools/shared/command.ts';
-import { runModels } from './run-models.ts';
+import { runModels } from '../../packages/sqlite/test/model/run-models.ts';
+import { integer } from '../shared/command.ts';
 
 const { seed, steps } = program
   .description('Runs the model-based test of the replicated database.')

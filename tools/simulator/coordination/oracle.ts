@@ -1,7 +1,13 @@
 /** The oracle for responses: the reference model applies the committed entries in order. */
 import assert from 'node:assert/strict';
-import type { RangeRequest, RangeResponse, Request, Response, SingleRequest } from '../../src/core/requests.ts';
-import { ReferenceStore } from '../support/reference-store.ts';
+import type {
+  RangeRequest,
+  RangeResponse,
+  Request,
+  Response,
+  SingleRequest,
+} from '../../../packages/coordination/src/core/requests.ts';
+import { ReferenceStore } from '../../../packages/coordination/test/support/reference-store.ts';
 
 export class Oracle {
   readonly store: ReferenceStore = new ReferenceStore();

@@ -1,8 +1,8 @@
 /** The application that simulated clusters run: a store of registers and append-only lists. */
 
-import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
-import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
-import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { MemStateMachine } from '../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
+import type { LogId } from '../../packages/consensus/src/core/ids.ts';
+import type { SimProcess } from '../../packages/testing/src/simulated/time/sim-process.ts';
 
 /** The write operations. Reads do not go through the log. */
 export type KvOperation = 'set' | 'cas' | 'cas-or-throw' | 'append';

@@ -4,20 +4,20 @@
  */
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
-import { Random } from '../../../../test/support/random.ts';
+import { ExpectedChanges } from '../../../packages/coordination/test/support/expected-changes.ts';
+import { randomKeys } from '../../../packages/coordination/test/support/random-requests.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { addressOf, VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import { Timeline } from '../../../packages/testing/src/simulated/time/timeline.ts';
+import { Random } from '../../../test/support/random.ts';
 import {
   DEFAULT_DURATION_MS,
   type SimOptions,
   type SimResult,
   unscheduledResult,
   type Verdict,
-} from '../../../../tools/simulator/run/sim-options.ts';
-import { Trace } from '../../../../tools/simulator/trace.ts';
-import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { addressOf, VirtualNetwork } from '../../../testing/src/simulated/network/virtual-network.ts';
-import { Timeline } from '../../../testing/src/simulated/time/timeline.ts';
-import { ExpectedChanges } from '../support/expected-changes.ts';
-import { randomKeys } from '../support/random-requests.ts';
+} from '../run/sim-options.ts';
+import { Trace } from '../trace.ts';
 import { lease, lock, read, request, watch } from './clients.ts';
 import { Holders } from './holders.ts';
 import { type Incarnation, Member } from './member.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CoordinationRun } from './sim-run.ts';
+import { CoordinationRun } from '../coordination/sim-run.ts';
 
 test('a cluster keeps its guarantees for responses, watches, locks and leases under faults, and recovers', async () => {
   const { outcome, message, events = {} } = await new CoordinationRun({ seed: 1 }).run();

@@ -1,7 +1,7 @@
 /** A durable state machine, which writes its state and applied index atomically. */
 
-import { SnapshotError } from '../../../packages/consensus/src/base/errors.ts';
-import { FailedRequest } from '../../../packages/consensus/src/base/ports/apply-function.ts';
+import { SnapshotError } from '../../packages/consensus/src/base/errors.ts';
+import { FailedRequest } from '../../packages/consensus/src/base/ports/apply-function.ts';
 import type {
   AppliedState,
   Commands,
@@ -9,13 +9,13 @@ import type {
   StateMachine,
   StateRecord,
   StateSnapshot,
-} from '../../../packages/consensus/src/base/ports/state-machine.ts';
-import { hex } from '../../../packages/consensus/src/codec/checksummed-bytes.ts';
-import { crcOf } from '../../../packages/consensus/src/codec/crc.ts';
-import { NO_LOG_ID } from '../../../packages/consensus/src/core/ids.ts';
-import { NO_MEMBERSHIP } from '../../../packages/consensus/src/core/membership/membership.ts';
-import type { SnapshotMeta } from '../../../packages/consensus/src/core/message.ts';
-import type { StateDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.ts';
+} from '../../packages/consensus/src/base/ports/state-machine.ts';
+import { hex } from '../../packages/consensus/src/codec/checksummed-bytes.ts';
+import { crcOf } from '../../packages/consensus/src/codec/crc.ts';
+import { NO_LOG_ID } from '../../packages/consensus/src/core/ids.ts';
+import { NO_MEMBERSHIP } from '../../packages/consensus/src/core/membership/membership.ts';
+import type { SnapshotMeta } from '../../packages/consensus/src/core/message.ts';
+import type { StateDisk } from '../../packages/testing/src/simulated/disk/sim-disk.ts';
 import {
   applyKv,
   isListKey,

@@ -1,11 +1,11 @@
 /** The workloads that run in each simulated process. */
 import { ConsensusError } from 'zlayer-consensus';
-import type { Random } from '../../../../test/support/random.ts';
-import type { SimProcess } from '../../../testing/src/simulated/time/sim-process.ts';
-import type { Operation, Request } from '../../src/core/requests.ts';
-import { CoordinationError, RevisionCompactedError } from '../../src/errors.ts';
-import type { ExpectedChanges } from '../support/expected-changes.ts';
-import { randomRange, randomRequest } from '../support/random-requests.ts';
+import type { Operation, Request } from '../../../packages/coordination/src/core/requests.ts';
+import { CoordinationError, RevisionCompactedError } from '../../../packages/coordination/src/errors.ts';
+import type { ExpectedChanges } from '../../../packages/coordination/test/support/expected-changes.ts';
+import { randomRange, randomRequest } from '../../../packages/coordination/test/support/random-requests.ts';
+import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { Random } from '../../../test/support/random.ts';
 import { GUARDED, type Holders, LOCK } from './holders.ts';
 import type { Incarnation } from './member.ts';
 import type { Oracle } from './oracle.ts';
