@@ -36,15 +36,15 @@ export class SessionModel {
       this.#sessions.set(logId.index, { ttlMs, usedMs: timeMs, acknowledgedUpTo: 0, applied: new Set() });
       return blankEntry(logId, timeMs);
     }
-    if (wrapped.type === 'activation' || wrapped.type === 'recovery' || wrapped.type === 'discarded') {
-      return blankEntry(logId, timeMs);
-    }
     if (wrapped.type === 'close') {
       this.#sessions.delete(wrapped.sessionId);
       return blankEntry(logId, timeMs);
     }
     if (wrapped.type === 'plain') {
       return normalEntry(logId, timeMs, wrapped.request);
+    }
+    if (wrapped.type !== 'in-session') {
+      return blankEntry(logId, timeMs);
     }
     const { sessionId, number, acknowledgedUpTo, request } = wrapped;
     const session = this.#sessions.get(sessionId);

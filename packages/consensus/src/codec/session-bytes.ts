@@ -9,6 +9,7 @@
  *   recovery      = 4 : u8 | bump index : u64        the log continues after this index; see `bumpState`
  *   discarded     = 5 : u8                           replaces a request that an operator has skipped
  *   close         = 6 : u8 | owner : u32 | session : u64
+ *   upgrade       = 7 : u8 | cluster version : u32   see `engine/cluster-version.ts`
  * ```
  *
  * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
@@ -35,6 +36,7 @@ const ACTIVATION = 3;
 const RECOVERY = 4;
 const DISCARDED = 5;
 const CLOSE = 6;
+const UPGRADE = 7;
 
 const OWNER_OFFSET = 1;
 const OWNER_END = 5;
@@ -64,6 +66,7 @@ export type WrappedRequest =
   | { readonly type: 'registration'; readonly owner: number; readonly ttlMs: number }
   | { readonly type: 'close'; readonly owner: number; readonly sessionId: number }
   | { readonly type: 'activation'; readonly version: number }
+  | { readonly type: 'upgrade'; readonly clusterVersion: number }
   | { readonly type: 'recovery'; readonly bumpIndex: number }
   | { readonly type: 'discarded' };
 
@@ -170,14 +173,16 @@ export function requestHeaderOf(payload: Uint8Array): Uint8Array | null {
 }
 
 export function encodeActivation(version: number): Uint8Array {
-  const bytes = Uint8Array.of(ACTIVATION, 0, 0, 0, 0);
-  putU32(bytes, 1, version);
-  return bytes;
+  return withVersion(ACTIVATION, version);
 }
 
-/** Only the leader creates activations; it accepts none from others. */
-export function isActivation(bytes: Uint8Array, start: number = 0): boolean {
-  return bytes[start] === ACTIVATION;
+export function encodeUpgrade(clusterVersion: number): Uint8Array {
+  return withVersion(UPGRADE, clusterVersion);
+}
+
+/** True for a request about the request version or the cluster version. The leader accepts none from others. */
+export function isVersionChange(bytes: Uint8Array, start: number = 0): boolean {
+  return bytes[start] === ACTIVATION || bytes[start] === UPGRADE;
 }
 
 /** Only the offline tools create this request, alone in its entry. */
@@ -256,6 +261,8 @@ function readRequest(reader: ByteReader, payload: Uint8Array): WrappedRequest {
       return { type: 'close', owner: reader.u32(), sessionId: reader.counter() };
     case ACTIVATION:
       return { type: 'activation', version: reader.u32() };
+    case UPGRADE:
+      return { type: 'upgrade', clusterVersion: reader.u32() };
     case RECOVERY:
       return { type: 'recovery', bumpIndex: reader.counter() };
     case DISCARDED:
@@ -280,6 +287,12 @@ function withHeader(type: number, headerBytes: number, request: Uint8Array): Uin
   const bytes = new Uint8Array(headerBytes + request.byteLength);
   bytes[0] = type;
   bytes.set(request, headerBytes);
+  return bytes;
+}
+
+function withVersion(type: number, version: number): Uint8Array {
+  const bytes = Uint8Array.of(type, 0, 0, 0, 0);
+  putU32(bytes, 1, version);
   return bytes;
 }
 

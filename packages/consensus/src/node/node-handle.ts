@@ -12,6 +12,7 @@ import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { MembershipChange } from '../core/membership/membership.ts';
 import type { PeerStatus, Status } from '../core/status.ts';
 import type { ResultMapper } from '../engine/calls/proposals.ts';
+import type { ClusterVersion } from '../engine/cluster-version.ts';
 import type { Health } from '../engine/health.ts';
 import type { Extension } from './extension.ts';
 import { retryOnLeader, waitUntil } from './leadership.ts';
@@ -33,6 +34,8 @@ export class NodeHandle {
   readonly health: Pick<Health, 'state' | 'withdraw' | 'read' | 'isWarning'>;
   /** The counters and histograms that the node has accumulated, by the names that its observer receives. */
   readonly measurements: Pick<MetricsRegistry, 'counts' | 'durations'>;
+  /** Tells whether all members run a release of the library that reads a new format. */
+  readonly clusterVersion: ClusterVersion;
   readonly #runtime: Runtime;
   #proposer: Proposer | null = null;
 
@@ -41,6 +44,7 @@ export class NodeHandle {
     this.#runtime = runtime;
     this.env = runtime.env;
     this.health = runtime.health;
+    this.clusterVersion = runtime.clusterVersion;
     this.measurements = runtime.registry;
   }
 

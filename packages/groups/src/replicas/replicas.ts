@@ -140,6 +140,7 @@ export class Replicas {
       observer: forwardingTo(node.env.observer),
       turn: new SharedTurn(clock, timers),
       hasDiskSpace: () => node.hasDiskSpace,
+      clusterVersion: node.clusterVersion,
     });
     this.network = new SharedNetwork({
       clock,

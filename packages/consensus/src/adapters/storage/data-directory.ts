@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CORRUPTION_HINT, CorruptionError, StorageError } from '../../base/errors.ts';
 import type { LogStoreOpenOptions, LogStoreState } from '../../base/ports/log-store.ts';
+import { PROTOCOL_MAX } from '../../base/ports/network.ts';
 import type { NodeStorage } from '../../base/ports/node-storage.ts';
 import { isError } from '../../base/realm.ts';
 import { storeName } from '../../base/storage/store-identity.ts';
@@ -110,10 +111,10 @@ export async function openDurableStorage(options: DurableStorageOptions): Promis
 export const LOG_MARKER_FILE = 'begun.json';
 
 /**
- * The version of everything in a data directory, including the files of other packages and those without a version of
- * their own. A release must store a higher one before it writes anything there that earlier releases cannot read.
+ * The format version of a new data directory. It covers everything there, including the files of other packages and
+ * those without a version of their own, and rises with the cluster version: see `LogStore.saveFormatVersion`.
  */
-const DIRECTORY_FORMAT_VERSION = 1;
+const FIRST_FORMAT_VERSION = 1;
 
 /**
  * Call this before anything else in the directory is read or changed.
@@ -129,7 +130,7 @@ export async function checkDirectoryFormat(directory: string): Promise<void> {
     const remedy = 'remove the file if no newer release has used this directory';
     throw new CorruptionError(`${join(directory, LOG_MARKER_FILE)} has no format version: ${remedy}`);
   }
-  rejectNewerFormat(directory, format, DIRECTORY_FORMAT_VERSION);
+  rejectNewerFormat(directory, format, PROTOCOL_MAX);
 }
 
 /**
@@ -154,10 +155,22 @@ class MarkedLogStore extends FileLogStore {
     const isMarked = await checkLogMarker(directory).catch(fail);
     const state = await super.open(options);
     if (!isMarked) {
-      const marker = { format: DIRECTORY_FORMAT_VERSION, log: storeName(state.identity) };
+      const marker = { format: FIRST_FORMAT_VERSION, log: storeName(state.identity) };
       await writeJsonFile(directory, LOG_MARKER_FILE, marker).catch(fail);
     }
     return state;
+  }
+
+  async saveFormatVersion(version: number): Promise<void> {
+    const directory = this.#directory;
+    try {
+      const marker = Object(await readJsonFile(directory, LOG_MARKER_FILE));
+      if (!(marker.format >= version)) {
+        await writeJsonFile(directory, LOG_MARKER_FILE, { ...marker, format: version });
+      }
+    } catch (error) {
+      throw storageFailure('write the format version', directory, error);
+    }
   }
 }
 

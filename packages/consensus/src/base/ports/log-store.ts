@@ -77,6 +77,11 @@ export interface LogStore {
   open(options: LogStoreOpenOptions): Promise<LogStoreState>;
   /** Saves the identity after the node has generated or adopted a cluster ID. */
   saveIdentity(identity: StoreIdentity): Promise<void>;
+  /**
+   * Durably records that the node's data may from now on need a release with this `PROTOCOL_MAX`, so that earlier
+   * releases refuse it. It is called when the cluster version rises above 1, and again at each later start.
+   */
+  saveFormatVersion?(version: number): Promise<void>;
   /** Saves all fields of the hard state atomically. */
   saveHardState(hardState: HardState): Promise<void>;
   /**

@@ -9,8 +9,8 @@ import type { RequestVersions } from './state-machine.ts';
 
 /** The oldest peer protocol version that this release supports. Nodes connect only if their version ranges overlap. */
 export const PROTOCOL_MIN = 1;
-/** The newest peer protocol version that this release supports. */
-export const PROTOCOL_MAX = 1;
+/** The newest peer protocol version that this release supports. Release 0.1.0 has version 1. */
+export const PROTOCOL_MAX = 2;
 
 /** The largest frame of the peer protocol. Every network must carry messages and remote calls up to this size. */
 export const MAX_FRAME_BYTES: number = 32 * 1024 * 1024;
@@ -187,6 +187,8 @@ export interface HandshakeResponse extends LocalIdentity {
   readonly bootstrapInfo: BootstrapInfo | null;
   /** The request versions that the node can apply. */
   readonly versions: RequestVersions;
+  /** The node's `PROTOCOL_MAX`. A network that learns it sets it for the caller, which can then refuse an old release. */
+  readonly protocolMax?: number;
 }
 
 /** The progress of a node that is bootstrapping a cluster together with others. */

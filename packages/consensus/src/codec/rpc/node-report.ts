@@ -45,6 +45,8 @@ export interface NodeReport {
   readonly divergedFrom: StateChecksum | null;
   /** True if the state has diverged again after a repair. Otherwise a diverged node needs a snapshot. */
   readonly needsRestart: boolean;
+  /** The node's `PROTOCOL_MAX`. Absent if the node or its leader has version 1, like all later fields: see `reportFor`. */
+  readonly protocolVersion?: number | undefined;
   /** Added when the report is sent. Changes to these fields do not trigger a report. */
   readonly details?: NodeDetails | undefined;
 }
@@ -100,6 +102,7 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   checksums: is.array(checksum, RETAINED_CHECKSUMS),
   divergedFrom: is.nullable(checksum),
   needsRestart: is.boolean,
+  protocolVersion: is.optional(is.counter),
   details: is.optional(details),
 });
 
@@ -109,3 +112,42 @@ export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
   majority: is.nullable(checksum),
   isSplit: is.boolean,
 });
+
+/** The fields of protocol version 1, whose nodes reject any other. All later fields must be optional. */
+const VERSION_1_REPORT: ReadonlySet<string> = new Set<keyof NodeReport>([
+  'term',
+  'hasDiskSpace',
+  'appliedIndex',
+  'applyLoad',
+  'isFarBehind',
+  'maxVersion',
+  'leaderPriority',
+  'mayLead',
+  'autoPromote',
+  'drain',
+  'checksums',
+  'divergedFrom',
+  'needsRestart',
+  'details',
+]);
+const VERSION_1_RESPONSE: ReadonlySet<string> = new Set<keyof ReportResponse>([
+  'isDrainGranted',
+  'isStandby',
+  'majority',
+  'isSplit',
+]);
+
+/** Returns the part of a report that a leader with this protocol version accepts. */
+export function reportFor(protocolVersion: number, report: NodeReport): NodeReport {
+  return protocolVersion > 1 ? report : withOnly(VERSION_1_REPORT, report);
+}
+
+/** Returns the part of a response that the sender of this report accepts. */
+export function responseFor({ protocolVersion = 1 }: NodeReport, response: ReportResponse): ReportResponse {
+  return protocolVersion > 1 ? response : withOnly(VERSION_1_RESPONSE, response);
+}
+
+function withOnly<T extends object>(names: ReadonlySet<string>, value: T): T {
+  // Safe: the other fields are optional.
+  return Object.fromEntries(Object.entries(value).filter(([name]) => names.has(name))) as T;
+}

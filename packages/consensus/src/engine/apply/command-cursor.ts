@@ -305,6 +305,10 @@ export class CommandCursor implements Commands<unknown, unknown> {
     if (wrapped.type === 'close') {
       table.close(wrapped.sessionId, wrapped.owner);
     }
+    if (wrapped.type === 'upgrade' && wrapped.clusterVersion > table.clusterVersion.value) {
+      table.clusterVersion.set(wrapped.clusterVersion);
+      onActivated();
+    }
     // An activation may be in the log twice, and an older version may not understand what a newer one wrote.
     if (wrapped.type === 'activation' && wrapped.version > table.version.value) {
       const previous = table.version.value;

@@ -5,6 +5,7 @@
 
 import { BusyError, StorageError } from '../../base/errors.ts';
 import type { StoreIdentity, StoreOptions } from '../../base/ports/log-store.ts';
+import { PROTOCOL_MAX } from '../../base/ports/network.ts';
 import {
   type AppliedState,
   FIRST_VERSION,
@@ -13,7 +14,8 @@ import {
   type StateMachine,
   type StateRecord,
 } from '../../base/ports/state-machine.ts';
-import { isActivation } from '../../codec/session-bytes.ts';
+import { rejectNewerFormat } from '../../codec/format-version.ts';
+import { isVersionChange } from '../../codec/session-bytes.ts';
 import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
@@ -111,6 +113,11 @@ export class ReplicatedState {
     return this.#table.version.value;
   }
 
+  /** The cluster version that the applied entries have set. Use `ClusterVersion.active` to choose a format. */
+  get clusterVersion(): number {
+    return this.#table.clusterVersion.value;
+  }
+
   /** True until `requiredVersion` is active. */
   get needsActivation(): boolean {
     return this.requiredVersion !== undefined && this.version < this.requiredVersion();
@@ -179,10 +186,10 @@ export class ReplicatedState {
   /** @throws BusyError if the active request version is older than this release supports, or than is required */
   checkVersionAccepted(bytes: Uint8Array, start: number): void {
     const { min } = this.versions;
-    if (this.needsActivation && !isActivation(bytes, start)) {
+    if (this.needsActivation && !isVersionChange(bytes, start)) {
       throw new BusyError('version', 'the group is activating a new request version; retry later');
     }
-    if (this.version < min && !isActivation(bytes, start)) {
+    if (this.version < min && !isVersionChange(bytes, start)) {
       const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
       throw new BusyError('version', message);
     }
@@ -242,8 +249,9 @@ export class ReplicatedState {
     this.#requireNotTooNew();
   }
 
-  /** @throws StorageError if the active request version is newer than this release supports */
+  /** @throws StorageError if the active request version or the cluster version is newer than this release supports */
   #requireNotTooNew(): void {
+    rejectNewerFormat('the cluster', this.clusterVersion, PROTOCOL_MAX);
     const { max } = this.versions;
     if (this.version > max) {
       const what = `the cluster uses request version ${this.version}, but this release supports only up to ${max}`;

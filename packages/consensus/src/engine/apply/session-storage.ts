@@ -6,6 +6,7 @@
  *               acknowledged up to : u64
  *   "17/4"      the cached response to its request 4
  *   "version"   the active request version : u32
+ *   "cluster"   the cluster version : u32
  *   "failed"    the checksum of the indexes of failed requests : u32
  * ```
  *

@@ -54,8 +54,11 @@ export class SessionTable {
    * nodes switch at the same index and remember the version across restarts.
    */
   readonly version: StoredNumber = new StoredNumber('version', 1);
+  /** The cluster version, which is replicated in the same way. See `engine/cluster-version.ts`. */
+  readonly clusterVersion: StoredNumber = new StoredNumber('cluster', 1);
   /** A running checksum of the indexes at which `apply` threw, so that state comparisons detect differing failures. */
   readonly #failures = new StoredNumber('failed', 0);
+  readonly #others = [this.version, this.#failures, this.clusterVersion];
   readonly #sessions = new Map<number, SessionState>();
   /** The result of the last lookup. Consecutive requests often belong to the same session. */
   #last: SessionState | undefined = undefined;
@@ -146,13 +149,12 @@ export class SessionTable {
 
   /** Returns the records that are not sessions, except for those that have their initial value. */
   otherRecords(): readonly StateRecord[] {
-    return [this.version.record(), this.#failures.record()].filter((record) => record !== null);
+    return this.#others.map((other) => other.record()).filter((record) => record !== null);
   }
 
   /** Like `otherRecords`, but only those that have changed since the last call. */
   takeOtherChanges(): readonly StateRecord[] {
-    const records = [this.version.takeChange(), this.#failures.takeChange()];
-    return records.filter((record) => record !== null);
+    return this.#others.map((other) => other.takeChange()).filter((record) => record !== null);
   }
 
   /**
@@ -160,8 +162,9 @@ export class SessionTable {
    * @throws CorruptionError
    */
   load(sessions: Iterable<SessionState>, records: readonly StateRecord[]): void {
-    this.version.load(records);
-    this.#failures.load(records);
+    for (const other of this.#others) {
+      other.load(records);
+    }
     this.#sessions.clear();
     this.#last = undefined;
     this.#changes?.clear();

@@ -2,7 +2,7 @@
 
 import type { Deadline } from '../../base/deadline.ts';
 import { PeerRefusedError } from '../../base/errors.ts';
-import type { HandshakeResponse, LocalIdentity, Peer } from '../../base/ports/network.ts';
+import { type HandshakeResponse, type LocalIdentity, type Peer, PROTOCOL_MAX } from '../../base/ports/network.ts';
 import { probe } from '../../cluster/probe.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Runtime } from '../runtime/runtime.ts';
@@ -43,6 +43,7 @@ export async function verifyCandidate(
     throw new PeerRefusedError('cluster', message);
   }
   checkInstance(runtime, identity);
+  runtime.clusterVersion.checkPeer(nodeId, identity.protocolMax ?? PROTOCOL_MAX);
   const { version } = runtime.stateMachine;
   if (identity.versions.max < version) {
     const known = `node ${nodeId} at ${address} supports request versions up to ${identity.versions.max}`;

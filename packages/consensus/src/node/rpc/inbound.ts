@@ -21,6 +21,7 @@ import type { NodeId } from '../../core/ids.ts';
 import type { Membership } from '../../core/membership/membership.ts';
 import type { Message } from '../../core/message.ts';
 import type { ReplicatedState } from '../../engine/apply/replicated-state.ts';
+import type { ClusterVersion } from '../../engine/cluster-version.ts';
 import type { Group } from '../../engine/group.ts';
 import type { Identity } from '../../engine/identity.ts';
 import { checkEnvelope, isForEarlierStore } from '../../engine/identity.ts';
@@ -34,6 +35,7 @@ const REPORTED_MAX = 100;
 export interface InboundDeps {
   readonly group: Group;
   readonly identity: Identity;
+  readonly clusterVersion: ClusterVersion;
   readonly network: Network;
   readonly stateMachine: ReplicatedState;
   readonly extensions: Extensions;
@@ -104,6 +106,7 @@ export class Inbound implements InboundHandler {
       }
       throw error;
     }
+    this.#deps.clusterVersion.admit(envelope);
     if (local.clusterId === null && envelope.clusterId !== null) {
       identity.adopt(envelope.clusterId);
     }

@@ -4,7 +4,7 @@ import type { Environment } from '../../base/environment.ts';
 import { PayloadTooLargeError, ProtocolError } from '../../base/errors.ts';
 import type { TraceCarrier } from '../../base/ports/telemetry.ts';
 import type { ResponseOf } from '../../codec/rpc/methods.ts';
-import { isActivation, needsSessions, requestHeaderOf } from '../../codec/session-bytes.ts';
+import { isVersionChange, needsSessions, requestHeaderOf } from '../../codec/session-bytes.ts';
 import type { LogId } from '../../core/ids.ts';
 import type { CheckedCodec } from '../../engine/apply/checked-codec.ts';
 import type { ResultCodec } from '../../engine/apply/result-codec.ts';
@@ -83,8 +83,8 @@ function checkPayload({ config }: Environment, { supportsSessions }: LeaderHandl
       'clients need sessions, but the durable state machine of this cluster does not store `records`',
     );
   }
-  if (isActivation(payload)) {
-    throw new ProtocolError('only the leader may propose the activation of a request version');
+  if (isVersionChange(payload)) {
+    throw new ProtocolError('only the leader may propose a change of version');
   }
   if (payload.byteLength > maxRequestBytes) {
     throw new PayloadTooLargeError(payload.byteLength, maxRequestBytes);

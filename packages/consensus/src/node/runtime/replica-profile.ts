@@ -14,6 +14,7 @@ import type { HealthCode } from '../../base/telemetry/health-reason.ts';
 import type { DiskStatus } from '../../cluster/disk-space.ts';
 import { idleIntervalMs } from '../../core/leader/heartbeat-round.ts';
 import type { ChecksumBudget } from '../../engine/apply/checksum-scheduler.ts';
+import type { ClusterVersion } from '../../engine/cluster-version.ts';
 import type { HibernationHooks } from '../../engine/hibernation.ts';
 import type { Turn } from '../../engine/step-scheduler.ts';
 import { EventLog } from '../telemetry/event-log.ts';
@@ -51,6 +52,8 @@ export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
   readonly turn: Turn;
   /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it in its periodic checks. */
   readonly hasDiskSpace: () => boolean;
+  /** That of the host's own node. Without it, the replicas stay at version 1. */
+  readonly clusterVersion?: ClusterVersion | undefined;
 }
 
 /** The resources that the replicas of one host share. */
@@ -58,15 +61,17 @@ export class SharedResources {
   readonly registry: MetricsRegistry;
   readonly turn: Turn;
   readonly diskSpace: DiskStatus;
+  readonly clusterVersion: ClusterVersion | undefined;
   /** Limits the log lines that many replicas write at once. The host must write the delayed ones. */
   readonly logLines: LineLimiter;
   readonly cacheBudget: ByteBudget;
   readonly proposalBudget: ByteBudget;
   readonly checksumBudget: ChecksumBudget = { paidMs: Number.NEGATIVE_INFINITY };
 
-  constructor({ clock, config, observer, turn, hasDiskSpace }: SharedResourcesOptions) {
+  constructor({ clock, config, observer, turn, hasDiskSpace, clusterVersion }: SharedResourcesOptions) {
     this.registry = new MetricsRegistry(observer);
     this.turn = turn;
+    this.clusterVersion = clusterVersion;
     this.diskSpace = {
       freeBytes: null,
       usedBytes: null,
@@ -91,6 +96,7 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     hibernation,
     routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
     checksumBudget: shared.checksumBudget,
+    clusterVersion: shared.clusterVersion,
     idleCheckIntervalMs: idleIntervalMs(config),
     // A replica has no process of its own that an operator could restart.
     repairsMax: Number.POSITIVE_INFINITY,

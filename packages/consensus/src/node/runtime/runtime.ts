@@ -25,6 +25,7 @@ import { ReplicatedState } from '../../engine/apply/replicated-state.ts';
 import type { ResultCodec } from '../../engine/apply/result-codec.ts';
 import type { Forwarder } from '../../engine/calls/forwarder.ts';
 import type { LeaderHint } from '../../engine/calls/rejection-error.ts';
+import type { ClusterVersion } from '../../engine/cluster-version.ts';
 import type { ConditionWaiters } from '../../engine/condition-waiters.ts';
 import type { Group } from '../../engine/group.ts';
 import type { Health } from '../../engine/health.ts';
@@ -57,6 +58,7 @@ export class Runtime {
   readonly extensions: Extensions;
   readonly group: Group;
   readonly identity: Identity;
+  readonly clusterVersion: ClusterVersion;
   readonly health: Health;
   readonly switches: Switches;
   readonly waiters: ConditionWaiters;
@@ -133,6 +135,7 @@ export class Runtime {
     this.extensions = components.extensions;
     this.group = components.group;
     this.identity = components.identity;
+    this.clusterVersion = components.clusterVersion;
     this.health = components.health;
     this.switches = components.switches;
     this.waiters = components.waiters;

@@ -27,12 +27,15 @@ import { LeaderWork } from '../../cluster/leader-work.ts';
 import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
+import { VersionUpgrade } from '../../cluster/version-upgrade.ts';
+import { responseFor } from '../../codec/rpc/node-report.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { Applier } from '../../engine/apply/applier.ts';
 import { type ChecksumBudget, ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
 import { ResultCodec } from '../../engine/apply/result-codec.ts';
 import { BatchSender } from '../../engine/calls/forward-batch.ts';
 import { Forwarder } from '../../engine/calls/forwarder.ts';
+import { ClusterVersion } from '../../engine/cluster-version.ts';
 import { ConditionWaiters } from '../../engine/condition-waiters.ts';
 import { EffectRouter } from '../../engine/effect-router.ts';
 import { Group } from '../../engine/group.ts';
@@ -72,6 +75,8 @@ export interface WiringOptions {
   readonly cache?: Omit<LogCacheOptions, 'mayReuse'>;
   readonly checksumBudget?: ChecksumBudget;
   readonly proposalBudget?: ByteBudget;
+  /** That of the host, for a replica. */
+  readonly clusterVersion?: ClusterVersion | undefined;
   /** Without these, the node cannot hibernate. */
   readonly hibernation?: HibernationHooks;
 }
@@ -86,6 +91,7 @@ interface GroupParts extends Ports {
   readonly responses: ResultCodec;
   readonly group: Group;
   readonly identity: Identity;
+  readonly clusterVersion: ClusterVersion;
   readonly health: Health;
   readonly switches: Switches;
   readonly waiters: ConditionWaiters;
@@ -177,12 +183,13 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
     stores.initial,
   );
   const identity = new Identity(env, logStore, stores.identity);
+  const clusterVersion = options.clusterVersion ?? new ClusterVersion(env, { group, stateMachine, logStore });
   const health = new Health(env, { group, stateMachine, extensions });
   const switches = new Switches((input) => group.post(input), env.config);
   const waiters = new ConditionWaiters(env);
   const cacheOptions = { ...options.cache, mayReuse: logStore.copiesEntries };
   const cache = new LogCache(stores.initial.last.index, env.config.logCacheBytes, cacheOptions);
-  const given = { address, network, logStore, snapshotStore, stateMachine, codec };
+  const given = { address, network, logStore, snapshotStore, stateMachine, codec, clusterVersion };
   return { ...given, scheduler, addresses, extensions, responses, group, identity, health, switches, waiters, cache };
 }
 
@@ -209,6 +216,7 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, o
         env.events.emit({ type: 'request-failed', logId, isUndone, error }),
       onApplied: () => {
         group.onApplied();
+        parts.clusterVersion.onApplied();
         waiters.onChange();
       },
     },
@@ -234,7 +242,7 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, o
 
 function addCluster(env: Environment, parts: IoParts, options: WiringOptions): ClusterParts {
   const { address, network, stateMachine, addresses, group, identity, health, switches, waiters } = parts;
-  const { peers, stateCheck, snapshots, persister } = parts;
+  const { clusterVersion, peers, stateCheck, snapshots, persister } = parts;
   const { registry, diskSpace, applyTimeMs, routineReportIntervalMs: routineIntervalMs } = options;
   const latencyCounts = (): readonly number[] => registry.latencyCounts();
   const healthChecks = new HealthChecks(env, { group, health, switches, peers, persister });
@@ -242,13 +250,14 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const copiedStore = new CopiedStore(env, { network, group, identity, health, switches });
   const leaderWork = new LeaderWork(env, { group, waiters, stateMachine });
   const reported = { health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
-  const reporter = new Reporter(env, { ...reported, group, peers, routineIntervalMs });
+  const reporter = new Reporter(env, { ...reported, group, clusterVersion, peers, routineIntervalMs });
+  const versionUpgrade = new VersionUpgrade(env, { group, health, clusterVersion, stateMachine });
   const coordinator = new Coordinator(env, {
     extensions: parts.extensions,
     group,
     health,
     waiters,
-    stateMachine,
+    versionUpgrade,
     stateCheck,
     sender: snapshots.sender,
     reporter,
@@ -275,13 +284,13 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
     handlers: {
       ...leaderHandlers(env, { group, responses, codec, extensions, supportsSessions }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
-      report: (report, { from }) => {
+      report: async (report, { from }) => {
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
-        return coordinator.handleReport(from, report);
+        return responseFor(report, await coordinator.handleReport(from, report));
       },
     },
   });
-  const receivers = { server, movedMembers, copiedStore };
+  const receivers = { server, movedMembers, copiedStore, clusterVersion: parts.clusterVersion };
   const inbound = new Inbound(env, { ...receivers, group, identity, network, stateMachine, extensions, addresses });
   return { server, inbound };
 }

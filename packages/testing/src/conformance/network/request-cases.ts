@@ -1,7 +1,8 @@
 /** Network cases for requests, handshakes and closing. */
+
 import assert from 'node:assert/strict';
 import { ConsensusError, NotLeaderError, PeerRefusedError } from 'zlayer-consensus';
-import type { PeerRequest, PeerResponse } from 'zlayer-consensus/ports';
+import { type HandshakeResponse, type PeerRequest, type PeerResponse, PROTOCOL_MAX } from 'zlayer-consensus/ports';
 import { expectRejection } from '../expect.ts';
 import {
   bulkRequest,
@@ -132,7 +133,7 @@ export async function handshakeReturnsIdentity(fixture: NetworkFixture): Promise
   for (const [index, overrides] of identities.entries()) {
     const other = await startNode(fixture, new RecordingHandler(index + 2, overrides));
     const response = await one.network.handshake(other.addr, { signal: neverAborted() });
-    assert.deepEqual(response, other.handler.handshakeResponse());
+    assertResponse(response, other.handler);
   }
 }
 
@@ -141,7 +142,7 @@ export async function handshakeCallsBack(fixture: NetworkFixture): Promise<void>
   const two = await startNode(fixture, new RecordingHandler(2));
   const caller = { nodeId: 1, addr: one.addr, instanceId: 'ü b' };
   const options = { signal: neverAborted(), caller };
-  assert.deepEqual(await one.network.handshake(two.addr, options), two.handler.handshakeResponse());
+  assertResponse(await one.network.handshake(two.addr, options), two.handler);
   assert.deepEqual(two.handler.callers.items, [caller]);
   two.handler.callBackRefusal = new PeerRefusedError('address', `node 2 cannot reach node 1`);
   await assert.rejects(one.network.handshake(two.addr, options), (error) => {
@@ -164,6 +165,14 @@ export async function handshakeFailsClearly(fixture: NetworkFixture): Promise<vo
   const rejected = assert.rejects(hanging, (error) => error === reason);
   abort.abort(reason);
   await rejected;
+}
+
+/** An adapter may add `protocolMax`. */
+function assertResponse(
+  { protocolMax = PROTOCOL_MAX, ...response }: HandshakeResponse,
+  handler: RecordingHandler,
+): void {
+  assert.deepEqual([response, protocolMax], [handler.handshakeResponse(), PROTOCOL_MAX]);
 }
 
 /** An adapter may deliver a body as a `Buffer` or as a plain `Uint8Array`. */

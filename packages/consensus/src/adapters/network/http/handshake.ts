@@ -58,9 +58,9 @@ export async function requestHandshake(attempt: Attempt, caller: Peer | null): P
   if (response.status !== 200 || !isFromNode(response)) {
     throw errorOf(response, attempt);
   }
-  requireProtocol(response.headers);
+  const { protocolMax } = requireProtocol(response.headers);
   try {
-    return decodeHandshakeResponse(response.body);
+    return { ...decodeHandshakeResponse(response.body), protocolMax };
   } catch (error) {
     throw new UnreachableError(addr, 'the handshake response cannot be decoded', error);
   }

@@ -46,7 +46,7 @@ describe('admission of peers', () => {
       ['another scheme', { ...GOOD_HEADERS, authorization: 'Basic the-cluster-secret' }, 401, 401],
       ['the token', good, 200, 101],
       ['no version', without(good, 'x-zlayer-protocol'), 426, 426],
-      ['the same version', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
+      ['the version of 0.1.0', { ...good, 'x-zlayer-protocol': '1-1' }, 200, 101],
       ['an overlapping range', { ...good, 'x-zlayer-protocol': '1-9' }, 200, 101],
       ['a later version', { ...good, 'x-zlayer-protocol': '6-7' }, 426, 426],
       ['no range', { ...good, 'x-zlayer-protocol': '1' }, 426, 426],
@@ -82,7 +82,7 @@ describe('admission of peers', () => {
     const { body } = await call(addr, { headers: { ...GOOD_HEADERS, 'x-zlayer-protocol': '7-9' } });
     const { code, message } = JSON.parse(body.toString());
     assert.equal(code, 'PEER_REFUSED');
-    assert.match(message, /protocol version mismatch.*7-9.*this side supports 1-1/);
+    assert.match(message, /protocol version mismatch.*7-9.*this side supports 1-2/);
     // A peer with another release would respond like this.
     const other = createServer((_request, response) => {
       response.writeHead(426, { 'x-zlayer-protocol': '7-9' });

@@ -1,0 +1,105 @@
+/**
+ * Tells what the other members can read, while they may run an earlier release of the library. Both answers are
+ * protocol versions (`PROTOCOL_MAX`), and release 0.1.0 has version 1.
+ *
+ * - A call to one peer may use the fields and methods of `protocolOf(peer)`.
+ * - An entry, a snapshot or a backup may use the formats of the *cluster version*, `active`. As in etcd, the leader
+ *   raises it with an entry once all members have reported a newer one (`cluster/version-upgrade.ts`), so it survives
+ *   restarts and holds while members are down. It never falls, and earlier releases are refused from then on.
+ *
+ * The cluster version rises only if a feature has requested that, so a rollback of the library stays possible until
+ * a new format is needed.
+ */
+
+import type { Environment } from '../base/environment.ts';
+import { PeerRefusedError } from '../base/errors.ts';
+import type { LogStore } from '../base/ports/log-store.ts';
+import { type Envelope, isClientId, PROTOCOL_MIN } from '../base/ports/network.ts';
+import type { NodeId } from '../core/ids.ts';
+import type { ReplicatedState } from './apply/replicated-state.ts';
+import type { Group } from './group.ts';
+
+/** A caller can claim any ID, so the versions of non-members are dropped beyond this many peers. */
+const PEERS_MAX = 1000;
+
+export interface ClusterVersionDeps {
+  readonly group: Pick<Group, 'status'>;
+  readonly stateMachine: Pick<ReplicatedState, 'clusterVersion'>;
+  readonly logStore: Pick<LogStore, 'saveFormatVersion'>;
+}
+
+/** The replicas of groups share the instance of their host, whose cluster consists of all hosts. */
+export class ClusterVersion {
+  readonly #env: Environment;
+  readonly #deps: ClusterVersionDeps;
+  readonly #protocols = new Map<NodeId, number>();
+  #active: number;
+  #requested = 1;
+  /** The highest version that was passed to the log store. */
+  #saved = 1;
+
+  constructor(env: Environment, deps: ClusterVersionDeps) {
+    this.#env = env;
+    this.#deps = deps;
+    this.#active = deps.stateMachine.clusterVersion;
+    this.onApplied();
+  }
+
+  /** The version whose formats this node may write. */
+  get active(): number {
+    return this.#active;
+  }
+
+  /** The highest version that was passed to `request`. */
+  get requested(): number {
+    return this.#requested;
+  }
+
+  /** Makes this node, whenever it leads, raise the cluster version as soon as all members support `version`. */
+  request(version: number): void {
+    this.#requested = Math.max(this.#requested, version);
+  }
+
+  /** Returns the newest version that a peer supported when it last connected; the oldest one if it has not. */
+  protocolOf(peer: NodeId): number {
+    return this.#protocols.get(peer) ?? PROTOCOL_MIN;
+  }
+
+  /**
+   * Records the version of a peer that connects.
+   * @throws PeerRefusedError if it is below the cluster version
+   */
+  admit({ from, protocolMax }: Envelope): void {
+    if (isClientId(from)) {
+      return;
+    }
+    this.checkPeer(from, protocolMax);
+    if (this.#protocols.size >= PEERS_MAX) {
+      const { nodes } = this.#deps.group.status.membership.membership;
+      for (const id of [...this.#protocols.keys()].filter((each) => !nodes.has(each))) {
+        this.#protocols.delete(id);
+      }
+    }
+    this.#protocols.set(from, protocolMax);
+  }
+
+  /** @throws PeerRefusedError if a node with this protocol version may be unable to read the cluster's data */
+  checkPeer(peer: NodeId, protocolMax: number): void {
+    if (protocolMax < this.#active) {
+      const problem = `node ${peer} supports protocol versions up to ${protocolMax}, but the cluster uses ${this.#active}`;
+      throw new PeerRefusedError('version', `${problem}: upgrade the library on that node`);
+    }
+  }
+
+  /** Follows the state. A new version becomes active once earlier releases would refuse this node's data. */
+  onApplied(): void {
+    const { stateMachine, logStore } = this.#deps;
+    const version = stateMachine.clusterVersion;
+    if (version > this.#saved) {
+      this.#saved = version;
+      Promise.resolve(logStore.saveFormatVersion?.(version)).then(() => {
+        this.#active = Math.max(this.#active, version);
+      }, this.#env.fail);
+    }
+  }
+}

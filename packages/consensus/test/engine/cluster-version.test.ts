@@ -1,0 +1,98 @@
+/** A cluster in which some nodes run release 0.1.0, which has protocol version 1. */
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import type { InboundHandler, Network } from '../../src/base/ports/network.ts';
+import { decodeRequest } from '../../src/codec/rpc/methods.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { handleOf } from '../../src/node/node-handle.ts';
+import { drive, FakeCluster } from '../support/fake-node.ts';
+import { override } from '../support/override.ts';
+
+/** The nodes in `old` seem to have version 1, and see that version in all others. */
+async function startMixed(t: TestContext, old: Set<NodeId>) {
+  /** The fields of the reports that the old nodes have received. */
+  const fields = new Set<string>();
+  const wrap = (network: Network, id: NodeId): Network =>
+    override(network, {
+      open: (inbound: InboundHandler, config) =>
+        network.open(
+          override(inbound, {
+            admit: (envelope) =>
+              inbound.admit(old.has(id) || old.has(envelope.from) ? { ...envelope, protocolMax: 1 } : envelope),
+            request(from, request, options) {
+              if (old.has(id) && request.method === 'report') {
+                for (const name of Object.keys(decodeRequest('report', request.body))) {
+                  fields.add(name);
+                }
+              }
+              return inbound.request(from, request, options);
+            },
+          }),
+          config,
+        ),
+      async handshake(address, options) {
+        const response = await network.handshake(address, options);
+        return old.has(response.nodeId) ? { ...response, protocolMax: 1 } : response;
+      },
+    });
+  const cluster = await new FakeCluster({ wrap }).form();
+  t.after(() => cluster.close());
+  const versions = (): number[] => cluster.members.map(({ node }) => handleOf(node).clusterVersion.active);
+  const request = (): void => {
+    for (const { node } of cluster.members) {
+      handleOf(node).clusterVersion.request(2);
+    }
+  };
+  return { cluster, fields, versions, request };
+}
+
+test('sends an old leader only the fields of a report that it knows', async (t) => {
+  const { cluster, fields } = await startMixed(t, new Set([1]));
+  await cluster.time.advance(1000);
+  assert.deepEqual([fields.has('maxVersion'), fields.has('protocolVersion')], [true, false]);
+});
+
+test('appends nothing unless a feature requests the new version', async (t) => {
+  const { cluster, versions } = await startMixed(t, new Set());
+  await cluster.time.advance(3000);
+  assert.deepEqual([versions(), cluster.leader.runtime.status.last.index], [[1, 1, 1], 2]);
+});
+
+test('raises the cluster version only once the last member is upgraded and running', async (t) => {
+  const old = new Set([3]);
+  const { cluster, versions, request } = await startMixed(t, old);
+  request();
+  await cluster.time.advance(3000);
+  assert.deepEqual(versions(), [1, 1, 1]);
+  await cluster.node(3).shutdown();
+  old.clear();
+  await cluster.time.advance(3000);
+  assert.deepEqual(versions(), [1, 1, 1]);
+  await cluster.restart(3);
+  await cluster.time.until(() => versions().every((version) => version === 2));
+});
+
+test('keeps the cluster version in a snapshot, without a leader', async (t) => {
+  const { cluster, versions, request } = await startMixed(t, new Set());
+  request();
+  await cluster.time.until(() => versions().every((version) => version === 2));
+  await cluster.run(cluster.node(2).node.raft.trigger().snapshot());
+  await cluster.close();
+  await cluster.restart(2);
+  assert.equal(versions()[1], 2);
+});
+
+test('refuses an old release once the cluster version has risen', async (t) => {
+  const old = new Set([4]);
+  const { cluster, versions, request } = await startMixed(t, old);
+  request();
+  await cluster.time.until(() => versions().every((version) => version === 2));
+  await cluster.add(4);
+  const refusal = { code: 'PEER_REFUSED', reason: 'version', message: /the cluster uses 2: upgrade the library/ };
+  await assert.rejects(drive(cluster.time, cluster.leader.node.addLearner(4, 'n4:1')), refusal);
+  const { inbound, identity } = cluster.leader.runtime;
+  const { clusterId, instanceId: toInstanceId } = identity.local;
+  const envelope = { protocolMin: 1, protocolMax: 1, clusterId, fromInstanceId: '', to: 1, toInstanceId };
+  assert.throws(() => inbound.admit({ ...envelope, from: 2 }), refusal);
+  inbound.admit({ ...envelope, from: 2 ** 52 });
+});
