@@ -70,7 +70,7 @@ process.on('disconnect', () => process.exit());
 
 for (let customer = 0; customer < CUSTOMERS; customer += 1) void shop();
 for await (const _ of setInterval(POLL_INTERVAL_MS)) {
-  const { state } = await database.node.metrics();
+  const { state } = database.node.metrics();
   const books = readBooks(database);
   send({ type: 'state', leads: state === 'leader', books, isRight: areRight(books) });
 }

@@ -68,6 +68,7 @@ export {
   checkOptions,
   type OptionRules,
   POSITIVE,
+  type Rule,
   required,
   rule,
   SIGNAL,

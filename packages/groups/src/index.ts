@@ -12,7 +12,7 @@ export type { DrainOptions } from './client/client.ts';
 export { GroupClient } from './client/client.ts';
 export type { RestoreOptions, RestoreReport } from './client/restore-groups.ts';
 export type { UpgradeOptions, UpgradeReport } from './client/upgrade-groups.ts';
-export type { Host, HostNode } from './host/host.ts';
+export type { Host } from './host/host.ts';
 export type { HostSettings } from './host/host-parts.ts';
 export type { OpenOptions } from './host/open.ts';
 export type { HostOptions } from './host/start-host.ts';

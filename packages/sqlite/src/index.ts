@@ -6,12 +6,12 @@ export type { BackupPoint, BackupRange, RecoverOptions, RecoveryProgress, Recove
 export { listBackups, recoverDatabase } from './backup/recover.ts';
 export type { BackupStore } from './backup/store.ts';
 export type { AsyncTransaction, AsyncTransactionOptions } from './database/async-transaction.ts';
-export type { Database, TransactionOptions } from './database/database.ts';
+export type { BaseDatabase, Database, TransactionOptions } from './database/database.ts';
 export type { Migrations } from './database/migrations.ts';
 export { readMigrations } from './database/migrations.ts';
 export type { OnceOptions } from './database/once.ts';
 export type { Changes, Transaction } from './database/transaction.ts';
-export type { DatabaseMetrics, DatabaseNode } from './node/thread/database-node.ts';
+export type { DatabaseMetrics } from './node/thread/database-node.ts';
 export type { DatabaseOptions } from './open-database.ts';
 export { openDatabase } from './open-database.ts';
 export type { RemoteOptions } from './remote/options.ts';

@@ -6,56 +6,47 @@ import { PendingDecision, withPlainErrors } from 'zlayer-consensus/toolkit';
 import type { NodeOptions } from './node/copy/in-place-state.ts';
 import { type Outcomes, standIns } from './node/thread/function-options.ts';
 import { startNodeOver } from './node/thread/node-handlers.ts';
-import { RemoteFile } from './node/thread/remote-file.ts';
+import type { ProxyCalls } from './node/thread/node-proxy.ts';
+import { RemoteFile, type RestoreCalls, type StateCalls } from './node/thread/remote-file.ts';
+import type { OptionCalls, ThreadCalls } from './node/thread/start-thread.ts';
 import { type Handlers, ThreadRpc } from './node/thread/thread-rpc.ts';
-import type { ThreadHostOptions } from './tenant/host-handlers.ts';
+import type { HostProxyCalls, ThreadHostOptions } from './tenant/host-handlers.ts';
 
 if (parentPort === null) {
   throw new TypeError('this module must be run as a worker thread');
 }
 
-interface Start {
-  readonly program: 'node' | 'host';
-  /** The options that are not functions. A host has its own in addition to those of a node. */
-  readonly plain: NodeOptions & ThreadHostOptions;
-  readonly outcomes: Outcomes;
-  /** The methods of the option `logger`, if it is set. The node rejects a logger that lacks one. */
-  readonly logLevels: readonly (keyof Logger)[] | null;
-  readonly hasAuthorize: boolean;
-}
-
 let outcomes: Outcomes = {};
-const handlers: { [name: string]: Handlers[string] } = {
-  /** Starts the node or the host, and registers its handlers. */
-  async start(signal, { program, plain, outcomes: first, logLevels, hasAuthorize }: Start): Promise<void> {
+const handlers: Handlers<ThreadCalls & RestoreCalls> = {
+  async start(signal, { program, plain, outcomes: first, logLevels, hasAuthorize }) {
     outcomes = first;
     const functions = {
       ...standIns(() => outcomes),
       ...(hasAuthorize && { authorize }),
       ...(logLevels && { logger: loggerWith(logLevels) }),
     };
-    const options = { ...plain, ...functions, signal };
-    const onFatal = (): void => void calls.call('onNodeFatal', []);
+    // Safe: the application's thread has checked the options of this program.
+    const options = { ...plain, ...functions, signal } as NodeOptions & ThreadHostOptions;
     if (program === 'node') {
-      Object.assign(handlers, await startNodeOver(file, options, onFatal));
+      Object.assign(handlers, await startNodeOver(file, options, calls.call));
     } else {
       // Imported here, so that a single database does not load zlayer-groups.
       const { serveHost } = await import('./tenant/host-handlers.ts');
-      await serveHost(options, { call: calls.call, register: (more) => Object.assign(handlers, more), onFatal });
+      await serveHost(options, { call: calls.call, register: (more) => Object.assign(handlers, more) });
     }
   },
-  refresh(_signal, latest: Outcomes): void {
+  refresh(_signal, latest) {
     outcomes = latest;
   },
   nextChunk: () => file.nextChunk(),
 };
-const calls = new ThreadRpc(parentPort, handlers);
+const calls = new ThreadRpc<OptionCalls & ProxyCalls & StateCalls & HostProxyCalls>(parentPort, handlers);
 const file = new RemoteFile(calls.call);
 
 /** Only the call that is being authorized waits for the application's thread. Calls of peers never reach the hook. */
 const authorize: Authorize = (identity, call) =>
-  // Safe: the node's listeners accept a pending decision, and the handler resolves with nothing.
-  new PendingDecision(calls.call('authorize', [identity, call]) as Promise<void>) as unknown as boolean;
+  // Safe: the node's listeners accept a pending decision.
+  new PendingDecision(calls.call('authorize', [identity, call])) as unknown as boolean;
 
 const forward =
   (level: keyof Logger): Logger[keyof Logger] =>

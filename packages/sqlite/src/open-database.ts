@@ -3,7 +3,8 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CommonNodeOptions, consoleLogger, DEFAULT_CONFIG, resolveConfig } from 'zlayer-consensus';
-import { adaptLogger } from 'zlayer-consensus/toolkit';
+import { COMMON_NODE_OPTIONS } from 'zlayer-consensus/extension';
+import { adaptLogger, checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/toolkit';
 import { BACKUP_LOG_ENTRIES, type BackupOptions, resolveBackup } from './backup/options.ts';
 import { Database, REMEMBERED_DEFAULT } from './database/database.ts';
 import { hasTables, importDatabase } from './database/import/import-database.ts';
@@ -11,6 +12,7 @@ import { checkRestored, RESTORED_NAME } from './database/import/restored-file.ts
 import {
   confirmFile,
   findPending,
+  MIGRATIONS,
   type Migrations,
   migrate,
   readMigrations,
@@ -18,14 +20,13 @@ import {
 } from './database/migrations.ts';
 import { checkPlatform } from './file/replica-file.ts';
 import { scrubContinuously } from './file/scrub.ts';
-import type { DatabaseNode } from './node/thread/database-node.ts';
-import { type NodeThread, startDatabaseNode } from './node/thread/start-node.ts';
+import { type NodeThread, type StartedNode, startDatabaseNode } from './node/thread/start-node.ts';
 import { type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
 import { SqliteStateMachine } from './replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
 import { after } from './sql/system/pause.ts';
-import { checkUserCode, type UserCode } from './sql/user-code.ts';
+import { checkUserCode, USER_CODE_OPTIONS, type UserCode } from './sql/user-code.ts';
 
 /** Options of `openDatabase`. */
 export interface DatabaseOptions extends CommonNodeOptions, UserCode {
@@ -49,6 +50,18 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   readonly scrubIntervalMs?: number | undefined;
 }
 
+const OPTIONS: OptionRules<DatabaseOptions> = {
+  ...COMMON_NODE_OPTIONS,
+  ...USER_CODE_OPTIONS,
+  directory: required(STRING),
+  from: STRING,
+  migrations: MIGRATIONS,
+  rememberedMax: POSITIVE,
+  remote: true,
+  backup: true,
+  scrubIntervalMs: POSITIVE,
+};
+
 const SCRUB_INTERVAL_MS = 24 * 3600 * 1000;
 
 /**
@@ -71,9 +84,11 @@ const SCRUB_INTERVAL_MS = 24 * 3600 * 1000;
  * `scrubIntervalMs` and those of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
+ * @throws TypeError for an unknown option or an option of the wrong type
  * @throws the errors of `startNode`; ReplicaFileError if the database file is unusable; the error of a failed migration
  */
 export async function openDatabase(options: DatabaseOptions): Promise<Database> {
+  checkOptions('openDatabase', options, OPTIONS);
   // With `listen`, peers reach the node through the application's event loop. If a worker kept leading while that is
   // blocked, no other node could forward a write to it, and none would elect a new leader.
   return await openDatabaseOn(options.listen === undefined ? 'worker' : 'application', options);
@@ -83,20 +98,18 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
   checkPlatform();
   const { remote, ...local } = options;
-  if (typeof local.directory !== 'string' || local.directory === '') {
-    throw new TypeError('openDatabase requires the option `directory`');
-  }
+  options.signal?.throwIfAborted();
   const config = remote === undefined ? null : resolveRemote(remote, local, thread);
   checkUserCode(local);
   if (Number.isFinite(config?.statementLimitMs)) {
     local.extensions = [...(local.extensions ?? []), (await import('./remote/extension.ts')).findExtension()];
   }
-  const { database, closed } = await openLocally(thread, local);
+  const { database, closed, markOpen } = await openLocally(thread, local);
   try {
     if (config !== null) {
       await serveRemote(database, { config, node: local, signal: closed });
     }
-    await database.node.markOpen();
+    await markOpen();
   } catch (error) {
     await database.close();
     throw error;
@@ -107,7 +120,7 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
 async function openLocally(
   thread: NodeThread,
   options: Omit<DatabaseOptions, 'remote'>,
-): Promise<{ readonly database: Database; readonly closed: AbortSignal }> {
+): Promise<{ readonly database: Database; readonly closed: AbortSignal; readonly markOpen: () => Promise<void> }> {
   const { from, migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, backup, ...others } = options;
   const {
     functions,
@@ -120,9 +133,6 @@ async function openLocally(
   const code = { functions, aggregates, extensions, doubleQuotedStrings };
   const { directory, config, signal } = options;
   const logger = adaptLogger(options.logger ?? consoleLogger);
-  if (!Number.isSafeInteger(rememberedMax) || rememberedMax < 1) {
-    throw new RangeError(`rememberedMax must be a positive integer, not ${rememberedMax}`);
-  }
   checkTime('scrubIntervalMs', scrubIntervalMs);
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   const backupConfig = backup === undefined ? null : resolveBackup(backup);
@@ -130,7 +140,8 @@ async function openLocally(
     nodeOptions.config = { ...config, maxInSnapshotLogToKeep: config?.maxInSnapshotLogToKeep ?? BACKUP_LOG_ENTRIES };
   }
   const state = new SqliteStateMachine(join(directory, 'db'), code);
-  const node = await startDatabaseNode(nodeOptions, state, thread);
+  const started = await startDatabaseNode(nodeOptions, state, thread);
+  const { node, markOpen } = started;
   state.connect(node);
   try {
     const restored = join(directory, RESTORED_NAME);
@@ -140,7 +151,7 @@ async function openLocally(
       hasTables(state.view) &&
       findPending(state.view, migrations).length === 0;
     const timeoutMs = 2 * resolveConfig(config).electionTimeoutMaxMs;
-    if (await waitForLeader(node, isComplete, { timeoutMs, signal })) {
+    if (await waitForLeader(started, isComplete, { timeoutMs, signal })) {
       await confirmFile(node, state, signal);
       const source = existsSync(restored) ? restored : from;
       if (source !== undefined) {
@@ -163,7 +174,7 @@ async function openLocally(
     node.startBackup(state, backupConfig, logger, resolveConfig(config).handoverTimeoutMs);
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
-  return { database: new Database(node, state, { timeoutMs, rememberedMax }), closed: state.closed };
+  return { database: new Database(started, state, { timeoutMs, rememberedMax }), closed: state.closed, markOpen };
 }
 
 /**
@@ -171,7 +182,7 @@ async function openLocally(
  * multiple of `timeoutMs` and `canDoWithout` returns true.
  */
 async function waitForLeader(
-  node: DatabaseNode,
+  { node, publicNode }: StartedNode,
   canDoWithout: () => boolean,
   { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal | undefined },
 ): Promise<boolean> {
@@ -184,7 +195,7 @@ async function waitForLeader(
     if (await Promise.race([caughtUp, timedOut]).finally(cancelTimer)) {
       return true;
     }
-    const { reasons } = await node.health();
+    const { reasons } = publicNode.health();
     if (reasons.some(({ code }) => code === 'NO_LEADER' || code === 'LEADER_UNREACHABLE') && canDoWithout()) {
       givenUp.abort();
       return false;

@@ -84,7 +84,7 @@ describe('a node stops, and its watches throw, when', () => {
       const next = database.watch(['item']).next();
       inject(path, backup);
       await assert.rejects(next, { code: 'FATAL' });
-      assert.match(String((await database.node.metrics()).stopped?.message), /removed or replaced/);
+      assert.match(String(database.node.metrics().stopped?.message), /removed or replaced/);
       await assert.rejects(database.run(INSERT));
       await database.close();
       if (name === 'its database is replaced') {

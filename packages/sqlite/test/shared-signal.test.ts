@@ -29,8 +29,8 @@ describe('a shared signal gets one listener', () => {
   test('and aborts all cross-thread calls that use it', async (t) => {
     const { port1, port2 } = new MessageChannel();
     t.after(() => port1.close());
-    new ThreadRpc(port2, { wait: (_signal, ends: boolean) => ends || new Promise(() => undefined) });
-    const { call } = new ThreadRpc(port1, {});
+    new ThreadRpc(port2, { wait: (_signal: unknown, ends: boolean) => ends || new Promise(() => undefined) });
+    const { call } = new ThreadRpc<{ wait(ends: boolean): void }>(port1, {});
     await assertShared((signal, ends) => call('wait', [ends], { signal }));
   });
 });

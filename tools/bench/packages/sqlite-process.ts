@@ -27,7 +27,7 @@ serveRpc<SqliteMethods>({
       logger: { debug() {}, info() {}, warn() {}, error: console.error },
       migrations: { '001': 'CREATE TABLE t (id INTEGER PRIMARY KEY, v TEXT, n INT); CREATE INDEX tn ON t (n)' },
     });
-    if (options.id === 1 && (await database.node.metrics()).state !== 'leader') {
+    if (options.id === 1 && database.node.metrics().state !== 'leader') {
       await database.node.transferLeadership(1);
     }
     return null;

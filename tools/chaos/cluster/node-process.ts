@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import { flushCompileCache } from 'node:module';
 import { text } from 'node:stream/consumers';
-import { setTimeout as delay } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import type { RaftService } from 'zlayer-consensus/network/http';
 import { notifyParent, serveRpc } from '../../shared/rpc.ts';
@@ -16,7 +15,6 @@ import { OperationError, type Replica, type StartReplica } from './replica.ts';
 
 /** The limit of a membership change, which may have to wait for a learner to catch up. */
 const CHANGE = { timeoutMs: 8000 };
-const STOP_POLL_MS = 100;
 
 const stopping = new AbortController();
 const opened = Promise.withResolvers<Replica>();
@@ -88,14 +86,10 @@ async function perform(request: OperationRequest): Promise<OperationResponse> {
 async function watch(started: Replica): Promise<void> {
   replica = started;
   opened.resolve(started);
-  for await (const event of started.node.events?.() ?? []) {
+  for await (const event of started.node.events()) {
     note('event', event);
   }
-  // The node of a database has no events.
-  while (!stopping.signal.aborted) {
-    assert.ifError((await started.node.metrics()).stopped);
-    await delay(STOP_POLL_MS);
-  }
+  assert.ifError(stopping.signal.aborted ? null : started.node.metrics().stopped);
 }
 
 function reportStop(error: unknown): void {
@@ -123,7 +117,7 @@ const logAt = (level: string) => (fields: object, message: string) => note(`${le
 const logger = { debug: () => undefined, info: logAt('info'), warn: logAt('warn'), error: logAt('error') };
 
 async function status(): Promise<NodeStatus> {
-  const metrics = await running().node.metrics();
+  const metrics = running().node.metrics();
   const { configs, nodes } = metrics.membership.membership;
   return {
     role: metrics.state,

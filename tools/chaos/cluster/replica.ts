@@ -1,5 +1,5 @@
 /** What a workload runs in a node process. */
-import type { CommonNodeOptions, ConsensusNode, RaftMetrics } from 'zlayer-consensus';
+import type { ClusterNode, CommonNodeOptions, ConsensusNode } from 'zlayer-consensus';
 import type { OperationRequest } from '../client/protocol.ts';
 import type { NodeCommands, NodeSetup } from './node-commands.ts';
 
@@ -7,11 +7,10 @@ import type { NodeCommands, NodeSetup } from './node-commands.ts';
 export const OPERATION_MS = 2000;
 
 type AnyNode = ConsensusNode<unknown, unknown>;
-type Changes = Pick<AnyNode, 'addVoter' | 'changeMembership' | 'removeMember' | 'transferLeadership'>;
 
 /** The optional methods are the `NodeCommands` of the same names that only some workloads have. */
 export interface Replica<Input = unknown> {
-  readonly node: Changes & Partial<Pick<AnyNode, 'events'>> & { metrics(): RaftMetrics | Promise<RaftMetrics> };
+  readonly node: ClusterNode;
   /** Performs a linearizable read. */
   serve(timeoutMs: number): Promise<unknown>;
   stop(): Promise<void>;

@@ -1,6 +1,6 @@
 /** A running host: its calls for the application, its background work, and its shutdown. */
 
-import type { CallOptions, ConsensusNode, NodeId } from 'zlayer-consensus';
+import type { CallOptions, ClusterNode, NodeId } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import { handleOf } from 'zlayer-consensus/extension';
 import type { TimerHandle } from 'zlayer-consensus/ports';
@@ -20,28 +20,6 @@ import { type LocalReplica, type ReplicaInfo, replicaContext } from '../routing/
 import type { GroupsStatus } from '../status/status.ts';
 import type { HostParts } from './host-parts.ts';
 import { type OpenOptions, openGroup } from './open.ts';
-
-/** The members of a node that report on the cluster of hosts, or change its membership. */
-export type HostNode = Pick<
-  ConsensusNode<unknown, unknown>,
-  | 'nodeId'
-  | 'address'
-  | 'signal'
-  | 'health'
-  | 'metrics'
-  | 'events'
-  | 'isLeader'
-  | 'leaderId'
-  | 'voterIds'
-  | 'learnerIds'
-  | 'addLearner'
-  | 'addVoter'
-  | 'changeMembership'
-  | 'removeMember'
-  | 'transferLeadership'
-  | 'acceptLogLoss'
-  | 'acceptClockJump'
->;
 
 /** One of the periodic tasks of a host. */
 interface Task {
@@ -105,7 +83,7 @@ export class Host<Of extends Kinds = Kinds> {
   }
 
   /** The node that runs this host's copy of the catalogue. Use it for health, events and the membership of hosts. */
-  get node(): HostNode {
+  get node(): ClusterNode {
     return this.parts.node;
   }
 

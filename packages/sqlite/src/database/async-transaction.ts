@@ -40,6 +40,7 @@ export class AsyncTransaction extends Transaction {
   /** The value of `#changes()` at the start, or null if the commit need not check foreign keys. */
   #changesBefore: string | null;
 
+  /** @internal */
   constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
     const acquired = Connection.of(open.writer).acquire({ allowsSavepoints: true });
     const connection = (): Connection => {
@@ -55,13 +56,13 @@ export class AsyncTransaction extends Transaction {
     this.#changesBefore = options.enforcesForeignKeys === false ? this.#changes() : null;
   }
 
-  /** Internal: identifies the data with which the transaction began. Equal IDs mean that no write lies between. */
+  /** Identifies the data with which the transaction began. Equal IDs mean that no write lies between. @internal */
   readStartingBatchId(): string {
     const { batchId, previousId } = readPosition(this.#connection());
     return this.#open.followsEmptyBatch ? previousId : batchId;
   }
 
-  /** Internal: lets a transaction with `enforcesForeignKeys: false` commit new violations. */
+  /** Lets a transaction with `enforcesForeignKeys: false` commit new violations. @internal */
   skipForeignKeyCheck(): void {
     this.#changesBefore = null;
   }

@@ -1,9 +1,9 @@
 /** The application's interface to a replicated database. */
 import type { DatabaseSync } from 'node:sqlite';
-import type { CallOptions, LogIndex, ReadOptions } from 'zlayer-consensus';
+import type { CallOptions, ClusterNode, LogIndex, ReadOptions } from 'zlayer-consensus';
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/toolkit';
 import { writeBackup } from '../file/database-file.ts';
-import type { DatabaseNode } from '../node/thread/database-node.ts';
+import type { DatabaseMetrics, DatabaseNode, DatabaseReader } from '../node/thread/database-node.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
@@ -63,20 +63,21 @@ const ONCE_OPTIONS: OptionRules<OnceOptions> = { takeoverMs: true, signal: SIGNA
 const WATCH_OPTIONS: OptionRules<WatchOptions> = { from: COUNT, signal: SIGNAL };
 
 /**
- * A replicated SQLite database, returned by `openDatabase` or, for a tenant, by `host.open` of zlayer-groups.
+ * A replicated SQLite database: the calls that a `Database` from `openDatabase` shares with a `TenantDatabase` from
+ * `host.open` of zlayer-groups.
  *
  * `get`, `all`, `iterate` and `prepare` read the local file synchronously. They see every write acknowledged by this
  * node, but may lag behind writes on other nodes. Use `read` for linearizable reads.
  */
-export class Database extends View {
-  /** The underlying Raft node: membership, metrics and health. */
-  readonly node: DatabaseNode;
+export abstract class BaseDatabase extends View {
+  readonly #reader: DatabaseReader;
   readonly #state: DatabaseState;
   readonly #defaults: DatabaseDefaults;
 
-  constructor(node: DatabaseNode, state: DatabaseState, defaults: DatabaseDefaults) {
+  /** @internal */
+  protected constructor(reader: DatabaseReader, state: DatabaseState, defaults: DatabaseDefaults) {
     super(() => state.connection);
-    this.node = node;
+    this.#reader = reader;
     this.#state = state;
     this.#defaults = defaults;
   }
@@ -90,7 +91,7 @@ export class Database extends View {
    * @throws the error of `query`; TimeoutError (`TIMEOUT`); StoppedError (`STOPPED`)
    */
   read<T>(query: (view: View) => T, options?: ReadOptions): Promise<T> {
-    return this.node.read(query, options);
+    return this.#reader.read(query, options);
   }
 
   /**
@@ -277,13 +278,8 @@ export class Database extends View {
     }
   }
 
-  /**
-   * Transfers leadership if this node is the leader, and closes the database. For a tenant's database, it ends only
-   * this handle, with its watches and open transactions. Idempotent.
-   */
-  close(): Promise<void> {
-    return this.node.shutdown();
-  }
+  /** Closes the database, and ends its watches and open transactions. Idempotent. */
+  abstract close(): Promise<void>;
 
   /** Closes the database at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
@@ -311,5 +307,41 @@ export class Database extends View {
       id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
     const execute = (writer: DatabaseSync): T => runTransaction(Connection.of(writer), runDeduplicated, access);
     return this.#state.transaction(execute, { signal, timeoutMs });
+  }
+}
+
+/** A database that runs its own Raft node. Returned by `openDatabase`. */
+export class Database extends BaseDatabase {
+  /**
+   * The Raft node: membership, metrics and health. It normally runs in a worker thread, and its synchronous methods wait
+   * for that thread's response.
+   */
+  readonly node: ClusterNode<DatabaseMetrics>;
+  readonly #node: DatabaseNode;
+
+  /** @internal */
+  constructor(
+    { node, publicNode }: { readonly node: DatabaseNode; readonly publicNode: ClusterNode<DatabaseMetrics> },
+    state: DatabaseState,
+    defaults: DatabaseDefaults,
+  ) {
+    super(node, state, defaults);
+    this.node = publicNode;
+    this.#node = node;
+  }
+
+  /** Aborts when the node has stopped, after `shutdown` or a fatal error. Its reason is `STOPPED` or `FATAL`. */
+  get signal(): AbortSignal {
+    return this.node.signal;
+  }
+
+  /** Transfers leadership if this node is the leader, stops the node and closes the database. Idempotent. */
+  shutdown(): Promise<void> {
+    return this.#node.shutdown();
+  }
+
+  /** The same as `shutdown`, under the name that SQLite's drivers use. */
+  override close(): Promise<void> {
+    return this.shutdown();
   }
 }

@@ -1,8 +1,10 @@
 /** Schema migrations. Each runs once per cluster, on whichever node reaches it first, after it has confirmed its file. */
+
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConsensusError } from 'zlayer-consensus';
+import { type Rule, rule } from 'zlayer-consensus/toolkit';
 import { scrubFile } from '../file/scrub.ts';
 import type { DatabaseNode } from '../node/thread/database-node.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
@@ -18,6 +20,12 @@ import { checkForeignKeys, runTransaction, type Transaction } from './transactio
 export interface Migrations {
   readonly [name: string]: string;
 }
+
+/** The rule for the option `migrations`. */
+export const MIGRATIONS: Rule<Migrations | string> = rule(
+  'a directory, or an object of migrations by name',
+  (value) => (typeof value === 'string' && value !== '') || (typeof value === 'object' && value !== null),
+);
 
 const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL)`;
 

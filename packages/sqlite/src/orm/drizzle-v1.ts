@@ -7,7 +7,7 @@
  * const db = connectDrizzle(database, (executors) => drizzle(executors, { relations }));
  * ```
  */
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import type { Changes } from '../database/transaction.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, toSql } from '../sql/sql.ts';
@@ -57,7 +57,7 @@ const NO_CHANGES: Changes = { changes: 0, lastInsertRowid: 0 };
  * @throws TypeError for an unknown option
  */
 export function connectDrizzle<Db extends DrizzleTransactions>(
-  database: Database,
+  database: BaseDatabase,
   create: (executors: DrizzleExecutors) => Db,
   options: OrmOptions = {},
 ): Db {
@@ -93,7 +93,7 @@ export function connectDrizzle<Db extends DrizzleTransactions>(
  * @returns the result of `migrate`
  */
 export function migrateDrizzle<T>(
-  database: Database,
+  database: BaseDatabase,
   migrate: (executors: DrizzleExecutors, run: (texts: string[]) => Promise<void>) => Promise<T>,
   { migrationLimitMs }: Pick<OrmOptions, 'migrationLimitMs'> = {},
 ): Promise<T> {
@@ -112,7 +112,7 @@ function executorsOf(executor: Executor): DrizzleExecutors {
   };
 }
 
-async function runBatch(database: Database, queries: readonly BatchQuery[]): Promise<unknown[]> {
+async function runBatch(database: BaseDatabase, queries: readonly BatchQuery[]): Promise<unknown[]> {
   const copies = queries.map((query) => ({ ...query, copy: copySql(toSql(query.sql, [query.params], false)) }));
   return await database.transaction((transaction) =>
     copies.map(({ copy, method, rowMode }) => {

@@ -17,7 +17,7 @@ import {
   type SqliteRemoteDatabase,
 } from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, type SqlValue, toSql } from '../sql/sql.ts';
 import { type Executor, type OrmOptions, runMigrator, Session, type SessionTransaction, toObjects } from './session.ts';
@@ -54,7 +54,7 @@ interface DrizzleInternals {
  * @param config Drizzle's configuration, plus `OrmOptions`
  */
 export function drizzle<Schema extends Record<string, unknown> = Record<string, never>>(
-  database: Database,
+  database: BaseDatabase,
   config: DrizzleConfig<Schema> & OrmOptions = {},
 ): ReplicatedDrizzle<Schema> {
   type Db = SqliteRemoteDatabase<Schema>;
@@ -93,7 +93,7 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
 
 /** Runs Drizzle's migrator in one transaction, limited by `migrationLimitMs`. All nodes may call it concurrently. */
 export async function migrate(
-  database: Database,
+  database: BaseDatabase,
   { migrationLimitMs, ...config }: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
 ): Promise<void> {
   const connectTo = (executor: Executor): SqliteRemoteDatabase =>
@@ -102,7 +102,7 @@ export async function migrate(
 }
 
 async function runBatch(
-  database: Database,
+  database: BaseDatabase,
   batch: Parameters<AsyncBatchRemoteCallback>[0],
 ): ReturnType<AsyncBatchRemoteCallback> {
   const copies = batch.map(({ sql: text, params: values, method }) => ({

@@ -11,7 +11,7 @@ import type { Knex } from 'knex';
 import UntypedDialect from 'knex/lib/dialects/better-sqlite3/index.js';
 // @ts-expect-error As above.
 import UntypedTransaction from 'knex/lib/dialects/sqlite3/execution/sqlite-transaction.js';
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import { toSql } from '../sql/sql.ts';
 import {
   checkOrmOptions,
@@ -81,9 +81,9 @@ const nestedByClient = new WeakMap<object, SessionTransaction>();
 
 /** A pooled connection. Hooks such as `pool.afterCreate` expect the methods of better-sqlite3 or sqlite3 on it. */
 class KnexConnection extends ExclusiveSession {
-  readonly #database: Database;
+  readonly #database: BaseDatabase;
 
-  constructor(database: Database, options: OrmOptions, defaults: SessionDefaults) {
+  constructor(database: BaseDatabase, options: OrmOptions, defaults: SessionDefaults) {
     super(database, options, defaults);
     this.#database = database;
   }
@@ -116,7 +116,7 @@ const NO_FILE = '/dev/null/zlayer-sqlite';
  * @param options read consistency and time limits
  * @throws TypeError for an unknown option
  */
-export function knexConfig(database: Database, options: OrmOptions = {}): Knex.Config {
+export function knexConfig(database: BaseDatabase, options: OrmOptions = {}): Knex.Config {
   checkOrmOptions('knexConfig', options);
   return { client: clientClass(database, options), connection: { filename: NO_FILE }, useNullAsDefault: true };
 }
@@ -125,7 +125,7 @@ export function knexConfig(database: Database, options: OrmOptions = {}): Knex.C
  * Software that is built on Knex recognizes SQLite by `config.client`, or by the name of this class. Directus does not
  * know the name Client_BetterSQLite3.
  */
-function clientClass(database: Database, options: OrmOptions): typeof Knex.Client {
+function clientClass(database: BaseDatabase, options: OrmOptions): typeof Knex.Client {
   const defaults: SessionDefaults = { enforcesForeignKeys: null };
   return class Client_SQLite3 extends Dialect {
     constructor(config: Knex.Config) {

@@ -24,7 +24,7 @@ import {
   type TableMetadata,
   type TransactionSettings,
 } from 'kysely';
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { appendCallerStack } from '../sql/sqlite-error.ts';
 import { checkOrmOptions, ExclusiveSession, type OrmOptions, toObjects } from './session.ts';
@@ -33,10 +33,10 @@ export type { OrmOptions } from './session.ts';
 
 /** A Kysely dialect for a replicated database. The caller remains responsible for closing the database. */
 export class ReplicatedDialect implements Dialect {
-  readonly #database: Database;
+  readonly #database: BaseDatabase;
   readonly #options: OrmOptions;
 
-  constructor(database: Database, options: OrmOptions = {}) {
+  constructor(database: BaseDatabase, options: OrmOptions = {}) {
     checkOrmOptions('ReplicatedDialect', options);
     this.#database = database;
     this.#options = options;

@@ -23,7 +23,7 @@ import {
   type Transaction,
 } from '@prisma/driver-adapter-utils';
 import { isError } from 'zlayer-consensus/toolkit';
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import type { SqlValue } from '../sql/sql.ts';
 import { checkOrmOptions, type Executor, type OrmOptions, Session, type SessionTransaction } from './session.ts';
@@ -53,12 +53,12 @@ const DATE_FORMATS: ReadonlyMap<string, FormatDate> = new Map<string, FormatDate
 export class PrismaReplicated implements SqlDriverAdapterFactory {
   readonly provider = 'sqlite';
   readonly adapterName: string = NAME;
-  readonly #database: Database;
+  readonly #database: BaseDatabase;
   readonly #options: OrmOptions;
   readonly #formatDate: FormatDate;
 
   /** @throws TypeError for an unknown option or `timestampFormat` */
-  constructor(database: Database, { timestampFormat = 'iso8601', ...options }: PrismaOptions = {}) {
+  constructor(database: BaseDatabase, { timestampFormat = 'iso8601', ...options }: PrismaOptions = {}) {
     checkOrmOptions('PrismaReplicated', options);
     const formatDate = DATE_FORMATS.get(timestampFormat);
     if (formatDate === undefined) {

@@ -10,7 +10,7 @@
 import type { ReadConsistency } from 'zlayer-consensus';
 import { checkOptions, type OptionRules } from 'zlayer-consensus/toolkit';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
-import type { Database } from '../database/database.ts';
+import type { BaseDatabase } from '../database/database.ts';
 import { stripForeignKeyPragmas } from '../database/migrations.ts';
 import type { Transaction } from '../database/transaction.ts';
 import { isRejectedWrite, type StatementResult } from '../sql/connection.ts';
@@ -76,12 +76,12 @@ export function checkOrmOptions(owner: string, options: OrmOptions): void {
 
 /** Runs each statement in its own transaction. */
 export class Session implements Executor {
-  readonly #database: Database;
+  readonly #database: BaseDatabase;
   readonly #options: OrmOptions;
   readonly #enforcesForeignKeys: boolean;
   readonly #isMigration: boolean;
 
-  constructor(database: Database, options: OrmOptions, mode: Partial<SessionMode> = {}) {
+  constructor(database: BaseDatabase, options: OrmOptions, mode: Partial<SessionMode> = {}) {
     this.#database = database;
     this.#options = options;
     this.#enforcesForeignKeys = mode.enforcesForeignKeys ?? true;
@@ -227,7 +227,7 @@ export interface SessionDefaults {
  * statements.
  */
 export class ExclusiveSession implements Executor {
-  readonly #database: Database;
+  readonly #database: BaseDatabase;
   readonly #options: OrmOptions;
   readonly #defaults: SessionDefaults | null;
   /** Null unless the current caller has set it. */
@@ -244,7 +244,7 @@ export class ExclusiveSession implements Executor {
   #hasUnusedSwitch = false;
 
   /** With `defaults`, a caller whose only statement is PRAGMA foreign_keys sets it for all sessions that share them. */
-  constructor(database: Database, options: OrmOptions, defaults: SessionDefaults | null = null) {
+  constructor(database: BaseDatabase, options: OrmOptions, defaults: SessionDefaults | null = null) {
     this.#defaults = defaults;
     this.#database = database;
     this.#options = options;
@@ -364,7 +364,7 @@ export class ExclusiveSession implements Executor {
 
 /** Runs a migrator in one transaction. It gets an executor for its own queries, and a function that runs scripts. */
 export function runMigrator<T>(
-  database: Database,
+  database: BaseDatabase,
   migrate: (executor: Executor, run: (texts: readonly string[]) => Promise<void>) => Promise<T>,
   limitMs: number = MIGRATION_LIMIT_MS,
 ): Promise<T> {

@@ -183,7 +183,8 @@ export class WriteToken {
       this.#ownCommitMs = Math.min(Math.round(nowMs() - this.#appendedMs), COMMIT_MAX_MS);
       this.#appendedMs = null;
     }
-    this.#commitMsOf.set(sender, commitMs);
+    // The value comes from another node, and decides how long this one waits.
+    this.#commitMsOf.set(sender, Math.min(commitMs, COMMIT_MAX_MS));
     for (const name of this.#commitMsOf.keys()) {
       if (!this.#waiting.includes(name)) {
         this.#commitMsOf.delete(name);

@@ -30,7 +30,7 @@ export class Prepared<Values extends readonly Parameter[], Found, Result = unkno
   #readsBigInts: boolean;
   #shape: 'object' | 'raw' | 'pluck' = 'object';
 
-  /** Internal: use `prepare`. */
+  /** Use `prepare`. @internal */
   constructor(text: string, target: StatementTarget<Result>, { readBigInts = false }: PrepareOptions) {
     this.source = text;
     this.#target = target;

@@ -2,7 +2,9 @@
  * The application's SQL functions, aggregates and extensions. They run only on the node that executes a statement, and
  * the resulting pages are replicated, so they need not be deterministic.
  */
+
 import type { AggregateOptions, DatabaseSyncOptions, FunctionOptions } from 'node:sqlite';
+import type { OptionRules } from 'zlayer-consensus/toolkit';
 import type { SqlValue } from './sql.ts';
 import { DatabaseSync } from './system/node-sqlite.ts';
 
@@ -98,3 +100,11 @@ function loadExtension(database: DatabaseSync, path: string): void {
     throw new Error(`cannot load the SQLite extension ${path}: it must be installed on every node`, { cause: error });
   }
 }
+
+/** `checkUserCode` checks their values. */
+export const USER_CODE_OPTIONS: OptionRules<UserCode> = {
+  functions: true,
+  aggregates: true,
+  extensions: true,
+  doubleQuotedStrings: true,
+};

@@ -23,7 +23,7 @@ export class View {
     this.#connection = connection;
   }
 
-  /** Internal: the connection on which the view's statements run. */
+  /** The connection on which the view's statements run. @internal */
   static connectionOf(view: View): Connection {
     return view.#connection();
   }

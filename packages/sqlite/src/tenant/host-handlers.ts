@@ -1,6 +1,7 @@
 /** Runs a host on the consensus thread, and serves the calls of its proxy (host-proxy.ts). */
-import { type CallOptions, ConsensusError, StoppedError } from 'zlayer-consensus';
+import { ConsensusError, StoppedError } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
+import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
 import {
   type GroupName,
   type Host,
@@ -12,8 +13,9 @@ import {
   type ReplicaInfo,
   startHost,
 } from 'zlayer-groups';
-import { type Call, type Handlers, serializeError } from '../node/thread/thread-rpc.ts';
-import { markCorrupt, TenantReplica } from './tenant-replica.ts';
+import { forwardEvents, type NodeCalls, nodeHandlers, type ProxyCalls } from '../node/thread/node-proxy.ts';
+import { type Call, type Handlers, invoke, typedCall } from '../node/thread/thread-rpc.ts';
+import { markCorrupt, type ReplicaCalls, TenantReplica, type TenantStateCalls } from './tenant-replica.ts';
 
 /** The kinds stay on the application's thread, because they contain functions. */
 export interface ThreadHostOptions extends Omit<HostOptions, 'kinds'> {
@@ -22,9 +24,36 @@ export interface ThreadHostOptions extends Omit<HostOptions, 'kinds'> {
 
 export interface HostThreadDeps {
   /** Calls the application's thread. */
-  readonly call: Call;
-  readonly register: (handlers: Handlers) => void;
-  readonly onFatal: () => void;
+  readonly call: Call<HostProxyCalls & ProxyCalls>;
+  readonly register: (handlers: object) => void;
+}
+
+/** The calls of the proxy to the host. `drain` is that of the node. */
+export interface HostCalls extends Pick<Host, 'locate' | 'delete' | 'list' | 'status' | 'undrain' | 'shutdown'> {
+  readonly drainHost: Host['drain'];
+  open(callId: number, name: GroupName, options: OpenOptions): unknown;
+  run(callId: number, request: RunRequest): void;
+  assertPresent(replica: ReplicaInfo): void;
+  retain(id: number, replica: ReplicaInfo): void;
+  release(id: number): void;
+}
+
+/** Carries a call of a `TenantState` to its replica. */
+interface WakeCalls {
+  callReplica(wakeId: number, name: keyof ReplicaCalls, args: readonly unknown[]): unknown;
+}
+
+export type HostThreadCalls = HostCalls & WakeCalls & NodeCalls;
+
+/** The calls of the host to its proxy. */
+export interface HostProxyCalls {
+  openState(wakeId: number, replica: ReplicaInfo, identity: StoreIdentity): AppliedState;
+  callState(wakeId: number, name: keyof TenantStateCalls, args: readonly unknown[]): unknown;
+  closeState(wakeId: number): boolean;
+  scrub(replica: ReplicaInfo, isAwake: boolean): void;
+  /** Makes one attempt of the call `open`, which has a `replica`, or `run`. */
+  attempt(callId: number, timeoutMs: number, replica: ReplicaInfo | null): void;
+  onCatalogueChange(): void;
 }
 
 /** The arguments of `LocalReplica.run`, without the function and the signal. */
@@ -38,46 +67,41 @@ export interface RunRequest {
 export async function serveHost({ kindNames, ...options }: ThreadHostOptions, deps: HostThreadDeps): Promise<Host> {
   const kind = serveReplicas(options.id, deps);
   const host = await startHost({ ...options, kinds: Object.fromEntries(kindNames.map((name) => [name, kind])) });
-  const handle = handleOf(host.parts.node);
-  handle.assertRunning();
-  handle.env.events.listen((event) => {
-    void deps.call('emit', ['error' in event ? { ...event, error: serializeError(event.error) } : event]);
-    if (event.type === 'stopped' && event.error !== null) {
-      deps.onFatal();
-    }
-  });
-  deps.register(hostHandlers(host, deps.call));
+  handleOf(host.parts.node).assertRunning();
+  forwardEvents(host.parts.node, deps.call);
+  deps.register({ ...nodeHandlers(host.node), ...hostHandlers(host, deps.call) });
   return host;
 }
 
 /** Returns the stand-in for every `sqliteKind`. Each wake has an ID, so that a late call never reaches a later wake. */
 function serveReplicas(hostId: number, { call, register }: HostThreadDeps): Kind {
-  const replicas = new Map<number, Handlers>();
+  const replicas = new Map<number, Handlers<ReplicaCalls>>();
   let lastWakeId = 0;
   // Before the host starts, because another host may wake a replica meanwhile.
   register({
-    callReplica(signal, wakeId: number, name: string, args: never[]) {
-      const handler = replicas.get(wakeId)?.[name];
-      if (handler === undefined) {
+    callReplica(signal, wakeId, name, args) {
+      const handlers = replicas.get(wakeId);
+      if (handlers === undefined) {
         throw new StoppedError(hostId);
       }
-      return handler(signal, ...args);
+      return invoke(handlers, name, signal, args);
     },
-  });
-  const connect = (replica: ReplicaContext, handlers: Handlers): Call => {
+  } satisfies Handlers<WakeCalls>);
+  const connect = (replica: ReplicaContext, handlers: Handlers<ReplicaCalls>): Call<TenantStateCalls> => {
     lastWakeId += 1;
     const wakeId = lastWakeId;
-    return (name, args, settings) => {
+    return typedCall((name, args, settings) => {
       if (name === 'open') {
         replicas.set(wakeId, handlers);
-        return call('openState', [wakeId, infoOf(replica), args]);
+        // Safe: this is the argument of `open`.
+        return call('openState', [wakeId, infoOf(replica), args[0] as StoreIdentity]);
       }
       if (name === 'close') {
         replicas.delete(wakeId);
         return call('closeState', [wakeId]);
       }
       return call('callState', [wakeId, name, args], settings);
-    };
+    });
   };
   return {
     instantiate: (_host, replica) => new TenantReplica(replica, (handlers) => connect(replica, handlers)).instance,
@@ -94,26 +118,17 @@ function serveReplicas(hostId: number, { call, register }: HostThreadDeps): Kind
   };
 }
 
-function hostHandlers(host: Host, call: Call): Handlers {
+function hostHandlers(host: Host, call: Call<HostProxyCalls>): Handlers<HostCalls> {
   const releases = new Map<number, () => void>();
   const reportChange = watchCatalogue(host, () => void call('onCatalogueChange', []));
-  const invoke = (target: 'host' | 'node', name: string, args: readonly unknown[]): unknown =>
-    Object(target === 'host' ? host : host.node)[name](...args);
   return {
-    get: (_signal, ...args: Parameters<typeof invoke>) => invoke(...args),
-    /** The last argument is the options. */
-    async request(signal, target: 'host' | 'node', name: string, args: readonly unknown[]) {
-      try {
-        return await invoke(target, name, args.with(-1, { ...Object(args.at(-1)), signal }));
-      } finally {
-        reportChange();
-      }
-    },
-    metrics() {
-      const metrics = host.node.metrics();
-      return { ...metrics, stopped: metrics.stopped && serializeError(metrics.stopped) };
-    },
-    open: (signal, callId: number, name: GroupName, options: OpenOptions) =>
+    locate: (_signal, kind, key) => host.locate(kind, key),
+    delete: (signal, kind, key, options) => host.delete(kind, key, { ...options, signal }).finally(reportChange),
+    list: (signal, options) => host.list({ ...options, signal }).finally(reportChange),
+    status: (signal, options) => host.status({ ...options, signal }).finally(reportChange),
+    drainHost: (signal, id, options) => host.drain(id, { ...options, signal }).finally(reportChange),
+    undrain: (signal, id, options) => host.undrain(id, { ...options, signal }).finally(reportChange),
+    open: (signal, callId, name, options) =>
       host
         .openWith(name, { ...options, signal }, (replica, limit) => {
           // It may have been removed while it woke.
@@ -121,16 +136,16 @@ function hostHandlers(host: Host, call: Call): Handlers {
           return call('attempt', [callId, limit.timeoutMs, infoOf(replica)]);
         })
         .finally(reportChange),
-    run: (signal, callId: number, { replica, access, timeoutMs }: RunRequest) =>
+    run: (signal, callId, { replica, access, timeoutMs }) =>
       host
         .localReplica(replica)
-        .run(access, { signal, timeoutMs }, (limit: CallOptions) =>
-          call('attempt', [callId, limit.timeoutMs], { isBatched: true }),
+        .run(access, { signal, timeoutMs }, (limit) =>
+          call('attempt', [callId, limit.timeoutMs, null], { isBatched: true }),
         )
         .finally(reportChange),
-    assertPresent: (_signal, replica: ReplicaInfo) => host.localReplica(replica).assertPresent(),
-    retain: (_signal, id: number, replica: ReplicaInfo) => void releases.set(id, host.localReplica(replica).retain()),
-    release(_signal, id: number) {
+    assertPresent: (_signal, replica) => host.localReplica(replica).assertPresent(),
+    retain: (_signal, id, replica) => void releases.set(id, host.localReplica(replica).retain()),
+    release(_signal, id) {
       releases.get(id)?.();
       releases.delete(id);
     },

@@ -1,35 +1,26 @@
 /**
  * The application's proxy for a host that runs on a consensus thread (host-handlers.ts). That thread keeps sending
- * heartbeats and replicating entries while a statement blocks this one. It never waits synchronously for this thread, so
- * the synchronous methods of the proxy cannot deadlock.
+ * heartbeats and replicating entries while a statement blocks this one.
  */
 import {
   BusyError,
   type CallOptions,
   type ConsensusConfig,
   ConsensusError,
-  type NodeEvent,
   type NodeId,
   resolveConfig,
   StoppedError,
 } from 'zlayer-consensus';
-import { checkOptions, Events, SIGNAL } from 'zlayer-consensus/toolkit';
-import type { GroupName, Host, HostNode, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
-import type { Database } from '../database/database.ts';
-import { deserializeMetrics } from '../node/thread/database-node.ts';
+import type { GroupName, Host, HostOptions, OpenOptions, ReplicaInfo } from 'zlayer-groups';
+import { NodeProxy, withoutSignal } from '../node/thread/node-proxy.ts';
 import { type ApplicationSide, startThread, type Thread } from '../node/thread/start-thread.ts';
-import {
-  type Call,
-  type CallSettings,
-  deserializeError,
-  type Handlers,
-  type SerializedError,
-} from '../node/thread/thread-rpc.ts';
+import { type Handlers, invoke, typedCall } from '../node/thread/thread-rpc.ts';
 import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';
 import type { UserCode } from '../sql/user-code.ts';
-import type { RunRequest, ThreadHostOptions } from './host-handlers.ts';
+import type { HostProxyCalls, HostThreadCalls, ThreadHostOptions } from './host-handlers.ts';
 import { TenantFile } from './tenant-file.ts';
-import type { TenantHost } from './tenant-handle.ts';
+import type { TenantDatabase, TenantHost } from './tenant-handle.ts';
+import type { ReplicaCalls } from './tenant-replica.ts';
 import { scrubTenant } from './tenant-scrub.ts';
 import { TenantState } from './tenant-state.ts';
 
@@ -40,7 +31,7 @@ export interface TenantKind {
   readonly code: UserCode;
   /** Returns the size limit of a tenant, which may be `Infinity`. */
   readonly maxBytesOf: (tenant: string) => number;
-  open(replica: ReplicaInfo & { readonly local: TenantHost }, limit: Limit): Promise<Database>;
+  open(replica: ReplicaInfo & { readonly local: TenantHost }, limit: Limit): Promise<TenantDatabase>;
 }
 
 export interface ProxyOptions extends Omit<HostOptions, 'kinds'> {
@@ -52,107 +43,95 @@ type PublicHost = Omit<Host, 'parts' | 'openWith' | 'localReplica'>;
 /** Starts a host on a consensus thread. Tests replace `start` in order to inspect the host. */
 export async function startHostThread(
   options: ProxyOptions,
-  start: typeof startThread = startThread,
+  start: typeof startThread<HostThreadCalls> = startThread,
 ): Promise<PublicHost> {
   const { kinds, ...others } = options;
   const sent: ThreadHostOptions = { ...others, kindNames: Object.keys(kinds) };
   const proxy: HostProxy = new HostProxy(options, () => thread);
-  const thread: Thread = start('host', sent, proxy);
+  const thread: Thread<HostThreadCalls> = start('host', sent, proxy);
   await thread.started;
   return publicHostOf(proxy, thread, options);
 }
 
 class HostProxy implements ApplicationSide {
-  readonly events = new Events();
-  readonly stopping = new AbortController();
+  readonly proxy: NodeProxy;
   hasExited = false;
   readonly #hostId: NodeId;
   readonly #config: ConsensusConfig;
   readonly #kinds: ProxyOptions['kinds'];
-  readonly #thread: () => Thread;
+  readonly #thread: () => Thread<HostThreadCalls>;
   /** The awake databases, by wake ID. */
   readonly #states = new Map<number, TenantState>();
   /** The function that makes an attempt, for each call that the host is routing. */
-  readonly #attempts = new Map<number, (timeoutMs: number, replica: ReplicaInfo) => Promise<void>>();
+  readonly #attempts = new Map<number, (timeoutMs: number, replica: ReplicaInfo | null) => Promise<void>>();
   /** The number of those calls for each tenant that has any. */
   readonly #callCounts = new Map<string, number>();
   #lastId = 0;
   /** Changes whenever a replica may have been deleted or moved. */
   #catalogueVersion = 0;
 
-  constructor({ id, config, kinds }: ProxyOptions, thread: () => Thread) {
+  constructor({ id, address, config, kinds }: ProxyOptions, thread: () => Thread<HostThreadCalls>) {
+    this.proxy = new NodeProxy({ id, address });
     this.#hostId = id;
     this.#config = resolveConfig(config);
     this.#kinds = kinds;
     this.#thread = thread;
   }
 
-  readonly handlers: Handlers = {
-    openState: (signal, wakeId: number, replica: ReplicaInfo, identity: never[]) => {
-      const call: Call = (name, args, settings) => this.#thread().call('callReplica', [wakeId, name, args], settings);
+  readonly handlers: Handlers<HostProxyCalls> = {
+    openState: (signal, wakeId, replica, identity) => {
+      const call = typedCall<ReplicaCalls>((name, args, settings) =>
+        this.#thread().call('callReplica', [wakeId, name, args], settings),
+      );
       const maxBytes = this.#kindOf(replica).maxBytesOf(replica.key);
       const state = new TenantState(this.#fileOf(replica), this.#hostOf(replica), call, { maxBytes });
       this.#states.set(wakeId, state);
-      return state.handlers['open']?.(signal, ...identity);
+      return state.handlers.open(signal, identity);
     },
-    callState: (signal, wakeId: number, name: string, args: never[]) => {
+    callState: (signal, wakeId, name, args) => {
       const state = this.#states.get(wakeId);
       // Closing a database also closes its snapshots.
       if (state === undefined && name !== 'closeSnapshot') {
         throw new StoppedError(this.#hostId);
       }
-      return state?.handlers[name]?.(signal, ...args);
+      return state && invoke(state.handlers, name, signal, args);
     },
-    closeState: (signal, wakeId: number) => {
+    closeState: (signal, wakeId) => {
       const state = this.#states.get(wakeId);
       this.#states.delete(wakeId);
-      return state?.handlers['close']?.(signal);
+      return state?.handlers.close(signal) ?? false;
     },
-    scrub: (signal, replica: ReplicaInfo, isAwake: boolean) =>
-      scrubTenant(this.#fileOf(replica), isAwake, signal ?? this.stopping.signal),
-    attempt: (_signal, callId: number, timeoutMs: number, replica: ReplicaInfo) =>
-      this.#attempts.get(callId)?.(timeoutMs, replica),
+    scrub: (signal, replica, isAwake) => scrubTenant(this.#fileOf(replica), isAwake, signal ?? this.proxy.signal),
+    attempt: (_signal, callId, timeoutMs, replica) => this.#attempts.get(callId)?.(timeoutMs, replica),
     onCatalogueChange: () => {
       this.#catalogueVersion += 1;
     },
-    emit: (_signal, event: { readonly error?: SerializedError }) =>
-      // Safe: this restores the event that the host has emitted.
-      this.#emit((event.error === undefined ? event : { ...event, error: deserializeError(event.error) }) as NodeEvent),
   };
 
-  close(error: Error | null): Promise<unknown> {
+  close(): Promise<unknown> {
     this.hasExited = true;
-    this.#emit({ type: 'stopped', error });
     return Promise.all([...this.#states.values()].map(({ state }) => state.close()));
   }
 
-  async open(name: GroupName, given: OpenOptions): Promise<Database> {
-    const { signal, ...options } = checkSignal('open', given);
-    return await this.#route(name, ['open', name, options], { signal }, (limit, replica) =>
-      this.#kindOf(replica).open({ ...replica, local: this.#hostOf(replica) }, limit),
-    );
-  }
-
-  #emit(event: NodeEvent): void {
-    if (!this.stopping.signal.aborted) {
-      this.events.emit(event);
-    }
-    if (event.type === 'stopped') {
-      this.stopping.abort(event.error ?? new StoppedError(this.#hostId));
-    }
+  async open(name: GroupName, given: OpenOptions): Promise<TenantDatabase> {
+    const [options, signal] = withoutSignal('open', given);
+    const send = (callId: number) => this.#thread().call('open', [callId, name, options], { signal });
+    return await this.#route(name, send, (timeoutMs, attempted) => {
+      // Safe: every attempt of `open` has a replica.
+      const replica = attempted as ReplicaInfo;
+      return this.#kindOf(replica).open({ ...replica, local: this.#hostOf(replica) }, { signal, timeoutMs });
+    });
   }
 
   /** The replica counts as present until the catalogue changes, because the host checks it before each `attempt`. */
   #hostOf(replica: ReplicaInfo): TenantHost {
     const { call, callSync } = this.#thread();
     let presentVersion = this.#catalogueVersion;
-    // These calls fail only if the thread has exited, which ends all replicas.
-    const send = (name: string, ...args: unknown[]): void => void call(name, args).catch(() => undefined);
     return {
       hostId: this.#hostId,
       config: this.#config,
       assertPresent: () => {
-        this.stopping.signal.throwIfAborted();
+        this.proxy.signal.throwIfAborted();
         if (presentVersion !== this.#catalogueVersion) {
           callSync('assertPresent', [replica]);
           presentVersion = this.#catalogueVersion;
@@ -161,20 +140,17 @@ class HostProxy implements ApplicationSide {
       run: async (access, { signal, timeoutMs = this.#config.proposeTimeoutMs }, attempt) => {
         // Transactions that start in one tick must also get their attempts in one, or they would not share a log entry.
         const settings = { signal, isBatched: typeof timeoutMs === 'number' };
-        return await this.#route(
-          replica,
-          ['run', { replica, access, timeoutMs } satisfies RunRequest],
-          settings,
-          (limit) => {
-            presentVersion = this.#catalogueVersion;
-            return attempt(limit);
-          },
-        );
+        const send = (callId: number) => call('run', [callId, { replica, access, timeoutMs }], settings);
+        return await this.#route(replica, send, (attemptMs) => {
+          presentVersion = this.#catalogueVersion;
+          return attempt({ signal, timeoutMs: attemptMs });
+        });
       },
       retain: () => {
         const id = this.#nextId();
-        send('retain', id, replica);
-        return () => send('release', id);
+        // These calls fail only if the thread has exited, which ends all replicas.
+        call('retain', [id, replica]).catch(() => undefined);
+        return () => void call('release', [id]).catch(() => undefined);
       },
     };
   }
@@ -185,17 +161,16 @@ class HostProxy implements ApplicationSide {
    */
   #route<T>(
     { kind, key }: GroupName,
-    [name, ...args]: readonly ['open' | 'run', ...unknown[]],
-    settings: CallSettings,
-    attempt: (limit: Limit, replica: ReplicaInfo) => Promise<T>,
+    send: (callId: number) => Promise<unknown>,
+    attempt: (timeoutMs: number, replica: ReplicaInfo | null) => Promise<T>,
   ): Promise<T> {
     const release = this.#admit(`${kind}/${key}`);
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     const callId = this.#nextId();
     let latest = Promise.resolve();
-    const attemptOnce = async (timeoutMs: number, replica: ReplicaInfo): Promise<void> => {
+    const attemptOnce = async (timeoutMs: number, replica: ReplicaInfo | null): Promise<void> => {
       try {
-        resolve(await attempt({ signal: settings.signal, timeoutMs }, replica));
+        resolve(await attempt(timeoutMs, replica));
       } catch (error) {
         if (ConsensusError.is(error) && error.retry !== 'unsafe') {
           throw error;
@@ -207,8 +182,7 @@ class HostProxy implements ApplicationSide {
       latest = attemptOnce(timeoutMs, replica);
       return latest;
     });
-    this.#thread()
-      .call(name, [callId, ...args], settings)
+    send(callId)
       .finally(() => this.#attempts.delete(callId))
       // After an abort or the exit of the thread, only the attempt in flight knows whether it has written anything.
       .catch((error: unknown) =>
@@ -246,37 +220,13 @@ class HostProxy implements ApplicationSide {
   }
 }
 
-/** The casts to `never` are safe: each result is that of the host's method with the same name. */
-function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, address }: ProxyOptions): PublicHost {
-  const get = (target: string, name: string, ...args: unknown[]) => callSync('get', [target, name, args]) as never;
-  const request = async (target: string, name: string, args: unknown[], given: CallOptions = {}) => {
-    const { signal, ...options } = checkSignal(name, given);
-    const isWrite = name !== 'list' && name !== 'status';
-    return (await call('request', [target, name, [...args, options]], { signal, isWrite })) as never;
-  };
+function publicHostOf(host: HostProxy, thread: Thread<HostThreadCalls>, { id }: ProxyOptions): PublicHost {
+  const { call, callSync } = thread;
+  const node = host.proxy.connect(thread);
   let closing: Promise<void> | null = null;
   const shutdown = (): Promise<void> => {
-    closing ??= proxy.hasExited ? Promise.resolve() : (call('shutdown', []) as Promise<void>);
+    closing ??= host.hasExited ? Promise.resolve() : call('shutdown', []);
     return closing;
-  };
-  const node: HostNode = {
-    nodeId: id,
-    address,
-    signal: proxy.stopping.signal,
-    events: () => proxy.events.iterate(),
-    metrics: () => deserializeMetrics(callSync('metrics', [])),
-    health: () => get('node', 'health'),
-    isLeader: () => get('node', 'isLeader'),
-    leaderId: () => get('node', 'leaderId'),
-    voterIds: () => get('node', 'voterIds'),
-    learnerIds: () => get('node', 'learnerIds'),
-    addLearner: (nodeId, at, options) => request('node', 'addLearner', [nodeId, at], options),
-    addVoter: (nodeId, at, options) => request('node', 'addVoter', [nodeId, at], options),
-    changeMembership: (voterIds, options) => request('node', 'changeMembership', [voterIds], options),
-    removeMember: (nodeId, options) => request('node', 'removeMember', [nodeId], options),
-    transferLeadership: (to, options) => request('node', 'transferLeadership', [to], options),
-    acceptLogLoss: (options) => request('node', 'acceptLogLoss', [], options),
-    acceptClockJump: (options) => request('node', 'acceptClockJump', [], options),
   };
   return {
     id,
@@ -285,13 +235,29 @@ function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, addres
     group() {
       throw new TypeError('all kinds of this host are databases; use `host.open`');
     },
-    open: (kind, key, options = {}) => proxy.open({ kind, key }, options) as never,
-    locate: (kind, key) => get('host', 'locate', kind, key),
-    delete: (kind, key, options) => request('host', 'delete', [kind, key], options),
-    list: (options) => request('host', 'list', [], options),
-    status: (options) => request('host', 'status', [], options),
-    drain: (hostId, options) => request('host', 'drain', [hostId], options),
-    undrain: (hostId, options) => request('host', 'undrain', [hostId], options),
+    // Safe: all kinds of this host open a database.
+    open: (kind, key, options = {}) => host.open({ kind, key }, options) as never,
+    locate: (kind, key) => callSync('locate', [kind, key]),
+    async delete(kind, key, given) {
+      const [options, signal] = withoutSignal('delete', given);
+      return await call('delete', [kind, key, options], { signal, isWrite: true });
+    },
+    async list(given) {
+      const [options, signal] = withoutSignal('list', given);
+      return await call('list', [options], { signal });
+    },
+    async status(given) {
+      const [options, signal] = withoutSignal('status', given);
+      return await call('status', [options], { signal });
+    },
+    async drain(hostId, given) {
+      const [options, signal] = withoutSignal('drain', given);
+      await call('drainHost', [hostId, options], { signal, isWrite: true });
+    },
+    async undrain(hostId, given) {
+      const [options, signal] = withoutSignal('undrain', given);
+      await call('undrain', [hostId, options], { signal, isWrite: true });
+    },
     shutdown,
     [Symbol.asyncDispose]: shutdown,
   };
@@ -299,11 +265,4 @@ function publicHostOf(proxy: HostProxy, { call, callSync }: Thread, { id, addres
 
 function isCopyOf(original: ConsensusError, error: unknown): boolean {
   return ConsensusError.is(error) && error.code === original.code && error.message === original.message;
-}
-
-/** The host checks the other options. */
-function checkSignal<Options extends CallOptions>(caller: string, options: Options): Options {
-  const checked = typeof options === 'object' && options !== null ? { signal: options.signal } : options;
-  checkOptions<CallOptions>(caller, checked, { signal: SIGNAL, timeoutMs: true });
-  return options;
 }

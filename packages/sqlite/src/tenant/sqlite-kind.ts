@@ -9,16 +9,18 @@ import '../sql/system/node-sqlite.ts';
 
 import { checkOptions, describeValue, POSITIVE, rule } from 'zlayer-consensus/toolkit';
 import type { OpenableKind } from 'zlayer-groups';
-import { Database, REMEMBERED_DEFAULT } from '../database/database.ts';
-import { type Migrations, readMigrations } from '../database/migrations.ts';
+import { REMEMBERED_DEFAULT } from '../database/database.ts';
+import { MIGRATIONS, type Migrations, readMigrations } from '../database/migrations.ts';
 import { callHere } from '../node/thread/thread-rpc.ts';
-import { checkUserCode, type UserCode } from '../sql/user-code.ts';
+import { checkUserCode, USER_CODE_OPTIONS, type UserCode } from '../sql/user-code.ts';
 import { startHostThread, type TenantKind } from './host-proxy.ts';
 import { TenantFile } from './tenant-file.ts';
-import { TenantHandle } from './tenant-handle.ts';
+import { TenantDatabase, TenantHandle } from './tenant-handle.ts';
 import { markCorrupt, TenantReplica } from './tenant-replica.ts';
 import { scrubTenant } from './tenant-scrub.ts';
 import { TenantState } from './tenant-state.ts';
+
+export type { TenantDatabase, TenantReplicaCalls } from './tenant-handle.ts';
 
 /** The options of `sqliteKind`. They apply to the database of every tenant. */
 export interface SqliteKindOptions extends UserCode {
@@ -36,7 +38,7 @@ export interface SqliteKindOptions extends UserCode {
 }
 
 /**
- * Defines a kind whose groups are SQLite databases. `host.open` returns a `Database` for one of them.
+ * Defines a kind whose groups are SQLite databases. `host.open` returns a `TenantDatabase` for one of them.
  *
  * ```ts
  * const migrations = { '001-sales': 'CREATE TABLE sale (id INTEGER PRIMARY KEY, item TEXT NOT NULL)' };
@@ -51,20 +53,17 @@ export interface SqliteKindOptions extends UserCode {
  * @returns a value for the option `kinds` of `startHost`
  * @throws TypeError or RangeError for an invalid option; the file system's error if the migrations cannot be read
  */
-export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Database> {
+export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<TenantDatabase> {
   checkOptions('sqliteKind', options, {
-    migrations: true,
+    migrations: MIGRATIONS,
     rememberedMax: POSITIVE,
     maxBytes: rule('a positive number, or a function', (value) => typeof value === 'function' || isLimit(value)),
-    functions: true,
-    aggregates: true,
-    extensions: true,
-    doubleQuotedStrings: true,
+    ...USER_CODE_OPTIONS,
   });
   const { migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, maxBytes, ...code } = options;
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
-  const kind: OpenableKind<Database> & TenantKind = {
+  const kind: OpenableKind<TenantDatabase> & TenantKind = {
     code,
     maxBytesOf: (tenant) => limitOf(maxBytes, tenant),
     needsDirectory: true,
@@ -78,13 +77,13 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Databa
       new TenantReplica(replica, (handlers) => {
         const file = new TenantFile(replica, code);
         const queueOptions = { blocksRenewals: true, maxBytes: kind.maxBytesOf(replica.key) };
-        return callHere(new TenantState(file, replica.local, callHere(handlers), queueOptions).handlers);
+        return callHere(new TenantState(file, replica.local, callHere(handlers).call, queueOptions).handlers).call;
       }).instance,
     async open({ local, ...replica }, limit) {
       const file = new TenantFile(replica, code);
       await file.awakeReplica(local).prepare(migrations, limit);
       const handle = new TenantHandle(file, local);
-      return new Database(handle.node, handle, { timeoutMs: local.config.proposeTimeoutMs, rememberedMax });
+      return new TenantDatabase(handle, { timeoutMs: local.config.proposeTimeoutMs, rememberedMax });
     },
   };
   return kind;

@@ -2,6 +2,7 @@
  * Who has a tenant's database file open: its replica while that is awake, and otherwise nobody. `Database.get` and the
  * other synchronous reads cannot wait for a replica to wake, so they open the file of a hibernating one for a moment.
  */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { type CallOptions, type LogIndex, NoReplicaError, StoppedError, StorageError } from 'zlayer-consensus';
@@ -11,6 +12,8 @@ import { ReadTransaction } from '../file/connections.ts';
 import { BUSY_TIMEOUT_MS } from '../file/replica-file.ts';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import type { DatabaseNode } from '../node/thread/database-node.ts';
+import type { NodeCalls } from '../node/thread/node-proxy.ts';
+import type { Call } from '../node/thread/thread-rpc.ts';
 import { readPosition } from '../replica/position.ts';
 import { NodeMetadata } from '../replica/state-machine/node-metadata.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
@@ -26,6 +29,8 @@ export interface FileOwner {
   readonly isRepairing: boolean;
   /** @throws StoppedError until the replica has started */
   readonly node: DatabaseNode;
+  /** @throws StoppedError until the replica has started */
+  readonly call: Call<NodeCalls>;
   /** Waits until the file is up to date and has all migrations. */
   prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void>;
 }

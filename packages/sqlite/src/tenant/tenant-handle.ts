@@ -1,13 +1,15 @@
 /**
- * The state and the node behind a `Database` from `host.open`. Between calls it holds nothing of the replica, which can
+ * The database that `host.open` returns, and the state behind it. Between calls it holds nothing of the replica, which can
  * therefore hibernate. Each call wakes the replica and keeps it awake until the call, its transaction or its watch ends.
  */
+
 import type { DatabaseSync } from 'node:sqlite';
-import { type CallOptions, ConsensusError, MembershipError, type ReadOptions } from 'zlayer-consensus';
+import { type CallOptions, ConsensusError, type NodeHealth, type NodeId } from 'zlayer-consensus';
+import { CALL_OPTIONS, checkOptions } from 'zlayer-consensus/toolkit';
 import type { LocalReplica } from 'zlayer-groups';
-import type { DatabaseState } from '../database/database.ts';
-import { DatabaseNode, type ReadableState } from '../node/thread/database-node.ts';
-import { callHere, type Handlers } from '../node/thread/thread-rpc.ts';
+import { BaseDatabase, type DatabaseDefaults, type DatabaseState } from '../database/database.ts';
+import { type DatabaseMetrics, DatabaseReader, type ReadableState } from '../node/thread/database-node.ts';
+import { receiveMetrics } from '../node/thread/node-proxy.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { indexOf, positionOf, readOffset } from '../replica/position-offset.ts';
 import type { ExecuteOptions } from '../replica/replica.ts';
@@ -21,9 +23,51 @@ import { TenantWatch } from './tenant-watch.ts';
 /** The services of the host for one replica that the application's thread needs. */
 export type TenantHost = Pick<LocalReplica, 'hostId' | 'config' | 'assertPresent' | 'run' | 'retain'>;
 
+/** This host's replica of a tenant's database. Each call wakes it. The hosts manage its members: see `host.node`. */
+export interface TenantReplicaCalls {
+  /** Reports whether the replica is ready, once it has reached its leader. See `ConsensusNode.health`. */
+  health(): Promise<NodeHealth>;
+  /** Returns the Raft metrics of the replica. See `ConsensusNode.metrics`. */
+  metrics(): Promise<DatabaseMetrics>;
+  /** Transfers the leadership of this database to another host. See `ConsensusNode.transferLeadership`. */
+  transferLeadership(to?: NodeId | null, options?: CallOptions): Promise<void>;
+}
+
+/** A handle to the database of one tenant. Returned by `host.open` for a `sqliteKind`. */
+export class TenantDatabase extends BaseDatabase {
+  /** Health, metrics and leadership of this database on this host. */
+  readonly replica: TenantReplicaCalls;
+  readonly #handle: TenantHandle;
+
+  /** @internal */
+  constructor(handle: TenantHandle, defaults: DatabaseDefaults) {
+    super(handle.reader, handle, defaults);
+    this.replica = handle.replica;
+    this.#handle = handle;
+  }
+
+  /** Ends this handle, with its watches and open transactions. The database stays on its hosts. Idempotent. */
+  override async close(): Promise<void> {
+    this.#handle.close();
+  }
+}
+
 export class TenantHandle implements DatabaseState, ReadableState {
   readonly view: View = new View(() => this.connection);
-  readonly node: DatabaseNode;
+  readonly reader: DatabaseReader = new DatabaseReader(
+    (options) => this.#run('read', options, ({ node }, limit) => node.read(() => undefined, { ...options, ...limit })),
+    this,
+  );
+  readonly replica: TenantReplicaCalls = {
+    health: () => this.#run('read', {}, ({ call }) => call('health', [])),
+    metrics: async () => receiveMetrics(await this.#run('stale-read', {}, ({ call }) => call('metrics', []))),
+    transferLeadership: async (to, options = {}) => {
+      checkOptions('transferLeadership', options, CALL_OPTIONS);
+      await this.#run('read', options, ({ call }, { signal, ...limit }) =>
+        call('transferLeadership', [to, limit], { signal, isWrite: true }),
+      );
+    },
+  };
   readonly #file: TenantFile;
   readonly #local: TenantHost;
   /** Ends each open transaction and watch of this handle. */
@@ -33,7 +77,6 @@ export class TenantHandle implements DatabaseState, ReadableState {
   constructor(file: TenantFile, local: TenantHost) {
     this.#file = file;
     this.#local = local;
-    this.node = new DatabaseNode(callHere(this.#nodeHandlers()), this);
   }
 
   get connection(): Connection {
@@ -92,32 +135,16 @@ export class TenantHandle implements DatabaseState, ReadableState {
     return watch.changes;
   }
 
+  close(): void {
+    this.#closedBy ??= new ConsensusError('STOPPED', 'this handle of the database is closed');
+    for (const end of this.#endings) {
+      end();
+    }
+  }
+
   get #appliedIndex(): number {
     this.#assertOpen();
     return this.#file.awakeState?.applied().lastApplied.index ?? this.#file.readHibernated().appliedIndex;
-  }
-
-  #nodeHandlers(): Handlers {
-    const refuse = (): never => {
-      throw new MembershipError("the hosts manage the members of a tenant's database: call this on `host.node`");
-    };
-    return {
-      waitUntilFresh: (signal, options: ReadOptions) =>
-        this.#run('read', { ...options, signal }, ({ node }, limit) =>
-          node.read(() => undefined, { ...options, ...limit }),
-        ),
-      health: () => this.#run('read', {}, ({ node }) => node.health()),
-      metrics: () => this.#run('stale-read', {}, ({ node }) => node.metrics()),
-      transferLeadership: (signal, to: number | null, options: CallOptions) =>
-        this.#run('read', { ...options, signal }, ({ node }, limit) => node.transferLeadership(to, limit)),
-      shutdown: () => this.#close(),
-      addLearner: refuse,
-      addVoter: refuse,
-      changeMembership: refuse,
-      removeMember: refuse,
-      acceptLogLoss: refuse,
-      acceptClockJump: refuse,
-    };
   }
 
   async #run<T>(
@@ -144,13 +171,6 @@ export class TenantHandle implements DatabaseState, ReadableState {
       end();
     }
     return open;
-  }
-
-  #close(): void {
-    this.#closedBy ??= new ConsensusError('STOPPED', 'this handle of the database is closed');
-    for (const end of this.#endings) {
-      end();
-    }
   }
 
   #assertOpen(): void {

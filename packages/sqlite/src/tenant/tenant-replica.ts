@@ -21,27 +21,38 @@ import { systemFileSystem, whenAborted } from 'zlayer-consensus/toolkit';
 import type { KindInstance, LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import { InPlaceState } from '../node/copy/in-place-state.ts';
-import { serveNode } from '../node/thread/node-handlers.ts';
-import { RemoteFile } from '../node/thread/remote-file.ts';
+import { type DatabaseCalls, serveNode } from '../node/thread/node-handlers.ts';
+import type { NodeCalls } from '../node/thread/node-proxy.ts';
+import { RemoteFile, type RestoreCalls, type StateCalls } from '../node/thread/remote-file.ts';
 import type { Call, Handlers } from '../node/thread/thread-rpc.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { SNAPSHOT_CODEC_ID } from '../replica/state-machine/entries.ts';
 
+/** The calls of a `TenantState` to its replica. Only `nextChunk` is served before `attach`. */
+export interface ReplicaCalls extends RestoreCalls, DatabaseCalls, NodeCalls {}
+
+/** The calls of a replica to its `TenantState`. */
+export interface TenantStateCalls extends StateCalls {
+  /** The replica has started. */
+  attach(): void;
+}
+
 export class TenantReplica extends InPlaceState {
   readonly #directory: string;
   readonly #local: LocalReplica;
-  readonly #call: Call;
+  readonly #call: Call<TenantStateCalls>;
   readonly #file: RemoteFile;
   /** `#attach` adds those of the node. */
-  readonly #handlers: Handlers;
+  readonly #handlers: Handlers<RestoreCalls>;
   #stopListening: (() => void) | null = null;
 
   /** `connect` lets a new `TenantState` call the handlers, and returns the function that calls that state. */
-  constructor(replica: ReplicaContext, connect: (handlers: Handlers) => Call) {
+  constructor(replica: ReplicaContext, connect: (handlers: Handlers<ReplicaCalls>) => Call<TenantStateCalls>) {
     const { local } = replica;
     const directory = directoryOf(replica);
-    const handlers: Handlers = { nextChunk: () => file.nextChunk() };
-    const call = connect(handlers);
+    const handlers: Handlers<RestoreCalls> = { nextChunk: () => file.nextChunk() };
+    // Safe: `#attach` adds the other handlers before it tells the state that it may call them.
+    const call = connect(handlers as Handlers<ReplicaCalls>);
     const file: RemoteFile = new RemoteFile(call);
     super(file, {
       nodeId: local.hostId,
@@ -92,8 +103,8 @@ export class TenantReplica extends InPlaceState {
         Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`')),
     });
     const { handlers } = serveNode(node, { file: this.#file, stateMachine: this, retain: () => this.#local.retain() });
-    const waitUntilFresh: Handlers[string] = async (...args) => {
-      await handlers['waitUntilFresh']?.(...args);
+    const waitUntilFresh: Handlers<DatabaseCalls>['waitUntilFresh'] = async (...args) => {
+      await handlers.waitUntilFresh(...args);
       this.#local.assertNotSealed();
     };
     Object.assign(this.#handlers, handlers, { waitUntilFresh });

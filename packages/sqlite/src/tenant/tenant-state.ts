@@ -1,6 +1,6 @@
 /** A tenant's database from one wake to the next hibernation, on the application's thread. See tenant-replica.ts. */
+
 import { type CallOptions, ConsensusError, StoppedError, TimeoutError } from 'zlayer-consensus';
-import type { StoreIdentity } from 'zlayer-consensus/ports';
 import { abortable } from 'zlayer-consensus/toolkit';
 import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
 import { DatabaseNode } from '../node/thread/database-node.ts';
@@ -11,6 +11,7 @@ import type { TransactionQueueOptions } from '../replica/transaction-queue.ts';
 import { after, nextTurn, nowMs } from '../sql/system/pause.ts';
 import type { FileOwner, TenantFile } from './tenant-file.ts';
 import type { TenantHost } from './tenant-handle.ts';
+import type { ReplicaCalls, TenantStateCalls } from './tenant-replica.ts';
 
 /** A migration that fails may first block the application for a long time, so not every `open` repeats it. */
 const MIGRATION_RETRY_MS = 30_000;
@@ -18,23 +19,30 @@ const MIGRATION_RETRY_MS = 30_000;
 export class TenantState implements FileOwner {
   readonly state: SqliteStateMachine;
   /** They serve the calls of the `TenantReplica`. */
-  readonly handlers: Handlers;
+  readonly handlers: Handlers<TenantStateCalls>;
   isRepairing = false;
   readonly #local: TenantHost;
+  readonly #call: Call<ReplicaCalls>;
   #node: DatabaseNode | null = null;
   /** Shared by concurrent calls of `prepare`. */
   #migrating: Promise<void> | null = null;
   #retryAtMs = Number.POSITIVE_INFINITY;
 
   /** `call` calls the handlers of the `TenantReplica`. */
-  constructor(file: TenantFile, local: TenantHost, call: Call, queueOptions: TransactionQueueOptions = {}) {
+  constructor(
+    file: TenantFile,
+    local: TenantHost,
+    call: Call<ReplicaCalls>,
+    queueOptions: TransactionQueueOptions = {},
+  ) {
     const state = new SqliteStateMachine(file.path, file.code, queueOptions);
     this.state = state;
     this.#local = local;
+    this.#call = call;
     this.handlers = {
       ...stateHandlers(state, call),
       // Opening and closing block the thread on the disk, so other work must get a turn between two databases.
-      open: async (_signal, identity: StoreIdentity) => {
+      open: async (_signal, identity) => {
         await nextTurn();
         state.closed.throwIfAborted();
         this.isRepairing = file.needsRepair;
@@ -60,6 +68,13 @@ export class TenantState implements FileOwner {
       throw new StoppedError(this.#local.hostId);
     }
     return this.#node;
+  }
+
+  get call(): Call<ReplicaCalls> {
+    if (this.#node === null) {
+      throw new StoppedError(this.#local.hostId);
+    }
+    return this.#call;
   }
 
   async prepare(migrations: Migrations, limit: CallOptions & { readonly timeoutMs: number }): Promise<void> {

@@ -13,13 +13,13 @@ import { backingUpTo, insert, MemoryStore, recoverIds, untilStored } from './sup
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
 const isFailing = async ({ node }: Database): Promise<boolean> =>
-  (await node.health()).reasons.some(({ code }) => code === 'BACKUP_FAILS');
+  node.health().reasons.some(({ code }) => code === 'BACKUP_FAILS');
 const fail = (): never => {
   throw new Error('the store is down');
 };
 
 async function lead(database: Database, id: number): Promise<void> {
-  if ((await database.node.metrics()).state !== 'leader') {
+  if (database.node.metrics().state !== 'leader') {
     await database.node.transferLeadership(id);
   }
 }
@@ -88,7 +88,7 @@ test('a follower stores the entries that a new leader lacks because it has copie
   store.before = fail;
   const unstored = await insert(first, 2);
   let count = 2;
-  while ((await first.node.metrics()).purged.index <= unstored) {
+  while (first.node.metrics().purged.index <= unstored) {
     await insert(first, ++count);
   }
   const back = await open(3);
@@ -107,11 +107,11 @@ test('writes continue while the store is down, which is reported, and the backup
   await untilStored(store, database.position);
   store.before = fail;
   const [first, second] = [await insert(database, 1), await insert(database, 2)];
-  await until(async () => (await isFailing(database)) && ((await database.node.metrics()).backupLagMs ?? 0) > 200);
-  assert.equal((await database.node.health()).ready, true);
+  await until(async () => (await isFailing(database)) && (database.node.metrics().backupLagMs ?? 0) > 200);
+  assert.equal(database.node.health().ready, true);
   store.before = () => undefined;
   await untilStored(store, second);
-  await until(async () => !(await isFailing(database)) && ((await database.node.metrics()).backupLagMs ?? 0) < 200);
+  await until(async () => !(await isFailing(database)) && (database.node.metrics().backupLagMs ?? 0) < 200);
   assert.deepEqual(await recoverIds(t, { store, position: first }), [1]);
 });
 
@@ -127,7 +127,7 @@ test('an outage does not keep the log from being compacted, and leaves a gap tha
   store.before = fail;
   const lost = await insert(database, 2);
   let count = 2;
-  while ((await database.node.metrics()).purged.index <= lost) {
+  while (database.node.metrics().purged.index <= lost) {
     await insert(database, ++count, 30_000);
   }
   store.before = () => undefined;
@@ -176,7 +176,7 @@ test('close stores every write that was acknowledged while it ran, also on a fol
   await Promise.all([first.close(), writing]);
   assert.deepEqual(await recoverIds(t, { store }), upTo(count));
   await insert(second, ++count);
-  const [leader, follower] = (await second.node.metrics()).state === 'leader' ? [second, third] : [third, second];
+  const [leader, follower] = second.node.metrics().state === 'leader' ? [second, third] : [third, second];
   const { promise: isClosed, resolve } = Promise.withResolvers<void>();
   // The leader waits in its next upload, so only the follower can store the last write.
   store.before = (method) => {

@@ -34,7 +34,7 @@ async function startThree(t: TestContext, options: Partial<DatabaseOptions> = IN
 async function writeUntilCompacted(...databases: readonly Database[]): Promise<void> {
   const index = Math.max(...databases.map(({ position }) => position)) + 10;
   for (const database of databases) {
-    while ((await database.node.metrics()).purged.index <= index) {
+    while (database.node.metrics().purged.index <= index) {
       await database.run(COUNT);
     }
   }

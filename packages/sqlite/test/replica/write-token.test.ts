@@ -37,6 +37,12 @@ describe('the write token', () => {
     assert.deepEqual(two.mayWrite, [true, true]);
   });
 
+  test('is awaited for a bounded time, whatever commit time its holder claims', () => {
+    const token = new WriteToken(100);
+    token.observe({ sender: 'other', wantsToken: true, holdsLease: false, commitMs: 65_535 }, 'accepted');
+    assert.ok(token.waitMs() <= 100 + 2 * 1000);
+  });
+
   test('stays with the holder of the lease until its next batch', () => {
     const two = new Two();
     two.observe(0, true, 'none');

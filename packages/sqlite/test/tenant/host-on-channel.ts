@@ -3,32 +3,36 @@ import assert from 'node:assert/strict';
 import { MessageChannel } from 'node:worker_threads';
 import { StoppedError } from 'zlayer-consensus';
 import type { Host, HostOptions, Kinds } from 'zlayer-groups';
-import { type Handlers, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
-import { serveHost } from '../../src/tenant/host-handlers.ts';
+import type { ProxyCalls } from '../../src/node/thread/node-proxy.ts';
+import { invoke, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
+import { type HostProxyCalls, type HostThreadCalls, serveHost } from '../../src/tenant/host-handlers.ts';
 import { startHostThread } from '../../src/tenant/host-proxy.ts';
 
 export async function startHostOnChannel<Of extends Kinds>(given: HostOptions<Of>): Promise<Host<Of>> {
   let parts: Host['parts'] | undefined;
   const proxy = await startHostThread(Object(given), (_program, options, side) => {
     const { port1, port2 } = new MessageChannel();
-    const handlers: Handlers = {};
-    const [application, consensus] = [new ThreadRpc(port1, side.handlers), new ThreadRpc(port2, handlers)];
+    const handlers = {};
+    const application = new ThreadRpc<HostThreadCalls>(port1, { ...side.handlers, ...side.proxy.handlers });
+    const consensus = new ThreadRpc<HostProxyCalls & ProxyCalls>(port2, handlers);
+    const { signal } = side.proxy;
+    signal.addEventListener('abort', () => assert.equal(signal.reason.code, 'STOPPED'));
     const starting = serveHost(Object(options), {
       call: consensus.call,
       register: (more) => Object.assign(handlers, more),
-      onFatal: () => assert.fail(`host ${options.id} has failed`),
     });
     return {
       started: starting.then((host) => {
         parts = host.parts;
       }),
-      callSync: (name, args) => handlers[name]?.(undefined, ...(args as never[])),
+      callSync: (name, args) => invoke(handlers, name, undefined, args) as never,
       async call(name, ...rest) {
         const result = await application.call(name, ...rest);
         if (name === 'shutdown') {
           application.end(new StoppedError(options.id));
           port1.close();
-          await side.close(null);
+          side.proxy.onExit(null);
+          await side.close();
         }
         return result;
       },

@@ -1,4 +1,5 @@
 /** Hosts with a database for each tenant, in one process, on real files and sockets. */
+
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -7,11 +8,12 @@ import { type Logger, NoReplicaError } from 'zlayer-consensus';
 import { type Host, type HostOptions, memoryKind, type OpenableKind, startHost } from 'zlayer-groups';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { until } from '../../../../test/support/until.ts';
-import { type Database, type Migrations, sql } from '../../src/index.ts';
+import { type Migrations, sql } from '../../src/index.ts';
 import { sqliteKind } from '../../src/tenant/sqlite-kind.ts';
+import type { TenantDatabase } from '../../src/tenant/tenant-handle.ts';
 import { startHostOnChannel } from './host-on-channel.ts';
 
-export type ShopKinds = { readonly shop: OpenableKind<Database> };
+export type ShopKinds = { readonly shop: OpenableKind<TenantDatabase> };
 export interface ShopOptions extends Partial<HostOptions<ShopKinds>> {
   /** Where consensus runs. The methods that inspect a host do not work for a worker. Default: see host-on-channel.ts. */
   readonly thread?: 'worker' | 'application' | 'channel';
@@ -33,11 +35,11 @@ export const CONFIG = {
 /** A replica that has missed a few entries needs a copy of the file. */
 export const SHORT_LOG: ShopOptions = { config: { ...CONFIG, snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 } };
 
-export function insert(database: Database, text: string): Promise<unknown> {
+export function insert(database: TenantDatabase, text: string): Promise<unknown> {
   return database.run(sql`INSERT INTO item (text) VALUES (${text})`);
 }
 
-export function textsOf(view: Pick<Database, 'all'>): string[] {
+export function textsOf(view: Pick<TenantDatabase, 'all'>): string[] {
   return view.all<{ text: string }>(sql`SELECT text FROM item ORDER BY id`).map(({ text }) => text);
 }
 
@@ -92,12 +94,12 @@ export class Shops {
     return host;
   }
 
-  open(id: number, tenant: string): Promise<Database> {
+  open(id: number, tenant: string): Promise<TenantDatabase> {
     return this.host(id).open('shop', tenant);
   }
 
   /** Creates the database through host 1, and opens it on a host that has a replica. */
-  async openAnywhere(tenant: string): Promise<{ readonly from: number; readonly database: Database }> {
+  async openAnywhere(tenant: string): Promise<{ readonly from: number; readonly database: TenantDatabase }> {
     try {
       return { from: 1, database: await this.open(1, tenant) };
     } catch (error) {

@@ -220,13 +220,12 @@ test('a host whose catalogue still lists a sealed database acknowledges no read 
   assert.deepEqual(textsOf(database), []);
 });
 
-test('raw proposals and changes of membership are refused', async () => {
+test('raw proposals are refused', async () => {
   const database = await shops.open(1, 'guarded');
   const { propose } = Object(shops.host(3).group('shop', 'guarded'));
   const proposing = propose.call(shops.host(3).group('shop', 'guarded'), new Uint8Array(9));
   await assert.rejects(proposing, { code: 'PERMISSION_DENIED' });
-  await assert.rejects(database.node.removeMember(2), { code: 'MEMBERSHIP' });
-  assert.equal((await database.node.metrics()).writeLeaseHeldMs, 0);
+  assert.equal((await database.replica.metrics()).writeLeaseHeldMs, 0);
 });
 
 test('bad options and kinds are reported', async (t) => {

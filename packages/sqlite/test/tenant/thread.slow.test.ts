@@ -54,7 +54,7 @@ test('all databases of a host share one thread, through which the methods of the
   assert.deepEqual(host.locate('shop', 'kept'), shops.peers);
   assert.deepEqual([host.node.voterIds(), host.node.metrics().stopped], [[1], null]);
   assert.equal((await host.status()).groupCount, 2);
-  for (const metrics of [host.node.metrics(), await kept.node.metrics()]) {
+  for (const metrics of [host.node.metrics(), await kept.replica.metrics()]) {
     assert.match(JSON.stringify(metrics), /"nodes":\{"1":/);
   }
 

@@ -16,7 +16,7 @@ process.on('message', async (milliseconds: number) => {
   while (existsSync(`${options.directory}/stay-blocked`)) {
     block(10);
   }
-  const { currentTerm, state } = await node.metrics();
+  const { currentTerm, state } = node.metrics();
   process.send?.({ currentTerm, state });
 });
 process.send?.('open');

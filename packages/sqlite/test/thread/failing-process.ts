@@ -24,5 +24,5 @@ if (then === 'close') {
 } else if (then === 'read') {
   process.once('beforeExit', () => database.read(() => undefined).catch(({ code }) => console.log(code)));
 } else if (then === 'metrics') {
-  console.log((await database.node.metrics()).stopped?.code);
+  console.log(database.node.metrics().stopped?.code);
 }

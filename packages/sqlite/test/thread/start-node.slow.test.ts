@@ -40,7 +40,7 @@ describe('the node of a database', () => {
     const others = await Promise.all([2, 3].map((id) => open(id, { address: peers[id - 1] ?? '', peers })));
     await leader.nextMessage();
     for (const { node } of others) {
-      if ((await node.metrics()).state === 'leader') {
+      if (node.metrics().state === 'leader') {
         await node.transferLeadership(1);
       }
     }
@@ -82,7 +82,7 @@ describe('the node of a database', () => {
   test("reports health, and rejects membership changes with the library's errors", async (t) => {
     const open = await newCluster(t, 1);
     const { node } = await open(1);
-    assert.deepEqual(await node.health(), { ready: true, reasons: [] });
+    assert.deepEqual(node.health(), { ready: true, reasons: [] });
     await assert.rejects(node.removeMember(1), { code: 'MEMBERSHIP' });
     await assert.rejects(node.addVoter(2, '127.0.0.1:1', { timeoutMs: 100 }), { name: 'UnreachableError' });
     const controller = new AbortController();
@@ -187,7 +187,7 @@ describe('the node of a database', () => {
     assert.match(await textOf('/readyz'), /LONG_WRITE_LEASE/);
     assert.ok((await heldSeconds()) >= 2);
     await transaction.commit();
-    assert.equal((await database.node.metrics()).writeLeaseHeldMs, 0);
+    assert.equal(database.node.metrics().writeLeaseHeldMs, 0);
     assert.doesNotMatch(await textOf('/readyz'), /LONG_WRITE_LEASE/);
     assert.equal(await heldSeconds(), 0);
   });

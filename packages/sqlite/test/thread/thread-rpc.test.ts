@@ -15,7 +15,12 @@ import {
 import { type Handlers, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
 import { ReplicaFileError } from '../../src/sql/errors.ts';
 
-function connectTo(t: TestContext, handlers: Handlers): ThreadRpc {
+type AnyCalls = Record<string, (...args: unknown[]) => unknown>;
+
+function connectTo(
+  t: TestContext,
+  handlers: Handlers<Record<string, (...args: never[]) => unknown>>,
+): ThreadRpc<AnyCalls> {
   const { port1, port2 } = new MessageChannel();
   t.after(() => port1.close());
   new ThreadRpc(port2, handlers);
@@ -78,4 +83,11 @@ test('when the other thread exits, only a write in flight ends with INDETERMINAT
   calls.end(new StoppedError(1));
   await Promise.all([assert.rejects(write, IndeterminateError), assert.rejects(read, StoppedError)]);
   await assert.rejects(calls.call('change', [], { isWrite: true }), StoppedError);
+});
+
+test('a call with an unknown name is rejected', async (t) => {
+  const { call } = connectTo(t, {});
+  for (const name of ['missing', 'toString']) {
+    await assert.rejects(call(name, []), { name: 'TypeError', message: new RegExp(`no handler '${name}'`) });
+  }
 });

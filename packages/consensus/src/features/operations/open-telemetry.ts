@@ -1,7 +1,7 @@
 /** Reports metrics to OpenTelemetry. The application passes in the API, so the library does not depend on it. */
 
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
-import type { ConsensusNode } from '../../node/consensus-node.ts';
+import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import { type Attributes, attributeIn, attributesOf, metricsOf, readingsOf, sampleNode } from './measured.ts';
 import { METRIC_PREFIX, type NodeMetric, type NodeSample } from './metric-table.ts';
 
@@ -37,10 +37,8 @@ export interface OpenTelemetryMeter<Instrument> {
  * reportMetrics(node, metrics.getMeter('zlayer-consensus'));
  * ```
  */
-export function reportMetrics<Instrument>(
-  { raft }: ConsensusNode<unknown, unknown>,
-  meter: OpenTelemetryMeter<Instrument>,
-): () => void {
+export function reportMetrics<Instrument>(node: ClusterNode, meter: OpenTelemetryMeter<Instrument>): () => void {
+  const { raft } = localNode('reportMetrics', node);
   const metrics = metricsOf(raft);
   const instruments = new Map<NodeMetric, Instrument>();
   for (const spec of metrics) {

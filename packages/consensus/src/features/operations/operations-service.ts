@@ -1,4 +1,5 @@
 /** The HTTP endpoints for operators and monitoring: probes, metrics, status, actions and the dashboard. */
+
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   ACCESS_OPTIONS,
@@ -14,6 +15,7 @@ import { ServiceCounters } from '../../adapters/network/http/server-stream.ts';
 import { ProtocolError, UnauthenticatedError } from '../../base/errors.ts';
 import { type Caller, checkRole, limitRole, requestAccess } from '../../base/ports/access.ts';
 import { BOOLEAN, checkOptions, type OptionRules, STRING } from '../../base/validation.ts';
+import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import { type OperationsCall, ROUTES, type Route, respond } from './routes.ts';
 
@@ -49,7 +51,7 @@ export interface OperationsService {
 }
 
 /** The node, or a function that returns it, and `null` while it is starting. */
-export type OperationsTarget = ConsensusNode<unknown, unknown> | (() => ConsensusNode<unknown, unknown> | null);
+export type OperationsTarget = ClusterNode | (() => ClusterNode | null);
 
 /** The dashboard's path below the prefix. The page contains no data, so it needs no token; it prompts for one. */
 const PAGE = '/ui';
@@ -83,7 +85,7 @@ export function operationsService(target: OperationsTarget, options: OperationsO
   const { prefix = '/raft', probes = true, metricsOnly = false, allowActions = false } = options;
   const config = { ...resolveAccess(options), allowActions };
   const counters = new WeakMap<object, ServiceCounters>();
-  const nodeOf = typeof target === 'function' ? target : () => target;
+  const nodeOf = nodeGetterOf(target);
   const pathOf = (request: IncomingMessage): string => {
     // Express shortens `url` below the path of a mount.
     const { originalUrl = request.url ?? '' } = request as { readonly originalUrl?: string };
@@ -222,4 +224,15 @@ function respondWithError(response: ServerResponse, error: unknown): void {
     response.setHeader('www-authenticate', 'Bearer');
   }
   respond(response, rejection.status, 'application/json', JSON.stringify({ error: { message } }));
+}
+
+function nodeGetterOf(target: OperationsTarget): () => ConsensusNode<unknown, unknown> | null {
+  if (typeof target !== 'function') {
+    const node = localNode('operationsService', target);
+    return () => node;
+  }
+  return () => {
+    const node = target();
+    return node && localNode('operationsService', node);
+  };
 }

@@ -1,5 +1,6 @@
 /** Adds metrics to a registry of prom-client. The application passes it in, so the library does not depend on it. */
 
+import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import { metricsOf, sampleNode } from './measured.ts';
 import type { NodeMetric } from './metric-table.ts';
@@ -28,7 +29,8 @@ export interface PromClientRegistry {
  * @returns A function that removes the node's metrics.
  * @throws TypeError if the registry has a different metric with one of the names. Nothing is added then.
  */
-export function registerMetrics(node: ConsensusNode<unknown, unknown>, registry: PromClientRegistry): () => void {
+export function registerMetrics(target: ClusterNode, registry: PromClientRegistry): () => void {
+  const node = localNode('registerMetrics', target);
   const key = `${node.raft.config().clusterName}/${node.nodeId}`;
   const metrics = metricsOf(node.raft).map((spec) => {
     const name = prometheusName(spec);

@@ -2,6 +2,7 @@
 
 import type { TraceCarrier, Tracing } from '../../base/ports/telemetry.ts';
 import { isError } from '../../base/realm.ts';
+import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
 import { handleOf } from '../../node/node-handle.ts';
 
@@ -52,10 +53,8 @@ const ERROR = 2;
  * traceRequests(node, openTelemetry);
  * ```
  */
-export function traceRequests<Context>(
-  target: ConsensusNode<unknown, unknown> | TracedClient,
-  api: OpenTelemetryApi<Context>,
-): () => void {
+export function traceRequests<Context>(traced: ClusterNode | TracedClient, api: OpenTelemetryApi<Context>): () => void {
+  const target = 'nodeId' in traced ? localNode('traceRequests', traced) : traced;
   const tracing = tracingOf(api, attributesOf(target));
   if ('raft' in target) {
     return handleOf(target).extend({ tracing });

@@ -1,34 +1,44 @@
 /**
  * Starts the Raft node and exposes its methods as handlers, which can be called from the same thread or another one.
  */
-import {
-  type AddLearnerOptions,
-  type AddMemberOptions,
-  type CallOptions,
-  type ChangeMembershipOptions,
-  type ConsensusNode,
-  consoleLogger,
-  type NodeId,
-  type ReadOptions,
-  type RemoveMemberOptions,
-  resolveConfig,
-  startNode,
-} from 'zlayer-consensus';
+import { type ConsensusNode, consoleLogger, type ReadOptions, resolveConfig, startNode } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { adaptLogger, releaseBuffer } from 'zlayer-consensus/toolkit';
 import type { Point } from '../../backup/format.ts';
-import { type BackupStatus, LogSource } from '../../backup/log-source.ts';
+import { type BackupStatus, type Leadership, type LogRead, LogSource } from '../../backup/log-source.ts';
 import type { ApplyOutcome } from '../../replica/replica.ts';
 import { type CopyRequest, Donor, type DonorDeps, type Requester } from '../copy/donor.ts';
 import { connectToDonors } from '../copy/donor-clients.ts';
 import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import { LeaseRenewer } from './lease-renewer.ts';
 import { DATABASE_WARNINGS, databaseMetrics } from './monitoring.ts';
+import { forwardEvents, type NodeCalls, nodeHandlers, type ProxyCalls } from './node-proxy.ts';
 import type { RemoteFile } from './remote-file.ts';
-import { type Handlers, serializeError } from './thread-rpc.ts';
+import type { Call, Handlers } from './thread-rpc.ts';
 
-/** Starts a node on `file` and returns its handlers. `onFatal` is called if the node stops with a fatal error. */
-export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFatal?: () => void): Promise<Handlers> {
+/** The calls of `DatabaseNode`. */
+export interface DatabaseCalls {
+  propose(entry: Uint8Array): ApplyOutcome;
+  renewLease(renewal: Uint8Array | null, limitMs: number): void;
+  waitUntilFresh(options: ReadOptions): void;
+  reportBackup(status: BackupStatus): Leadership | null;
+  readForBackup(from: Point, until: Point): LogRead;
+  clockOffsetForBackup(): number | null;
+  shutdown(): void;
+}
+
+/** The calls to the node of `openDatabase`. */
+export interface StandaloneCalls extends DatabaseCalls, NodeCalls {
+  /** Lets the node become ready. */
+  markOpen(): void;
+}
+
+/** Starts a node on `file` and returns its handlers. `callProxy` calls its `NodeProxy`. */
+export async function startNodeOver(
+  file: RemoteFile,
+  options: NodeOptions,
+  callProxy: Call<ProxyCalls>,
+): Promise<Handlers<StandaloneCalls>> {
   const stateMachine = new InPlaceState(file, {
     nodeId: options.id,
     directory: options.directory,
@@ -51,7 +61,8 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
       ...withoutRawProposals(options),
       app: { instantiate: () => ({ stateMachine, attach }) },
     });
-    const { handlers, lease, backup } = serveNode(node, { file, stateMachine, onFatal });
+    const { handlers, lease, backup, moreMetrics } = serveNode(node, { file, stateMachine });
+    forwardEvents(node, callProxy, moreMetrics);
     handleOf(node).extend({ metrics: databaseMetrics(lease, backup) });
     return {
       ...handlers,
@@ -67,14 +78,21 @@ export async function startNodeOver(file: RemoteFile, options: NodeOptions, onFa
 export interface NodeParts extends Pick<DonorDeps, 'retain'> {
   readonly file: RemoteFile;
   readonly stateMachine: InPlaceState;
-  readonly onFatal?: (() => void) | undefined;
+}
+
+interface ServedNode {
+  readonly handlers: Handlers<DatabaseCalls & NodeCalls>;
+  readonly lease: LeaseRenewer;
+  readonly backup: LogSource;
+  /** Returns the fields that `DatabaseMetrics` adds. */
+  readonly moreMetrics: () => object;
 }
 
 /** Makes a node that has started serve copies and renew the write lease, until it stops. */
 export function serveNode(
   node: ConsensusNode<Uint8Array, ApplyOutcome>,
-  { file, stateMachine, retain, onFatal }: NodeParts,
-): { readonly handlers: Handlers; readonly lease: LeaseRenewer; readonly backup: LogSource } {
+  { file, stateMachine, retain }: NodeParts,
+): ServedNode {
   const handle = handleOf(node);
   handle.extend({ healthWarnings: DATABASE_WARNINGS });
   const donor = new Donor(file, { nodeId: node.nodeId, idleMs: handle.env.config.snapshotTimeoutMs, retain });
@@ -85,16 +103,15 @@ export function serveNode(
     lease.stop();
     stateMachine.stop();
     donor.close();
-    if (handle.stopped?.code === 'FATAL') {
-      onFatal?.();
-    }
   };
   if (node.signal.aborted) {
     onStop();
   } else {
     node.signal.addEventListener('abort', onStop);
   }
-  return { handlers: nodeHandlers(node, lease, backup), lease, backup };
+  const moreMetrics = (): object => ({ writeLeaseHeldMs: lease.heldMs, backupLagMs: backup.lagMs });
+  const handlers = { ...nodeHandlers(node, moreMetrics), ...databaseHandlers(node, lease, backup) };
+  return { handlers, lease, backup, moreMetrics };
 }
 
 /** A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. */
@@ -104,48 +121,30 @@ function withoutRawProposals({ credentials, authorize = () => true }: NodeOption
     : { authorize: (identity, call) => call.method !== 'propose' && authorize(identity, call) };
 }
 
-function nodeHandlers(node: ConsensusNode<Uint8Array, ApplyOutcome>, lease: LeaseRenewer, backup: LogSource): Handlers {
+function databaseHandlers(
+  node: ConsensusNode<Uint8Array, ApplyOutcome>,
+  lease: LeaseRenewer,
+  backup: LogSource,
+): Handlers<DatabaseCalls> {
   return {
-    propose(_signal, entry: Uint8Array) {
+    propose(_signal, entry) {
       const applied = node.propose(entry);
       // `propose` has already encoded the entry.
       releaseBuffer(entry);
       return applied;
     },
-    renewLease: (_signal, renewal: Uint8Array | null, limitMs: number) =>
+    renewLease: (_signal, renewal, limitMs) =>
       renewal === null || node.signal.aborted ? lease.stop() : lease.start(renewal, limitMs),
     // Lease reads are upgraded, because the lease could expire before the other thread reads the state.
-    waitUntilFresh: (signal, { consistency = 'linearizable', ...options }: ReadOptions) =>
+    waitUntilFresh: (signal, { consistency = 'linearizable', ...options }) =>
       node.read(() => undefined, {
         ...options,
         signal,
         consistency: consistency === 'lease' ? 'linearizable' : consistency,
       }),
-    reportBackup: (_signal, status: BackupStatus) => backup.report(status),
-    readForBackup: (_signal, from: Point, until: Point) => backup.read(from, until),
+    reportBackup: (_signal, status) => backup.report(status),
+    readForBackup: (_signal, from, until) => backup.read(from, until),
     clockOffsetForBackup: () => backup.clockOffsetMs(),
-    health: () => node.health(),
-    metrics: () => {
-      const metrics = node.metrics();
-      return {
-        ...metrics,
-        writeLeaseHeldMs: lease.heldMs,
-        backupLagMs: backup.lagMs,
-        stopped: metrics.stopped && serializeError(metrics.stopped),
-      };
-    },
-    addLearner: (signal, nodeId: NodeId, address: string, options: AddLearnerOptions) =>
-      node.addLearner(nodeId, address, { ...options, signal }),
-    addVoter: (signal, nodeId: NodeId, address: string, options: AddMemberOptions) =>
-      node.addVoter(nodeId, address, { ...options, signal }),
-    changeMembership: (signal, voterIds: readonly NodeId[], options: ChangeMembershipOptions) =>
-      node.changeMembership(voterIds, { ...options, signal }),
-    removeMember: (signal, nodeId: NodeId, options: RemoveMemberOptions) =>
-      node.removeMember(nodeId, { ...options, signal }),
-    transferLeadership: (signal, to: NodeId | null, options: CallOptions) =>
-      node.transferLeadership(to, { ...options, signal }),
-    acceptLogLoss: (signal, options: CallOptions) => node.acceptLogLoss({ ...options, signal }),
-    acceptClockJump: (signal, options: CallOptions) => node.acceptClockJump({ ...options, signal }),
     async shutdown() {
       await lease.release();
       await node.shutdown();

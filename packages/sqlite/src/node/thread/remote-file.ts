@@ -13,12 +13,31 @@ export interface SnapshotHead {
   readonly condition: FileCondition;
 }
 
+/** The calls of the consensus thread to the state. `RemoteFile` has a method for each. */
+export interface StateCalls {
+  open(identity: StoreIdentity): AppliedState;
+  apply(steps: readonly Step[]): Outcomes;
+  persist(): void;
+  condition(): FileCondition;
+  readPages(first: number, count: number): Uint8Array;
+  snapshot(): SnapshotHead;
+  readSnapshot(id: number): Uint8Array | null;
+  closeSnapshot(id: number): void;
+  restore(applied: AppliedState, codecId: string): void;
+  close(): boolean;
+}
+
+/** The call with which the state reads the file that it restores. */
+export interface RestoreCalls {
+  nextChunk(): Uint8Array | null;
+}
+
 export class RemoteFile {
-  readonly #call: Call;
+  readonly #call: Call<StateCalls>;
   #applied: AppliedState = NOTHING_APPLIED;
   #restoring: AsyncIterator<Uint8Array> | null = null;
 
-  constructor(call: Call) {
+  constructor(call: Call<StateCalls>) {
     this.#call = call;
   }
 
@@ -27,15 +46,14 @@ export class RemoteFile {
   }
 
   async open(identity: StoreIdentity): Promise<void> {
-    // Safe, here and below: the casts match the results of `stateHandlers`.
-    this.#applied = (await this.#call('open', [identity])) as AppliedState;
+    this.#applied = await this.#call('open', [identity]);
   }
 
   /** Transfers the batches to the other thread. The codec has decoded each into a buffer of its own. */
   async apply(steps: readonly Step[]): Promise<Outcomes> {
     // Safe: the codec never returns shared memory.
     const transfer = steps.flatMap(({ batch }) => (batch === null ? [] : [batch.buffer as ArrayBuffer]));
-    const outcomes = (await this.#call('apply', [steps], { transfer })) as Outcomes;
+    const outcomes = await this.#call('apply', [steps], { transfer });
     this.#applied = steps.at(-1)?.applied ?? this.#applied;
     return outcomes;
   }
@@ -45,20 +63,20 @@ export class RemoteFile {
   }
 
   async condition(): Promise<FileCondition> {
-    return (await this.#call('condition', [])) as FileCondition;
+    return await this.#call('condition', []);
   }
 
   async readPages(first: number, count: number): Promise<Uint8Array> {
-    return (await this.#call('readPages', [first, count])) as Uint8Array;
+    return await this.#call('readPages', [first, count]);
   }
 
   async openSnapshot(): Promise<SnapshotHead> {
-    return (await this.#call('snapshot', [])) as SnapshotHead;
+    return await this.#call('snapshot', []);
   }
 
   /** Returns the next chunk, or null at the end. */
   async readSnapshot(id: number): Promise<Uint8Array | null> {
-    return (await this.#call('readSnapshot', [id])) as Uint8Array | null;
+    return await this.#call('readSnapshot', [id]);
   }
 
   async closeSnapshot(id: number): Promise<void> {
@@ -89,15 +107,14 @@ export class RemoteFile {
 
   /** Resolves with `SqliteStateMachine.isSaved`. */
   async close(): Promise<boolean> {
-    return (await this.#call('close', [])) === true;
+    return await this.#call('close', []);
   }
 }
 
 /** Returns the proxy for a node that runs on the application thread. */
 export function localFile(state: SqliteStateMachine): RemoteFile {
-  const file: RemoteFile = new RemoteFile(
-    callHere(stateHandlers(state, callHere({ nextChunk: () => file.nextChunk() }))),
-  );
+  const { call } = callHere<RestoreCalls>({ nextChunk: () => file.nextChunk() });
+  const file: RemoteFile = new RemoteFile(callHere(stateHandlers(state, call)).call);
   return file;
 }
 
@@ -107,13 +124,12 @@ interface OpenSnapshot {
 }
 
 /** Returns the handlers that serve `RemoteFile` on the application thread. `call` calls the consensus thread. */
-export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
+export function stateHandlers(state: SqliteStateMachine, call: Call<RestoreCalls>): Handlers<StateCalls> {
   const snapshots = new Map<number, OpenSnapshot>();
   let lastId = 0;
   const readRestored = async function* (): AsyncGenerator<Uint8Array, void> {
     for (;;) {
-      // Safe: this is the result of `RemoteFile.nextChunk`.
-      const chunk = (await call('nextChunk', [])) as Uint8Array | null;
+      const chunk = await call('nextChunk', []);
       if (chunk === null) {
         return;
       }
@@ -121,8 +137,8 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     }
   };
   return {
-    open: (_signal, identity: StoreIdentity) => state.open(identity),
-    apply(_signal, steps: readonly Step[]) {
+    open: (_signal, identity) => state.open(identity),
+    apply(_signal, steps) {
       const results = state.applySteps(steps);
       for (const { batch } of steps) {
         if (batch !== null) {
@@ -133,7 +149,7 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
     },
     persist: () => state.persist(),
     condition: () => state.condition,
-    readPages: (_signal, first: number, count: number) => state.readPages(first, count),
+    readPages: (_signal, first, count) => state.readPages(first, count),
     async snapshot(): Promise<SnapshotHead> {
       const { condition } = state;
       const snapshot = await state.snapshot();
@@ -141,15 +157,15 @@ export function stateHandlers(state: SqliteStateMachine, call: Call): Handlers {
       snapshots.set(lastId, { snapshot, chunks: snapshot.chunks()[Symbol.asyncIterator]() });
       return { id: lastId, applied: snapshot.applied, condition };
     },
-    async readSnapshot(_signal, id: number): Promise<Uint8Array | null> {
+    async readSnapshot(_signal, id): Promise<Uint8Array | null> {
       const next = await snapshots.get(id)?.chunks.next();
       return next === undefined || next.done === true ? null : next.value;
     },
-    async closeSnapshot(_signal, id: number): Promise<void> {
+    async closeSnapshot(_signal, id): Promise<void> {
       await snapshots.get(id)?.snapshot.close();
       snapshots.delete(id);
     },
-    restore: (_signal, { lastApplied, ...rest }: AppliedState, codecId: string) =>
+    restore: (_signal, { lastApplied, ...rest }, codecId) =>
       state.restore({ ...rest, id: '', lastLogId: lastApplied }, codecId, readRestored()),
     close: () => state.close().then(() => state.isSaved),
   };

@@ -1,41 +1,58 @@
 /** Starts the Raft node of a database, normally in a worker thread. */
 
-import { checkOptions, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
+import type { ClusterNode } from 'zlayer-consensus';
 import type { SqliteStateMachine } from '../../replica/state-machine/sqlite-state-machine.ts';
 import type { NodeOptions } from '../copy/in-place-state.ts';
-import { DatabaseNode } from './database-node.ts';
-import { startNodeOver } from './node-handlers.ts';
-import { localFile, stateHandlers } from './remote-file.ts';
+import { type DatabaseMetrics, DatabaseNode } from './database-node.ts';
+import { type StandaloneCalls, startNodeOver } from './node-handlers.ts';
+import { NodeProxy } from './node-proxy.ts';
+import { localFile, type RestoreCalls, stateHandlers } from './remote-file.ts';
 import { startThread, type Thread } from './start-thread.ts';
-import { type Call, callHere } from './thread-rpc.ts';
+import { type Caller, callHere } from './thread-rpc.ts';
 
 /** The thread that runs the log, the network and elections. */
 export type NodeThread = 'worker' | 'application';
+
+export interface StartedNode {
+  readonly node: DatabaseNode;
+  /** What the application gets as `database.node`. */
+  readonly publicNode: ClusterNode<DatabaseMetrics>;
+  /** Lets the node become ready. */
+  markOpen(): Promise<void>;
+}
 
 export async function startDatabaseNode(
   options: NodeOptions,
   state: SqliteStateMachine,
   thread: NodeThread,
-): Promise<DatabaseNode> {
-  const call = await (thread === 'worker' ? startInThread : startHere)(options, state);
-  return new DatabaseNode(async (name, ...rest) => {
-    if (name === 'shutdown') {
-      state.endWatches();
-    }
-    return await call(name, ...rest);
-  }, state);
+): Promise<StartedNode> {
+  const proxy = new NodeProxy<DatabaseMetrics>(options);
+  const caller = await (thread === 'worker' ? startInThread : startHere)(options, state, proxy);
+  return {
+    node: new DatabaseNode(caller.call, state),
+    publicNode: proxy.connect(caller),
+    markOpen: () => caller.call('markOpen', []),
+  };
 }
 
-async function startHere(options: NodeOptions, state: SqliteStateMachine): Promise<Call> {
-  return callHere(await startNodeOver(localFile(state), options));
+async function startHere(
+  options: NodeOptions,
+  state: SqliteStateMachine,
+  proxy: NodeProxy,
+): Promise<Caller<StandaloneCalls>> {
+  return callHere(await startNodeOver(localFile(state), options, callHere(proxy.handlers).call));
 }
 
-async function startInThread(options: NodeOptions, state: SqliteStateMachine): Promise<Call> {
-  checkOptions('openDatabase', { authorize: options.authorize }, { authorize: SYNC_FUNCTION });
-  const thread: Thread = startThread('node', options, {
-    handlers: stateHandlers(state, (...args) => thread.call(...args)),
+async function startInThread(
+  options: NodeOptions,
+  state: SqliteStateMachine,
+  proxy: NodeProxy,
+): Promise<Caller<StandaloneCalls>> {
+  const thread: Thread<StandaloneCalls & RestoreCalls> = startThread('node', options, {
+    handlers: stateHandlers(state, (name, args) => thread.call(name, args)),
+    proxy,
     close: () => state.close(),
   });
   await thread.started;
-  return thread.call;
+  return thread;
 }

@@ -4,14 +4,38 @@ import { Worker } from 'node:worker_threads';
 import { type CommonNodeOptions, consoleLogger, FatalError, type Logger, StoppedError } from 'zlayer-consensus';
 import type { AccessCall, Identity } from 'zlayer-consensus/ports';
 import { adaptLogger, checkAccess } from 'zlayer-consensus/toolkit';
-import { callFunctions, refreshFunctions } from './function-options.ts';
-import { type Call, type Handlers, ThreadRpc } from './thread-rpc.ts';
+import { callFunctions, type Outcomes, refreshFunctions } from './function-options.ts';
+import type { NodeProxy } from './node-proxy.ts';
+import { type Caller, type Handlers, ThreadRpc, typedCall } from './thread-rpc.ts';
 import { WORKER_PROGRAM } from './worker-program.ts';
 
 const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 
+/** The calls that every consensus thread serves. */
+export interface ThreadCalls {
+  /** Starts the node or the host, which then serves its own calls too. */
+  start(start: Start): void;
+  refresh(latest: Outcomes): void;
+}
+
+export interface Start {
+  readonly program: 'node' | 'host';
+  /** The options that are not functions. A host has its own in addition to those of a node. */
+  readonly plain: object;
+  readonly outcomes: Outcomes;
+  /** The methods of the option `logger`, if it is set. The node rejects a logger that lacks one. */
+  readonly logLevels: readonly (keyof Logger)[] | null;
+  readonly hasAuthorize: boolean;
+}
+
+/** The calls of every consensus thread to the options that stay on the application's thread. */
+export interface OptionCalls {
+  log(level: keyof Logger, fields: object, message: string): void;
+  authorize(identity: Identity, call: AccessCall): void;
+}
+
 /** A consensus thread. It exits after the call `shutdown`. */
-export interface Thread extends Pick<ThreadRpc, 'call' | 'callSync'> {
+export interface Thread<Calls> extends Caller<Calls> {
   /** Rejects with the error of `startNode` or `startHost`, after the thread has exited. */
   readonly started: Promise<void>;
 }
@@ -19,16 +43,17 @@ export interface Thread extends Pick<ThreadRpc, 'call' | 'callSync'> {
 /** The part of a node or host that stays on the application's thread. */
 export interface ApplicationSide {
   /** The thread already calls them while it starts. */
-  readonly handlers: Handlers;
-  /** Called when the thread has exited, after which no entry is applied. `error` is set if the thread has failed. */
-  close(error: FatalError | null): Promise<unknown>;
+  readonly handlers: object;
+  readonly proxy: Pick<NodeProxy, 'handlers' | 'signal' | 'onExit'>;
+  /** Called when the thread has exited, after which no entry is applied. */
+  close(): Promise<unknown>;
 }
 
-export function startThread(
+export function startThread<Calls>(
   program: 'node' | 'host',
   { logger: given, signal, authorize, ...options }: CommonNodeOptions,
   side: ApplicationSide,
-): Thread {
+): Thread<Calls> {
   const logger = given && adaptLogger(given);
   const worker = newWorker();
   // The worker keeps the process alive while this is positive: 1 for the running node, plus 1 per call in flight.
@@ -41,18 +66,17 @@ export function startThread(
   };
   const logError = (what: string, error: unknown): void =>
     (logger ?? consoleLogger).error({ nodeId: options.id }, `node ${options.id} stopped, and ${what}: ${error}`);
-  const calls: ThreadRpc = new ThreadRpc(worker, {
-    ...side.handlers,
-    log: (_signal, level: keyof Logger, fields: object, message: string) => logger?.[level](fields, message),
-    authorize: (_signal, identity: Identity, call: AccessCall) =>
-      checkAccess({ identity: Object.freeze(identity), isAnonymous: false, authorize }, call),
-    onNodeFatal: () => {
-      stopRefreshing();
-      setFailureExitCode();
-      // This resolves once the stores are closed. The worker stays up to report why the node stopped.
-      calls.call('shutdown', []).then(release, release);
-    },
-  });
+  const handlers = { ...side.handlers, ...side.proxy.handlers, ...optionHandlers(logger, authorize) };
+  const calls = new ThreadRpc<ThreadCalls & { shutdown(): void }>(worker, handlers);
+  const onStopped = (): void => {
+    if (side.proxy.signal.reason?.code !== 'FATAL') {
+      return;
+    }
+    stopRefreshing();
+    setFailureExitCode();
+    // This resolves once the stores are closed. The worker stays up to report why the node stopped.
+    calls.call('shutdown', []).then(release, release);
+  };
   // The call fails only if the worker has exited, which is reported below.
   const stopRefreshing = refreshFunctions(
     options,
@@ -62,11 +86,13 @@ export function startThread(
   worker.on('error', (error) => {
     failure = new FatalError(options.id, 'its thread failed', error);
     calls.end(failure);
+    side.proxy.onExit(failure);
   });
   worker.on('exit', () => {
     stopRefreshing();
     calls.end(new StoppedError(options.id));
-    side.close(failure).catch((error: unknown) => logError('its database could not be closed', error));
+    side.proxy.onExit(failure);
+    side.close().catch((error: unknown) => logError('its database could not be closed', error));
   });
   const start = async (): Promise<void> => {
     try {
@@ -80,16 +106,18 @@ export function startThread(
       await worker.terminate();
       throw error;
     }
-    worker.on('error', (error) => {
-      setFailureExitCode();
-      logError('its thread failed', error);
-    });
+    worker.on('error', (error) => logError('its thread failed', error));
+    // The node may have failed since it started.
+    onStopped();
+    side.proxy.signal.addEventListener('abort', onStopped);
   };
-  const call: Call = async (name, args, settings) => {
+  // Safe: the program has registered the handlers of `Calls` once it has started.
+  const served = calls as unknown as Caller<Calls>;
+  const call = typedCall<Calls>(async (name, args, settings) => {
     holdCount += 1;
     worker.ref();
     try {
-      return await calls.call(name, args, settings);
+      return await served.call(name, args as never, settings);
     } finally {
       if (name === 'shutdown') {
         // At once, because the thread would not respond to `callSync` while it exits.
@@ -98,8 +126,16 @@ export function startThread(
       }
       release();
     }
+  });
+  return { call, callSync: served.callSync, started: start() };
+}
+
+function optionHandlers(logger: Logger | undefined, authorize: CommonNodeOptions['authorize']): Handlers<OptionCalls> {
+  return {
+    log: (_signal, level, fields, message) => logger?.[level](fields, message),
+    authorize: (_signal, identity, call) =>
+      checkAccess({ identity: Object.freeze(identity), isAnonymous: false, authorize }, call),
   };
-  return { call, callSync: calls.callSync, started: start() };
 }
 
 function newWorker(): Worker {

@@ -12,12 +12,19 @@ import { describeValue, isError, whenAborted } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError, type ReplicaFileErrorCode } from '../../sql/errors.ts';
 import { soon } from '../../sql/system/pause.ts';
 
+// `Calls` is an interface with one method per call, which gives its arguments and its result.
+type ArgumentsOf<Method> = Method extends (...args: infer Arguments) => unknown ? Arguments : never;
+type ResultOf<Method> = Method extends (...args: never) => infer Result ? Awaited<Result> : never;
+
 /**
  * Handlers by name. `signal` mirrors the caller's signal. Arguments are not validated, as both sides run the same code.
  */
-export interface Handlers {
-  readonly [name: string]: (signal: AbortSignal | undefined, ...args: never[]) => unknown;
-}
+export type Handlers<Calls> = {
+  readonly [Name in keyof Calls]: (
+    signal: AbortSignal | undefined,
+    ...args: ArgumentsOf<Calls[Name]>
+  ) => ResultOf<Calls[Name]> | Promise<ResultOf<Calls[Name]>>;
+};
 
 export interface CallSettings {
   readonly signal?: AbortSignal | undefined;
@@ -36,7 +43,21 @@ export interface CallSettings {
 }
 
 /** Calls a handler. Rejects with the handler's error or with the signal's reason. */
-export type Call = (name: string, args: readonly unknown[], settings?: CallSettings) => Promise<unknown>;
+export type Call<Calls> = <Name extends keyof Calls & string>(
+  name: Name,
+  args: ArgumentsOf<Calls[Name]>,
+  settings?: CallSettings,
+) => Promise<ResultOf<Calls[Name]>>;
+
+/** The two ways to call the handlers of another thread. */
+export interface Caller<Calls> {
+  readonly call: Call<Calls>;
+  /** Blocks this thread until a handler has returned. That handler must not wait for this thread. */
+  readonly callSync: <Name extends keyof Calls & string>(
+    name: Name,
+    args: ArgumentsOf<Calls[Name]>,
+  ) => ResultOf<Calls[Name]>;
+}
 
 type Message =
   | {
@@ -64,16 +85,17 @@ interface Waiting {
 /** A thread that is blocked in `callSync` cannot notice that the other thread has exited. */
 const SYNC_TIMEOUT_MS = 10_000;
 
-export class ThreadRpc {
+/** Calls the handlers of `Calls` on the other thread, and serves its own `handlers` to that thread. */
+export class ThreadRpc<Calls> implements Caller<Calls> {
   readonly #port: MessagePort | Worker;
-  readonly #handlers: Handlers;
+  readonly #handlers: object;
   readonly #waiting = new Map<number, Waiting>();
   readonly #running = new Map<number, AbortController | null>();
   #batch: Message[] = [];
   #lastId = 0;
   #endedBy: Error | null = null;
 
-  constructor(port: MessagePort | Worker, handlers: Handlers) {
+  constructor(port: MessagePort | Worker, handlers: object) {
     this.#port = port;
     this.#handlers = handlers;
     port.on('message', (received: Message | Message[]) => {
@@ -83,7 +105,8 @@ export class ThreadRpc {
     });
   }
 
-  readonly call: Call = async (name, args, { signal, transfer = [], isWrite = false, isBatched = false } = {}) => {
+  readonly call: Call<Calls> = typedCall(async (name, args, settings = {}) => {
+    const { signal, transfer = [], isWrite = false, isBatched = false } = settings;
     signal?.throwIfAborted();
     if (this.#endedBy !== null) {
       throw this.#endedBy;
@@ -108,10 +131,9 @@ export class ThreadRpc {
       this.#waiting.delete(id);
       stopListening?.();
     }
-  };
+  });
 
-  /** Blocks this thread until a handler has returned. That handler must not wait for this thread. */
-  readonly callSync = (name: string, args: readonly unknown[]): unknown => {
+  readonly callSync: Caller<Calls>['callSync'] = (name, args) => {
     if (this.#endedBy !== null) {
       throw this.#endedBy;
     }
@@ -130,7 +152,8 @@ export class ThreadRpc {
       if (response.type === 'error') {
         throw deserializeError(response.error);
       }
-      return response.value;
+      // Safe: the handler of this name returns this type.
+      return response.value as never;
     } finally {
       responses.close();
     }
@@ -190,7 +213,7 @@ export class ThreadRpc {
     const controller = hasSignal ? new AbortController() : null;
     this.#running.set(id, controller);
     try {
-      const value = await this.#handlers[name]?.(controller?.signal, ...(args as never[]));
+      const value = await invoke(this.#handlers, name, controller?.signal, args);
       respond({ type: 'result', id, value }, { isBatched });
     } catch (error) {
       respond({ type: 'error', id, error: serializeError(error) });
@@ -269,8 +292,36 @@ function classOf({ name }: ConsensusError): typeof ConsensusError {
   return Reflect.get(library, name) ?? ConsensusError;
 }
 
-/** Returns a `Call` for handlers on the same thread. */
-export function callHere(handlers: Handlers): Call {
-  // As with calls between threads, the caller is responsible for the argument types.
-  return async (name, args, { signal } = {}) => handlers[name]?.(signal, ...(args as never[]));
+/**
+ * Runs a handler whose name has arrived in a message.
+ * @throws TypeError if there is no such handler
+ */
+export function invoke(
+  handlers: object,
+  name: string,
+  signal: AbortSignal | undefined,
+  args: readonly unknown[],
+): unknown {
+  const handler: unknown = Object.hasOwn(handlers, name) ? Reflect.get(handlers, name) : undefined;
+  if (typeof handler !== 'function') {
+    throw new TypeError(`the other side of the call has no handler '${name}'`);
+  }
+  return handler(signal, ...args);
+}
+
+/** Gives the types of `Calls` to a function that carries calls to their handlers. */
+export function typedCall<Calls>(
+  send: (name: keyof Calls & string, args: readonly unknown[], settings?: CallSettings) => Promise<unknown>,
+): Call<Calls> {
+  // Safe: `send` resolves with the result of the handler of that name, which `Handlers<Calls>` has checked.
+  return send as Call<Calls>;
+}
+
+/** Returns the calls of handlers on the same thread. */
+export function callHere<Calls>(handlers: Handlers<Calls>): Caller<Calls> {
+  return {
+    call: typedCall(async (name, args, { signal } = {}) => invoke(handlers, name, signal, args)),
+    // Safe: as in `typedCall`.
+    callSync: (name, args) => invoke(handlers, name, undefined, args) as never,
+  };
 }
