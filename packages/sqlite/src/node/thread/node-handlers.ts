@@ -1,7 +1,7 @@
 /**
  * Starts the Raft node and exposes its methods as handlers, which can be called from the same thread or another one.
  */
-import { type ConsensusNode, consoleLogger, type ReadOptions, resolveConfig, startNode } from 'zlayer-consensus';
+import { ConsensusError, type ConsensusNode, type NodeId, consoleLogger, type ReadOptions, resolveConfig, startNode } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { adaptLogger, releaseBuffer } from 'zlayer-consensus/toolkit';
 import type { Point } from '../../backup/format.ts';
@@ -52,13 +52,12 @@ export async function startNodeOver(
     isOpen ? null : `node ${options.id} is opening its database: wait for its import and its migrations`;
   // Unlike code after `startNode`, this runs before the node answers its first probe.
   const attach = <Node extends ConsensusNode<unknown, unknown>>(node: Node): Node => {
-    handleOf(node).extend({ startupProblem });
+    handleOf(node).extend({ startupProblem, intercept: denyProposals });
     return node;
   };
   try {
     const node = await startNode<undefined, Uint8Array, ApplyOutcome>({
       ...options,
-      ...withoutRawProposals(options),
       app: { instantiate: () => ({ stateMachine, attach }) },
     });
     const { handlers, lease, backup, moreMetrics } = serveNode(node, { file, stateMachine });
@@ -114,11 +113,14 @@ export function serveNode(
   return { handlers, lease, backup, moreMetrics };
 }
 
-/** A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. */
-function withoutRawProposals({ credentials, authorize = () => true }: NodeOptions): Pick<NodeOptions, 'authorize'> {
-  return credentials === undefined || typeof authorize !== 'function'
-    ? {}
-    : { authorize: (identity, call) => call.method !== 'propose' && authorize(identity, call) };
+/**
+ * A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. Nodes
+ * forward their batches with another method, so this one is denied to every role.
+ */
+function denyProposals(_from: NodeId, { method }: { readonly method: string }): Promise<never> | null {
+  return method === 'propose'
+    ? Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: send SQL instead'))
+    : null;
 }
 
 function databaseHandlers(
