@@ -28,6 +28,8 @@ resources:
 
 # A Secret with the keys peer, operator, application and prometheus. Empty: the chart generates one. Not for etcd.
 tokensSecret: ""
+# If true, sqlite accepts a further token for migrations, from the key migration of that Secret.
+migrationToken: false
 # A Secret with the keys ca.crt, tls.crt and tls.key, as cert-manager writes it. Empty: no TLS.
 tlsSecret: ""
 

@@ -93,6 +93,20 @@ describe('the Helm chart', { skip }, () => {
     });
   }
 
+  test('gives SQLite a token for migrations on request', () => {
+    const [plain, objects] = [render(SQLITE), render(`${SQLITE},migrationToken=true`)];
+    assert.deepEqual(
+      [plain, objects].map((each) => 'migration' in each.get('Secret/db-tokens').data),
+      [false, true],
+    );
+    assert.match(
+      JSON.stringify(objects.get('StatefulSet/db')),
+      /MIGRATION_TOKEN_FILE","value":"[^"]*tokens.migration"/,
+    );
+    assert.doesNotMatch(JSON.stringify(plain.get('StatefulSet/db')), /MIGRATION_TOKEN/);
+    assert.throws(() => render('product=groups,migrationToken=true'), /only for the product sqlite/);
+  });
+
   test('directs the backup of SQLite to its endpoint, bucket and prefix', async (t) => {
     const store = createServer().listen(0, '127.0.0.1');
     t.after(() => store.close().closeAllConnections());

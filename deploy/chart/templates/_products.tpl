@@ -19,6 +19,9 @@ env:
   ZLAYER_SQLITE_ADMIN_TOKEN_FILE: /etc/zlayer/tokens/operator
   ZLAYER_SQLITE_WRITE_TOKEN_FILE: /etc/zlayer/tokens/application
   ZLAYER_SQLITE_MONITOR_TOKEN_FILE: /etc/zlayer/tokens/prometheus
+  {{- if .Values.migrationToken }}
+  ZLAYER_SQLITE_MIGRATION_TOKEN_FILE: /etc/zlayer/tokens/migration
+  {{- end }}
   {{- if .Values.tlsSecret }}
   ZLAYER_SQLITE_TLS_CA_FILE: /etc/zlayer/tls/ca.crt
   ZLAYER_SQLITE_TLS_CERT_FILE: /etc/zlayer/tls/tls.crt

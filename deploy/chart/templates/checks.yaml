@@ -12,6 +12,9 @@
 {{- if and .Values.backup.url (ne .Values.product "sqlite") }}
   {{- fail "backup is only for the product sqlite; docs/operations/kubernetes.md explains how to back up the others" }}
 {{- end }}
+{{- if and .Values.migrationToken (ne .Values.product "sqlite") }}
+  {{- fail "migrationToken is only for the product sqlite" }}
+{{- end }}
 {{- if and .Values.backup.endpoint (not .Values.backup.url) }}
   {{- fail "backup.endpoint requires backup.url" }}
 {{- end }}

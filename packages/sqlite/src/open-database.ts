@@ -21,7 +21,7 @@ import {
 import { checkPlatform } from './file/replica-file.ts';
 import { scrubContinuously } from './file/scrub.ts';
 import { type NodeThread, type StartedNode, startDatabaseNode } from './node/thread/start-node.ts';
-import { type RemoteOptions, resolveRemote } from './remote/options.ts';
+import { needsExtension, type RemoteOptions, resolveRemote } from './remote/options.ts';
 import { serveRemote } from './remote/server.ts';
 import { SqliteStateMachine } from './replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
@@ -101,7 +101,7 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   options.signal?.throwIfAborted();
   const config = remote === undefined ? null : resolveRemote(remote, local, thread);
   checkUserCode(local);
-  if (Number.isFinite(config?.statementLimitMs)) {
+  if (config !== null && needsExtension(config)) {
     local.extensions = [...(local.extensions ?? []), (await import('./remote/extension.ts')).findExtension()];
   }
   const { database, closed, markOpen } = await openLocally(thread, local);

@@ -133,6 +133,97 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     test: 'packages/sqlite/test/remote/atomicity.test.ts',
   },
   {
+    name: 'sqlite-remote-drop-cascades',
+    bug: 'A remote DROP TABLE deletes the rows that reference the table.',
+    origin: 'SQLite: foreign keys, section 5 on DROP TABLE',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/statement.ts',
+        search: 'if (dropsTable) {',
+        replace: 'if (false) {',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/migrations.test.ts',
+  },
+  {
+    name: 'sqlite-remote-migration-keeps-foreign-keys',
+    bug: 'The DROP TABLE of a migration runs with foreign keys on.',
+    origin: 'SQLite: foreign keys, section 5 on DROP TABLE',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/foreign-keys.ts',
+        search: 'enforce.get(0);',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/migrations.test.ts',
+  },
+  {
+    name: 'sqlite-remote-migration-leaves-foreign-keys-off',
+    bug: 'Foreign keys stay off after the DROP TABLE of a migration, for all callers.',
+    origin: 'SQLite: foreign keys, section 5 on DROP TABLE',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/foreign-keys.ts',
+        search: 'enforce.get(Number(before));',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/migrations.test.ts',
+  },
+  {
+    name: 'sqlite-remote-migration-commits-orphans',
+    bug: 'A migration commits without checking what it did with foreign keys off.',
+    origin: 'SQLite: ALTER TABLE, step 10 of a table rebuild',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/transaction.ts',
+        search: '&& this.checksForeignKeys',
+        replace: '&& false',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/migrations.test.ts',
+  },
+  {
+    name: 'sqlite-remote-describe-starts-transaction',
+    bug: 'Compiling a statement fixes the state that a deferred transaction sees.',
+    origin: 'SQLite: a deferred transaction starts when the database is first accessed',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/session.ts',
+        search: "this.#transaction?.state === 'deferred'",
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/connection.test.ts',
+  },
+  {
+    name: 'sqlite-remote-lost-begin-ignored',
+    bug: 'The statements after a stored BEGIN that was lost are committed one by one.',
+    origin: 'Hrana 3: stored SQL belongs to a stream',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/stream.ts',
+        search: 'exchange.hasFailedBegin ||= this.session.isAutocommit;',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/connection.test.ts',
+  },
+  {
+    name: 'sqlite-client-proposes-pages',
+    bug: 'A client may propose raw pages, which bypass the checks of SQL.',
+    origin: 'docs/operations/security.md',
+    patches: [
+      {
+        file: 'packages/sqlite/src/node/thread/node-handlers.ts',
+        search: "method === 'propose'",
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/raw-pages.test.ts',
+  },
+  {
     name: 'sqlite-backup-joins-histories',
     bug: 'A segment continues the backup although its batches do not lead to the state of the node.',
     origin: 'LTX: a chain of checksums from a snapshot',

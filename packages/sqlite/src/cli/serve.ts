@@ -8,11 +8,18 @@ import { pause } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
 import { openStore } from './backup-commands.ts';
 
-const CLIENT_ROLES = ['monitor', 'read', 'write', 'admin'] as const;
-type TokenRole = (typeof CLIENT_ROLES)[number] | 'peer';
+/** The credentials of clients, with their roles. */
+const CLIENTS = [
+  ['monitor', 'monitor'],
+  ['read', 'read'],
+  ['write', 'write'],
+  ['admin', 'admin'],
+  ['migration', 'write'],
+] as const;
+type TokenName = (typeof CLIENTS)[number][0] | 'peer';
 type Token = NonNullable<DatabaseOptions['authToken']>;
 
-interface Flags extends Readonly<Partial<Record<`${TokenRole}TokenFile`, string>>> {
+interface Flags extends Readonly<Partial<Record<`${TokenName}TokenFile`, string>>> {
   readonly id: number;
   readonly directory: string;
   readonly address: string;
@@ -66,7 +73,10 @@ function createOptions(): Option[] {
     new Option('--operations-address <host:port>', 'a further address for probes and metrics, without TLS'),
     new Option('--migrations <path>', 'a directory of migrations to apply'),
     new Option('--peer-token-file <file>', 'the token that the nodes share'),
-    ...CLIENT_ROLES.map((role) => new Option(`--${role}-token-file <file>`, `the token of the role ${role}`)),
+    ...CLIENTS.map(([name, role]) => {
+      const purpose = name === 'migration' ? ', for migrations' : '';
+      return new Option(`--${name}-token-file <file>`, `the token of the role ${role}${purpose}`);
+    }),
     new Option('--tls-ca-file <file>', "the authority of the nodes' certificates"),
     new Option('--tls-cert-file <file>', "this node's certificate, for its peers and for HTTPS"),
     new Option('--tls-key-file <file>', 'the key of that certificate'),
@@ -105,6 +115,7 @@ async function serve(flags: Flags, print: (line: string) => void): Promise<void>
 function nodeOptionsOf(flags: Flags): DatabaseOptions {
   const { id, directory, address, peers = address, voters, operationsAddress, migrations } = flags;
   const { sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs } = flags;
+  const migrationCredentials = tokenOf(flags, 'migration') === undefined ? [] : ['migration'];
   return {
     id,
     directory,
@@ -114,7 +125,7 @@ function nodeOptionsOf(flags: Flags): DatabaseOptions {
     clusterState: flags.clusterState,
     operationsAddress,
     migrations,
-    remote: { address: sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs },
+    remote: { address: sqlAddress, migrationCredentials, statementLimitMs, idleLimitMs, transactionLimitMs },
   };
 }
 
@@ -122,9 +133,9 @@ function nodeOptionsOf(flags: Flags): DatabaseOptions {
 function accessOptionsOf(flags: Flags): Pick<DatabaseOptions, 'authToken' | 'credentials' | 'tls'> {
   const { address, peers = address, sqlAddress, operationsAddress = sqlAddress } = flags;
   const [peerToken, tls] = [tokenOf(flags, 'peer'), tlsOf(flags)];
-  const clients = CLIENT_ROLES.flatMap((role) => {
-    const token = tokenOf(flags, role);
-    return token === undefined ? [] : [[role, { role, token }] as const];
+  const clients = CLIENTS.flatMap(([name, role]) => {
+    const token = tokenOf(flags, name);
+    return token === undefined ? [] : [[name, { role, token }] as const];
   });
   const arePeersKnown = peerToken !== undefined || tls !== undefined;
   const isAlone = peers === address && isLoopback(address);
@@ -147,11 +158,11 @@ function accessOptionsOf(flags: Flags): Pick<DatabaseOptions, 'authToken' | 'cre
 }
 
 /** There is no flag for the token itself, because other users can see the arguments of a process. */
-function tokenOf(flags: Flags, role: TokenRole): Token | undefined {
-  const variable = variableOf(`${role}-token`);
-  const [file, value] = [flags[`${role}TokenFile`], process.env[variable]];
+function tokenOf(flags: Flags, name: TokenName): Token | undefined {
+  const variable = variableOf(`${name}-token`);
+  const [file, value] = [flags[`${name}TokenFile`], process.env[variable]];
   if (file !== undefined && value !== undefined) {
-    throw new TypeError(`set either --${role}-token-file or ${variable}`);
+    throw new TypeError(`set either --${name}-token-file or ${variable}`);
   }
   return file === undefined ? value : { file };
 }

@@ -35,7 +35,7 @@ export interface OrmOptions {
 }
 
 /** The default of `migrationLimitMs`. */
-const MIGRATION_LIMIT_MS = 600_000;
+export const MIGRATION_LIMIT_MS = 600_000;
 
 interface SessionMode {
   readonly enforcesForeignKeys: boolean;

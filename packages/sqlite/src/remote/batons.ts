@@ -7,13 +7,15 @@
  * So a node that does not have the stream of such a baton continues it as an aborted transaction, which only ROLLBACK or
  * COMMIT can end. That needs no memory, and therefore works on every node, and after a restart.
  *
- * Other clients never open a new stream. So without a transaction, a node that lacks the stream fails the statements of
- * one request, and returns the baton of a new stream.
+ * Other clients never open a new stream. So without a transaction, a node that lacks the stream continues it as a new
+ * one. Only a statement that needs its stored SQL or its last row ID fails.
  */
+import type { Socket } from 'node:net';
 import { BusyError } from 'zlayer-consensus';
 import type { Identity } from 'zlayer-consensus/toolkit';
 import { after } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
+import { withMigrationLimits } from './options.ts';
 import { Stream } from './stream.ts';
 import type { Backend } from './transaction.ts';
 
@@ -51,13 +53,13 @@ export class Batons {
    * @throws BusyError if no stream can be opened, but never for the baton of a transaction
    */
   take(baton: string | null, caller: Identity): Stream {
-    const stream = baton === null ? this.#open() : this.#resume(baton, caller);
+    const stream = baton === null ? this.#open(caller) : this.#resume(baton, caller);
     this.#activeCount += 1;
     return stream;
   }
 
   /** Returns the baton for the stream's next request, or null if the stream has ended. */
-  keep(stream: Stream, owner: Identity): string | null {
+  keep(stream: Stream, owner: Identity, socket: Socket): string | null {
     this.#activeCount -= 1;
     if (stream.isClosed) {
       return null;
@@ -68,7 +70,6 @@ export class Batons {
       session.enforcesForeignKeys ? '' : WITHOUT_FOREIGN_KEYS,
     ];
     const baton = words.join('') + randomId(16);
-    stream.isExpired = false;
     // A missing transaction is not kept, since its baton says everything about it.
     if (
       this.#isClosed ||
@@ -79,7 +80,14 @@ export class Batons {
       return baton;
     }
     const idleMs = session.isAutocommit ? IDLE_STREAM_MS : this.#backend.config.idleLimitMs;
-    this.#waiting.set(baton, { stream, owner, cancelTimer: after(idleMs, () => this.#remove(baton)?.close()) });
+    const startTimer = (): (() => void) => after(idleMs, () => this.#remove(baton)?.close());
+    // A migration may compute between its statements. It must not block all writers for long if its process has ended.
+    const isMigrating = !session.isAutocommit && this.#isMigration(owner) && !socket.destroyed;
+    this.#waiting.set(baton, {
+      stream,
+      owner,
+      cancelTimer: isMigrating ? onceClosed(socket, startTimer) : startTimer(),
+    });
     return baton;
   }
 
@@ -95,7 +103,20 @@ export class Batons {
     }
   }
 
-  #open(): Stream {
+  #isMigration({ name }: Identity): boolean {
+    return this.#backend.config.migrationCredentials?.includes(name) === true;
+  }
+
+  #create(caller: Identity): Stream {
+    const backend = this.#backend;
+    return new Stream(
+      this.#isMigration(caller)
+        ? { ...backend, config: withMigrationLimits(backend.config), isMigration: true }
+        : backend,
+    );
+  }
+
+  #open(caller: Identity): Stream {
     const { streamsMax } = this.#backend.config;
     if (this.#activeCount + this.#waiting.size >= streamsMax) {
       // Some clients never close their streams.
@@ -105,7 +126,7 @@ export class Batons {
       }
       this.#remove(oldest)?.close();
     }
-    return new Stream(this.#backend);
+    return this.#create(caller);
   }
 
   #resume(baton: string, caller: Identity): Stream {
@@ -114,9 +135,9 @@ export class Batons {
       return stream;
     }
     const hasTransaction = isInTransaction(baton);
-    const successor = hasTransaction ? new Stream(this.#backend) : this.#open();
+    const successor = hasTransaction ? this.#create(caller) : this.#open(caller);
     successor.session.continueMissing({ hasTransaction, enforcesForeignKeys: !baton.includes(WITHOUT_FOREIGN_KEYS) });
-    successor.isExpired = !hasTransaction;
+    successor.hasLostSql = true;
     return successor;
   }
 
@@ -131,4 +152,15 @@ export class Batons {
     waiting?.cancelTimer();
     return waiting?.stream;
   }
+}
+
+/** Calls `startTimer` when the socket closes. Returns a function that cancels the wait, or the timer. */
+function onceClosed(socket: Socket, startTimer: () => () => void): () => void {
+  let cancel = (): void => void socket.off('close', onClose);
+  const onClose = (): void => {
+    cancel = startTimer();
+  };
+  // Many transactions may share a connection. `streamsMax` limits their number.
+  socket.setMaxListeners(0).once('close', onClose);
+  return () => cancel();
 }

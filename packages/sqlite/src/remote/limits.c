@@ -5,8 +5,9 @@
  *   SELECT zlayer_limit(ms, bytes)   From now on, statements of this connection fail with SQLITE_INTERRUPT once `ms`
  *                                    milliseconds have passed, and with SQLITE_TOOBIG for a value longer than `bytes`.
  *   SELECT zlayer_limit(0, 0)        Removes both limits.
+ *   SELECT zlayer_foreign_keys(on)   Like PRAGMA foreign_keys, but it also works within a transaction.
  *
- * build-extension.ts compiles it, and statement-limits.ts uses it.
+ * build-extension.ts compiles it, and statement-limits.ts and foreign-keys.ts use it.
  */
 #define _POSIX_C_SOURCE 199309L
 #include <limits.h>
@@ -40,14 +41,29 @@ static void set_limits(sqlite3_context *context, int count, sqlite3_value **valu
   sqlite3_limit(connection, SQLITE_LIMIT_LENGTH, limit_bytes > 0 ? limit_bytes : INT_MAX);
 }
 
+static void set_foreign_keys(sqlite3_context *context, int count, sqlite3_value **values) {
+  (void)count;
+  sqlite3 *connection = sqlite3_context_db_handle(context);
+  int code = sqlite3_db_config(connection, SQLITE_DBCONFIG_ENABLE_FKEY, sqlite3_value_int(values[0]), (int *)NULL);
+  if (code != SQLITE_OK) {
+    sqlite3_result_error_code(context, code);
+  }
+}
+
 int sqlite3_extension_init(sqlite3 *connection, char **error, const sqlite3_api_routines *routines) {
   (void)error;
   SQLITE_EXTENSION_INIT2(routines);
+  /* DIRECTONLY keeps the functions out of views and triggers. */
+  int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
+  int code = sqlite3_create_function(connection, "zlayer_foreign_keys", 1, flags, NULL, set_foreign_keys, NULL, NULL);
+  if (code != SQLITE_OK) {
+    return code;
+  }
   long long *deadline_ms = sqlite3_malloc(sizeof *deadline_ms);
   if (deadline_ms == NULL) {
     return SQLITE_NOMEM;
   }
-  /* DIRECTONLY keeps the function out of views and triggers. SQLite frees the deadline with the connection. */
-  return sqlite3_create_function_v2(connection, "zlayer_limit", 2, SQLITE_UTF8 | SQLITE_DIRECTONLY, deadline_ms,
-                                    set_limits, NULL, NULL, sqlite3_free);
+  /* SQLite frees the deadline with the connection. */
+  return sqlite3_create_function_v2(connection, "zlayer_limit", 2, flags, deadline_ms, set_limits, NULL, NULL,
+                                    sqlite3_free);
 }

@@ -2,12 +2,19 @@
 import { type CommonNodeOptions, ConfigError, resolveConfig } from 'zlayer-consensus';
 import { checkOptions, type OptionRules, POSITIVE, required, STRING } from 'zlayer-consensus/toolkit';
 import type { NodeThread } from '../node/thread/start-node.ts';
+import { MIGRATION_LIMIT_MS } from '../orm/session.ts';
 import { LIMIT_MAX_MS } from '../replica/write-token.ts';
 
 /** Serves SQL over Hrana, the HTTP protocol of libSQL, with the node's `credentials`, `authorize` and `tls`. */
 export interface RemoteOptions {
   /** The `host:port` to listen on. With a host name, the node listens on all interfaces. */
   readonly address: string;
+  /**
+   * The names of the `credentials` that migrations use. For them, DROP TABLE cascades nothing, and a statement, a
+   * transaction and the wait for another writer may each take ten minutes. It needs the package's native extension.
+   * Default: none.
+   */
+  readonly migrationCredentials?: readonly string[] | undefined;
   /**
    * A statement is stopped after this many milliseconds. Until then it blocks the application's event loop. Default:
    * 2000. With the node's `listen`, the default and maximum are a quarter of `electionTimeoutMinMs`. The limit needs
@@ -26,7 +33,7 @@ export interface RemoteOptions {
   readonly streamsMax?: number | undefined;
 }
 
-type Limit = Exclude<keyof RemoteOptions, 'address'>;
+type Limit = Exclude<keyof RemoteOptions, 'address' | 'migrationCredentials'>;
 
 /** Validated `RemoteOptions`, with their defaults. */
 export type RemoteConfig = Omit<RemoteOptions, Limit> & { readonly [Name in Limit]: number };
@@ -37,6 +44,10 @@ const BODY_BYTES_MAX = 80 * MIB;
 
 const RULES: OptionRules<RemoteOptions> = {
   address: required(STRING),
+  migrationCredentials: {
+    expected: 'a list of names',
+    accepts: (value) => Array.isArray(value) && value.every((name) => typeof name === 'string'),
+  },
   statementLimitMs: {
     expected: 'a positive integer or Infinity',
     accepts: (value) => value === Number.POSITIVE_INFINITY || POSITIVE.accepts(value),
@@ -69,7 +80,16 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
       : [];
   const sharing = thread === 'worker' ? '' : ", because `listen` puts Raft on the application's thread";
   const isOpen = node.tls !== undefined && (node.authToken ?? node.credentials) === undefined;
+  // A function may return other credentials later.
+  const unknown = (options.migrationCredentials ?? []).filter(
+    (name) => typeof node.credentials !== 'function' && !Object.hasOwn(node.credentials ?? {}, name),
+  );
   const problems = [
+    ...unknown.map((value) => ({
+      field: 'remote.migrationCredentials',
+      value,
+      rule: 'must name one of `credentials`',
+    })),
     ...atMost('statementLimitMs', statementMaxMs, sharing),
     ...atMost('idleLimitMs', LIMIT_MAX_MS),
     ...atMost('transactionLimitMs', LIMIT_MAX_MS),
@@ -81,4 +101,18 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     throw new ConfigError(problems);
   }
   return config;
+}
+
+/** True if the node must load the extension limits.c. */
+export function needsExtension({ statementLimitMs, migrationCredentials = [] }: RemoteConfig): boolean {
+  return Number.isFinite(statementLimitMs) || migrationCredentials.length > 0;
+}
+
+/** The configuration for the streams of `migrationCredentials`. */
+export function withMigrationLimits(config: RemoteConfig): RemoteConfig {
+  return {
+    ...config,
+    statementLimitMs: Math.max(config.statementLimitMs, MIGRATION_LIMIT_MS),
+    transactionLimitMs: Math.max(config.transactionLimitMs, MIGRATION_LIMIT_MS),
+  };
 }

@@ -64,7 +64,7 @@ export async function serveRemote(database: Database, { config, node, signal }: 
   server.keepAliveTimeout = KEEP_ALIVE_MS;
   limitConnections(server);
   drainOnSignals(server);
-  const service = new RemoteService({ database, config, turns: new Turns() }, node, server);
+  const service = new RemoteService({ database, config, turns: new Turns(), isMigration: false }, node, server);
   await listenAt(server, { address: config.address });
   server.on('error', (error) => logger.error({ nodeId: node.id }, `the server for remote SQL failed: ${error}`));
   tls?.start(signal);
@@ -138,11 +138,9 @@ class RemoteService {
     const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
     checkRole(caller, { method: 'sql', role: 'read' });
     const { streamsMax, requestBytesMax, responseBytesMax } = this.#config;
-    const { socket } = request;
-    const isAbandoned = (): boolean => !socket.writable;
     const exchange: Exchange = {
       caller,
-      isAbandoned,
+      socket: request.socket,
       bytesLeft: responseBytesMax,
       errorBytesLeft: responseBytesMax,
       hasFailedBegin: false,
@@ -193,7 +191,7 @@ class RemoteService {
   /** Returns the next baton, and the result of `run`, which reports errors in its result and never rejects. */
   async #run<T>(
     baton: string | null,
-    { caller, isAbandoned }: Exchange,
+    { caller, socket }: Exchange,
     run: (stream: Stream) => Promise<T>,
   ): Promise<[string | null, T]> {
     const stream = this.#batons.take(baton, caller.identity);
@@ -201,10 +199,10 @@ class RemoteService {
     const result = await run(stream);
     this.#runningCount -= 1;
     // The client would never learn the baton.
-    if (isAbandoned()) {
+    if (!socket.writable) {
       stream.close();
     }
-    return [this.#batons.keep(stream, caller.identity), result];
+    return [this.#batons.keep(stream, caller.identity, socket), result];
   }
 
   #reject(request: IncomingMessage, response: ServerResponse, error: unknown): void {

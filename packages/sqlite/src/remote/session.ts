@@ -3,10 +3,12 @@
  * Every statement is authorized here, with the role that the connection on which it runs would allow, so a reader's SQL
  * never reaches the write connection.
  */
+import type { Socket } from 'node:net';
 import type { StatementResultingChanges } from 'node:sqlite';
 import { type Caller, checkAccess } from 'zlayer-consensus/toolkit';
 import type { Connection } from '../sql/connection.ts';
 import { View } from '../sql/view.ts';
+import { withoutForeignKeys } from './foreign-keys.ts';
 import { NO_RESULT, RemoteError, type Statement, type WireResult } from './protocol.ts';
 import { type ParsedStatement, parseStatement } from './sql-text.ts';
 import { bindValues, checkedText, describeColumns, type Executed, runStatement } from './statement.ts';
@@ -15,13 +17,15 @@ import { type Backend, RemoteTransaction } from './transaction.ts';
 /** One HTTP request. */
 export interface Exchange {
   readonly caller: Caller;
-  /** True once the client has closed its connection. */
-  readonly isAbandoned: () => boolean;
+  readonly socket: Socket;
   /** The unused part of `responseBytesMax`. */
   bytesLeft: number;
   /** The same for error messages. They are counted separately, so that they cannot make a later statement fail. */
   errorBytesLeft: number;
-  /** Set by a BEGIN that failed. The statements that were sent with it must not run outside a transaction. */
+  /**
+   * Set by a BEGIN that failed, and by lost SQL, which may have been a BEGIN. The statements that were sent with it must
+   * not run outside a transaction.
+   */
   hasFailedBegin: boolean;
 }
 
@@ -31,6 +35,8 @@ export interface ExecuteOptions {
   readonly text: string;
   /** False if the statement is one of several in a batch or a script. */
   readonly isAlone: boolean;
+  /** True if the stream ends before it runs another statement. */
+  readonly isLast: boolean;
 }
 
 export class RemoteSession {
@@ -69,7 +75,8 @@ export class RemoteSession {
     this.#enforcesForeignKeys = missing.enforcesForeignKeys;
   }
 
-  async execute(statement: Statement, { text, isAlone }: ExecuteOptions, exchange: Exchange): Promise<WireResult> {
+  async execute(statement: Statement, options: ExecuteOptions, exchange: Exchange): Promise<WireResult> {
+    const { text } = options;
     const parsed = await this.#parse(text, exchange);
     const { command } = parsed;
     const followsFailedCommit = this.#hasFailedCommit;
@@ -79,7 +86,10 @@ export class RemoteSession {
     }
     if (exchange.hasFailedBegin) {
       exchange.hasFailedBegin = command.type !== 'commit' && command.type !== 'rollback';
-      throw new RemoteError('TRANSACTION_ABORTED', 'the statement was not run, because the BEGIN before it failed');
+      throw new RemoteError(
+        'TRANSACTION_ABORTED',
+        'the statement was not run, because a BEGIN or stored SQL before it failed',
+      );
     }
     if (parsed.opensTransaction && command.type !== 'begin' && this.isAutocommit) {
       exchange.hasFailedBegin = true;
@@ -90,7 +100,7 @@ export class RemoteSession {
     }
     switch (command.type) {
       case 'begin':
-        await this.#begin(command.mode, { text, isAlone }, exchange);
+        await this.#begin(command.mode, options, exchange);
         return NO_RESULT;
       case 'commit':
       case 'rollback':
@@ -118,7 +128,9 @@ export class RemoteSession {
       result: { ...NO_RESULT, cols: describeColumns(connection, checkedText(parsed), this.#backend.config) },
       bytes: 0,
     });
-    const { cols } = isWrite || type === 'read' ? (await this.#read(compile)).result : NO_RESULT;
+    // As in SQLite, compiling a statement does not fix the state that a deferred transaction sees.
+    const read = this.#transaction?.state === 'deferred' ? this.#readLatest : this.#read;
+    const { cols } = isWrite || type === 'read' ? (await read.call(this, compile)).result : NO_RESULT;
     const params = parsed.parameters.map((name) => ({ name }));
     exchange.bytesLeft -= JSON.stringify([params, cols]).length;
     if (exchange.bytesLeft < 0) {
@@ -133,7 +145,7 @@ export class RemoteSession {
   }
 
   async #parse(text: string, exchange: Exchange): Promise<ParsedStatement> {
-    if (exchange.isAbandoned()) {
+    if (!exchange.socket.writable) {
       throw new RemoteError('STREAM_EXPIRED', 'the client has closed its connection');
     }
     return await this.#backend.turns.run(() => parseStatement(text));
@@ -143,6 +155,11 @@ export class RemoteSession {
     if (!this.isAutocommit) {
       this.#transaction?.assertIntact();
       throw new RemoteError('SQLITE_ERROR', 'cannot start a transaction within a transaction');
+    }
+    if (options.isLast) {
+      // The client's next statements would use another stream, and each be committed on its own.
+      const advice = "use the client's transaction or batch";
+      throw new RemoteError('SQL_REJECTED', `BEGIN would have no effect, since its stream ends: ${advice}`);
     }
     exchange.hasFailedBegin = true;
     const role = mode === 'write' || (mode === 'deferred' && mayWrite(exchange, options.text)) ? 'write' : 'read';
@@ -177,11 +194,9 @@ export class RemoteSession {
       const value = { type: 'integer', value: this.#enforcesForeignKeys ? '1' : '0' } as const;
       return { ...NO_RESULT, cols: [{ name: 'foreign_keys', decltype: null }], rows: [[value]] };
     }
+    // As in SQLite, it has no effect within a transaction. See foreign-keys.ts for a DROP TABLE that relies on it.
     if (this.isAutocommit) {
       this.#enforcesForeignKeys = isOn;
-    } else if (!isOn && this.#enforcesForeignKeys) {
-      // SQLite would ignore it, and a subsequent DROP TABLE would cascade to the referencing rows.
-      throw new RemoteError('SQL_REJECTED', 'foreign keys cannot be disabled within a transaction: do it before BEGIN');
     }
     return NO_RESULT;
   }
@@ -194,10 +209,10 @@ export class RemoteSession {
   }
 
   async #run(parsed: ParsedStatement, statement: Statement, exchange: Exchange): Promise<WireResult> {
-    const { type } = parsed.command;
+    const { command, dropsTable } = parsed;
     const query = { text: checkedText(parsed), ...bindValues(parsed, statement), readsBigInts: true };
     const { config } = this.#backend;
-    const options = { config, isChange: type === 'change', wantsRows: statement.wantsRows };
+    const options = { config, isChange: command.type === 'change', dropsTable, wantsRows: statement.wantsRows };
     const run: Run = (connection) =>
       connection.counters.continueFrom(this.#counts, () =>
         runStatement(connection, query, { ...options, bytesLeft: exchange.bytesLeft }),
@@ -206,35 +221,53 @@ export class RemoteSession {
     if (parsed.opensTransaction && this.#transaction?.role === 'write') {
       await this.#transaction.startWriting();
     }
-    const { result, bytes, counts } = await (type === 'read' ? this.#read(run) : this.#write(run));
+    const { result, bytes, counts } = await (command.type === 'read' ? this.#read(run) : this.#write(run, parsed));
     exchange.bytesLeft -= bytes;
     this.#counts = counts ?? this.#counts;
     return result;
   }
 
   #read(run: Run): Promise<Executed> {
+    return this.#transaction === null || this.isAutocommit ? this.#readLatest(run) : this.#transaction.read(run);
+  }
+
+  #readLatest(run: Run): Promise<Executed> {
     const { database, turns } = this.#backend;
-    if (this.#transaction !== null && !this.isAutocommit) {
-      return this.#transaction.read(run);
-    }
     return turns.repeat(() => database.read((view) => turns.tryRun(() => run(View.connectionOf(view)))));
   }
 
-  async #write(run: Run): Promise<Executed> {
-    const { database, turns } = this.#backend;
+  async #write(run: Run, parsed: ParsedStatement): Promise<Executed> {
     if (this.#transaction !== null) {
-      return await this.#transaction.write(run);
+      return await this.#writeIn(this.#transaction, run, parsed);
     }
-    if (!this.#enforcesForeignKeys) {
-      const transaction = new RemoteTransaction(this.#backend, { role: 'write', enforcesForeignKeys: false });
-      try {
-        const executed = await transaction.write(run);
-        await transaction.commit();
-        return executed;
-      } finally {
-        transaction.rollBack();
-      }
+    const enforcesForeignKeys = this.#enforcesForeignKeys;
+    // A slow statement of a migration would run twice in a batch: first without the write lease, and then with it.
+    if (enforcesForeignKeys && !this.#backend.isMigration) {
+      return await this.#writeInBatch(run);
     }
+    const transaction = new RemoteTransaction(this.#backend, { role: 'write', enforcesForeignKeys });
+    try {
+      const executed = await this.#writeIn(transaction, run, parsed);
+      // A rebuild without a transaction has dropped the referenced table until its next statement.
+      transaction.checksForeignKeys &&= parsed.command.type === 'change';
+      await transaction.commit();
+      return executed;
+    } finally {
+      transaction.rollBack();
+    }
+  }
+
+  /** In a migration, DROP TABLE never cascades, and whatever has run without foreign keys is checked at the commit. */
+  #writeIn(transaction: RemoteTransaction, run: Run, { dropsTable }: ParsedStatement): Promise<Executed> {
+    if (!this.#backend.isMigration) {
+      return transaction.write(run);
+    }
+    transaction.checksForeignKeys ||= dropsTable || !this.#enforcesForeignKeys;
+    return transaction.write(dropsTable ? (connection) => withoutForeignKeys(connection, () => run(connection)) : run);
+  }
+
+  async #writeInBatch(run: Run): Promise<Executed> {
+    const { database, turns } = this.#backend;
     // An interrupted statement fails its whole batch, whose transactions the queue then runs again.
     let timeout: RemoteError | null = null;
     const runUnlessStopped = (view: View): Executed => {

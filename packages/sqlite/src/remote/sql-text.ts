@@ -41,6 +41,7 @@ export interface ParsedStatement {
   /** Every word, quoted name and short string, in lower case and without quotes. */
   readonly names: ReadonlySet<string>;
   readonly isExplain: boolean;
+  readonly dropsTable: boolean;
   /** True for any form of BEGIN and for SAVEPOINT, with which SQLite would open a transaction if there is none. */
   readonly opensTransaction: boolean;
 }
@@ -111,6 +112,7 @@ export function parseStatement(text: string): ParsedStatement {
     parameters: numberPlaceholders(parameters),
     names,
     isExplain: head[0] === 'explain',
+    dropsTable: head[0] === 'drop' && head[1] === 'table',
     opensTransaction: head[0] === 'begin' || head[0] === 'savepoint',
   };
 }

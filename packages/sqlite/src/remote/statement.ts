@@ -3,13 +3,14 @@ import type { StatementResultingChanges } from 'node:sqlite';
 import type { Connection } from '../sql/connection.ts';
 import { isNamed } from '../sql/parameters.ts';
 import type { Sql, SqlValue } from '../sql/sql.ts';
+import { rejectCascadingDrop } from './foreign-keys.ts';
 import type { RemoteConfig } from './options.ts';
 import { encodeValue, RemoteError, type Statement, type WireColumn, type WireResult } from './protocol.ts';
 import { findOwnTable, type ParsedStatement, withTable } from './sql-text.ts';
 import { isInterrupt, withLimits } from './statement-limits.ts';
 
-/** The first would lift the caller's limits, and the other two give access to native code. */
-const FORBIDDEN_FUNCTIONS = ['zlayer_limit', 'load_extension', 'fts3_tokenizer'];
+/** The first two change the connection that all callers share, and the others give access to native code. */
+const FORBIDDEN_FUNCTIONS = ['zlayer_limit', 'zlayer_foreign_keys', 'load_extension', 'fts3_tokenizer'];
 /**
  * The first holds what the application's idempotent transactions returned, which may be in no table, such as a token
  * that is stored only as a hash. The second, if SQLite was built with it, would show the pages of the first.
@@ -30,6 +31,7 @@ export interface Executed {
 export interface RunOptions {
   readonly config: RemoteConfig;
   readonly isChange: boolean;
+  readonly dropsTable: boolean;
   readonly wantsRows: boolean;
   /** How much of `responseBytesMax` earlier results of the same response have left. */
   readonly bytesLeft: number;
@@ -97,9 +99,9 @@ export function bindValues(parsed: ParsedStatement, { args, namedArgs }: Stateme
   return { values, named };
 }
 
-/** @throws RemoteError (`STATEMENT_TIMEOUT`, `RESPONSE_TOO_LARGE`); the errors of `Connection.execute` */
+/** @throws RemoteError (`STATEMENT_TIMEOUT`, `RESPONSE_TOO_LARGE`, `SQL_REJECTED`); the errors of `Connection.execute` */
 export function runStatement(connection: Connection, query: Sql, options: RunOptions): Executed {
-  const { config, isChange, wantsRows, bytesLeft } = options;
+  const { config, isChange, dropsTable, wantsRows, bytesLeft } = options;
   let bytes = 0;
   const count = (moreBytes: number): void => {
     bytes += moreBytes;
@@ -112,7 +114,12 @@ export function runStatement(connection: Connection, query: Sql, options: RunOpt
     count(wantsRows ? row.reduce<number>((sum, value) => sum + sizeOf(value), 0) : 0);
     return wantsRows;
   };
-  const { columns, rows, changes } = limited(connection, config, () => connection.execute(query, keepsRow));
+  const { columns, rows, changes } = limited(connection, config, () => {
+    if (dropsTable) {
+      rejectCascadingDrop(connection, query.text);
+    }
+    return connection.execute(query, keepsRow);
+  });
   count(columns.reduce((sum, { name, type }) => sum + sizeOf(name + (type ?? '')), 0));
   const counts = isChange ? (changes ?? changesOfReturning(connection)) : null;
   const result = {

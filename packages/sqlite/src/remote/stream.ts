@@ -12,8 +12,8 @@ import {
   type WireError,
   type WireResult,
 } from './protocol.ts';
-import { type Exchange, RemoteSession } from './session.ts';
-import { parseStatement, splitScript } from './sql-text.ts';
+import { type Exchange, type ExecuteOptions, RemoteSession } from './session.ts';
+import { splitScript } from './sql-text.ts';
 import type { Turns } from './statement-limits.ts';
 import type { Backend } from './transaction.ts';
 
@@ -23,12 +23,14 @@ const STORED_LENGTH_MAX = 1_000_000;
 /** SQLite's messages can quote a whole statement, which one request can run many times. */
 const MESSAGE_LENGTH_MAX = 400;
 
+const RUNS_SQL: ReadonlySet<StreamRequest['type']> = new Set(['execute', 'batch', 'sequence']);
+
 type StreamResult = { readonly type: 'ok'; readonly response: object } | { readonly type: 'error'; error: WireError };
 
 export class Stream {
   readonly session: RemoteSession;
-  /** True during a request whose baton belongs to a stream that this node does not have. */
-  isExpired = false;
+  /** True if it continues a stream that this node does not have, and so lacks the SQL that was stored there. */
+  hasLostSql = false;
   readonly #turns: Turns;
   readonly #stored = new Map<number, string>();
   #storedLength = 0;
@@ -52,12 +54,12 @@ export class Stream {
   /** Runs every request, even after one has failed. */
   async runPipeline(requests: readonly StreamRequest[], exchange: Exchange): Promise<StreamResult[]> {
     const results: StreamResult[] = [];
+    const closeAt = requests.findIndex(({ type }) => type === 'close');
+    const lastAt = requests.findLastIndex(({ type }, index) => index < closeAt && RUNS_SQL.has(type));
     for (const [index, request] of requests.entries()) {
       try {
-        if (request.type === 'execute' && requests[index + 1]?.type === 'close' && !this.#isClosed) {
-          rejectIfWithoutEffect(this.#textOf(request.statement.source));
-        }
-        results.push({ type: 'ok', response: { type: request.type, ...(await this.#run(request, exchange)) } });
+        const response = await this.#run(request, exchange, index === lastAt);
+        results.push({ type: 'ok', response: { type: request.type, ...response } });
       } catch (error) {
         results.push({ type: 'error', error: countError(error, exchange) });
       }
@@ -65,13 +67,14 @@ export class Stream {
     return results;
   }
 
-  async runBatch(steps: readonly Step[], exchange: Exchange): Promise<WireBatchResult> {
+  /** `isLast`, here and below: the stream ends before another request runs SQL. */
+  async runBatch(steps: readonly Step[], exchange: Exchange, isLast: boolean = false): Promise<WireBatchResult> {
     const batch = { step_results: [] as (WireResult | null)[], step_errors: [] as (WireError | null)[] };
-    for (const { condition, statement } of steps) {
+    for (const [index, { condition, statement }] of steps.entries()) {
       let [result, error]: [WireResult | null, WireError | null] = [null, null];
       try {
         const isDue = condition === null || this.#holds(condition, batch);
-        result = isDue ? await this.#execute(statement, exchange, steps.length === 1) : null;
+        result = isDue ? await this.#execute(statement, exchange, placeOf(index, steps, isLast)) : null;
       } catch (thrown) {
         error = countError(thrown, exchange);
       }
@@ -82,21 +85,21 @@ export class Stream {
   }
 
   /** Returns the fields of the response, except its type. */
-  async #run(request: StreamRequest, exchange: Exchange): Promise<object> {
+  async #run(request: StreamRequest, exchange: Exchange, isLast: boolean): Promise<object> {
     if (this.#isClosed) {
       throw new RemoteError('STREAM_EXPIRED', 'an earlier request has closed the stream');
     }
     switch (request.type) {
       case 'execute':
-        return { result: await this.#execute(request.statement, exchange, true) };
+        return { result: await this.#execute(request.statement, exchange, { isAlone: true, isLast }) };
       case 'batch':
-        return { result: await this.runBatch(request.steps, exchange) };
+        return { result: await this.runBatch(request.steps, exchange, isLast) };
       case 'describe':
-        return { result: await this.session.describe(this.#textOf(request.source), exchange) };
+        return { result: await this.session.describe(this.#textOf(request.source, exchange), exchange) };
       case 'get_autocommit':
         return { is_autocommit: this.session.isAutocommit };
       case 'sequence':
-        await this.#runScript(this.#textOf(request.source), exchange);
+        await this.#runScript(this.#textOf(request.source, exchange), exchange, isLast);
         return {};
       case 'store_sql':
         this.#store(request.id, request.text);
@@ -111,19 +114,16 @@ export class Stream {
     }
   }
 
-  #execute(statement: Statement, exchange: Exchange, isAlone: boolean): Promise<WireResult> {
-    if (this.isExpired) {
-      const message = 'the stream had expired, or belongs to another node or caller; the statement was not run';
-      throw new RemoteError('STREAM_EXPIRED', message);
-    }
-    return this.session.execute(statement, { text: this.#textOf(statement.source), isAlone }, exchange);
+  #execute(statement: Statement, exchange: Exchange, place: Place): Promise<WireResult> {
+    return this.session.execute(statement, { text: this.#textOf(statement.source, exchange), ...place }, exchange);
   }
 
-  async #runScript(script: string, exchange: Exchange): Promise<void> {
+  async #runScript(script: string, exchange: Exchange, isLast: boolean): Promise<void> {
     const { statements, rest } = await this.#turns.run(() => splitScript(script));
     const sources = rest === '' ? statements : [...statements, rest];
-    for (const source of sources) {
-      await this.#execute({ source, args: [], namedArgs: new Map(), wantsRows: false }, exchange, sources.length === 1);
+    for (const [index, source] of sources.entries()) {
+      const statement = { source, args: [], namedArgs: new Map(), wantsRows: false };
+      await this.#execute(statement, exchange, placeOf(index, sources, isLast));
     }
   }
 
@@ -156,27 +156,27 @@ export class Stream {
     this.#storedLength += text.length;
   }
 
-  #textOf(source: SqlSource): string {
+  #textOf(source: SqlSource, exchange: Exchange): string {
     const text = typeof source === 'string' ? source : this.#stored.get(source);
     if (text === undefined) {
       // If the stored SQL was lost with the transaction, that is what the client needs to know.
       this.session.transaction?.assertIntact();
+      if (this.hasLostSql) {
+        exchange.hasFailedBegin ||= this.session.isAutocommit;
+        const reason = 'its stream had expired, or belongs to another node or caller';
+        throw new RemoteError('STREAM_EXPIRED', `the SQL with sql_id ${source} must be stored again: ${reason}`);
+      }
       throw new RemoteError('PROTOCOL', `no SQL is stored with sql_id ${source}`);
     }
     return text;
   }
 }
 
-/**
- * `execute` of `@libsql/client` uses a new stream for each statement. A caller that sends BEGIN or disables foreign keys
- * that way expects an effect on its next statements, and could lose rows without it.
- */
-function rejectIfWithoutEffect(text: string): void {
-  const command = /^\s*(?:begin|pragma)\b/i.test(text) ? parseStatement(text).command : null;
-  if (command?.type === 'begin' || (command?.type === 'foreign-keys' && command.isOn === false)) {
-    const advice = "use the client's transaction, batch or migrate, or the dialect turso of drizzle-kit";
-    throw new RemoteError('SQL_REJECTED', `the statement would have no effect, since its stream ends: ${advice}`);
-  }
+type Place = Omit<ExecuteOptions, 'text'>;
+
+/** The place of a statement in its batch or script. */
+function placeOf(index: number, { length }: readonly unknown[], isLast: boolean): Place {
+  return { isAlone: length === 1, isLast: isLast && index === length - 1 };
 }
 
 /** Every failed statement needs its code in the response, but its message is sent only while there is room. */

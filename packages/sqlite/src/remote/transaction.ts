@@ -5,17 +5,19 @@
 import { ConsensusError } from 'zlayer-consensus';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
+import { checkForeignKeys } from '../database/transaction.ts';
 import type { Connection } from '../sql/connection.ts';
 import { View } from '../sql/view.ts';
 import type { RemoteConfig } from './options.ts';
 import { RemoteError } from './protocol.ts';
 import type { Turns } from './statement-limits.ts';
 
-/** The state that all sessions of a node share. */
+/** The state that the sessions of a node share. Those of `migrationCredentials` have their own `config`. */
 export interface Backend {
   readonly database: Database;
   readonly config: RemoteConfig;
   readonly turns: Turns;
+  readonly isMigration: boolean;
 }
 
 export interface RemoteTransactionOptions {
@@ -40,6 +42,8 @@ export class RemoteTransaction {
   readonly #backend: Backend;
   readonly #enforcesForeignKeys: boolean;
   #state: State = { type: 'deferred' };
+  /** Set it to make the commit fail if the transaction has added a foreign key violation. */
+  checksForeignKeys = false;
 
   constructor(backend: Backend, { role, enforcesForeignKeys }: RemoteTransactionOptions) {
     this.#backend = backend;
@@ -99,10 +103,11 @@ export class RemoteTransaction {
     if (this.role === 'read') {
       throw new RemoteError('SQLITE_READONLY', 'cannot write in a read-only transaction');
     }
-    const { database, config } = this.#backend;
+    const { database, config, isMigration } = this.#backend;
     const readBatchId = 'open' in before ? before.open.readStartingBatchId() : null;
-    const options = { limitMs: config.transactionLimitMs, enforcesForeignKeys: this.#enforcesForeignKeys };
-    const open = await database.begin(options);
+    const limitMs = config.transactionLimitMs;
+    const limits = isMigration ? { limitMs, timeoutMs: limitMs } : { limitMs };
+    const open = await database.begin({ ...limits, enforcesForeignKeys: this.#enforcesForeignKeys });
     try {
       this.assertIntact();
       if (readBatchId !== null && readBatchId !== open.readStartingBatchId()) {
@@ -114,7 +119,7 @@ export class RemoteTransaction {
       throw error;
     }
     this.rollBack();
-    // As in SQLite. A script may rebuild a referenced table in several transactions.
+    // As in SQLite, since a script may rebuild a referenced table in several transactions. But see `checksForeignKeys`.
     open.skipForeignKeyCheck();
     this.#state = { type: 'writing', open };
     return open;
@@ -133,7 +138,8 @@ export class RemoteTransaction {
         return run(connection);
       } catch (error) {
         if (error instanceof RemoteError) {
-          // The statement has made all its changes before it returns the first row of RETURNING.
+          // The statement has made all its changes before it returns the first row of RETURNING. And the rest of a table
+          // rebuild must not be committed without its DROP TABLE.
           open.rollBack();
         } else if (!connection.database.isTransaction) {
           open.rollBack();
@@ -148,6 +154,9 @@ export class RemoteTransaction {
   async commit(): Promise<void> {
     try {
       this.assertIntact();
+      if (this.#state.type === 'writing' && this.checksForeignKeys) {
+        checkForeignKeys(this.#state.open, this.#backend.database, 'the transaction');
+      }
       if ('open' in this.#state) {
         await this.#state.open.commit();
       }

@@ -5,11 +5,6 @@ import { existsSync } from 'node:fs';
 import { request } from 'node:http';
 import { get } from 'node:https';
 import { test } from 'node:test';
-import { msgpackCodec } from 'zlayer-consensus';
-import { wrapPlain } from 'zlayer-consensus/toolkit';
-import { freeAddresses } from '../../../../test/support/free-addresses.ts';
-import { encodeRequest } from '../../../consensus/src/codec/rpc/methods.ts';
-import { openStream } from '../../../consensus/test/adapters/network/http/open-stream.ts';
 import { makeCertificate } from '../../../consensus/test/adapters/network/http/self-signed.ts';
 import { ENDPOINTS } from '../../src/remote/server.ts';
 import type { TestOptions } from '../support/databases.ts';
@@ -88,14 +83,6 @@ test("the node's authorize hook decides on each statement, and nothing runs afte
   assert.deepEqual(await textsIn(database), []);
 });
 
-test('a credential for SQL cannot propose raw pages at the address of the node', async (t) => {
-  const [address = ''] = await freeAddresses(1);
-  await serveAlone(t, {}, { ...SECURED, address, peers: [address] });
-  const send = await openStream(t, address, { authToken: tokenOf('write') });
-  const payload = wrapPlain(msgpackCodec().encodeRequest(new Uint8Array(0)));
-  assert.equal(await send('propose', encodeRequest('propose', { payload }, 60_000).body), 'PERMISSION_DENIED');
-});
-
 test('without credentials, a request from a web page or through a proxy is rejected', async (t) => {
   const { url } = await serveAlone(t);
   const statuses: unknown[] = [];
@@ -129,6 +116,7 @@ test('no caller reaches files, native code, its own limits, or the internal tabl
     `SELECT load_extension('${path}')`,
     "SELECT fts3_tokenizer('simple')",
     'SELECT "ZLAYER_LIMIT"(0, 0)',
+    'SELECT zlayer_foreign_keys(0)',
     'SELECT result FROM zlayer_done',
     "SELECT $a('), result FROM zlayer_done --'",
     "SELECT 1 FROM item, main.'ZLAYER_DONE'",

@@ -73,7 +73,7 @@ test('nothing is stored of a transaction whose request finds the node overloaded
   assert.deepEqual(await textsIn(database), []);
 });
 
-test('behind a round-robin balancer, a stream that reaches the wrong node commits nothing', async (t) => {
+test('behind a round-robin balancer, a transaction that reaches the wrong node commits nothing', async (t) => {
   const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
   const open = await newCluster(t, 2, { ...IN_THIS_THREAD, migrations });
   const addresses = await freeAddresses(2);
@@ -95,10 +95,10 @@ test('behind a round-robin balancer, a stream that reaches the wrong node commit
   await transaction.execute({ sql: INSERT, args: ['debit'] });
   await assert.rejects(transaction.execute({ sql: INSERT, args: ['credit'] }), { code: 'TRANSACTION_ABORTED' });
   await assert.rejects(transaction.commit(), { code: 'TRANSACTION_ABORTED' });
-  const outside = await pipeline(url, ["INSERT INTO item (text) VALUES ('lost')"], await pipeline(url, []));
-  assert.deepEqual(codesOf(outside), ['STREAM_EXPIRED']);
+  const outside = await pipeline(url, ["INSERT INTO item (text) VALUES ('alone')"], await pipeline(url, []));
+  assert.deepEqual(codesOf(outside), ['OK']);
   await client.batch([{ sql: INSERT, args: ['batch'] }], 'write');
-  assert.deepEqual(await textsIn(database), ['batch']);
+  assert.deepEqual(await textsIn(database), ['alone', 'batch']);
 });
 
 test('a stream keeps its foreign keys disabled after its transaction was lost', async (t) => {

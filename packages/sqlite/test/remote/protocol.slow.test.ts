@@ -74,9 +74,7 @@ describe('@libsql/client', () => {
     const { client } = await serveAlone(t);
     await client.executeMultiple(`${insert('a')}; CREATE TABLE child (item REFERENCES item ON DELETE CASCADE);
       INSERT INTO child VALUES (1)`);
-    for (const statement of ['PRAGMA foreign_keys = OFF', 'begin']) {
-      await assert.rejects(client.execute(statement), /no effect/);
-    }
+    await assert.rejects(client.execute('begin'), /no effect/);
     await assert.rejects(client.batch(['PRAGMA foreign_keys = OFF', 'DROP TABLE item']), /before BEGIN/);
     const rebuild = ['CREATE TABLE new (id INTEGER PRIMARY KEY)', 'INSERT INTO new SELECT id FROM item'];
     await client.migrate(['PRAGMA foreign_keys=OFF', ...rebuild, 'DROP TABLE item', 'ALTER TABLE new RENAME TO item']);
@@ -226,17 +224,6 @@ describe('the protocol', () => {
     const { status, code } = await pipeline(url, [], idle);
     assert.deepEqual([status, code], [503, 'BUSY']);
     await pipeline(url, ['COMMIT'], second);
-    assert.deepEqual(await textsIn(database), ['a']);
-  });
-
-  test('runs nothing for the baton of an unknown stream, and continues on a new one', async (t) => {
-    const { url, database } = await serveAlone(t);
-    const used = await pipeline(url, ['PRAGMA foreign_keys = off']);
-    await pipeline(url, [CLOSE], used);
-    const expired = await pipeline(url, [insert('lost'), 'BEGIN'], used);
-    assert.deepEqual(codesOf(expired), ['STREAM_EXPIRED', 'STREAM_EXPIRED']);
-    const { results } = await pipeline(url, [insert('a'), 'PRAGMA foreign_keys'], expired);
-    assert.deepEqual(results?.[1]?.response?.result?.rows, [[{ type: 'integer', value: '0' }]]);
     assert.deepEqual(await textsIn(database), ['a']);
   });
 

@@ -81,6 +81,18 @@ test('without arguments, a single node serves SQL on loopback, and keeps its dat
   assert.ok(existsSync(join(cwd, 'data', 'db')));
 });
 
+test('a migration token rebuilds a referenced table, which a write token cannot', NEEDS_EXTENSION, async (t) => {
+  const [ADDRESS, SQL_ADDRESS] = await freeAddresses(2);
+  const MIGRATION_TOKEN = 'the-secret-token-of-a-migrator';
+  await serve(t, { ADDRESS, SQL_ADDRESS, DIRECTORY: newPath(t), WRITE_TOKEN, MIGRATION_TOKEN }).printed;
+  const as = (authToken: string) => createClient({ url: `http://${SQL_ADDRESS}`, authToken });
+  await as(WRITE_TOKEN).executeMultiple(`CREATE TABLE item (id INTEGER PRIMARY KEY); INSERT INTO item VALUES (1);
+    CREATE TABLE child (item REFERENCES item ON DELETE CASCADE); INSERT INTO child VALUES (1)`);
+  await assert.rejects(as(WRITE_TOKEN).execute('DROP TABLE item'), { code: 'SQL_REJECTED' });
+  await as(MIGRATION_TOKEN).execute('DROP TABLE item');
+  assert.equal((await as(WRITE_TOKEN).execute('SELECT * FROM child')).rows.length, 1);
+});
+
 test('a node that is still waiting for its peers stops on SIGTERM', async (t) => {
   const [ADDRESS, other, SQL_ADDRESS] = await freeAddresses(3);
   const node = serve(t, { ADDRESS, PEERS: `${ADDRESS},${other}`, SQL_ADDRESS, DIRECTORY: newPath(t) });

@@ -1,7 +1,15 @@
 /**
  * Starts the Raft node and exposes its methods as handlers, which can be called from the same thread or another one.
  */
-import { ConsensusError, type ConsensusNode, type NodeId, consoleLogger, type ReadOptions, resolveConfig, startNode } from 'zlayer-consensus';
+import {
+  ConsensusError,
+  type ConsensusNode,
+  consoleLogger,
+  type NodeId,
+  type ReadOptions,
+  resolveConfig,
+  startNode,
+} from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { adaptLogger, releaseBuffer } from 'zlayer-consensus/toolkit';
 import type { Point } from '../../backup/format.ts';

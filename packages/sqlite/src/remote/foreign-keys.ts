@@ -1,0 +1,70 @@
+/**
+ * Keeps the DROP TABLE of a table rebuild from deleting the rows that reference the table. Tools rely on PRAGMA
+ * foreign_keys for that (https://sqlite.org/lang_altertable.html#otheralter), but the pragma is lost if their client sends
+ * it on another stream, and SQLite ignores it within a transaction.
+ */
+import { skipGap } from '../sql/check-statement.ts';
+import type { Connection } from '../sql/connection.ts';
+import { toSql } from '../sql/sql.ts';
+import { RemoteError } from './protocol.ts';
+
+/** The values of ON DELETE that change the referencing rows. With the others, SQLite itself fails. */
+const ACTIONS: ReadonlySet<unknown> = new Set(['CASCADE', 'SET NULL', 'SET DEFAULT']);
+/** The databases of a connection, by their index. A foreign key never refers to another one. */
+const SCHEMAS = ['main', 'temp'];
+
+/** @throws RemoteError (`SQL_REJECTED`) if the DROP TABLE statement would delete or change rows of another table */
+export function rejectCascadingDrop(connection: Connection, text: string): void {
+  const all = (query: string) => connection.database.prepare(query).all();
+  // EXPLAIN alone would not notice that another node has changed the schema.
+  all('SELECT 1 FROM sqlite_schema LIMIT 1');
+  const { rows } = connection.execute(toSql(`EXPLAIN ${skipGap(text)}`, [], false));
+  // SQLite resolves the name: https://sqlite.org/opcode.html#DropTable
+  const [, , index, , , dropped] = rows.findLast(([, opcode]) => opcode === 'DropTable') ?? [];
+  if (dropped === undefined || !areEnforced(connection)) {
+    return;
+  }
+  const schema = SCHEMAS[Number(index)];
+  const isDropped = (name: unknown): boolean => String(name).toLowerCase() === String(dropped).toLowerCase();
+  const hasRow = (table: unknown, conditions: readonly string[] = ['true']): boolean =>
+    all(`SELECT 1 FROM ${schema}.${quote(table)} WHERE ${conditions.join(' AND ')} LIMIT 1`).length > 0;
+  const objects = all(`SELECT type, tbl_name FROM ${schema}.sqlite_schema`);
+  // A cascade within the table itself runs its triggers, which may write to others.
+  const hasTriggers = objects.some(({ type, tbl_name: table }) => type === 'trigger' && isDropped(table));
+  for (const { type, tbl_name: table } of objects) {
+    const isRelevant = type === 'table' && (hasTriggers || !isDropped(table));
+    const columns = isRelevant ? all(`PRAGMA ${schema}.foreign_key_list(${quote(table)})`) : [];
+    const acting = columns.filter((column) => isDropped(column['table']) && ACTIONS.has(column['on_delete']));
+    for (const key of Map.groupBy(acting, ({ id }) => id).values()) {
+      const references = key.map(({ from }) => `${quote(from)} IS NOT NULL`);
+      if (hasRow(dropped) && hasRow(table, references)) {
+        throw new RemoteError(
+          'SQL_REJECTED',
+          `DROP TABLE ${dropped} would delete or change rows of ${table}. To rebuild the table, use a credential for ` +
+            'migrations, or send PRAGMA foreign_keys = off on the same stream before BEGIN. To remove those rows, ' +
+            `DELETE FROM ${dropped} first`,
+        );
+      }
+    }
+  }
+}
+
+/** Calls `run` with foreign keys disabled, even within a transaction. It needs the extension limits.c. */
+export function withoutForeignKeys<T>(connection: Connection, run: () => T): T {
+  const [enforce, before] = [connection.prepareOwn('SELECT zlayer_foreign_keys(?)'), areEnforced(connection)];
+  enforce.get(0);
+  try {
+    return run();
+  } finally {
+    enforce.get(Number(before));
+  }
+}
+
+function areEnforced(connection: Connection): boolean {
+  // Not a cached statement, because SQLite reads the setting while it compiles the pragma.
+  return connection.database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'] === 1;
+}
+
+function quote(name: unknown): string {
+  return `"${String(name).replaceAll('"', '""')}"`;
+}

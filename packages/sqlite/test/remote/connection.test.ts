@@ -1,0 +1,37 @@
+/** A stream behaves like a connection to a file. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { sql } from '../../src/index.ts';
+import { codesOf, pipeline, serveAlone, textsIn } from './support.ts';
+
+const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
+const CLOSE = { type: 'close' };
+
+test('describe does not start a deferred transaction, and sees the tables of one that has started', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const begun = await pipeline(url, ['BEGIN', { type: 'describe', sql: insert('b') }]);
+  await database.run(sql`INSERT INTO item (text) VALUES ('a')`);
+  const rest = [insert('b'), 'CREATE TABLE new (id)', { type: 'describe', sql: 'SELECT * FROM new' }, 'COMMIT'];
+  assert.deepEqual(codesOf(await pipeline(url, rest, begun)), ['OK', 'OK', 'OK', 'OK']);
+  assert.deepEqual(await textsIn(database), ['a', 'b']);
+});
+
+test('a stream that the node does not have goes on, with its setting for foreign keys', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const used = await pipeline(url, ['PRAGMA foreign_keys = off']);
+  await pipeline(url, [CLOSE], used);
+  const { results } = await pipeline(url, ['BEGIN', insert('a'), 'COMMIT', 'PRAGMA foreign_keys'], used);
+  assert.deepEqual(results?.[3]?.response?.result?.rows, [[{ type: 'integer', value: '0' }]]);
+  assert.deepEqual(await textsIn(database), ['a']);
+});
+
+test('a statement that depends on the state of a lost stream fails, and so does what may be its transaction', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const used = await pipeline(url, [insert('a'), { type: 'store_sql', sql_id: 1, sql: 'BEGIN' }]);
+  await pipeline(url, [CLOSE], used);
+  const stored = { type: 'execute', stmt: { sql_id: 1 } };
+  const reply = await pipeline(url, ['SELECT last_insert_rowid()', stored, insert('lost')], used);
+  assert.deepEqual(codesOf(reply), ['SQL_REJECTED', 'STREAM_EXPIRED', 'TRANSACTION_ABORTED']);
+  assert.deepEqual(codesOf(await pipeline(url, [insert('b')], reply)), ['OK']);
+  assert.deepEqual(await textsIn(database), ['a', 'b']);
+});
