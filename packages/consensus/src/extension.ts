@@ -16,3 +16,5 @@ export { type ReplicaHandle, startReplica } from './node/replica-handle.ts';
 export { type ReplicaSource, writeRestoredReplica } from './node/restored-replica.ts';
 export { SharedResources } from './node/runtime/replica-profile.ts';
 export { COMMON_NODE_OPTIONS } from './start-node.ts';
+export type { MigrationFailure } from './base/migrations.ts';
+export type { FailureMemory } from './cluster/migration-trial.ts';

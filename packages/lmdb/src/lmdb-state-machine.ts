@@ -185,6 +185,22 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return MigrationRequest.between(this.#options.migrations, fromVersion, toVersion);
   }
 
+  /** Runs the migrations in a transaction that is never committed. */
+  async tryMigration(fromVersion: number, context: ApplyContext): Promise<FailedRequest | null> {
+    const { migrations } = this.#options;
+    const request = MigrationRequest.between(migrations, fromVersion, context.version);
+    if (request === undefined) {
+      return null;
+    }
+    const { store } = this.#checkUsable('tryMigration');
+    this.#isApplying = true;
+    try {
+      return runWrite(store, new ChangeLayer(), (transaction) => request.attempt(migrations, transaction, context));
+    } finally {
+      this.#isApplying = false;
+    }
+  }
+
   records(): Iterable<StateRecord> {
     return this.#checkOpen('records').store.records();
   }

@@ -22,6 +22,7 @@ export const ERROR_CODES = {
   SERIALIZATION: 'never',
   INVALID_REQUEST: 'never',
   APPLY_FAILED: 'never',
+  MIGRATION_FAILED: 'never',
   TIMEOUT: 'safe',
   QUORUM_NOT_ENOUGH: 'safe',
   LEASE_EXPIRED: 'safe',

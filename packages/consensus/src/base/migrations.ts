@@ -1,7 +1,7 @@
 /** Migrations: changes to the shape of a state, which run at the entry that activates a request version. */
 
-import { StorageError } from './errors.ts';
-import { type ApplyContext, assertSynchronous, thrownOf } from './ports/apply-function.ts';
+import { ConsensusError, StorageError } from './errors.ts';
+import { type ApplyContext, assertSynchronous, FailedRequest, thrownOf } from './ports/apply-function.ts';
 import { FIRST_VERSION, type RequestVersions } from './ports/state-machine.ts';
 import { checkObject, SYNC_FUNCTION } from './validation.ts';
 
@@ -10,8 +10,9 @@ import { checkObject, SYNC_FUNCTION } from './validation.ts';
  * once on every node, at the entry that activates its version, and lower versions run first. A new cluster begins at
  * version 1 and runs all of them, so keep them in later releases.
  *
- * Like `apply`, a migration must be synchronous and deterministic. If it throws, every node stops until it is started
- * with a release in which the migration succeeds. See docs/guide/deploying.md.
+ * Like `apply`, a migration must be synchronous and deterministic. Each member first tries it and discards the result.
+ * If it throws there, the state and the version stay as they are, and `health()` reports `MIGRATION_FAILED`. See
+ * docs/guide/deploying.md.
  */
 export type Migrations<State> = {
   // biome-ignore lint/suspicious/noConfusingVoidType: unlike `void`, this rejects a function that returns a new state
@@ -64,16 +65,45 @@ export class MigrationRequest {
     return versions.length === 0 ? undefined : new MigrationRequest(versions);
   }
 
-  /** @throws StorageError, which stops the node: later requests would run on a state of the wrong shape */
+  /**
+   * Runs the migrations on a state that the caller discards. Returns `null` if they succeed.
+   * @throws an error that may not occur on other nodes; see `FailedRequest`
+   */
+  attempt<State>(migrations: Migrations<State> | undefined, state: State, context: ApplyContext): FailedRequest | null {
+    const error = this.#run(migrations, state, context);
+    return error && new FailedRequest(error, { isUndone: true });
+  }
+
+  /** @throws StorageError, which stops the node: the other nodes have activated the version */
   run<State>(migrations: Migrations<State> | undefined, state: State, context: ApplyContext): undefined {
+    const error = this.#run(migrations, state, context);
+    if (error !== null) {
+      const { term, index } = context.logId;
+      const advice = 'its version is active, so correct the migration and start the node again';
+      throw new StorageError(`at entry ${term}:${index}, ${error.message}; ${advice}`, error.cause);
+    }
+  }
+
+  #run<State>(migrations: Migrations<State> | undefined, state: State, context: ApplyContext): Error | null {
     for (const version of this.#versions) {
       try {
         assertSynchronous(migrations?.[version]?.(state, { ...context, version }), 'so must a migration');
-      } catch (error) {
-        const { term, index } = context.logId;
-        const what = `the migration to version ${version} failed at entry ${term}:${index}: ${thrownOf(error).message}`;
-        throw new StorageError(`${what}; correct the migration and start the node again`, error);
+      } catch (cause) {
+        return new Error(`the migration to version ${version} failed: ${thrownOf(cause).message}`, { cause });
       }
     }
+    return null;
   }
+}
+
+/** Why a request version could not be activated. */
+export interface MigrationFailure {
+  readonly version: number;
+  readonly message: string;
+}
+
+/** Returns the error for a call that needs the version. */
+export function migrationError({ version, message }: MigrationFailure): ConsensusError {
+  const what = `the call needs request version ${version}, but ${message}`;
+  return new ConsensusError('MIGRATION_FAILED', `${what}; deploy a release that corrects the migration`);
 }

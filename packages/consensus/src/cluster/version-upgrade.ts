@@ -1,22 +1,37 @@
-/** The leader's activation of a request version, and of a cluster version, once all members support it. */
+/**
+ * The leader's activation of a request version, and of a cluster version, once all members support it. For the replicas
+ * of a group, their hosts decide both.
+ *
+ * A request version is activated only if its migrations succeed in a trial (`migration-trial.ts`). A failure is recorded
+ * in the log instead, as a request that changes nothing else, so that every release replays it in the same way.
+ */
 
 import { BackgroundTask } from '../base/background-task.ts';
 import type { Environment } from '../base/environment.ts';
+import type { MigrationFailure } from '../base/migrations.ts';
+import { isLeaderChange } from '../base/retry.ts';
 import type { NodeReport } from '../codec/rpc/node-report.ts';
-import { encodeActivation, encodeUpgrade } from '../codec/session-bytes.ts';
+import { encodeActivation, encodeMigrationFailure, encodeUpgrade } from '../codec/session-bytes.ts';
 import type { NodeId } from '../core/ids.ts';
 import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
 import type { ClusterVersion } from '../engine/cluster-version.ts';
+import type { ConditionWaiters } from '../engine/condition-waiters.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
 import type { ClusterView, MemberView } from './cluster-view.ts';
+import type { MigrationTrial } from './migration-trial.ts';
 import { planVersion, type VersionPlan } from './policies.ts';
+
+/** The cluster version that has the request for a failed migration. */
+const RECORDS_FAILURES = 2;
 
 export interface VersionUpgradeDeps {
   readonly group: Group;
   readonly health: Health;
+  readonly waiters: ConditionWaiters;
   readonly clusterVersion: ClusterVersion;
-  readonly stateMachine: Pick<ReplicatedState, 'version' | 'requiredVersion' | 'clusterVersion'>;
+  readonly migrationTrial: MigrationTrial;
+  readonly stateMachine: ReplicatedState;
 }
 
 export class VersionUpgrade {
@@ -25,6 +40,9 @@ export class VersionUpgrade {
   readonly #task: BackgroundTask;
   readonly #requestVersion = new PlanConfirmation();
   readonly #clusterVersion = new PlanConfirmation();
+  /** The members whose last report said that their state is wrong. Their trials would say nothing about the others. */
+  readonly #diverged = new Set<NodeId>();
+  #isBusy = false;
 
   constructor(env: Environment, deps: VersionUpgradeDeps) {
     const { nodeId, clock, logger, stopSignal } = env;
@@ -35,18 +53,45 @@ export class VersionUpgrade {
         logger.warn({ nodeId, error }, 'failed to activate a new version; retrying later if it is still needed');
       }
     });
+    env.events.listen(({ type }) => type === 'role-changed' && this.#resumeTrial());
+  }
+
+  /** True while this node is trying or appending a change of version. */
+  get isBusy(): boolean {
+    return this.#isBusy;
+  }
+
+  /** The failed migration that keeps the next request version from being activated, if this node knows of one. */
+  get failure(): MigrationFailure | undefined {
+    const { group, stateMachine, migrationTrial } = this.#deps;
+    const { recordedFailure, requiredVersion } = stateMachine;
+    if (requiredVersion === undefined) {
+      return migrationTrial.ownFailure ?? recordedFailure ?? undefined;
+    }
+    // A group may have hibernated since an earlier term, during the deployment of a correction.
+    const recorded = recordedFailure?.term === group.core.term ? recordedFailure : undefined;
+    return migrationTrial.failureOf(requiredVersion(), this.#others()) ?? recorded;
   }
 
   /** Call for each report that the leader accepts. */
-  onReport(from: NodeId): void {
+  onReport(from: NodeId, report: NodeReport): void {
+    const { clusterVersion, migrationTrial } = this.#deps;
     this.#requestVersion.onReport(from);
     this.#clusterVersion.onReport(from);
+    this.#diverged[report.divergedFrom === null ? 'delete' : 'add'](from);
+    clusterVersion.request(report.requestedClusterVersion ?? 1);
+    migrationTrial.onReport(from, report.migrationFailure);
   }
 
   /** Call once per heartbeat interval. `view` is `null` on a node that is not the leader. */
   tick(view: ClusterView | null): void {
     const { health, stateMachine } = this.#deps;
-    // The host of a replica decides both versions.
+    const { failure } = this;
+    if (failure === undefined) {
+      health.withdraw('MIGRATION_FAILED');
+    } else {
+      health.state('MIGRATION_FAILED', migrationFailedMessage(stateMachine.version, failure));
+    }
     if (view === null || stateMachine.requiredVersion !== undefined) {
       this.#requestVersion.reset();
       this.#clusterVersion.reset();
@@ -57,29 +102,43 @@ export class VersionUpgrade {
     this.#upgradeRequests(view);
   }
 
+  /** On the leader of a group, activates the `requiredVersion` unless that is in progress or has failed. */
+  activateRequired(): void {
+    const { group, stateMachine } = this.#deps;
+    const version = stateMachine.requiredVersion?.() ?? 1;
+    if (group.core.isLeader && stateMachine.version < version && !this.#recordFailure(version)) {
+      this.#run(() => this.#activate(version, true));
+    }
+  }
+
   #upgradeCluster(view: ClusterView): void {
-    const { nodeId, config, logger } = this.#env;
-    const { group, clusterVersion, stateMachine } = this.#deps;
+    const { nodeId, logger } = this.#env;
+    const { clusterVersion, stateMachine } = this.#deps;
     const wanted = ({ protocolVersion = 1 }: NodeReport): number => Math.min(protocolVersion, clusterVersion.requested);
     const version = this.#clusterVersion.confirm(view, planVersion(view, stateMachine.clusterVersion, wanted));
     if (version !== null) {
-      this.#task.run(async () => {
-        await group.proposals.add(encodeUpgrade(version), { timeoutMs: config.proposeTimeoutMs }, () => null);
-        logger.info(
-          { nodeId, version },
-          `activated cluster version ${version}; earlier releases of the library are now refused`,
-        );
-      }, config.electionTimeoutMaxMs);
+      this.#run(async () => {
+        await this.#propose(encodeUpgrade(version));
+        const outcome = 'earlier releases of the library are now refused';
+        logger.info({ nodeId, version }, `activated cluster version ${version}; ${outcome}`);
+      });
     }
   }
 
   #upgradeRequests(view: ClusterView): void {
-    const { nodeId, config, logger } = this.#env;
-    const { group, health, stateMachine } = this.#deps;
-    const plan = planVersion(view, stateMachine.version);
-    // A member that was just added, or that just learned of this leader, has not had time to send its first report.
+    const { config } = this.#env;
+    const { health, stateMachine } = this.#deps;
+    let plan = planVersion(view, stateMachine.version);
+    // Writes would be held until these members have caught up and tried the migration.
+    const behind = view.members.filter((member) => isBehind(member) && !this.#diverged.has(member.id));
+    if (plan.type === 'activate' && this.#recordFailure(plan.version)) {
+      plan = { type: 'none' };
+    } else if (plan.type === 'activate' && stateMachine.tryMigration !== undefined && behind.length > 0) {
+      plan = { type: 'blocked', blockers: behind };
+    }
+    // A member that was just added, or that just learned of this leader, has not had time to report and to catch up.
     const isKnown = ({ health, report, healthAgeMs }: MemberView): boolean =>
-      report !== null || health === 'unreachable' || healthAgeMs >= config.electionTimeoutMinMs;
+      (report !== null && health === 'healthy') || health === 'unreachable' || healthAgeMs >= config.electionTimeoutMinMs;
     const blockers = plan.type === 'blocked' ? plan.blockers.filter(isKnown) : [];
     if (blockers.length > 0) {
       health.state('VERSION_BLOCKED', versionBlockedMessage(stateMachine.version, blockers));
@@ -88,12 +147,89 @@ export class VersionUpgrade {
     }
     const version = this.#requestVersion.confirm(view, plan);
     if (version !== null) {
-      this.#task.run(async () => {
-        await group.proposals.add(encodeActivation(version), { timeoutMs: config.proposeTimeoutMs }, () => null);
-        logger.info({ nodeId, version }, `activated request version ${version}, which all members support`);
-      }, config.electionTimeoutMaxMs);
+      this.#run(() => this.#activate(version, true));
     }
   }
+
+  /**
+   * A trial that blocks the event loop for an election timeout ends the leader's term, and would end every later one.
+   * The next leader therefore continues before it appends a write, while the members' results are still valid. It has no
+   * reports yet, so only their responses show that they support the version.
+   */
+  #resumeTrial(): void {
+    const { group, stateMachine, migrationTrial } = this.#deps;
+    const version = migrationTrial.triedVersion;
+    const isNode = stateMachine.requiredVersion === undefined;
+    if (group.core.isLeader && isNode && version !== null && migrationTrial.ownFailure === undefined) {
+      this.#run(() => this.#activate(version, false));
+    }
+  }
+
+  /** Returns true if the migration has failed in a process that is still running. Each term records that once. */
+  #recordFailure(version: number): boolean {
+    const { group, stateMachine, clusterVersion, migrationTrial } = this.#deps;
+    const failure = migrationTrial.failureOf(version, this.#others());
+    if (failure === undefined) {
+      return false;
+    }
+    clusterVersion.request(RECORDS_FAILURES);
+    const recorded = stateMachine.recordedFailure;
+    const isRecorded = recorded?.term === group.core.term && recorded.version === version && recorded.message === failure.message;
+    if (!isRecorded && clusterVersion.active >= RECORDS_FAILURES) {
+      this.#run(() => this.#propose(encodeMigrationFailure(failure)));
+    }
+    return true;
+  }
+
+  async #activate(version: number, isPlanned: boolean): Promise<void> {
+    const { nodeId, logger } = this.#env;
+    const { group, stateMachine, migrationTrial } = this.#deps;
+    const activation = encodeActivation(version);
+    const isReplica = stateMachine.requiredVersion !== undefined;
+    if (stateMachine.tryMigration === undefined) {
+      await this.#propose(activation);
+    } else {
+      group.check(activation, 0, activation.byteLength);
+      const rules = { members: this.#others(), needsOnlyQuorum: isReplica, acceptsOldReleases: isPlanned };
+      await group.proposals.hold(async (nonce) => ((await migrationTrial.run(version, nonce, rules)) ? activation : null));
+    }
+    if (stateMachine.version >= version && !isReplica) {
+      logger.info({ nodeId, version }, `activated request version ${version}, which all members support`);
+    }
+  }
+
+  /** The members other than this node whose trials count. */
+  #others(): NodeId[] {
+    const { nodeId, membership } = this.#deps.group.status;
+    return [...membership.membership.nodes.keys()].filter((id) => id !== nodeId && !this.#diverged.has(id));
+  }
+
+  async #propose(payload: Uint8Array): Promise<void> {
+    await this.#deps.group.proposals.add(payload, { timeoutMs: this.#env.config.proposeTimeoutMs }, () => null);
+  }
+
+  #run(work: () => Promise<void>): void {
+    const { group, waiters } = this.#deps;
+    this.#task.run(async () => {
+      const { term } = group.core;
+      this.#isBusy = true;
+      try {
+        await work();
+      } catch (error) {
+        // The next term needs no backoff, and must not wait for one: see `#resumeTrial`.
+        if (!isLeaderChange(error) || (group.core.isLeader && group.core.term === term)) {
+          throw error;
+        }
+      } finally {
+        this.#isBusy = false;
+        waiters.onChange();
+      }
+    }, this.#env.config.electionTimeoutMaxMs);
+  }
+}
+
+function isBehind({ health, report }: MemberView): boolean {
+  return health === 'lagging' || report?.isFarBehind === true;
 }
 
 /** A report outlives its process, which may be restarting with an older release, so all members must report again. */
@@ -125,10 +261,16 @@ class PlanConfirmation {
 }
 
 function versionBlockedMessage(version: number, blockers: readonly MemberView[]): string {
-  const causes = blockers.map(({ id, health, report }) =>
-    health === 'unreachable' || report === null
-      ? `node ${id} is unreachable`
-      : `node ${id} supports only up to version ${report.maxVersion}`,
-  );
+  const causes = blockers.map(({ id, health, report }) => {
+    if (health === 'unreachable' || report === null) {
+      return `node ${id} is unreachable`;
+    }
+    return report.maxVersion > version ? `node ${id} is catching up` : `node ${id} supports only up to version ${report.maxVersion}`;
+  });
   return `the cluster stays at request version ${version} because ${causes.join(', ')}: upgrade, restart or remove these members`;
+}
+
+function migrationFailedMessage(version: number, { message }: MigrationFailure): string {
+  const advice = 'it is tried again once the nodes on which it failed have restarted, so deploy a corrected release';
+  return `${message}. The state stays at request version ${version}: ${advice}`;
 }

@@ -10,6 +10,7 @@
  *   discarded     = 5 : u8                           replaces a request that an operator has skipped
  *   close         = 6 : u8 | owner : u32 | session : u64
  *   upgrade       = 7 : u8 | cluster version : u32   see `engine/cluster-version.ts`
+ *   failure       = 8 : u8 | version : u32 | message  its migration threw; needs cluster version 2
  * ```
  *
  * A session's ID is the index of its registration. Its requests are numbered from 1. The client has acknowledged the
@@ -19,11 +20,12 @@
  * a client cannot choose it. It is 0 for the sessions that a node opens itself.
  */
 
+import type { MigrationFailure } from '../base/migrations.ts';
 import { SerializationError } from '../base/errors.ts';
 import type { Codec } from '../base/ports/codec.ts';
 import type { Entry } from '../core/entry.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from './batch.ts';
-import { ByteReader, putCounter, putU32, u32At } from './bytes.ts';
+import { ByteReader, ByteWriter, putCounter, putU32, u32At } from './bytes.ts';
 import { crcOf } from './crc.ts';
 import { requestCodecOf, type ValueCodec } from './value/msgpack-codec.ts';
 
@@ -37,6 +39,7 @@ const RECOVERY = 4;
 const DISCARDED = 5;
 const CLOSE = 6;
 const UPGRADE = 7;
+const MIGRATION_FAILURE = 8;
 
 const OWNER_OFFSET = 1;
 const OWNER_END = 5;
@@ -67,6 +70,7 @@ export type WrappedRequest =
   | { readonly type: 'close'; readonly owner: number; readonly sessionId: number }
   | { readonly type: 'activation'; readonly version: number }
   | { readonly type: 'upgrade'; readonly clusterVersion: number }
+  | (MigrationFailure & { readonly type: 'migration-failure' })
   | { readonly type: 'recovery'; readonly bumpIndex: number }
   | { readonly type: 'discarded' };
 
@@ -180,9 +184,17 @@ export function encodeUpgrade(clusterVersion: number): Uint8Array {
   return withVersion(UPGRADE, clusterVersion);
 }
 
+export function encodeMigrationFailure({ version, message }: MigrationFailure): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u8(MIGRATION_FAILURE);
+  writer.u32(version);
+  writer.string(message);
+  return writer.finish();
+}
+
 /** True for a request about the request version or the cluster version. The leader accepts none from others. */
 export function isVersionChange(bytes: Uint8Array, start: number = 0): boolean {
-  return bytes[start] === ACTIVATION || bytes[start] === UPGRADE;
+  return bytes[start] === ACTIVATION || bytes[start] === UPGRADE || bytes[start] === MIGRATION_FAILURE;
 }
 
 /** Only the offline tools create this request, alone in its entry. */
@@ -263,6 +275,8 @@ function readRequest(reader: ByteReader, payload: Uint8Array): WrappedRequest {
       return { type: 'activation', version: reader.u32() };
     case UPGRADE:
       return { type: 'upgrade', clusterVersion: reader.u32() };
+    case MIGRATION_FAILURE:
+      return { type: 'migration-failure', version: reader.u32(), message: reader.string() };
     case RECOVERY:
       return { type: 'recovery', bumpIndex: reader.counter() };
     case DISCARDED:

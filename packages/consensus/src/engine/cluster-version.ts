@@ -55,7 +55,7 @@ export class ClusterVersion {
     return this.#requested;
   }
 
-  /** Makes this node, whenever it leads, raise the cluster version as soon as all members support `version`. */
+  /** Asks the leader, through this node's reports, to raise the cluster version once all members support `version`. */
   request(version: number): void {
     this.#requested = Math.max(this.#requested, version);
   }

@@ -1,5 +1,6 @@
 /** The interface of a running node for features and packages, beyond its public API. They never see its components. */
 
+import { migrationError } from '../base/migrations.ts';
 import type { Deadline, TimeLimit } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';
 import type { ConsensusError, NotLeaderError } from '../base/errors.ts';
@@ -108,6 +109,12 @@ export class NodeHandle {
   /** See `ConsensusNode.requestVersion`. */
   get requestVersion(): number {
     return this.#runtime.stateMachine.version;
+  }
+
+  /** The error for a call that needs a request version whose migration has failed; `null` if none is known to have. */
+  get migrationError(): ConsensusError | null {
+    const { failure } = this.#runtime.versionUpgrade;
+    return failure === undefined ? null : migrationError(failure);
   }
 
   /** False if the last measurement found less than `minFreeDiskBytes` free. */

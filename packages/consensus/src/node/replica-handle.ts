@@ -1,12 +1,10 @@
 /** Starts a replica: a node that shares its process with many others, and can hibernate. `zlayer-groups` hosts them. */
 
-import { BackgroundTask } from '../base/background-task.ts';
 import type { InboundHandler } from '../base/ports/network.ts';
 import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
-import { isLeaderChange } from '../base/retry.ts';
+import type { FailureMemory } from '../cluster/migration-trial.ts';
 import { encodeRecord } from '../codec/record.ts';
-import { encodeActivation } from '../codec/session-bytes.ts';
 import { canFollow, lastLogIdOf } from '../core/entry.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
 import type { HibernationHooks } from '../engine/hibernation.ts';
@@ -19,7 +17,10 @@ import { Runtime } from './runtime/runtime.ts';
 import type { RuntimeDeps } from './runtime/runtime-deps.ts';
 
 /** The identity and ports of a replica, which are not validated, and its part in hibernation. */
-export interface ReplicaOptions extends Omit<RuntimeDeps, 'onStartProgress'>, HibernationHooks {}
+export interface ReplicaOptions extends Omit<RuntimeDeps, 'onStartProgress'>, HibernationHooks {
+  /** Keeps the failure of a migration while the replica hibernates. */
+  readonly failureMemory?: FailureMemory;
+}
 
 /**
  * Opens the stores, and resolves once the replica has applied the entries that are known to be committed.
@@ -35,7 +36,8 @@ export async function startReplica(shared: SharedResources, options: ReplicaOpti
     onRestoreDifference: (message) =>
       shared.logLines.add({ level: 'warn', subject: 'restore differs', message, fields: { nodeId } }, logger),
   };
-  return new ReplicaHandle(await Runtime.start(deps, replicaProfile(shared, options.config, options)));
+  const profile = { ...replicaProfile(shared, options.config, options), failureMemory: options.failureMemory };
+  return new ReplicaHandle(await Runtime.start(deps, profile));
 }
 
 /** The result of `startReplica`. */
@@ -44,7 +46,6 @@ export class ReplicaHandle extends NodeHandle {
   /** Receives the messages and calls of the other replicas. */
   readonly inbound: Pick<InboundHandler, 'receive' | 'request'>;
   readonly #runtime: Runtime;
-  readonly #activation: BackgroundTask;
 
   /** @internal */
   constructor(runtime: Runtime) {
@@ -52,14 +53,10 @@ export class ReplicaHandle extends NodeHandle {
     this.#runtime = runtime;
     this.node = new ConsensusNode(new Raft(runtime));
     this.inbound = runtime.inbound;
-    const { nodeId, clock, logger } = runtime.env;
-    this.#activation = new BackgroundTask(clock, (error) => {
-      if (runtime.stopped === null && !isLeaderChange(error)) {
-        logger.warn({ nodeId, error }, 'failed to activate the request version, and will retry');
-      }
-    });
     if (runtime.stateMachine.versions.max > 1) {
-      runtime.leaderWork.add({ isBusy: false, update: () => this.activateVersion() });
+      runtime.leaderWork.add({
+ get isBusy(): boolean { return runtime.versionUpgrade.isBusy; },
+ update: () => this.activateVersion() });
     }
   }
 
@@ -70,12 +67,8 @@ export class ReplicaHandle extends NodeHandle {
 
   /** On the leader, proposes that activation unless it is pending. An election and each heartbeat interval do so too. */
   activateVersion(): void {
-    const { group, stateMachine, stopped } = this.#runtime;
-    const { proposeTimeoutMs: timeoutMs, electionTimeoutMinMs } = this.env.config;
-    const version = stateMachine.requiredVersion?.() ?? 1;
-    if (stopped === null && this.isLeader && stateMachine.version < version) {
-      const propose = (): Promise<null> => group.proposals.add(encodeActivation(version), { timeoutMs }, () => null);
-      this.#activation.run(propose, electionTimeoutMinMs);
+    if (this.stopped === null) {
+      this.#runtime.versionUpgrade.activateRequired();
     }
   }
 

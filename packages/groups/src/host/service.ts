@@ -30,7 +30,7 @@ import { REPLICA_MESSAGES, REPLICA_REQUEST } from '../replicas/shared-network.ts
 import { accessOf } from '../routing/group.ts';
 import { GROUP_RELAY } from '../routing/router.ts';
 import { HOST_REPORT, hostReport } from '../status/host-report.ts';
-import { WAKE } from '../upkeep/maintenance.ts';
+import { AND_UPGRADE, WAKE } from '../upkeep/maintenance.ts';
 import { REBUILDS, rebuilds } from '../upkeep/mover.ts';
 import { PENDING_UPGRADES } from '../upkeep/releases.ts';
 import { REPLICA_POSITIONS } from '../upkeep/repair.ts';
@@ -95,7 +95,7 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
     async run({ catalogue, router }, { id }, deadline) {
       const record = catalogue.state.groups.get(id);
       if (record !== undefined) {
-        await router.maintain(record, WAKE, new Uint8Array(0), deadline);
+        await router.maintain(record, WAKE, AND_UPGRADE, deadline);
       }
       return null;
     },

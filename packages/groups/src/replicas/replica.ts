@@ -150,12 +150,16 @@ export class Replica implements ReplicaId {
   /**
    * Waits until the replica runs the active version of its kind. The wait is limited, because reads must continue while
    * the leader cannot append the activation. A leader that knows of the version rejects writes until then.
+   * @throws ConsensusError (`MIGRATION_FAILED`)
    */
   async waitForVersion({ signal, timeoutMs }: TimeLimit): Promise<void> {
     const { handle } = this;
     const limit = { signal, timeoutMs: Math.min(Math.ceil(timeoutMs / 2), handle.env.config.electionTimeoutMaxMs) };
     handle.activateVersion();
-    await handle.waitUntil(() => !handle.needsActivation || this.isSealed, limit);
+    await handle.waitUntil(() => !handle.needsActivation || this.isSealed || handle.migrationError !== null, limit);
+    if (handle.migrationError !== null && !this.isSealed) {
+      throw handle.migrationError;
+    }
   }
 
   /**

@@ -6,7 +6,7 @@
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
 import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import { type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
+import { type FailureMemory, type MigrationFailure, type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
 import type {
   Codec,
   LogStore,
@@ -117,6 +117,7 @@ export class Replicas {
   /** The end of the last start, stop or erasure of a group. They run one at a time. These promises never reject. */
   readonly #busy = new Map<GroupId, Promise<unknown>>();
   readonly #failures = new Map<GroupId, ReplicaFailure>();
+  readonly #failedMigrations = new Map<GroupId, MigrationFailure>();
   /** The calls in flight from each local replica to its peers. */
   readonly #calls = new Set<{ readonly group: GroupId }>();
   readonly #stopping = new AbortController();
@@ -167,6 +168,12 @@ export class Replicas {
   /** The replicas whose last start failed or ended in a fatal error. */
   get failures(): ReadonlyMap<GroupId, ReplicaFailure> {
     return this.#failures;
+  }
+
+  /** The error message of each replica that has failed, or whose migration has failed since this host started. */
+  failureMessages(): Map<GroupId, string> {
+    const failures = [...this.#failures].map(([group, { error }]) => [group, error] as const);
+    return new Map([...this.#failedMigrations, ...failures].map(([group, { message }]) => [group, message]));
   }
 
   /** How much of the limits that all replicas share is in use. */
@@ -392,7 +399,7 @@ export class Replicas {
     // Two replicas that each need the other in order to start must not wait for each other.
     const isCalling = (): boolean => [...this.#calls].some(({ group }) => group === to.group);
     // The other methods are for a leader, which a replica that has just started is not.
-    const wakes = request.method === 'snapshot' || (request.method === 'call' && !isCalling());
+    const wakes = ['snapshot', 'tryMigration'].includes(request.method) || (request.method === 'call' && !isCalling());
     const replica = wakes ? await this.wake(to, true) : this.get(to);
     if (replica === null) {
       throw this.#absentError();
@@ -409,7 +416,7 @@ export class Replicas {
         replica.release();
       }
     }
-    if (request.method !== 'report') {
+    if (request.method !== 'report' && request.method !== 'tryMigration') {
       replica.onCall();
     }
     return await replica.handle.inbound.request(from, request, { signal });
@@ -491,6 +498,7 @@ export class Replicas {
       random: rankedRandom(random, spec),
       logger: withLabel(logger, spec.label),
       requiredVersion: spec.requiredVersion,
+      failureMemory: memoryIn(this.#failedMigrations, group),
       canHibernate: () => this.get(id)?.isInUse === false,
       beforeHibernate: () => this.#beforeHibernate(id),
     });
@@ -553,6 +561,9 @@ export class Replicas {
         return;
       }
       this.#awake.delete(group);
+      if (handle.requestVersion >= (this.#failedMigrations.get(group)?.version ?? Number.POSITIVE_INFINITY)) {
+        this.#failedMigrations.delete(group);
+      }
       if (handle.hasChecksum && !handle.hasUnsavedRequests) {
         this.#deps.log.setSaved(group, { index: handle.appliedLogId.index });
       }
@@ -585,6 +596,7 @@ export class Replicas {
     // The record goes last, so that an interrupted erasure is repeated.
     await directory.eraseState(group);
     await log.erase(group);
+    this.#failedMigrations.delete(group);
     this.#failures.delete(group);
     this.#wakeTimes.set(group, null);
   }
@@ -652,6 +664,10 @@ export class Replicas {
   #absentError(): NotLeaderError {
     return new NotLeaderError(this.#deps.node.env.nodeId, null, null, 'its replica of the group is not running');
   }
+}
+
+function memoryIn(failures: Map<GroupId, MigrationFailure>, group: GroupId): FailureMemory {
+  return { get: () => failures.get(group), set: (failure) => failures.set(group, failure) };
 }
 
 /** A failure is reported as an event. The next start then replays the log, and checks the result. */

@@ -108,9 +108,9 @@ export class HostReporter {
       outdated,
       largest: this.#sizes.value?.largest ?? [],
       busiest: topGroups(rates.filter(({ value }) => value > 0)),
-      failed: [...replicas.failures]
+      failed: [...replicas.failureMessages()]
         .slice(0, REPORTED_GROUPS_MAX)
-        .map(([id, { error }]) => ({ id, message: error.message.slice(0, MESSAGE_LENGTH_MAX) })),
+        .map(([id, message]) => ({ id, message: message.slice(0, MESSAGE_LENGTH_MAX) })),
       unrepaired: { count: unrepaired.length, ids: unrepaired.slice(0, REPORTED_GROUPS_MAX) },
       incomplete: unrepaired.filter((id) => this.#isIncomplete(id)).slice(0, INCOMPLETE_MAX),
     };
@@ -141,9 +141,10 @@ export class HostReporter {
   }
 
   #countReplicas(): Pick<HostLoad, 'awakeCount' | 'leaderCount' | 'failedCount'> {
-    const { awake, failures } = this.#deps.replicas;
+    const { replicas } = this.#deps;
+    const { awake } = replicas;
     const leaderCount = [...awake.values()].filter(({ handle }) => handle.isLeader).length;
-    return { awakeCount: awake.size, leaderCount, failedCount: failures.size };
+    return { awakeCount: awake.size, leaderCount, failedCount: replicas.failureMessages().size };
   }
 
   /** Asks no other host: it relies on what the catalogue's leader has recorded about them. */
@@ -151,7 +152,7 @@ export class HostReporter {
     const { node, catalogue, replicas, repair } = this.#deps;
     const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
     const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
-    hosts.set(node.env.nodeId, new Map([...replicas.failures].map(([id, { error }]) => [id, error.message])));
+    hosts.set(node.env.nodeId, replicas.failureMessages());
     const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map() };
     return (await findUnhealthyGroups(catalogue, findings, node.env.timers, () => false)).underReplicatedCount;
   }

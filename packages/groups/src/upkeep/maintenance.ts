@@ -13,6 +13,8 @@ import { memberOf, type Replica } from '../replicas/replica.ts';
 import type { Maintenance } from '../routing/router.ts';
 
 export const WAKE = 'wake';
+/** The body of a `WAKE` that also waits for the active version, and fails if its migration does. */
+export const AND_UPGRADE: Uint8Array = Uint8Array.of(1);
 export const MOVE = 'move';
 
 /** Makes `after` the voters if `before` are the voters, and removes all other members. */
@@ -49,6 +51,9 @@ export const moveResult: Schema<MoveResult> = is.object<MoveResult>({
 /** Proves that the group has a quorum. Its leader then updates every reachable replica before it hibernates. */
 export const wake: Maintenance = async (leader, body, limit) => {
   const { handle } = leader;
+  if (body.byteLength > 0 && handle.needsActivation) {
+    await leader.waitForVersion(limit);
+  }
   const { blankIndex, committed } = handle.status;
   if (blankIndex === null || committed.index >= blankIndex) {
     await leader.node.ensureLinearizable(limit);

@@ -1,5 +1,5 @@
+import { until } from '../../../../test/support/until.ts';
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { ConsensusNodeBuilder, type Migrations, openDurableStorage } from 'zlayer-consensus';
@@ -53,11 +53,17 @@ test('runs a migration once, and stores nothing of one that fails', async () => 
     runs.put('count', (runs.get('count') ?? 0) + transaction.table('requests').count());
   };
   const broken = await start(2, { 2: (transaction) => assert.ok(count(transaction)) });
-  await once(broken.signal, 'abort');
-  assert.match(broken.signal.reason.message, /the migration to version 2 failed at entry/);
+  const failure = () => broken.health().reasons.find(({ code }) => code === 'MIGRATION_FAILED');
+  await until(() => failure() !== undefined && broken.raft.runtime.stateMachine.recordedFailure !== null);
+  assert.match(failure()?.message ?? '', /^the migration to version 2 failed/);
+  assert.equal(await broken.propose('a'), 'a 1');
   await broken.shutdown();
+  const previous = await start(1);
+  assert.equal(await previous.read((transaction) => transaction.table('runs').count()), 0);
+  await previous.shutdown();
   for (const _ of ['migrates', 'has migrated']) {
     const node = await start(2, { 2: count });
+    await until(() => node.requestVersion() === 2);
     assert.equal(await node.propose('b'), 'b 2');
     assert.equal(await node.read((transaction) => transaction.table('runs').get('count')), 1);
     await node.shutdown();

@@ -304,8 +304,8 @@ export class TestCluster<State, Request, Response, Api = unknown> {
    * @param next The new release.
    * @param work Makes the calls that the previous release supports, while both run. It receives the upgraded node.
    * @returns This cluster, with the types of the new release.
-   * @throws Error if a result, a state, a timer or an effect differs, if a pending timer or effect has no handler, or if
-   * a node stops or does not start.
+   * @throws Error if a result, a state, a timer or an effect differs, if a pending timer or effect has no handler, if
+   * a migration throws, or if a node stops or does not start.
    */
   async upgrade<NextState, NextRequest, NextResponse, NextApi = unknown>(
     next: TestRelease<NextState, NextRequest, NextResponse, NextApi>,
@@ -415,13 +415,21 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     await this.agreedState();
   }
 
-  /** Waits until the highest version that all nodes support is active, or one of them has stopped. */
+  /**
+   * Waits until the highest version that all nodes support is active, or one of them has stopped.
+   * @throws Error if a migration fails
+   */
   async #activateVersion(): Promise<void> {
     const max = Math.min(...[...this.#machines.values()].map(({ stateMachine }) => stateMachine?.versions?.max ?? 1));
     const nodes = this.ids.map((id) => this.node(id));
+    const failure = (): string | undefined =>
+      nodes.flatMap((node) => node.health().reasons).find(({ code }) => code === 'MIGRATION_FAILED')?.message;
     await this.until(
-      () => nodes.every((node) => node.requestVersion() >= max) || nodes.some(({ signal }) => signal.aborted),
+      () => nodes.every((node) => node.requestVersion() >= max) || nodes.some(({ signal }) => signal.aborted) || failure() !== undefined,
     );
+    if (failure() !== undefined) {
+      throw new Error(failure());
+    }
   }
 
   get #wallMs(): number {

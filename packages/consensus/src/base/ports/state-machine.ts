@@ -179,6 +179,15 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   activationRequest?(fromVersion: number, toVersion: number): unknown;
   /**
+   * Implement this if a migration can be undone. It executes what `activationRequest` would, and leaves the state
+   * unchanged. The version is activated only if that succeeds on the members; without this method, a migration that
+   * throws stops them. A rejection stops the node.
+   * @param fromVersion The active version.
+   * @param context That of the activation, with the new `version`. The `timeMs` of the entry will be a little later.
+   * @returns The failure, or `null` if the migration succeeds or there is none.
+   */
+  tryMigration?(fromVersion: number, context: ApplyContext): Promise<FailedRequest | null>;
+  /**
    * Executes commands, and answers each one that it takes. It must call `commands.next` at least once, and is called
    * again for those that it leaves. Calls never overlap. The responses and the new state must depend only on the
    * previous state and the commands.

@@ -26,6 +26,7 @@ export const HEALTH_CODES = [
   'NO_SPACE',
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
+  'MIGRATION_FAILED',
   'CERTIFICATE_EXPIRING',
 ] as const;
 
@@ -45,6 +46,7 @@ export const HEALTH_WARNINGS: ReadonlySet<string> = new Set<HealthCode>([
   'NO_SPACE',
   'CLOCK_SKEW',
   'VERSION_BLOCKED',
+  'MIGRATION_FAILED',
   'CERTIFICATE_EXPIRING',
 ]);
 

@@ -6,6 +6,7 @@
  * because clients load it too, and must not load the engine.
  */
 
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { CALL_OPTIONS, type CallOptions } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../../base/errors.ts';
 import type { Caller } from '../../base/ports/access.ts';
@@ -105,6 +106,8 @@ interface Signatures {
     snapshot: [SnapshotChunk, SnapshotResponse];
     /** A member's periodic report to its leader. A node that is not the leader ignores it. */
     report: [NodeReport, ReportResponse];
+    /** Tries the migrations for an activation with this context, and returns their error. See `migration-trial.ts`. */
+    tryMigration: [ApplyContext, { readonly error: string | null }];
   };
   write: {
     /** Commits and applies one request of a client, and returns the encoded result. */
@@ -292,6 +295,11 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     response: snapshotResponse,
   },
   report: { ...PEER_CONTROL, request: nodeReportSchema, response: reportResponseSchema },
+  tryMigration: {
+    ...PEER_CONTROL,
+    request: is.object({ logId: is.logId, timeMs: is.number, version: is.counter, nonce: is.number }),
+    response: is.object({ error: is.nullable(is.string) }),
+  },
   propose: {
     access: 'write',
     idempotent: false,

@@ -1,5 +1,6 @@
 /** The report that a member sends to its leader, and the leader's response. */
 
+import type { MigrationFailure } from '../../base/migrations.ts';
 import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
 import type { LogIndex, Term } from '../../core/ids.ts';
@@ -47,6 +48,10 @@ export interface NodeReport {
   readonly needsRestart: boolean;
   /** The node's `PROTOCOL_MAX`. Absent if the node or its leader has version 1, like all later fields: see `reportFor`. */
   readonly protocolVersion?: number | undefined;
+  /** See `ClusterVersion.request`. */
+  readonly requestedClusterVersion?: number | undefined;
+  /** Set once a migration has failed in the node's current process. */
+  readonly migrationFailure?: MigrationFailure | undefined;
   /** Added when the report is sent. Changes to these fields do not trigger a report. */
   readonly details?: NodeDetails | undefined;
 }
@@ -103,6 +108,8 @@ export const nodeReportSchema: is.Schema<NodeReport> = is.object({
   divergedFrom: is.nullable(checksum),
   needsRestart: is.boolean,
   protocolVersion: is.optional(is.counter),
+  requestedClusterVersion: is.optional(is.counter),
+  migrationFailure: is.optional(is.object<MigrationFailure>({ version: is.counter, message: is.string })),
   details: is.optional(details),
 });
 

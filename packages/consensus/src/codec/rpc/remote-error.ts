@@ -114,6 +114,7 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
     PERMISSION_DENIED: plain((message) => new ConsensusError('PERMISSION_DENIED', message)),
     PROTOCOL: plain((message) => new ProtocolError(message)),
     SNAPSHOT: plain((message) => new SnapshotError(message)),
+    MIGRATION_FAILED: plain((message) => new ConsensusError('MIGRATION_FAILED', message)),
     CONFIG: plain((message) => new ConsensusError('CONFIG', message)),
     NO_CLUSTER: plain((message) => new ConsensusError('NO_CLUSTER', message)),
     NO_GROUP: plain((message) => new ConsensusError('NO_GROUP', message)),

@@ -309,10 +309,14 @@ export class CommandCursor implements Commands<unknown, unknown> {
       table.clusterVersion.set(wrapped.clusterVersion);
       onActivated();
     }
+    if (wrapped.type === 'migration-failure' && wrapped.version > table.version.value) {
+      table.migrationFailure.set({ version: wrapped.version, term: this.#term, message: wrapped.message });
+    }
     // An activation may be in the log twice, and an older version may not understand what a newer one wrote.
     if (wrapped.type === 'activation' && wrapped.version > table.version.value) {
       const previous = table.version.value;
       table.version.set(wrapped.version);
+      table.migrationFailure.set(null);
       onActivated();
       this.#request = machine.activationRequest?.(previous, wrapped.version);
       return this.#request !== undefined;

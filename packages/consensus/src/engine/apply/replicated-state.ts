@@ -3,6 +3,7 @@
  * That is the applied position, the membership, and the session table with the request version and the failed requests.
  */
 
+import { migrationError } from '../../base/migrations.ts';
 import { BusyError, StorageError } from '../../base/errors.ts';
 import type { StoreIdentity, StoreOptions } from '../../base/ports/log-store.ts';
 import { PROTOCOL_MAX } from '../../base/ports/network.ts';
@@ -29,7 +30,7 @@ import {
   openSnapshot,
   sessionsIn,
 } from './session-storage.ts';
-import { SessionTable } from './session-table.ts';
+import { type RecordedFailure, SessionTable } from './session-table.ts';
 
 type AnyStateMachine = StateMachine<unknown, unknown>;
 
@@ -50,6 +51,8 @@ export class ReplicatedState {
    */
   readonly supportsSessions: boolean;
   readonly read?: NonNullable<AnyStateMachine['read']>;
+  /** See `StateMachine.tryMigration`. */
+  readonly tryMigration: AnyStateMachine['tryMigration'];
   readonly verify?: (meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>) => Promise<void>;
   readonly snapshotFormats?: readonly string[];
   readonly versions: RequestVersions;
@@ -87,6 +90,7 @@ export class ReplicatedState {
     if (machine.read !== undefined) {
       this.read = (query) => machine.read?.(query) as ReturnType<typeof query>;
     }
+    this.tryMigration = machine.tryMigration?.bind(machine);
     const checksum = machine.checksum?.bind(machine);
     if (checksum !== undefined) {
       this.checksum = async () => {
@@ -116,6 +120,12 @@ export class ReplicatedState {
   /** The cluster version that the applied entries have set. Use `ClusterVersion.active` to choose a format. */
   get clusterVersion(): number {
     return this.#table.clusterVersion.value;
+  }
+
+  /** The failed migration that the log has recorded, unless this release lacks its version. */
+  get recordedFailure(): RecordedFailure | null {
+    const failure = this.#table.migrationFailure.value;
+    return failure !== null && failure.version <= this.versions.max ? failure : null;
   }
 
   /** True until `requiredVersion` is active. */
@@ -183,7 +193,7 @@ export class ReplicatedState {
     await this.#machine.close();
   }
 
-  /** @throws BusyError if the active request version is older than this release supports, or than is required */
+  /** @throws BusyError or `MIGRATION_FAILED` if the active request version is older than this release supports, or than is required */
   checkVersionAccepted(bytes: Uint8Array, start: number): void {
     const { min } = this.versions;
     if (this.needsActivation && !isVersionChange(bytes, start)) {
@@ -191,7 +201,7 @@ export class ReplicatedState {
     }
     if (this.version < min && !isVersionChange(bytes, start)) {
       const message = `request version ${this.version} stays active until all members support ${min}; retry after the upgrade`;
-      throw new BusyError('version', message);
+      throw this.recordedFailure === null ? new BusyError('version', message) : migrationError(this.recordedFailure);
     }
   }
 

@@ -7,6 +7,7 @@
  *   "17/4"      the cached response to its request 4
  *   "version"   the active request version : u32
  *   "cluster"   the cluster version : u32
+ *   "migration" the last failed migration: version : u32 | term : u64 | message
  *   "failed"    the checksum of the indexes of failed requests : u32
  * ```
  *

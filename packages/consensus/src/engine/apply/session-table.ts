@@ -3,11 +3,12 @@
  * table is derived from the log alone, so it is the same on every node.
  */
 
+import type { MigrationFailure } from '../../base/migrations.ts';
 import { CorruptionError } from '../../base/errors.ts';
 import type { StateRecord } from '../../base/ports/state-machine.ts';
 import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
 import { crcOf } from '../../codec/crc.ts';
-import type { LogIndex } from '../../core/ids.ts';
+import type { LogIndex, Term } from '../../core/ids.ts';
 import { type CachedResponse, EVICTED, ResponseWindow, responseBytes } from './session-responses.ts';
 
 /**
@@ -48,17 +49,24 @@ export function isExpired({ usedMs, ttlMs }: SessionState, timeMs: number): bool
 /** The changed sessions, each with the numbers of the responses that were added or removed. */
 export type SessionChanges = Map<SessionState, Set<number>>;
 
+/** A failed migration, with the term of the leader that recorded it. */
+export interface RecordedFailure extends MigrationFailure {
+  readonly term: Term;
+}
+
 export class SessionTable {
   /**
    * The active request version: that of the last activation, or 1 if there is none. It is replicated state, so all
    * nodes switch at the same index and remember the version across restarts.
    */
-  readonly version: StoredNumber = new StoredNumber('version', 1);
+  readonly version: StoredValue<number> = storedNumber('version', 1);
   /** The cluster version, which is replicated in the same way. See `engine/cluster-version.ts`. */
-  readonly clusterVersion: StoredNumber = new StoredNumber('cluster', 1);
+  readonly clusterVersion: StoredValue<number> = storedNumber('cluster', 1);
+  /** The last failure of a migration since the last activation. */
+  readonly migrationFailure: StoredValue<RecordedFailure | null> = new StoredValue('migration', null, FAILURE);
   /** A running checksum of the indexes at which `apply` threw, so that state comparisons detect differing failures. */
-  readonly #failures = new StoredNumber('failed', 0);
-  readonly #others = [this.version, this.#failures, this.clusterVersion];
+  readonly #failures = storedNumber('failed', 0);
+  readonly #others = [this.version, this.#failures, this.clusterVersion, this.migrationFailure];
   readonly #sessions = new Map<number, SessionState>();
   /** The result of the last lookup. Consecutive requests often belong to the same session. */
   #last: SessionState | undefined = undefined;
@@ -216,34 +224,54 @@ export class SessionTable {
   }
 }
 
-/** A replicated 32-bit number, stored as a record unless it has its initial value. */
-export class StoredNumber {
+interface ValueFormat<T> {
+  write(value: NonNullable<T>, writer: ByteWriter): void;
+  read(reader: ByteReader): T;
+}
+
+const FAILURE: ValueFormat<RecordedFailure | null> = {
+  write({ version, term, message }, writer) {
+    writer.u32(version);
+    writer.counter(term);
+    writer.string(message);
+  },
+  read: (reader) => ({ version: reader.u32(), term: reader.counter(), message: reader.string() }),
+};
+
+function storedNumber(name: string, initial: number): StoredValue<number> {
+  return new StoredValue(name, initial, { write: (value, writer) => writer.u32(value), read: (reader) => reader.u32() });
+}
+
+/** A replicated value, stored as a record unless it has its initial value. */
+export class StoredValue<T extends object | number | null> {
   readonly #name: string;
-  readonly #initial: number;
-  #value: number;
+  readonly #initial: T;
+  readonly #format: ValueFormat<T>;
+  #value: T;
   #isChanged = false;
 
-  constructor(name: string, initial: number) {
+  constructor(name: string, initial: T, format: ValueFormat<T>) {
     this.#name = name;
     this.#initial = initial;
+    this.#format = format;
     this.#value = initial;
   }
 
-  get value(): number {
+  get value(): T {
     return this.#value;
   }
 
-  set(value: number): void {
+  set(value: T): void {
     this.#isChanged ||= value !== this.#value;
     this.#value = value;
   }
 
   record(): StateRecord | null {
-    if (this.#value === this.#initial) {
+    if (this.#value === this.#initial || this.#value === null) {
       return null;
     }
     const writer = new ByteWriter(4);
-    writer.u32(this.#value);
+    this.#format.write(this.#value, writer);
     return [this.#name, writer.finish()];
   }
 
@@ -264,7 +292,7 @@ export class StoredNumber {
         bytes,
         (problem, cause) => new CorruptionError(`the stored record '${this.#name}' is corrupt: ${problem}`, cause),
       );
-      this.#value = reader.u32();
+      this.#value = this.#format.read(reader);
       reader.end();
     }
   }

@@ -17,7 +17,7 @@
 
 import type { TimeLimit } from '../../base/deadline.ts';
 import type { Environment } from '../../base/environment.ts';
-import { type ConsensusError, NotLeaderError } from '../../base/errors.ts';
+import { type ConsensusError, IndeterminateError, NotLeaderError } from '../../base/errors.ts';
 import type { TraceCarrier } from '../../base/ports/telemetry.ts';
 import { isLeaderChange } from '../../base/retry.ts';
 import {
@@ -25,6 +25,7 @@ import {
   BATCH_REQUESTS_MAX,
   type BatchTag,
   batchOfRanges,
+  encodeBatch,
   REQUEST_PREFIX_BYTES,
   type RequestRange,
 } from '../../codec/batch.ts';
@@ -161,6 +162,33 @@ export interface QueuedBatch extends Batch {
   markSubmitted(nowMs: number): boolean;
 }
 
+/** The request that ends `Proposals.hold`. It bypasses the admission limits, which the held proposals may have used up. */
+class FirstBatch extends Batch implements QueuedBatch {
+  readonly applied: PromiseWithResolvers<void> = Promise.withResolvers();
+  readonly isAwaited = true;
+  readonly needsResponses = false;
+
+  markSubmitted(): boolean {
+    return true;
+  }
+
+  onAppended(): void {
+    // Only the result matters.
+  }
+
+  onResult(): void {
+    this.applied.resolve();
+  }
+
+  onNotApplied(error: ConsensusError | null): void {
+    this.applied.reject(error ?? new NotLeaderError(this.tag.nodeId, null, null));
+  }
+
+  onUnknown(reason: string): void {
+    this.applied.reject(new IndeterminateError(reason));
+  }
+}
+
 /** See `StepOutput.forward`. */
 interface BatchOutput {
   forward(batch: LocalBatch): Promise<void>;
@@ -200,6 +228,8 @@ export class Proposals {
   #forwardingCount = 0;
   /** Why the leader of `term` accepted no batch. Nothing is forwarded to it until the next tick. */
   #pause: { readonly term: Term; readonly error: ConsensusError } | null = null;
+  /** The term of the `hold` in progress. */
+  #heldTerm: Term | null = null;
 
   constructor(env: Environment, deps: ProposalsDeps) {
     this.#env = env;
@@ -244,6 +274,30 @@ export class Proposals {
     return promise;
   }
 
+  /**
+   * Lets all proposals wait on this leader, from now until `prepare` settles. The request that it resolves with, if any,
+   * is appended before them, so it is applied to the state that `prepare` has seen. Calls must not overlap.
+   * @param prepare - Receives the `nonce` that the request will have.
+   */
+  async hold(prepare: (nonce: number) => Promise<Uint8Array | null>): Promise<void> {
+    const { core, onInput } = this.#deps;
+    const { term } = core;
+    this.#heldTerm = term;
+    let payload: Uint8Array | null;
+    try {
+      payload = await prepare(this.#startId);
+    } finally {
+      this.#heldTerm = null;
+      onInput();
+    }
+    if (payload !== null) {
+      const tag = this.#nextTag();
+      const batch = new FirstBatch(tag, term, encodeBatch(tag, [payload]), 1);
+      this.#fromPeers.unshift(batch);
+      await batch.applied.promise;
+    }
+  }
+
   /** Queues a follower's batch, which has been checked, for the next step. */
   addFromPeer(batch: QueuedBatch): void {
     this.#fromPeers.push(batch);
@@ -257,7 +311,7 @@ export class Proposals {
 
   /** True if another step would append or forward something. */
   get needsStep(): boolean {
-    return this.#fromPeers.length > 0 || this.#canSeal;
+    return !this.#isHeld && (this.#fromPeers.length > 0 || this.#canSeal);
   }
 
   /**
@@ -266,9 +320,12 @@ export class Proposals {
    */
   flush(nowMs: number, output: BatchOutput): Input[] {
     const inputs: Input[] = [];
-    this.#flushFromPeers(inputs, nowMs);
+    const isHeld = this.#isHeld;
+    if (!isHeld) {
+      this.#flushFromPeers(inputs, nowMs);
+    }
     const added = this.#enqueueAdded();
-    if (this.#canSeal) {
+    if (!isHeld && this.#canSeal) {
       this.#flushQueue(inputs, nowMs, output);
     }
     this.#clearBuffer(added);
@@ -384,6 +441,11 @@ export class Proposals {
     }
   }
 
+  get #isHeld(): boolean {
+    const { core } = this.#deps;
+    return this.#heldTerm !== null && this.#heldTerm === core.term && core.isLeader;
+  }
+
   get #canSeal(): boolean {
     return (
       this.#queue.length > 0 && this.#forwardingCount < FORWARDING_MAX && !this.#isBlocked && !this.#waitsForOlderBatch
@@ -475,7 +537,7 @@ export class Proposals {
 
   /** Takes the next batch from the queue. Returns `null` if all proposals that it took have ended. */
   #seal(nowMs: number): LocalBatch | null {
-    const { nodeId, config } = this.#env;
+    const { config } = this.#env;
     const { core } = this.#deps;
     const countMax = Math.min(BATCH_REQUESTS_MAX, config.maxPayloadEntries);
     let count = 0;
@@ -502,11 +564,14 @@ export class Proposals {
       return null;
     }
     const proposals = count === taken ? candidates : candidates.filter(({ mayHaveEffect }) => mayHaveEffect);
-    this.#lastSequence += 1;
-    const tag = { nodeId, startId: this.#startId, sequence: this.#lastSequence };
-    const batch = new LocalBatch(this, tag, core.term, proposals);
+    const batch = new LocalBatch(this, this.#nextTag(), core.term, proposals);
     batch.decoded = core.isLeader ? reusable(proposals.map(({ decoded }) => decoded)) : null;
     return batch;
+  }
+
+  #nextTag(): BatchTag {
+    this.#lastSequence += 1;
+    return { nodeId: this.#env.nodeId, startId: this.#startId, sequence: this.#lastSequence };
   }
 
   /** Returns false if the proposal has ended, or fails now. */

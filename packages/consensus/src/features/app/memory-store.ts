@@ -46,6 +46,7 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
     },
     apply: (commands) => machine.apply(commands),
     activationRequest: (fromVersion, toVersion) => machine.activationRequest(fromVersion, toVersion),
+    tryMigration: (fromVersion, context) => machine.tryMigration(fromVersion, context),
     read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
     snapshot: (applied) => machine.snapshot(applied),
     ...(machine.checksum && { checksum: machine.checksum }),

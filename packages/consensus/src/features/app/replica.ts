@@ -83,14 +83,14 @@ export class Replica {
    * Checks that a command may be proposed now. The limits are checked here and not in `apply`, where a failure would
    * leave an in-memory state half changed. Commands that are already in flight can therefore exceed them.
    * @param isTimer - True if a timer fired the command. `maxTimers` is then doubled, so that a full table can drain.
-   * @throws BusyError
+   * @throws BusyError, or `MIGRATION_FAILED`
    */
   admit(name: string, { sinceVersion = 1 }: AnyCommand, isTimer = false): void {
     this.handle.assertRunning();
     const { maxEffects } = this.registry.limits;
     const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
     if (sinceVersion > 1 && this.handle.requestVersion < sinceVersion) {
-      throw new BusyError(
+      throw this.handle.migrationError ?? new BusyError(
         'version',
         `the command '${name}' needs request version ${sinceVersion}; upgrade all members`,
       );

@@ -2,6 +2,7 @@
  * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
  */
 
+import type { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import { callAll } from '../../base/call-all.ts';
 import { gracePeriodMs } from '../../base/config.ts';
 import type { Environment } from '../../base/environment.ts';
@@ -71,6 +72,7 @@ export class Runtime {
   readonly movedMembers: MovedMembers;
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
+  readonly versionUpgrade: VersionUpgrade;
   readonly activity: Activity;
   readonly diskSpace: DiskStatus;
   readonly leaderWork: LeaderWork;
@@ -148,6 +150,7 @@ export class Runtime {
     this.movedMembers = components.movedMembers;
     this.reporter = components.reporter;
     this.coordinator = components.coordinator;
+    this.versionUpgrade = components.versionUpgrade;
     this.activity = components.activity;
     this.diskSpace = components.diskSpace;
     this.leaderWork = components.leaderWork;

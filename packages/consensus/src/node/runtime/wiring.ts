@@ -16,6 +16,7 @@
  * (`applier.attach`). The state check also registers callbacks with the state machine and the checksum scheduler.
  */
 
+import { type FailureMemory, MigrationTrial } from '../../cluster/migration-trial.ts';
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import type { Environment } from '../../base/environment.ts';
 import { Activity } from '../../cluster/activity.ts';
@@ -77,6 +78,7 @@ export interface WiringOptions {
   readonly proposalBudget?: ByteBudget;
   /** That of the host, for a replica. */
   readonly clusterVersion?: ClusterVersion | undefined;
+  readonly failureMemory?: FailureMemory | undefined;
   /** Without these, the node cannot hibernate. */
   readonly hibernation?: HibernationHooks;
 }
@@ -117,6 +119,8 @@ interface ClusterParts extends IoParts {
   readonly copiedStore: CopiedStore;
   readonly leaderWork: LeaderWork;
   readonly reporter: Reporter;
+  readonly migrationTrial: MigrationTrial;
+  readonly versionUpgrade: VersionUpgrade;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
   readonly watchdog: Watchdog;
@@ -249,9 +253,11 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const movedMembers = new MovedMembers(env, { address, network, group, identity, health, addresses, peers });
   const copiedStore = new CopiedStore(env, { network, group, identity, health, switches });
   const leaderWork = new LeaderWork(env, { group, waiters, stateMachine });
-  const reported = { health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
+  const memory = options.failureMemory;
+  const migrationTrial = new MigrationTrial(env, { group, waiters, peers, clusterVersion, stateMachine, memory });
+  const reported = { migrationTrial, health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
   const reporter = new Reporter(env, { ...reported, group, clusterVersion, peers, routineIntervalMs });
-  const versionUpgrade = new VersionUpgrade(env, { group, health, clusterVersion, stateMachine });
+  const versionUpgrade = new VersionUpgrade(env, { group, health, waiters, clusterVersion, migrationTrial, stateMachine });
   const coordinator = new Coordinator(env, {
     extensions: parts.extensions,
     group,
@@ -270,7 +276,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   };
   const watchdog = new Watchdog(env, { group, persister, builder: snapshots.builder, nextIntervalMs });
   const checks = { diskSpace, healthChecks, movedMembers, copiedStore, watchdog };
-  return { ...parts, ...checks, leaderWork, reporter, coordinator, activity };
+  return { ...parts, ...checks, leaderWork, reporter, migrationTrial, versionUpgrade, coordinator, activity };
 }
 
 function createServer(env: Environment, parts: ClusterParts): Pick<Components, 'server' | 'inbound'> {
@@ -284,6 +290,7 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
     handlers: {
       ...leaderHandlers(env, { group, responses, codec, extensions, supportsSessions }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
+      tryMigration: (context, call) => parts.migrationTrial.handle(context, call),
       report: async (report, { from }) => {
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
         return responseFor(report, await coordinator.handleReport(from, report));

@@ -39,20 +39,6 @@ describe('a migration', () => {
     assert.deepEqual(await cluster.agreedState(), ['migration 2', 'migration 3']);
   });
 
-  test('that throws stops the node, which continues with a corrected release', async () => {
-    const release = (migrate: typeof note) =>
-      define({ commands: { add }, versions: { min: 1, max: 2 }, migrations: { 2: migrate } });
-    const { cluster, deploy } = await startReleases(define({ commands: { add } }), 1);
-    const { signal } = await deploy(
-      1,
-      release((log) => assert.ok(log.push('half') < 0, 'a bug')),
-    );
-    await cluster.until(() => signal.aborted);
-    assert.match(signal.reason.message, /the migration to version 2 failed at entry \d+:\d+: a bug/);
-    await deploy(1, release(note));
-    assert.deepEqual(await cluster.agreedState(), ['migration 2']);
-  });
-
   test('is checked when it is defined', () => {
     const versions = { min: 1, max: 2 };
     for (const migrations of [{ 1: note }, { 3: note }, { two: note }, [note], new Map([[2, note]])]) {

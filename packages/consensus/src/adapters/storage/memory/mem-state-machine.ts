@@ -1,5 +1,6 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
+import type { LogId } from '../../../core/ids.ts';
 import { ConsensusError, SnapshotError, StorageError } from '../../../base/errors.ts';
 import { checkMigrations, MigrationRequest, type Migrations } from '../../../base/migrations.ts';
 import {
@@ -7,6 +8,7 @@ import {
   assertSynchronous,
   entryFailure,
   FailedRequest,
+  isLocalFailure,
   type Synchronous,
 } from '../../../base/ports/apply-function.ts';
 import type { Clock, Timers } from '../../../base/ports/clock.ts';
@@ -111,7 +113,7 @@ export interface MemStateMachineOptions<State, Request, Response> {
    * generator function, which would run only as its parts are read, but it may return a generator. Default `false`.
    */
   readonly isSnapshotDetached?: boolean;
-  /** Rebuilds a state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
+  /** Builds a new state from the parts that `snapshot` yielded. It must read all parts. Required with `snapshot`. */
   readonly restore?: (parts: AsyncIterable<unknown>) => State | Promise<State>;
   /**
    * With `timers`, used to yield to the event loop while a snapshot is built or restored. Default: the system clock.
@@ -249,8 +251,16 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     return MigrationRequest.between(this.#options.migrations, fromVersion, toVersion);
   }
 
+  /** Runs the migrations on a copy of the state, which is made like a snapshot and needs as much memory as the state. */
+  async tryMigration(fromVersion: number, context: ApplyContext): Promise<FailedRequest | null> {
+    const { migrations } = this.#options;
+    const request = MigrationRequest.between(migrations, fromVersion, context.version);
+    const copy = request && (await this.#copyState(context.logId));
+    return request && copy ? request.attempt(migrations, copy.state, context) : null;
+  }
+
   /** Captures the current state. If it cannot be preserved by copy-on-write, applies are paused until it is encoded. */
-  async snapshot({ lastApplied }: AppliedState): Promise<StateSnapshot> {
+  async snapshot({ lastApplied }: Pick<AppliedState, 'lastApplied'>): Promise<StateSnapshot> {
     this.#checkUsable('snapshot');
     const release = this.#applies.hold();
     try {
@@ -292,6 +302,25 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   async close(): Promise<void> {
     this.#isOpen = false;
     this.#applies.drop('the state machine was closed');
+  }
+
+  /** Resolves with `null` for a state that has no snapshots. `SNAPSHOTS_FAIL` reports that, and nothing can be undone. */
+  async #copyState(at: LogId): Promise<{ readonly state: State } | null> {
+    let snapshot: StateSnapshot | undefined;
+    try {
+      snapshot = await this.snapshot({ lastApplied: at });
+      const values = decodeSnapshot(snapshot.chunks(), this.#slices());
+      const { state } = await restoreState(this.#builder, { lastLogId: at }, values);
+      // Safe: it was restored from a `State`.
+      return { state: state as State };
+    } catch (error) {
+      if (error instanceof SnapshotError && !isLocalFailure(error.cause)) {
+        return null;
+      }
+      throw error;
+    } finally {
+      await snapshot?.close();
+    }
   }
 
   async #checksum(): Promise<SizedChecksum> {

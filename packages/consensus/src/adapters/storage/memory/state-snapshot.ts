@@ -20,6 +20,8 @@ import {
   StateWriter,
 } from './state-format.ts';
 
+type Position = Pick<SnapshotMeta, 'lastLogId'>;
+
 /** The data that a snapshot encodes. */
 interface MemStateView {
   readonly kind: StateKind;
@@ -180,7 +182,7 @@ export type StateBuilder =
  */
 export async function restoreState(
   builder: StateBuilder,
-  meta: SnapshotMeta,
+  meta: Position,
   values: AsyncIterable<unknown>,
 ): Promise<{ readonly state: unknown; readonly header: StateHeader | null }> {
   const reader = new PartReader(values, builder.kind, meta);
@@ -197,7 +199,7 @@ export async function restoreState(
 }
 
 /** Reads all values and checks the header, without building a state. */
-export async function verifyState(kind: StateKind, meta: SnapshotMeta, values: AsyncIterable<unknown>): Promise<void> {
+export async function verifyState(kind: StateKind, meta: Position, values: AsyncIterable<unknown>): Promise<void> {
   const reader = new PartReader(values, kind, meta);
   for await (const _part of reader.parts()) {
   }
@@ -208,10 +210,10 @@ class PartReader {
   header: StateHeader | null = null;
   readonly #values: AsyncIterable<unknown>;
   readonly #kind: StateKind;
-  readonly #meta: SnapshotMeta;
+  readonly #meta: Position;
   #isComplete = false;
 
-  constructor(values: AsyncIterable<unknown>, kind: StateKind, meta: SnapshotMeta) {
+  constructor(values: AsyncIterable<unknown>, kind: StateKind, meta: Position) {
     this.#values = values;
     this.#kind = kind;
     this.#meta = meta;
@@ -249,7 +251,7 @@ async function onlyOne(parts: AsyncIterable<unknown>): Promise<unknown> {
   return values[0];
 }
 
-function checkedHeader(header: unknown, kind: string, { lastLogId }: SnapshotMeta): StateHeader {
+function checkedHeader(header: unknown, kind: string, { lastLogId }: Position): StateHeader {
   if (!isHeader(header)) {
     throw new SnapshotError('the snapshot is corrupt: it does not start with a header');
   }

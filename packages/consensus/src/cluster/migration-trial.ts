@@ -1,0 +1,229 @@
+/**
+ * Finds out whether a migration succeeds, before its version is activated.
+ *
+ * An activation cannot be taken back: it is replayed by releases that lack the migration or have corrected it. The
+ * leader therefore holds all writes, and each member runs the migration at the end of the log and discards the result.
+ * All members try it, because they may run different code during a deployment.
+ *
+ * A process remembers its failure and never runs that migration again, since only a restart can change the code.
+ */
+
+import { withTimeout } from '../base/deadline.ts';
+import type { Environment } from '../base/environment.ts';
+import { ConsensusError, MembershipError, TimeoutError } from '../base/errors.ts';
+import type { MigrationFailure } from '../base/migrations.ts';
+import type { ApplyContext } from '../base/ports/apply-function.ts';
+import { Slices } from '../base/slices.ts';
+import { type CallContext, callPeer, type ResponseOf } from '../codec/rpc/methods.ts';
+import { type LogIndex, logId, type NodeId } from '../core/ids.ts';
+import { isQuorum } from '../core/quorum.ts';
+import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
+import type { ClusterVersion } from '../engine/cluster-version.ts';
+import type { ConditionWaiters } from '../engine/condition-waiters.ts';
+import type { Group } from '../engine/group.ts';
+import type { Peers } from '../engine/replication/peers.ts';
+import { BULK_TIMEOUT_FACTOR } from '../engine/storage-timeout.ts';
+
+/** Holds the failure of one process. The host of a replica provides it, because a replica stops when it hibernates. */
+export interface FailureMemory {
+  get(): MigrationFailure | undefined;
+  set(failure: MigrationFailure): void;
+}
+
+export interface MigrationTrialDeps {
+  readonly group: Group;
+  readonly waiters: ConditionWaiters;
+  readonly peers: Pick<Peers, 'connection'>;
+  readonly clusterVersion: Pick<ClusterVersion, 'protocolOf'>;
+  readonly stateMachine: Pick<ReplicatedState, 'version' | 'versions' | 'tryMigration' | 'lastRequestIndex' | 'applied'>;
+  readonly memory: FailureMemory | undefined;
+}
+
+/** The members that must try a migration. */
+export interface TrialRules {
+  /** Without the leader. */
+  readonly members: readonly NodeId[];
+  /** If true, a quorum is enough, so that a group can be upgraded while a host is down. */
+  readonly needsOnlyQuorum: boolean;
+  /** If true, a member with release 0.1.0, which has no trials, counts as a success. */
+  readonly acceptsOldReleases: boolean;
+}
+
+export class MigrationTrial {
+  readonly #env: Environment;
+  readonly #deps: MigrationTrialDeps;
+  /** This node's latest trial. It is valid until a request is applied after `requestIndex`. */
+  #last: { readonly version: number; readonly requestIndex: LogIndex; readonly error: Promise<string | null> } | null = null;
+  #ownFailure: MigrationFailure | undefined;
+  /** What the other members have told this node as their leader. */
+  readonly #failures = new Map<NodeId, MigrationFailure>();
+  /** The number of consecutive trials in which a member was too slow. */
+  #timeouts = 0;
+
+  constructor(env: Environment, deps: MigrationTrialDeps) {
+    this.#env = env;
+    this.#deps = deps;
+    this.#ownFailure = deps.memory?.get();
+    env.events.listen(({ type }) => {
+      if (type === 'role-changed') {
+        this.#failures.clear();
+      } else if (type === 'snapshot-installed') {
+        this.#last = null;
+      }
+    });
+  }
+
+  get ownFailure(): MigrationFailure | undefined {
+    const failure = this.#ownFailure;
+    return failure !== undefined && failure.version > this.#deps.stateMachine.version ? failure : undefined;
+  }
+
+  /** The inactive version that this node has tried on its current state, or is trying; otherwise `null`. */
+  get triedVersion(): number | null {
+    const { version, lastRequestIndex } = this.#deps.stateMachine;
+    return this.#last?.requestIndex === lastRequestIndex && this.#last.version > version ? this.#last.version : null;
+  }
+
+  /** Returns the failure of this node or, on the leader, of one of these members. */
+  failureOf(version: number, members: Iterable<NodeId>): MigrationFailure | undefined {
+    const failures = [this.ownFailure, ...Array.from(members, (id) => this.#failures.get(id))];
+    return failures.find((failure) => failure?.version === version);
+  }
+
+  /** Records what a member has reported. It has no failure after a restart. */
+  onReport(from: NodeId, failure: MigrationFailure | undefined): void {
+    if (failure === undefined) {
+      this.#failures.delete(from);
+    } else {
+      this.#failures.set(from, failure);
+    }
+  }
+
+  /** Handles the leader's call. */
+  async handle(context: ApplyContext, { signal, timeoutMs }: CallContext): Promise<ResponseOf<'tryMigration'>> {
+    const { group, waiters, stateMachine } = this.#deps;
+    if (context.version > stateMachine.versions.max) {
+      throw new MembershipError(`node ${this.#env.nodeId} does not support request version ${context.version}`);
+    }
+    if (!(await waiters.until(() => group.applyQueue.applied.index >= context.logId.index - 1, timeoutMs, signal))) {
+      throw new TimeoutError('catching up with the leader', timeoutMs);
+    }
+    return { error: await this.#tryHere(context) };
+  }
+
+  /**
+   * Runs the trial as the leader, which must hold its writes. Resolves with false if the migration has failed.
+   * @throws ConsensusError if the outcome is not known
+   */
+  async run(version: number, nonce: number, rules: TrialRules): Promise<boolean> {
+    const { nodeId, clock, timers, config } = this.#env;
+    const { group, waiters } = this.#deps;
+    const { term } = group.core;
+    const isDeposed = (): boolean => !group.core.isLeader || group.core.term !== term;
+    const context = await this.#contextAtEnd(version, nonce, isDeposed);
+    const passed = new Set<NodeId>();
+    const errors: unknown[] = [];
+    for (const id of rules.members) {
+      void this.#ask(id, context, rules)
+        .then(
+          (message) => (message === null ? passed.add(id) : this.onReport(id, { version, message })),
+          (error: unknown) => errors.push(error),
+        )
+        .then(() => waiters.onChange())
+        .catch(this.#env.fail);
+    }
+    // Sends the calls, so that all members are busy at the same time.
+    await new Slices(clock, timers).yield();
+    const startedMs = clock.nowMs();
+    await this.#tryHere(context);
+    const hasFailed = (): boolean => this.failureOf(version, rules.members) !== undefined;
+    const hasPassed = (): boolean =>
+      rules.needsOnlyQuorum
+        ? isQuorum(group.status.membership.membership.configs, (id) => id === nodeId || passed.has(id))
+        : passed.size === rules.members.length;
+    const hasEnded = (): boolean =>
+      isDeposed() || hasFailed() || (errors.length > 0 && !rules.needsOnlyQuorum) || passed.size + errors.length === rules.members.length;
+    // Writes must not wait long for a member that hangs. One that is only slow gets twice the time in the next trial.
+    const waitMs = Math.min(this.#limitMs, (config.electionTimeoutMaxMs + clock.nowMs() - startedMs) * 2 ** this.#timeouts);
+    const isInTime = await waiters.until(() => hasEnded() || hasPassed(), waitMs);
+    this.#timeouts = isInTime ? 0 : this.#timeouts + 1;
+    await waiters.until(hasEnded, config.heartbeatIntervalMs);
+    if (hasFailed() || hasPassed()) {
+      return !hasFailed();
+    }
+    throw isDeposed() ? group.notLeader() : (errors[0] ?? new TimeoutError('the trial of the migration', waitMs));
+  }
+
+  get #limitMs(): number {
+    return BULK_TIMEOUT_FACTOR * this.#env.config.storageTimeoutMs;
+  }
+
+  /** Waits until the whole log is applied, and returns the context of the next entry. */
+  async #contextAtEnd(version: number, nonce: number, isDeposed: () => boolean): Promise<ApplyContext> {
+    const { clock, config } = this.#env;
+    const { group, waiters, stateMachine } = this.#deps;
+    const isAtEnd = (): boolean => group.applyQueue.applied.index >= group.status.last.index;
+    if (!(await waiters.until(() => isDeposed() || isAtEnd(), config.proposeTimeoutMs))) {
+      throw new TimeoutError('applying the entries before the migration', config.proposeTimeoutMs);
+    }
+    if (isDeposed()) {
+      throw group.notLeader();
+    }
+    // The members need the commit index.
+    group.post({ type: 'heartbeat' });
+    const { lastApplied, lastTimeMs } = stateMachine.applied();
+    const time = { nowMs: clock.nowMs(), wallMs: clock.wallMs() };
+    const timeMs = Math.max(lastTimeMs, Math.floor(time.wallMs + group.core.clockSkewMs(time)));
+    return { logId: logId(lastApplied.term, lastApplied.index + 1), timeMs, version, nonce };
+  }
+
+  async #ask(id: NodeId, context: ApplyContext, { acceptsOldReleases }: TrialRules): Promise<string | null> {
+    const { timers, stopSignal } = this.#env;
+    const { peers, clusterVersion } = this.#deps;
+    const connection = peers.connection(id);
+    if (connection === null) {
+      throw new MembershipError(`node ${id} is no longer a member`);
+    }
+    const timeoutMs = this.#limitMs;
+    try {
+      const { error } = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
+        callPeer(connection, 'tryMigration', context, { signal, timeoutMs, peerAddr: `node ${id}` }),
+      );
+      return error;
+    } catch (error) {
+      const isOld = ConsensusError.is(error) && error.code === 'PROTOCOL' && clusterVersion.protocolOf(id) === 1;
+      if (isOld && acceptsOldReleases) {
+        return null;
+      }
+      throw error;
+    }
+  }
+
+  /** Resolves with the migration's error, or `null`. */
+  async #tryHere(context: ApplyContext): Promise<string | null> {
+    const { version } = context;
+    const { stateMachine } = this.#deps;
+    if (this.ownFailure?.version === version) {
+      return this.ownFailure.message;
+    }
+    if (this.#last === null || this.triedVersion !== version) {
+      this.#last = { version, requestIndex: stateMachine.lastRequestIndex, error: this.#migrateAndDiscard(context) };
+    }
+    return await this.#last.error;
+  }
+
+  async #migrateAndDiscard(context: ApplyContext): Promise<string | null> {
+    const { nodeId, logger, fail, stopSignal } = this.#env;
+    const { stateMachine, memory } = this.#deps;
+    const failed = await stateMachine.tryMigration?.(stateMachine.version, context).catch(fail);
+    stopSignal.throwIfAborted();
+    if (!failed) {
+      return null;
+    }
+    const { message } = failed.thrown;
+    this.#ownFailure = { version: context.version, message };
+    memory?.set(this.#ownFailure);
+    logger.error({ nodeId, error: failed.error }, `${message}; the state is unchanged`);
+    return message;
+  }
+}
