@@ -85,7 +85,7 @@ test('the group fails while a host has the faulty release, and is migrated by a 
 
 test('a group is migrated, or fails, while one of its hosts is down', async () => {
   const { hosts, group, failsAtOnce } = await start(faulty);
-  await hosts.crash(3, false);
+  hosts.crash(3, false);
   await hosts.advance(5000);
   assert.equal(await hosts.run(group('good').query(null)), 'GOOD');
   await failsAtOnce(group('bad').query(null));

@@ -51,6 +51,7 @@ export class ReplicaGroup {
           turn: this.time,
           config: this.config,
           observer: new RecordingObserver(),
+          isCutOff: () => false,
           hasDiskSpace: () => !this.fullDisks.has(id),
         }),
       });

@@ -88,6 +88,9 @@ const WAKING_MESSAGES: ReadonlySet<Message['type']> = new Set([
   'timeout-now',
 ]);
 
+/** The calls between replicas that no caller has caused, and that do not count as a use of the group. */
+const BACKGROUND_METHODS: ReadonlySet<string> = new Set(['report', 'tryMigration', 'canTakeOver']);
+
 /** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
 const HIBERNATED_ENTRIES_MAX = 64;
 
@@ -141,6 +144,7 @@ export class Replicas {
       observer: forwardingTo(node.env.observer),
       turn: new SharedTurn(clock, timers),
       hasDiskSpace: () => node.hasDiskSpace,
+      isCutOff: () => node.health.read().reasons.some(({ code }) => code === 'NO_LEADER'),
       clusterVersion: node.clusterVersion,
     });
     this.network = new SharedNetwork({
@@ -416,7 +420,7 @@ export class Replicas {
         replica.release();
       }
     }
-    if (request.method !== 'report' && request.method !== 'tryMigration') {
+    if (!BACKGROUND_METHODS.has(request.method)) {
       replica.onCall();
     }
     return await replica.handle.inbound.request(from, request, { signal });

@@ -106,6 +106,8 @@ interface Signatures {
     snapshot: [SnapshotChunk, SnapshotResponse];
     /** A member's periodic report to its leader. A node that is not the leader ignores it. */
     report: [NodeReport, ReportResponse];
+    /** True if the receiver reaches a quorum, but not the leader that calls. See `unreachable-leader.ts`. */
+    canTakeOver: [Empty, boolean];
     /** Tries the migrations for an activation with this context, and returns their error. See `migration-trial.ts`. */
     tryMigration: [ApplyContext, { readonly error: string | null }];
   };
@@ -295,6 +297,7 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     response: snapshotResponse,
   },
   report: { ...PEER_CONTROL, request: nodeReportSchema, response: reportResponseSchema },
+  canTakeOver: { ...PEER_CONTROL, request: empty, response: is.boolean },
   tryMigration: {
     ...PEER_CONTROL,
     request: is.object({ logId: is.logId, timeMs: is.number, version: is.counter, nonce: is.number }),

@@ -27,6 +27,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     diskSpace,
     turn: deps.timers,
     routineReportIntervalMs: 0,
+    reportSilenceMs: () => 0,
     idleCheckIntervalMs: deps.config.heartbeatIntervalMs,
     repairsMax: 1,
     applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,

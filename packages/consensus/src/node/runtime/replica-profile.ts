@@ -52,6 +52,8 @@ export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
   readonly turn: Turn;
   /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it in its periodic checks. */
   readonly hasDiskSpace: () => boolean;
+  /** Returns true while the host's own node hears from no leader, as when nobody can connect to the host. */
+  readonly isCutOff: () => boolean;
   /** That of the host's own node. Without it, the replicas stay at version 1. */
   readonly clusterVersion?: ClusterVersion | undefined;
 }
@@ -61,6 +63,7 @@ export class SharedResources {
   readonly registry: MetricsRegistry;
   readonly turn: Turn;
   readonly diskSpace: DiskStatus;
+  readonly isCutOff: () => boolean;
   readonly clusterVersion: ClusterVersion | undefined;
   /** Limits the log lines that many replicas write at once. The host must write the delayed ones. */
   readonly logLines: LineLimiter;
@@ -68,9 +71,10 @@ export class SharedResources {
   readonly proposalBudget: ByteBudget;
   readonly checksumBudget: ChecksumBudget = { paidMs: Number.NEGATIVE_INFINITY };
 
-  constructor({ clock, config, observer, turn, hasDiskSpace, clusterVersion }: SharedResourcesOptions) {
+  constructor({ clock, config, observer, turn, hasDiskSpace, isCutOff, clusterVersion }: SharedResourcesOptions) {
     this.registry = new MetricsRegistry(observer);
     this.turn = turn;
+    this.isCutOff = isCutOff;
     this.clusterVersion = clusterVersion;
     this.diskSpace = {
       freeBytes: null,
@@ -87,6 +91,7 @@ export class SharedResources {
 
 export function replicaProfile(shared: SharedResources, config: NodeConfig, hibernation: HibernationHooks): Profile {
   const { registry, turn, diskSpace, cacheBudget, proposalBudget } = shared;
+  const routineReportIntervalMs = ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs;
   return {
     registry,
     turn,
@@ -94,7 +99,8 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     cache: { budget: cacheBudget, tailBytes: CACHE_TAIL_BYTES },
     proposalBudget,
     hibernation,
-    routineReportIntervalMs: ROUTINE_REPORT_TIMEOUTS * config.electionTimeoutMaxMs,
+    routineReportIntervalMs,
+    reportSilenceMs: () => (shared.isCutOff() ? 0 : routineReportIntervalMs),
     checksumBudget: shared.checksumBudget,
     clusterVersion: shared.clusterVersion,
     idleCheckIntervalMs: idleIntervalMs(config),

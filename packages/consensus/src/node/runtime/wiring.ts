@@ -16,6 +16,7 @@
  * (`applier.attach`). The state check also registers callbacks with the state machine and the checksum scheduler.
  */
 
+import { UnreachableLeader } from '../../cluster/unreachable-leader.ts';
 import { type FailureMemory, MigrationTrial } from '../../cluster/migration-trial.ts';
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import type { Environment } from '../../base/environment.ts';
@@ -67,6 +68,8 @@ export interface WiringOptions {
   readonly turn: Turn;
   /** See `ReporterDeps.routineIntervalMs`. */
   readonly routineReportIntervalMs: number;
+  /** See `UnreachableLeaderDeps.silenceMs`. */
+  readonly reportSilenceMs: () => number;
   /** The interval of the periodic checks while no call, wait or log write is pending. */
   readonly idleCheckIntervalMs: number;
   /** The total time that this node has spent applying entries. */
@@ -121,6 +124,7 @@ interface ClusterParts extends IoParts {
   readonly reporter: Reporter;
   readonly migrationTrial: MigrationTrial;
   readonly versionUpgrade: VersionUpgrade;
+  readonly unreachableLeader: UnreachableLeader;
   readonly coordinator: Coordinator;
   readonly activity: Activity;
   readonly watchdog: Watchdog;
@@ -258,12 +262,15 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const reported = { migrationTrial, health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
   const reporter = new Reporter(env, { ...reported, group, clusterVersion, peers, routineIntervalMs });
   const versionUpgrade = new VersionUpgrade(env, { group, health, waiters, clusterVersion, migrationTrial, stateMachine });
+  const silenceMs = options.reportSilenceMs;
+  const unreachableLeader = new UnreachableLeader(env, { group, peers, reporter, leaderWork, silenceMs });
   const coordinator = new Coordinator(env, {
     extensions: parts.extensions,
     group,
     health,
     waiters,
     versionUpgrade,
+    unreachableLeader,
     stateCheck,
     sender: snapshots.sender,
     reporter,
@@ -276,7 +283,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   };
   const watchdog = new Watchdog(env, { group, persister, builder: snapshots.builder, nextIntervalMs });
   const checks = { diskSpace, healthChecks, movedMembers, copiedStore, watchdog };
-  return { ...parts, ...checks, leaderWork, reporter, migrationTrial, versionUpgrade, coordinator, activity };
+  return { ...parts, ...checks, leaderWork, reporter, migrationTrial, versionUpgrade, unreachableLeader, coordinator, activity };
 }
 
 function createServer(env: Environment, parts: ClusterParts): Pick<Components, 'server' | 'inbound'> {
@@ -290,6 +297,7 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
     handlers: {
       ...leaderHandlers(env, { group, responses, codec, extensions, supportsSessions }),
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
+      canTakeOver: (_request, { from }) => parts.unreachableLeader.canTakeOver(from),
       tryMigration: (context, call) => parts.migrationTrial.handle(context, call),
       report: async (report, { from }) => {
         activity.addLatencies(from, report.details?.latencyCounts ?? []);

@@ -40,6 +40,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
     },
     { type: 'appended', firstIndex: 7, results: [{ payload }, { error }] },
   ],
+  canTakeOver: [{}, true],
   tryMigration: [{ logId: { term: 2, index: 9 }, timeMs: 1000, version: 2, nonce: 7 }, { error: 'a bad row' }],
   readIndex: [{}, logId],
   snapshot: [

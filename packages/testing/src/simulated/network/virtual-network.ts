@@ -44,7 +44,7 @@ export type LossReason = 'lost' | 'cut' | 'no-listener';
 export interface Packet {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The required address of the receiver. By default, the packet reaches the node at any address. */
+  /** The address of the receiver, on a connection that the sender has opened. A response has none. */
   readonly addr?: string;
   readonly lane: Lane;
   /** True if the packet may be delivered twice. */
@@ -82,6 +82,11 @@ export class VirtualNetwork {
   readonly #hintRandom: SeededRandom;
   /** See `VirtualNetworkDeps.goneHintRate`. A listener is removed when it may get a hint. */
   readonly hintListeners: Set<HintListener> = new Set();
+  /**
+   * The nodes that accept no connections, as behind a failed proxy, with the way in which an attempt fails. Their own
+   * connections still work in both directions.
+   */
+  readonly closedPorts: Map<NodeId, LossReason> = new Map();
   /** The CPU time that the receiver spends on each packet. */
   arrivalCostMs = 0;
 
@@ -170,6 +175,11 @@ export class VirtualNetwork {
     // A partition also drops packets that are in flight.
     if (link.isCut) {
       packet.lose('cut');
+      return;
+    }
+    const closed = packet.addr === undefined ? undefined : this.closedPorts.get(packet.to);
+    if (closed !== undefined) {
+      packet.lose(closed);
       return;
     }
     const endpoint = this.#endpoints.get(packet.to);

@@ -1,0 +1,121 @@
+/**
+ * Replaces a leader to which the other voters cannot connect.
+ *
+ * Heartbeats and their responses use the leader's own connections, so it keeps its quorum even if its proxy or firewall
+ * admits nobody, and no follower or client can write. The missing reports reveal that. A transfer ends the leader's term
+ * whether or not the successor can win, so the leader first asks for a voter that cannot reach it, but does reach a
+ * quorum. If there is none, it stays, and no election takes place.
+ */
+
+import { BackgroundTask } from '../base/background-task.ts';
+import { withTimeout } from '../base/deadline.ts';
+import type { Environment } from '../base/environment.ts';
+import { ConsensusError } from '../base/errors.ts';
+import { callPeer, type MethodName, type RequestOf, type ResponseOf } from '../codec/rpc/methods.ts';
+import { reportFor } from '../codec/rpc/node-report.ts';
+import type { NodeId } from '../core/ids.ts';
+import { voterIds } from '../core/membership/membership.ts';
+import { isQuorum } from '../core/quorum.ts';
+import type { Group } from '../engine/group.ts';
+import type { Peers } from '../engine/replication/peers.ts';
+import type { ClusterView } from './cluster-view.ts';
+import type { LeaderWork } from './leader-work.ts';
+import { electionPriority, hasQuorumOfReports, rankSuccessors } from './policies.ts';
+import type { Reporter } from './reporter.ts';
+
+export interface UnreachableLeaderDeps {
+  readonly group: Group;
+  readonly peers: Pick<Peers, 'connection'>;
+  readonly reporter: Reporter;
+  readonly leaderWork: Pick<LeaderWork, 'handOver'>;
+  /** How much longer than an election timeout the reports may be missing although nothing is wrong. */
+  readonly silenceMs: () => number;
+}
+
+export class UnreachableLeader {
+  readonly #env: Environment;
+  readonly #deps: UnreachableLeaderDeps;
+  readonly #task: BackgroundTask;
+  /** Since when this leader has lacked the reports of a quorum, or since its last search; `null` while it has them. */
+  #silentSinceMs: number | null = null;
+
+  constructor(env: Environment, deps: UnreachableLeaderDeps) {
+    const { nodeId, clock, logger, stopSignal } = env;
+    this.#env = env;
+    this.#deps = deps;
+    this.#task = new BackgroundTask(clock, (error) => {
+      if (!stopSignal.aborted) {
+        logger.warn({ nodeId, error }, 'failed to transfer leadership; retrying later if it is still needed');
+      }
+    });
+  }
+
+  /** Call once per heartbeat interval. `view` is `null` on a node that is not the leader. */
+  tick(view: ClusterView | null): void {
+    const { clock, config } = this.#env;
+    if (view === null || hasQuorumOfReports(view)) {
+      this.#silentSinceMs = null;
+      return;
+    }
+    this.#silentSinceMs ??= clock.nowMs();
+    if (clock.nowMs() - this.#silentSinceMs >= config.electionTimeoutMaxMs + this.#deps.silenceMs()) {
+      this.#silentSinceMs = clock.nowMs();
+      this.#task.run(() => this.#handOver(view));
+    }
+  }
+
+  /** Handles the leader's call. A node that has recently handed over itself declines, so that leadership cannot circle. */
+  async canTakeOver(leader: NodeId): Promise<boolean> {
+    const { nodeId, config } = this.#env;
+    const { group, reporter } = this.#deps;
+    const report = reporter.report();
+    if (!report.mayLead || electionPriority(report) < 0 || reporter.wasUnreachable) {
+      return false;
+    }
+    const { membership } = group.status.membership;
+    const reached = new Set([nodeId]);
+    // Every release accepts a report, and ignores one of an earlier term.
+    const ping = { ...reportFor(1, report), term: 0, details: reporter.details() };
+    const probe = async (id: NodeId): Promise<void> => {
+      if ((await this.#call(id, 'report', ping, config.electionTimeoutMinMs)) !== null) {
+        reached.add(id);
+      }
+    };
+    await Promise.all([...voterIds(membership)].filter((id) => id !== nodeId).map(probe));
+    return !reached.has(leader) && isQuorum(membership.configs, (id) => reached.has(id));
+  }
+
+  async #handOver(view: ClusterView): Promise<void> {
+    const { nodeId, config, logger } = this.#env;
+    const { group, reporter, leaderWork } = this.#deps;
+    const { term } = group.core;
+    const candidates = rankSuccessors(view).map(({ id }) => id);
+    const timeoutMs = config.electionTimeoutMinMs + config.rpcTimeoutMs;
+    const responses = await Promise.all(candidates.map((id) => this.#call(id, 'canTakeOver', {}, timeoutMs)));
+    const successor = candidates[responses.indexOf(true)];
+    if (successor === undefined || !group.core.isLeader || group.core.term !== term) {
+      return;
+    }
+    const advice = 'check its address, and any proxy or firewall in front of it';
+    logger.warn({ nodeId, successor }, `transferring leadership to node ${successor}, because the other voters cannot connect to node ${nodeId}: ${advice}`);
+    reporter.markUnreachable();
+    await leaderWork.handOver(() => group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs }));
+  }
+
+  /** Resolves with `null` if the call fails or times out. That includes a release that lacks the method. */
+  async #call<Name extends MethodName>(id: NodeId, method: Name, request: RequestOf<Name>, timeoutMs: number): Promise<ResponseOf<Name> | null> {
+    const { timers, stopSignal } = this.#env;
+    const connection = this.#deps.peers.connection(id);
+    if (connection === null) {
+      return null;
+    }
+    return await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
+      callPeer(connection, method, request, { signal, timeoutMs }).catch((error: unknown) => {
+        if (signal.aborted || ConsensusError.is(error)) {
+          return null;
+        }
+        throw error;
+      }),
+    );
+  }
+}
