@@ -60,13 +60,17 @@ export function identifyByAltName(certificate: PeerCertificate): CertifiedNode |
 /**
  * Authenticates the server, before anything is sent to it.
  * @throws UnauthenticatedError, or PeerRefusedError if its certificate names another node or cluster
+ * @throws Error (`ECONNRESET`) if the connection is already lost
  */
 export function authenticateServer(socket: Duplex, config: AuthConfig, expected: ExpectedNode): void {
   const certificate = verifiedCertificate(socket);
   const certified = certificate === null ? null : config.identifyCertificate(certificate);
   requireMatch(certified, expected);
   if (certified === null && needsCertificate(config) && !isLocal(socket)) {
-    throw unauthenticated('a server on another machine', socket);
+    // A socket that was reset just after it connected has no address. That says nothing about the server's machine.
+    throw addressOf(socket) === undefined
+      ? Object.assign(new Error('the connection was reset'), { code: 'ECONNRESET' })
+      : unauthenticated('a server on another machine', socket);
   }
 }
 
@@ -97,6 +101,10 @@ function needsCertificate({ authToken, allowUnauthenticated }: AuthConfig): bool
 
 /** True for a loopback connection. */
 export function isLocal(socket: Duplex): boolean {
-  const { remoteAddress = '' } = socket as { readonly remoteAddress?: string };
+  const remoteAddress = addressOf(socket) ?? '';
   return remoteAddress === '::1' || /^(::ffff:)?127\./.test(remoteAddress);
+}
+
+function addressOf(socket: Duplex): string | undefined {
+  return (socket as { readonly remoteAddress?: string }).remoteAddress;
 }

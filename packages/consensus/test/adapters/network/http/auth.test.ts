@@ -373,3 +373,15 @@ describe('a certificate', () => {
     }
   });
 });
+
+test('treats a connection that was reset before its address was read as lost, not as unauthenticated', async (t) => {
+  const { addr } = await start(t, {});
+  const network = await openNetwork(t, {});
+  const loseAddress = (message: unknown): void =>
+    void Object.defineProperty(Object(message).socket, 'remoteAddress', { value: undefined });
+  subscribe('net.client.socket', loseAddress);
+  t.after(() => unsubscribe('net.client.socket', loseAddress));
+  await assert.rejects(handshake(network, addr), { code: 'UNREACHABLE' });
+  unsubscribe('net.client.socket', loseAddress);
+  assert.equal(await handshake(network, addr), 2);
+});
