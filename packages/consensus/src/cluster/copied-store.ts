@@ -5,6 +5,9 @@
  * Every process has its own start ID. A node sends a handshake to its own address in the membership. If the same store
  * responds with another start ID, both processes are running: this node stops leading and campaigning, and notifies the
  * other one. A node that follows a leader skips the probe, because the leader has reached it at that address.
+ *
+ * The other process is the one that the members reach. It only warns: a copy of all volumes would otherwise take the
+ * whole cluster out of service, and being unready keeps no node from voting.
  */
 
 import { BackgroundTask } from '../base/background-task.ts';
@@ -35,8 +38,8 @@ export class CopiedStore {
   readonly #deps: CopiedStoreDeps;
   readonly #task: BackgroundTask;
   #nextProbeMs = Number.NEGATIVE_INFINITY;
-  /** When the copy was last detected, in monotonic ms. */
-  #detectedMs: number | null = null;
+  /** When each of the two reasons was last confirmed, in monotonic ms. */
+  readonly #detectedMs = new Map<'COPIED_STORE' | 'COPY_RUNNING', number>();
 
   constructor(env: Environment, deps: CopiedStoreDeps) {
     this.#env = env;
@@ -62,22 +65,27 @@ export class CopiedStore {
     }
     this.#nextProbeMs = clock.nowMs() + intervalMs;
     this.#startProbe();
-    if (this.#detectedMs !== null && clock.nowMs() - this.#detectedMs > 2 * intervalMs) {
-      this.#detectedMs = null;
-      health.withdraw('COPIED_STORE');
-      switches.allowLeading('COPIED_STORE');
+    for (const [code, detectedMs] of this.#detectedMs) {
+      if (clock.nowMs() - detectedMs > 2 * intervalMs) {
+        this.#detectedMs.delete(code);
+        health.withdraw(code);
+        switches.allowLeading(code);
+      }
     }
   }
 
-  /** Reports a copy that responded to a probe or connected to this node. `where` describes it in the message. */
-  onDetected(where: string): void {
+  /** Reports a copy that has connected to this node. */
+  onCopyConnected(): void {
+    this.#report('COPY_RUNNING', 'which has connected to this one and is refused', 'Stop the copy');
+  }
+
+  #report(code: 'COPIED_STORE' | 'COPY_RUNNING', where: string, advice: string): void {
     const { nodeId, clock } = this.#env;
-    const { health } = this.#deps;
-    this.#detectedMs = clock.nowMs();
-    health.state(
-      'COPIED_STORE',
-      `another process runs as node ${nodeId} with a copy of this store, ${where}: any election can lose acknowledged ` +
-        'writes. Stop one of the two and delete its data; an additional node needs its own ID and an empty store',
+    this.#detectedMs.set(code, clock.nowMs());
+    this.#deps.health.state(
+      code,
+      `another process runs as node ${nodeId} with a copy of this store, ${where}. If both take part in elections, ` +
+        `acknowledged writes can be lost. ${advice}, and delete its data or turn it into a separate cluster with recover-quorum`,
     );
   }
 
@@ -110,7 +118,7 @@ export class CopiedStore {
     if (stopSignal.aborted || instanceId !== identity.local.instanceId || startId === identity.local.startId) {
       return;
     }
-    this.onDetected(`at ${addr}`);
+    this.#report('COPIED_STORE', `at ${addr}`, 'Stop this process or that one');
     switches.forbidLeading('COPIED_STORE');
     const ignore = (): void => undefined;
     const connection = network.connect({ nodeId, addr, instanceId }, { onMessage: ignore, onUnreachable: ignore });

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PeerRefusedError, UnreachableError } from '../../src/base/errors.ts';
-import { PROTOCOL_MAX, PROTOCOL_MIN } from '../../src/base/ports/network.ts';
+import {
+  type HandshakeOptions,
+  type HandshakeResponse,
+  PROTOCOL_MAX,
+  PROTOCOL_MIN,
+} from '../../src/base/ports/network.ts';
 import type { FakeNode } from '../support/fake-node.ts';
 import { ScriptedPeers } from '../support/scripted-peers.ts';
 
@@ -28,13 +33,13 @@ test('steps down and notifies a copy that responds at its address, and leads aga
   assert.deepEqual(codes(node), []);
 });
 
-test('rejects connections from a copy, and reports COPIED_STORE until they stop', async () => {
+test('rejects connections from a copy, stays ready, and warns until they stop', async () => {
   const { node, time, network } = await new ScriptedPeers().lead();
   const { instanceId, clusterId } = network.inbound.identity();
   const versions = { protocolMin: PROTOCOL_MIN, protocolMax: PROTOCOL_MAX };
   const envelope = { ...versions, clusterId, from: 1, fromInstanceId: instanceId, to: 1, toInstanceId: instanceId };
   assert.throws(() => network.inbound.admit(envelope), PeerRefusedError);
-  assert.deepEqual(codes(node), ['COPIED_STORE']);
+  assert.deepEqual([codes(node), node.runtime.health.read().ready], [['COPY_RUNNING'], true]);
   await time.until(() => codes(node).length === 0);
   assert.equal(node.isLeader, true);
 });
@@ -61,4 +66,24 @@ test('reports nothing if the node itself or an unrelated store responds at its a
     await time.advance(config.heartbeatIntervalMs);
     assert.deepEqual(codes(node), []);
   }
+});
+
+test('a known copy does not announce its own address to the members', async () => {
+  const { node, time, network } = await new ScriptedPeers().lead();
+  const own = network.inbound.identity();
+  const response = network.inbound.handshakeResponse();
+  const calls: string[] = [];
+  Object.assign(network, {
+    async handshake(addr: string, { caller }: HandshakeOptions): Promise<HandshakeResponse> {
+      calls.push(caller === undefined ? addr : 'call back');
+      const nodeId = Number(addr[1]);
+      return {
+        ...response,
+        ...(nodeId === own.nodeId ? { startId: 'another' } : { nodeId, instanceId: `store-${nodeId}` }),
+      };
+    },
+  });
+  await time.until(() => codes(node).includes('COPIED_STORE'));
+  await time.advance(10 * node.runtime.env.config.electionTimeoutMaxMs);
+  assert.deepEqual([calls.includes('n2:1'), calls.includes('call back')], [true, false]);
 });

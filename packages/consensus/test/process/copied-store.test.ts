@@ -1,10 +1,12 @@
 /** Starts nodes on a data directory and on a copy of it, with real sockets and disks. */
+
 import assert from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../test/support/until.ts';
 import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
 import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts';
 import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
@@ -14,8 +16,13 @@ import { listen } from '../adapters/network/http/http-fixture.ts';
 
 type CounterNode = ConsensusNode<'add', number>;
 
-/** Listens on a free port unless `port` is given. */
-async function start(t: TestContext, id: number, directory: string, port = 0): Promise<CounterNode> {
+/** Listens on a free port unless `port` is given. `advertised` replaces the node's address. */
+async function start(
+  t: TestContext,
+  id: number,
+  directory: string,
+  { port = 0, advertised = '' } = {},
+): Promise<CounterNode> {
   const storage = await openDurableStorage({ directory });
   const counter = new MemStateMachine<{ count: number }, 'add', number>({
     initialState: () => ({ count: 0 }),
@@ -26,7 +33,7 @@ async function start(t: TestContext, id: number, directory: string, port = 0): P
   });
   const server = createServer();
   const address = await listen(server, port);
-  const node = await new ConsensusNodeBuilder<'add', number>(id, address).buildWith(
+  const node = await new ConsensusNodeBuilder<'add', number>(id, advertised || address).buildWith(
     storage,
     counter,
     new HttpNetwork(),
@@ -40,10 +47,10 @@ async function start(t: TestContext, id: number, directory: string, port = 0): P
 }
 
 /** Resolves with the node's health message about the other process. */
-async function knowsOfCopy(node: CounterNode): Promise<string> {
+async function knowsOfCopy(node: CounterNode, expected: string): Promise<string> {
   const events = node.events();
   for (;;) {
-    const reason = node.health().reasons.find(({ code }) => code === 'COPIED_STORE');
+    const reason = node.health().reasons.find(({ code }) => code === expected);
     if (reason !== undefined) {
       return reason.message;
     }
@@ -62,10 +69,16 @@ test('two processes with copies of one store detect each other, and the copy nei
   await second.raft.shutdown();
   await cp(directory('2'), directory('copy'), { recursive: true });
 
-  const original = await start(t, 2, directory('2'), Number(second.address.split(':')[1]));
-  const copy = await start(t, 2, directory('copy'));
-  await knowsOfCopy(original);
-  assert.ok((await knowsOfCopy(copy)).includes(original.address));
+  const original = await start(t, 2, directory('2'), { port: Number(second.address.split(':')[1]) });
+  const copy = await start(t, 2, directory('copy'), { advertised: original.address });
+  await knowsOfCopy(original, 'COPY_RUNNING');
+  assert.ok((await knowsOfCopy(copy, 'COPIED_STORE')).includes(original.address));
   assert.equal(copy.metrics().state, 'follower');
   await first.ensureLinearizable();
+  await until(() => original.health().ready);
+  assert.equal(copy.health().ready, false);
+  // The leader still needs node 2 for its quorum, and does not take the copy for it.
+  await original.raft.shutdown();
+  await assert.rejects(first.propose('add', { timeoutMs: 500 }));
+  assert.equal(await copy.read((state) => Object(state).count, { consistency: 'stale' }), 1);
 });

@@ -16,6 +16,7 @@ export const HEALTH_CODES = [
   'SUPERSEDED',
   'LOG_DIVERGED',
   'COPIED_STORE',
+  'COPY_RUNNING',
   'STATE_DIVERGED',
   'STATE_REPAIRED',
   'STATES_DIFFER',
@@ -38,6 +39,7 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
  * at once, and taking all nodes out of service would make things worse.
  */
 export const HEALTH_WARNINGS: ReadonlySet<string> = new Set<HealthCode>([
+  'COPY_RUNNING',
   'STATE_REPAIRED',
   'STATES_DIFFER',
   'CHECKSUMS_FAIL',

@@ -87,7 +87,7 @@ export class Inbound implements InboundHandler {
     // An envelope from this ID to another member can be this node's own, sent to an address that it has taken over.
     const isOwnId = envelope.from === local.nodeId && envelope.to === local.nodeId;
     if (isOwnId && envelope.fromInstanceId === local.instanceId) {
-      copiedStore.onDetected('which connected to this one');
+      copiedStore.onCopyConnected();
       throw new PeerRefusedError('instance', `another process runs as node ${local.nodeId} with a copy of its store`);
     }
     if (isClientId(envelope.from) && local.clusterId === null) {
