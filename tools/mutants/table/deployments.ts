@@ -1,11 +1,11 @@
 /**
  * Bugs that let a new release rewrite history or split the replicas unnoticed, or that raise an alarm without a cause.
  */
-import type { Mutant } from '../mutant.ts';
+import type { AnyMutant } from '../mutant.ts';
 
 const options = { workload: 'deploy', durationMs: 1 } as const;
 
-export const DEPLOYMENT_MUTANTS: readonly Mutant[] = [
+export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'no-snapshot-at-shutdown',
     bug: 'A graceful shutdown builds no snapshot, so the next release replays what the previous one has applied.',
@@ -60,5 +60,62 @@ export const DEPLOYMENT_MUTANTS: readonly Mutant[] = [
     ],
     options,
     pinned: [1],
+  },
+  {
+    name: 'migration-activated-despite-failure',
+    bug: 'The leader activates a version although the trial of its migration has failed, which stops all nodes.',
+    origin: 'release 0.1.0, which committed the activation before any node had run the migration',
+    patches: [
+      {
+        file: 'packages/consensus/src/cluster/migration-trial.ts',
+        search: 'return !hasFailed();',
+        replace: 'return true;',
+      },
+    ],
+    options,
+    outcomes: ['crash'],
+    pinned: [3],
+  },
+  {
+    name: 'migration-tried-on-live-state',
+    bug: 'The trial of a migration runs on the state itself, so one that throws leaves its changes behind.',
+    origin: 'any migration without a transaction',
+    patches: [
+      {
+        file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
+        search: 'request.attempt(migrations, copy.state, context)',
+        replace: 'request.attempt(migrations, this.#state, context)',
+      },
+    ],
+    options,
+    pinned: [3],
+  },
+  {
+    name: 'unreachable-leader-stays',
+    bug: 'A leader that nobody can connect to keeps leading, because its own connections still carry heartbeats.',
+    origin: 'release 0.1.0, behind a proxy that had failed',
+    patches: [
+      {
+        file: 'packages/consensus/src/cluster/unreachable-leader.ts',
+        search: 'view === null || hasQuorumOfReports(view)',
+        replace: 'view === null || hasQuorumOfReports(view) || view.members.length > 0',
+      },
+    ],
+    options,
+    outcomes: ['liveness'],
+    pinned: [21],
+  },
+  {
+    name: 'unreachable-leader-keeps-electing',
+    bug: 'An unreachable leader hands over to a voter that cannot win, which ends its term again and again.',
+    origin: 'thesis §9.6: a node that cannot win must not disrupt the leader',
+    patches: [
+      {
+        file: 'packages/consensus/src/cluster/unreachable-leader.ts',
+        search: ' && isQuorum(membership.configs, (id) => reached.has(id));',
+        replace: ' && isQuorum(membership.configs, () => true);',
+      },
+    ],
+    test: 'packages/consensus/test/cluster/leader-connection.test.ts',
   },
 ];

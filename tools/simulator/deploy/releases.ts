@@ -1,6 +1,8 @@
 /** The releases of a small billing application, as an `apply` function and as typed commands. */
 
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
+import { StorageError } from '../../../packages/consensus/src/base/errors.ts';
+import type { Migrations } from '../../../packages/consensus/src/base/migrations.ts';
 import type { ApplyContext } from '../../../packages/consensus/src/base/ports/apply-function.ts';
 import type { StateMachine } from '../../../packages/consensus/src/base/ports/state-machine.ts';
 import { appBuilder } from '../../../packages/consensus/src/features/app/builder.ts';
@@ -17,6 +19,8 @@ export interface Release {
    * and with other errors and responses.
    */
   readonly style: number;
+  /** If true, the migration to `maxVersion` erases all payments, and then throws. */
+  readonly hasFaultyMigration?: boolean;
 }
 
 export interface Ledger {
@@ -47,6 +51,7 @@ export function billing(release: Release, isApp: boolean, process: SimProcess, o
   const { style, maxVersion } = release;
   const host = { clock: process, timers: process };
   const versions = { min: 1, max: maxVersion };
+  const migrations = migrationsOf(release);
   const run = ({ payments }: Ledger, id: number, { version, logId }: ApplyContext): { fee: number } => {
     if (id % DECLINED_EVERY === 0) {
       throw Object.assign(new Error(`declined, in style ${style}`), { hint: `style ${style}` });
@@ -58,14 +63,16 @@ export function billing(release: Release, isApp: boolean, process: SimProcess, o
   };
   if (!isApp) {
     return {
-      stateMachine: new MemStateMachine({ initialState, apply: run, versions, ...host }),
+      stateMachine: new MemStateMachine({ initialState, apply: run, versions, migrations, ...host }),
       attach(node) {
         const session = node.session();
         return (id) => feeOf(id % 2 === 0 ? node.propose(id) : session.propose(id));
       },
     };
   }
-  const { stateMachine, attach } = define({ commands: { pay: command({ run }) }, versions }).instantiate(host);
+  const { stateMachine, attach } = define({ commands: { pay: command({ run }) }, versions, migrations }).instantiate(
+    host,
+  );
   return {
     stateMachine,
     attach(node) {
@@ -74,6 +81,24 @@ export function billing(release: Release, isApp: boolean, process: SimProcess, o
         feeOf(commands.pay(id, id % 2 === 0 ? {} : { idempotencyKey: String(id) }).then(({ value }) => value));
     },
   };
+}
+
+/** The other migrations change nothing. A faulty one that runs again in the same process stops it. */
+function migrationsOf({ maxVersion, hasFaultyMigration }: Release): Migrations<Ledger> {
+  let hasFailed = false;
+  const faulty = ({ payments }: Ledger): never => {
+    const error = hasFailed ? new StorageError('a migration that has failed was run again') : new Error('a bad row');
+    hasFailed = true;
+    payments.clear();
+    throw error;
+  };
+  const versions = Array.from({ length: maxVersion - 1 }, (_, at) => at + 2);
+  return Object.fromEntries(
+    versions.map((version) => [
+      version,
+      hasFaultyMigration === true && version === maxVersion ? faulty : () => undefined,
+    ]),
+  );
 }
 
 async function feeOf(response: Promise<unknown>): Promise<number | null> {

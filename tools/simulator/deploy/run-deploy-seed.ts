@@ -18,6 +18,7 @@ import {
 import { drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { type Charge, DeployMachine } from './deploy-machine.ts';
+import { closeLeaderPort, failMigration, type IncidentDeps } from './incidents.ts';
 import type { Release } from './releases.ts';
 
 const STOPS = ['graceful', 'graceful', 'graceful', 'kill', 'kill', 'power cut'] as const;
@@ -60,6 +61,7 @@ class DeployRun {
   readonly #settings: SimSettings;
   readonly #time = new VirtualTime();
   readonly #trace: Trace;
+  readonly #network: VirtualNetwork;
   readonly #machines: readonly DeployMachine[];
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
   readonly #events: Record<string, number> = {};
@@ -89,6 +91,7 @@ class DeployRun {
       onSettled: () => this.#time.checkWaits(),
       onEvent: (id: number, event: NodeEvent) => this.#onEvent(id, event),
     };
+    this.#network = deps.network;
     this.#machines = Array.from(
       { length: this.#settings.nodes },
       (_, at) => new DeployMachine(at + 1, this.#release, { ...deps, random: random.fork(`node-${at + 1}`) }),
@@ -120,10 +123,31 @@ class DeployRun {
       const maxVersion = this.#release.maxVersion + Number(random.chance(0.3));
       await this.#deploy({ ...this.#release, maxVersion, style: random.below(4) });
     } while (this.#time.timeline.nowMs < endMs && this.#alarm === null);
+    await this.#runIncidents();
     await this.#load(200);
     await this.#checkHistory();
     if (random.chance(0.3)) {
       await this.#deployIncompatible({ ...this.#release, fee: 100 });
+    }
+  }
+
+  async #runIncidents(): Promise<void> {
+    const random = this.#random.fork('incidents');
+    const deps: IncidentDeps = {
+      machines: this.#machines,
+      network: this.#network,
+      random,
+      electionTimeoutMs: this.#settings.config.electionTimeoutMaxMs ?? 0,
+      rollOut: (release) => this.#rollOut(random.shuffle(this.#machines), release),
+      load: (forMs) => this.#load(forMs),
+      violation: (outcome, property) => new Violation(outcome, property, this.#describe()),
+      count: (name) => this.#count(name),
+    };
+    if (random.chance(0.25)) {
+      this.#release = await failMigration(deps, this.#release);
+    }
+    if (random.chance(0.2)) {
+      await closeLeaderPort(deps);
     }
   }
 

@@ -169,7 +169,8 @@ export class GroupCalls {
     const { code } = Object(error);
     const isRemoved = code === 'PEER_REFUSED' && cluster.leaving.has(id);
     const hasTooFewHosts = code === 'MEMBERSHIP' && cluster.mayLackHosts;
-    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts) {
+    const needsCorrection = code === 'MIGRATION_FAILED' && cluster.releases.hasFaultyMigration;
+    if (error === null || retry === 'safe' || isRemoved || hasTooFewHosts || needsCorrection) {
       this.counts.failed += 1;
       operation?.fail();
     } else if (retry === 'unsafe') {

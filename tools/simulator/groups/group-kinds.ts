@@ -46,15 +46,15 @@ export class GroupKinds {
     this.#onViolation = onViolation;
   }
 
-  /** Returns the kinds of a release whose lists have these versions. */
-  release(versions: RequestVersions): SimKinds {
+  /** Returns the kinds of a release whose lists have these versions. If `isFaulty`, the migration of some throws. */
+  release(versions: RequestVersions, isFaulty: boolean): SimKinds {
     const [alarms, random, onViolation] = [this.#alarms, this.#random, this.#onViolation];
     // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
     return {
       list: {
         versions,
         instantiate: async (host, replica) => {
-          const list = this.#list(replica.id, replica.local.hostId, versions);
+          const list = this.#list(replica.id, replica.local.hostId, versions, isFaulty && replica.id % 2 === 0);
           const instance = await list.instantiate({ ...host, guard: undefined }, replica);
           const { stateMachine } = instance;
           const apply = stateMachine.apply.bind(stateMachine);
@@ -82,10 +82,16 @@ export class GroupKinds {
     return this.#entries.has(item);
   }
 
-  #list(id: number, host: NodeId, versions: RequestVersions): SimKinds['list'] {
+  #list(id: number, host: NodeId, versions: RequestVersions, isFaulty: boolean): SimKinds['list'] {
+    const migrate = (state: ListState): undefined => {
+      state.version += 1;
+      if (isFaulty) {
+        throw new Error('a bad row');
+      }
+    };
     return memoryKind({
       versions,
-      migrations: versions.max === 1 ? {} : { 2: (state) => void Object.assign(state, { version: state.version + 1 }) },
+      migrations: versions.max === 1 ? {} : { 2: migrate },
       initialState: (): ListState => ({ text: '', version: 1, isWrong: false }),
       apply: (state, item: string, { logId, version }) => {
         if (version !== state.version || version < (this.firstVersions.get(id) ?? 1)) {

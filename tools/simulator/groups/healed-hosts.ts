@@ -38,6 +38,11 @@ export async function checkHealed(
   await checkAlarms(cluster);
   if (hasDeployment) {
     await deploy(cluster, 'both', unfinished);
+    if (cluster.releases.hasFaultyMigration) {
+      await upgrade(cluster);
+      cluster.releases.hasFaultyMigration = false;
+      await deploy(cluster, 'both', unfinished, true);
+    }
     await upgrade(cluster);
     await deploy(cluster, 'new', unfinished);
   }
@@ -59,11 +64,16 @@ export async function checkStates(cluster: HostCluster, calls: GroupCalls): Prom
   }
 }
 
-/** Restarts all hosts that run an earlier release. */
-async function deploy(cluster: HostCluster, release: Release, unfinished: () => string[]): Promise<void> {
+/** Restarts all hosts that run an earlier release or, for a correction, all. */
+async function deploy(
+  cluster: HostCluster,
+  release: Release,
+  unfinished: () => string[],
+  isCorrection = false,
+): Promise<void> {
   const stopping = cluster
     .upNodes()
-    .filter(({ host }) => release === 'new' || host.parts.settings.kinds['list']?.versions?.max === 1);
+    .filter(({ host }) => isCorrection || release === 'new' || host.parts.settings.kinds['list']?.versions?.max === 1);
   for (const { id } of stopping) {
     cluster.releases.installed.set(id, release);
     cluster.restart(id, 0);
@@ -73,13 +83,16 @@ async function deploy(cluster: HostCluster, release: Release, unfinished: () => 
 }
 
 /** All hosts read the catalogue at once, which may exceed the `maxPendingReads` of 3 that some seeds draw. */
-async function upgrade({ hosts, ids, network, unitMs }: HostCluster): Promise<void> {
+async function upgrade({ hosts, ids, network, unitMs, releases }: HostCluster): Promise<void> {
   const { client } = hosts.connect(ids);
   for (let attempt = 1; ; attempt += 1) {
     try {
       await client.upgrade();
       return;
     } catch (error) {
+      if (releases.hasFaultyMigration && Object(error).code === 'MIGRATION_FAILED') {
+        return;
+      }
       if (!(error instanceof BusyError && error.limit === 'maxPendingReads') || attempt === LIMIT_TIMEOUTS) {
         throw error;
       }

@@ -16,6 +16,8 @@ const VERSIONS: Readonly<Record<Release, RequestVersions>> = {
 export class HostReleases {
   /** The hosts that have been given another release than the first. */
   readonly installed: Map<NodeId, Release> = new Map();
+  /** While this is true, the hosts that start get a migration that throws for half of the lists. */
+  hasFaultyMigration = false;
   readonly #first: Release;
   readonly #kinds: GroupKinds;
   readonly #onViolation: (property: string, message: string) => void;
@@ -29,7 +31,7 @@ export class HostReleases {
   }
 
   kindsOf(id: NodeId): SimKinds {
-    return this.#kinds.release(VERSIONS[this.installed.get(id) ?? this.#first]);
+    return this.#kinds.release(VERSIONS[this.installed.get(id) ?? this.#first], this.hasFaultyMigration);
   }
 
   /** True if the error refuses the old release during a deployment. The host then starts with the next one. */

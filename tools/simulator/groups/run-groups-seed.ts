@@ -75,6 +75,7 @@ class GroupsRun {
     const oracles = new ReplicaOracles(trace, onViolation);
     const first = this.#hasDeployment ? 'old' : random.fork('release').pick(['old', 'old', 'both', 'new'] as const);
     const releases = new HostReleases(first, kinds, onViolation);
+    releases.hasFaultyMigration = this.#hasDeployment && random.fork('faulty-migration').chance(0.4);
 
     const hasIdleInterval = settings.config.heartbeatIntervalMs === SHORT_HEARTBEAT_MS;
     const own = {
