@@ -9,12 +9,12 @@
 import './base/system/check-node-version.ts';
 
 export type { Environment } from './base/environment.ts';
+export type { MigrationFailure } from './base/migrations.ts';
 export { type MetricSpec, one } from './base/telemetry/metric-spec.ts';
+export type { FailureMemory } from './cluster/migration-trial.ts';
 export type { Extension } from './node/extension.ts';
 export { handleOf, type NodeHandle } from './node/node-handle.ts';
 export { type ReplicaHandle, startReplica } from './node/replica-handle.ts';
 export { type ReplicaSource, writeRestoredReplica } from './node/restored-replica.ts';
 export { SharedResources } from './node/runtime/replica-profile.ts';
 export { COMMON_NODE_OPTIONS } from './start-node.ts';
-export type { MigrationFailure } from './base/migrations.ts';
-export type { FailureMemory } from './cluster/migration-trial.ts';

@@ -1,6 +1,6 @@
-import { handleOf } from 'zlayer-consensus/extension';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { handleOf } from 'zlayer-consensus/extension';
 import { memoryKind } from '../src/index.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
@@ -42,7 +42,7 @@ async function start(migration: Migrate, hostCount = 3) {
   await asleep();
   await deploy(migration);
   const failsAtOnce = async (call: Promise<unknown>): Promise<void> => {
-    const { clock, config } = handleOf(hosts.host(1).node).env;
+    const { clock, config } = handleOf(hosts.host(1).parts.node).env;
     const startedMs = clock.nowMs();
     await assert.rejects(hosts.run(call), FAILURE);
     assert.ok(clock.nowMs() - startedMs < config.electionTimeoutMinMs);

@@ -133,7 +133,10 @@ test('an upgrade continues after a group whose migration fails, and then reports
   });
   await deploy({ kinds: { shop } });
   const upgrading = hosts.connect().client.upgrade({ timeoutMs: 5000 });
-  await assert.rejects(hosts.run(upgrading), { code: 'MIGRATION_FAILED', message: /^1 of 2 groups .* the migration to version 2 failed/ });
+  await assert.rejects(hosts.run(upgrading), {
+    code: 'MIGRATION_FAILED',
+    message: /^1 of 2 groups .* the migration to version 2 failed/,
+  });
   assert.equal((await status()).outdatedCount, 1);
 });
 

@@ -15,7 +15,11 @@ for (const role of ['leads', 'follows']) {
     assert.ok(replica !== undefined);
     await hosts.run(replica.node.transferLeadership(id));
     hosts.network.closedPorts.set(id, 'cut');
-    await hosts.until(() => !replica.handle.isLeader, 'the handover', 10 * replica.handle.env.config.electionTimeoutMaxMs);
+    await hosts.until(
+      () => !replica.handle.isLeader,
+      'the handover',
+      10 * replica.handle.env.config.electionTimeoutMaxMs,
+    );
     for (const other of hosts.ids.filter((each) => each !== id)) {
       await hosts.run(hosts.host(other).group('list', 'a').propose('next'));
     }

@@ -35,7 +35,10 @@ export interface MigrationTrialDeps {
   readonly waiters: ConditionWaiters;
   readonly peers: Pick<Peers, 'connection'>;
   readonly clusterVersion: Pick<ClusterVersion, 'protocolOf'>;
-  readonly stateMachine: Pick<ReplicatedState, 'version' | 'versions' | 'tryMigration' | 'lastRequestIndex' | 'applied'>;
+  readonly stateMachine: Pick<
+    ReplicatedState,
+    'version' | 'versions' | 'tryMigration' | 'lastRequestIndex' | 'applied'
+  >;
   readonly memory: FailureMemory | undefined;
 }
 
@@ -53,7 +56,8 @@ export class MigrationTrial {
   readonly #env: Environment;
   readonly #deps: MigrationTrialDeps;
   /** This node's latest trial. It is valid until a request is applied after `requestIndex`. */
-  #last: { readonly version: number; readonly requestIndex: LogIndex; readonly error: Promise<string | null> } | null = null;
+  #last: { readonly version: number; readonly requestIndex: LogIndex; readonly error: Promise<string | null> } | null =
+    null;
   #ownFailure: MigrationFailure | undefined;
   /** What the other members have told this node as their leader. */
   readonly #failures = new Map<NodeId, MigrationFailure>();
@@ -142,9 +146,15 @@ export class MigrationTrial {
         ? isQuorum(group.status.membership.membership.configs, (id) => id === nodeId || passed.has(id))
         : passed.size === rules.members.length;
     const hasEnded = (): boolean =>
-      isDeposed() || hasFailed() || (errors.length > 0 && !rules.needsOnlyQuorum) || passed.size + errors.length === rules.members.length;
+      isDeposed() ||
+      hasFailed() ||
+      (errors.length > 0 && !rules.needsOnlyQuorum) ||
+      passed.size + errors.length === rules.members.length;
     // Writes must not wait long for a member that hangs. One that is only slow gets twice the time in the next trial.
-    const waitMs = Math.min(this.#limitMs, (config.electionTimeoutMaxMs + clock.nowMs() - startedMs) * 2 ** this.#timeouts);
+    const waitMs = Math.min(
+      this.#limitMs,
+      (config.electionTimeoutMaxMs + clock.nowMs() - startedMs) * 2 ** this.#timeouts,
+    );
     const isInTime = await waiters.until(() => hasEnded() || hasPassed(), waitMs);
     this.#timeouts = isInTime ? 0 : this.#timeouts + 1;
     await waiters.until(hasEnded, config.heartbeatIntervalMs);

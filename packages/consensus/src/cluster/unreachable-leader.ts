@@ -97,13 +97,21 @@ export class UnreachableLeader {
       return;
     }
     const advice = 'check its address, and any proxy or firewall in front of it';
-    logger.warn({ nodeId, successor }, `transferring leadership to node ${successor}, because the other voters cannot connect to node ${nodeId}: ${advice}`);
+    logger.warn(
+      { nodeId, successor },
+      `transferring leadership to node ${successor}, because the other voters cannot connect to node ${nodeId}: ${advice}`,
+    );
     reporter.markUnreachable();
     await leaderWork.handOver(() => group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs }));
   }
 
   /** Resolves with `null` if the call fails or times out. That includes a release that lacks the method. */
-  async #call<Name extends MethodName>(id: NodeId, method: Name, request: RequestOf<Name>, timeoutMs: number): Promise<ResponseOf<Name> | null> {
+  async #call<Name extends MethodName>(
+    id: NodeId,
+    method: Name,
+    request: RequestOf<Name>,
+    timeoutMs: number,
+  ): Promise<ResponseOf<Name> | null> {
     const { timers, stopSignal } = this.#env;
     const connection = this.#deps.peers.connection(id);
     if (connection === null) {

@@ -138,7 +138,9 @@ export class VersionUpgrade {
     }
     // A member that was just added, or that just learned of this leader, has not had time to report and to catch up.
     const isKnown = ({ health, report, healthAgeMs }: MemberView): boolean =>
-      (report !== null && health === 'healthy') || health === 'unreachable' || healthAgeMs >= config.electionTimeoutMinMs;
+      (report !== null && health === 'healthy') ||
+      health === 'unreachable' ||
+      healthAgeMs >= config.electionTimeoutMinMs;
     const blockers = plan.type === 'blocked' ? plan.blockers.filter(isKnown) : [];
     if (blockers.length > 0) {
       health.state('VERSION_BLOCKED', versionBlockedMessage(stateMachine.version, blockers));
@@ -174,7 +176,8 @@ export class VersionUpgrade {
     }
     clusterVersion.request(RECORDS_FAILURES);
     const recorded = stateMachine.recordedFailure;
-    const isRecorded = recorded?.term === group.core.term && recorded.version === version && recorded.message === failure.message;
+    const isRecorded =
+      recorded?.term === group.core.term && recorded.version === version && recorded.message === failure.message;
     if (!isRecorded && clusterVersion.active >= RECORDS_FAILURES) {
       this.#run(() => this.#propose(encodeMigrationFailure(failure)));
     }
@@ -191,7 +194,9 @@ export class VersionUpgrade {
     } else {
       group.check(activation, 0, activation.byteLength);
       const rules = { members: this.#others(), needsOnlyQuorum: isReplica, acceptsOldReleases: isPlanned };
-      await group.proposals.hold(async (nonce) => ((await migrationTrial.run(version, nonce, rules)) ? activation : null));
+      await group.proposals.hold(async (nonce) =>
+        (await migrationTrial.run(version, nonce, rules)) ? activation : null,
+      );
     }
     if (stateMachine.version >= version && !isReplica) {
       logger.info({ nodeId, version }, `activated request version ${version}, which all members support`);
@@ -265,7 +270,9 @@ function versionBlockedMessage(version: number, blockers: readonly MemberView[])
     if (health === 'unreachable' || report === null) {
       return `node ${id} is unreachable`;
     }
-    return report.maxVersion > version ? `node ${id} is catching up` : `node ${id} supports only up to version ${report.maxVersion}`;
+    return report.maxVersion > version
+      ? `node ${id} is catching up`
+      : `node ${id} supports only up to version ${report.maxVersion}`;
   });
   return `the cluster stays at request version ${version} because ${causes.join(', ')}: upgrade, restart or remove these members`;
 }

@@ -20,8 +20,8 @@
  * a client cannot choose it. It is 0 for the sessions that a node opens itself.
  */
 
-import type { MigrationFailure } from '../base/migrations.ts';
 import { SerializationError } from '../base/errors.ts';
+import type { MigrationFailure } from '../base/migrations.ts';
 import type { Codec } from '../base/ports/codec.ts';
 import type { Entry } from '../core/entry.ts';
 import { BATCH_HEADER_BYTES, REQUEST_PREFIX_BYTES, requestsOf } from './batch.ts';

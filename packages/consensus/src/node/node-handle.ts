@@ -1,9 +1,9 @@
 /** The interface of a running node for features and packages, beyond its public API. They never see its components. */
 
-import { migrationError } from '../base/migrations.ts';
 import type { Deadline, TimeLimit } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';
 import type { ConsensusError, NotLeaderError } from '../base/errors.ts';
+import { migrationError } from '../base/migrations.ts';
 import type { InboundRequestOptions, LocalIdentity, PeerConnection, PeerRequest } from '../base/ports/network.ts';
 import type { RetryPolicy } from '../base/retry.ts';
 import type { AppStatus } from '../base/telemetry/metrics.ts';

@@ -55,8 +55,11 @@ export class ReplicaHandle extends NodeHandle {
     this.inbound = runtime.inbound;
     if (runtime.stateMachine.versions.max > 1) {
       runtime.leaderWork.add({
- get isBusy(): boolean { return runtime.versionUpgrade.isBusy; },
- update: () => this.activateVersion() });
+        get isBusy(): boolean {
+          return runtime.versionUpgrade.isBusy;
+        },
+        update: () => this.activateVersion(),
+      });
     }
   }
 

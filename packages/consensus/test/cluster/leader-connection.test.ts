@@ -1,10 +1,10 @@
-import type { NodeId } from '../../src/core/ids.ts';
-import { override } from '../support/override.ts';
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { UnreachableError } from '../../src/base/errors.ts';
 import type { Network, PeerConnection } from '../../src/base/ports/network.ts';
+import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeClusterOptions } from '../support/fake-node.ts';
+import { override } from '../support/override.ts';
 
 test('reports LEADER_UNREACHABLE while a follower receives heartbeats but cannot call the leader', async () => {
   let isBlocked = true;
@@ -60,7 +60,9 @@ async function formWithFirewall(t: TestContext, options: FakeClusterOptions = {}
 }
 
 test('a leader that nobody can connect to hands over once, even if it is the preferred one', async (t) => {
-  const { cluster, firewall, term } = await formWithFirewall(t, { configOf: (id) => ({ leaderPriority: id === 1 ? 5 : 1 }) });
+  const { cluster, firewall, term } = await formWithFirewall(t, {
+    configOf: (id) => ({ leaderPriority: id === 1 ? 5 : 1 }),
+  });
   const before = term();
   firewall.isBlocked = (_from, to) => to === 1;
   await cluster.time.advance(3000);

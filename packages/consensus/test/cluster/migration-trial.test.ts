@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
+import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
 import { ProtocolError, StorageError } from '../../src/base/errors.ts';
 import type { Network } from '../../src/base/ports/network.ts';
 import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { startReleases } from '../features/app/support.ts';
 import { addressOf, NodeCluster } from '../support/cluster.ts';
 import { FakeTime } from '../support/fake-time.ts';
@@ -227,7 +227,8 @@ test('a member with release 0.1.0 does not block the activation, and no failure 
       open: (inbound, config) =>
         network.open(
           override(inbound, {
-            admit: (envelope) => inbound.admit(isOld || envelope.from === 3 ? { ...envelope, protocolMax: 1 } : envelope),
+            admit: (envelope) =>
+              inbound.admit(isOld || envelope.from === 3 ? { ...envelope, protocolMax: 1 } : envelope),
             request: (from, request, options) =>
               isOld && request.method === 'tryMigration'
                 ? Promise.reject(new ProtocolError('unknown method'))

@@ -6,7 +6,14 @@
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
 import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
-import { type FailureMemory, type MigrationFailure, type ReplicaSource, SharedResources, startReplica, writeRestoredReplica } from 'zlayer-consensus/extension';
+import {
+  type FailureMemory,
+  type MigrationFailure,
+  type ReplicaSource,
+  SharedResources,
+  startReplica,
+  writeRestoredReplica,
+} from 'zlayer-consensus/extension';
 import type {
   Codec,
   LogStore,

@@ -1,10 +1,10 @@
-import { until } from '../../../../test/support/until.ts';
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { ConsensusNodeBuilder, type Migrations, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
+import { until } from '../../../../test/support/until.ts';
 import { LmdbStateMachine, type StateTransaction } from '../../src/index.ts';
 
 async function starter() {

@@ -425,7 +425,10 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     const failure = (): string | undefined =>
       nodes.flatMap((node) => node.health().reasons).find(({ code }) => code === 'MIGRATION_FAILED')?.message;
     await this.until(
-      () => nodes.every((node) => node.requestVersion() >= max) || nodes.some(({ signal }) => signal.aborted) || failure() !== undefined,
+      () =>
+        nodes.every((node) => node.requestVersion() >= max) ||
+        nodes.some(({ signal }) => signal.aborted) ||
+        failure() !== undefined,
     );
     if (failure() !== undefined) {
       throw new Error(failure());

@@ -6,11 +6,11 @@
  * because clients load it too, and must not load the engine.
  */
 
-import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { CALL_OPTIONS, type CallOptions } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, UnreachableError } from '../../base/errors.ts';
 import type { Caller } from '../../base/ports/access.ts';
 import { type Identity, ROLES, type Role } from '../../base/ports/access.ts';
+import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import type { PeerConnection, PeerRequest, PeerResponse, RemoteFailure } from '../../base/ports/network.ts';
 import type { SnapshotHeader } from '../../base/ports/snapshot-store.ts';
 import type { TraceCarrier } from '../../base/ports/telemetry.ts';

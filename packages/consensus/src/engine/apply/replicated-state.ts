@@ -3,8 +3,8 @@
  * That is the applied position, the membership, and the session table with the request version and the failed requests.
  */
 
-import { migrationError } from '../../base/migrations.ts';
 import { BusyError, StorageError } from '../../base/errors.ts';
+import { migrationError } from '../../base/migrations.ts';
 import type { StoreIdentity, StoreOptions } from '../../base/ports/log-store.ts';
 import { PROTOCOL_MAX } from '../../base/ports/network.ts';
 import {

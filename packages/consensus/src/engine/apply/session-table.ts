@@ -3,8 +3,8 @@
  * table is derived from the log alone, so it is the same on every node.
  */
 
-import type { MigrationFailure } from '../../base/migrations.ts';
 import { CorruptionError } from '../../base/errors.ts';
+import type { MigrationFailure } from '../../base/migrations.ts';
 import type { StateRecord } from '../../base/ports/state-machine.ts';
 import { ByteReader, ByteWriter } from '../../codec/bytes.ts';
 import { crcOf } from '../../codec/crc.ts';
@@ -239,7 +239,10 @@ const FAILURE: ValueFormat<RecordedFailure | null> = {
 };
 
 function storedNumber(name: string, initial: number): StoredValue<number> {
-  return new StoredValue(name, initial, { write: (value, writer) => writer.u32(value), read: (reader) => reader.u32() });
+  return new StoredValue(name, initial, {
+    write: (value, writer) => writer.u32(value),
+    read: (reader) => reader.u32(),
+  });
 }
 
 /** A replicated value, stored as a record unless it has its initial value. */

@@ -90,9 +90,9 @@ export class Replica {
     const { maxEffects } = this.registry.limits;
     const maxTimers = this.registry.limits.maxTimers * (isTimer ? 2 : 1);
     if (sinceVersion > 1 && this.handle.requestVersion < sinceVersion) {
-      throw this.handle.migrationError ?? new BusyError(
-        'version',
-        `the command '${name}' needs request version ${sinceVersion}; upgrade all members`,
+      throw (
+        this.handle.migrationError ??
+        new BusyError('version', `the command '${name}' needs request version ${sinceVersion}; upgrade all members`)
       );
     }
     if (this.executor.addsTimers.has(name) && this.store.readTables((tables) => tables.size(TIMERS)) >= maxTimers) {

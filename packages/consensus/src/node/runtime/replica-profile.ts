@@ -30,7 +30,12 @@ const CACHE_TAIL_BYTES = 4096;
 /** A replica that has no news reports once in this many election timeouts. */
 const ROUTINE_REPORT_TIMEOUTS = 10;
 
-const HOST_REASONS: ReadonlySet<string> = new Set<HealthCode>(['NO_SPACE', 'CLOCK_SKEW', 'LEADER_UNREACHABLE', 'MIGRATION_FAILED']);
+const HOST_REASONS: ReadonlySet<string> = new Set<HealthCode>([
+  'NO_SPACE',
+  'CLOCK_SKEW',
+  'LEADER_UNREACHABLE',
+  'MIGRATION_FAILED',
+]);
 
 /**
  * One group can be the cause of these, but usually all awake replicas have them at once, because their host is

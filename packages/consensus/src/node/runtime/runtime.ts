@@ -2,7 +2,6 @@
  * The lifecycle of a node: opens the stores, creates the group and its components, and runs until failure or shutdown.
  */
 
-import type { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import { callAll } from '../../base/call-all.ts';
 import { gracePeriodMs } from '../../base/config.ts';
 import type { Environment } from '../../base/environment.ts';
@@ -19,6 +18,7 @@ import type { DiskStatus } from '../../cluster/disk-space.ts';
 import type { LeaderWork } from '../../cluster/leader-work.ts';
 import type { MovedMembers } from '../../cluster/moved-members.ts';
 import type { Reporter } from '../../cluster/reporter.ts';
+import type { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import type { LogId, NodeId } from '../../core/ids.ts';
 import type { Status } from '../../core/status.ts';
 import { CheckedCodec } from '../../engine/apply/checked-codec.ts';

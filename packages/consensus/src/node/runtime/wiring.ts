@@ -16,8 +16,6 @@
  * (`applier.attach`). The state check also registers callbacks with the state machine and the checksum scheduler.
  */
 
-import { UnreachableLeader } from '../../cluster/unreachable-leader.ts';
-import { type FailureMemory, MigrationTrial } from '../../cluster/migration-trial.ts';
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import type { Environment } from '../../base/environment.ts';
 import { Activity } from '../../cluster/activity.ts';
@@ -26,9 +24,11 @@ import { CopiedStore } from '../../cluster/copied-store.ts';
 import type { DiskStatus } from '../../cluster/disk-space.ts';
 import { HealthChecks } from '../../cluster/health-checks.ts';
 import { LeaderWork } from '../../cluster/leader-work.ts';
+import { type FailureMemory, MigrationTrial } from '../../cluster/migration-trial.ts';
 import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
+import { UnreachableLeader } from '../../cluster/unreachable-leader.ts';
 import { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import { responseFor } from '../../codec/rpc/node-report.ts';
 import type { NodeId } from '../../core/ids.ts';
@@ -259,9 +259,25 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   const leaderWork = new LeaderWork(env, { group, waiters, stateMachine });
   const memory = options.failureMemory;
   const migrationTrial = new MigrationTrial(env, { group, waiters, peers, clusterVersion, stateMachine, memory });
-  const reported = { migrationTrial, health, switches, diskSpace, stateCheck, stateMachine, applyTimeMs, latencyCounts };
+  const reported = {
+    migrationTrial,
+    health,
+    switches,
+    diskSpace,
+    stateCheck,
+    stateMachine,
+    applyTimeMs,
+    latencyCounts,
+  };
   const reporter = new Reporter(env, { ...reported, group, clusterVersion, peers, routineIntervalMs });
-  const versionUpgrade = new VersionUpgrade(env, { group, health, waiters, clusterVersion, migrationTrial, stateMachine });
+  const versionUpgrade = new VersionUpgrade(env, {
+    group,
+    health,
+    waiters,
+    clusterVersion,
+    migrationTrial,
+    stateMachine,
+  });
   const silenceMs = options.reportSilenceMs;
   const unreachableLeader = new UnreachableLeader(env, { group, peers, reporter, leaderWork, silenceMs });
   const coordinator = new Coordinator(env, {
@@ -283,7 +299,17 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
   };
   const watchdog = new Watchdog(env, { group, persister, builder: snapshots.builder, nextIntervalMs });
   const checks = { diskSpace, healthChecks, movedMembers, copiedStore, watchdog };
-  return { ...parts, ...checks, leaderWork, reporter, migrationTrial, versionUpgrade, unreachableLeader, coordinator, activity };
+  return {
+    ...parts,
+    ...checks,
+    leaderWork,
+    reporter,
+    migrationTrial,
+    versionUpgrade,
+    unreachableLeader,
+    coordinator,
+    activity,
+  };
 }
 
 function createServer(env: Environment, parts: ClusterParts): Pick<Components, 'server' | 'inbound'> {

@@ -1,6 +1,5 @@
 /** A state machine whose state is a value in memory. After a restart it is rebuilt from the snapshot and the log. */
 
-import type { LogId } from '../../../core/ids.ts';
 import { ConsensusError, SnapshotError, StorageError } from '../../../base/errors.ts';
 import { checkMigrations, MigrationRequest, type Migrations } from '../../../base/migrations.ts';
 import {
@@ -34,6 +33,7 @@ import {
   SYNC_FUNCTION,
 } from '../../../base/validation.ts';
 import { hex } from '../../../codec/checksummed-bytes.ts';
+import type { LogId } from '../../../core/ids.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { CopyOnWrite } from './copy-on-write.ts';
 import { runGuarded } from './query-guard.ts';

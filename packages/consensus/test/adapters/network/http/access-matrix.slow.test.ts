@@ -36,6 +36,8 @@ const ADMINS: readonly Role[] = ['admin', 'peer'];
 const ALLOWED: Readonly<Record<string, readonly Role[]>> = {
   forward: [],
   readIndex: [],
+  canTakeOver: [],
+  tryMigration: [],
   snapshot: [],
   report: [],
   propose: WRITERS,
