@@ -6,7 +6,7 @@ const folder = (name) => `${source}${name}/`;
 
 // What applications import, and what only the packages of this repository do.
 const entryPoints =
-  '^packages/[^/]+/src/(index|(core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
+  '^packages/[^/]+/src/(index|store|(conformance|linearizability|core|base/ports|node|adapters/.+|features/(app|client|offline|operations))/index)\\.ts$';
 const internal = `${source}(extension|toolkit)\\.ts$`;
 const processHelpers = '^test/support/(free-addresses|node-process|source-flags)\\.ts$';
 const testSupport = `${source}test-support\\.ts$`;
@@ -22,6 +22,7 @@ const orders = {
   consensus: ['core', 'base', 'codec', 'engine', 'cluster', 'node', 'adapters', 'features'],
   sqlite: ['sql', 'file', 'replica', 'backup', 'node', 'database', 'tenant', 'orm', 'remote', 'cli'],
   groups: ['log', 'replicas', 'catalogue', 'routing', 'upkeep', 'status', 'backup', 'client', 'host'],
+  coordination: ['system', 'core', 'watch', 'state-machine', 'lease', 'client'],
   etcd: ['wire', 'grpc', 'member', 'snapshot', 'services', 'start', 'cli'],
 };
 const { consensus: order, ...ordersOfConsumers } = orders;
@@ -79,7 +80,7 @@ const layerRules = layers.map(({ name, from, mayImport }) => ({
   to: { path: '^(packages|test)/', pathNot: mayImport },
 }));
 
-// The files beside the folders are entry points. Only a command line may import them.
+// The files beside the folders are entry points, which only a command line may import, and coordination's errors.
 const orderRules = Object.entries(ordersOfConsumers).flatMap(([name, folders]) => {
   const root = `^packages/${name}/src/`;
   const rule = (from, mayImport) => ({
@@ -87,7 +88,7 @@ const orderRules = Object.entries(ordersOfConsumers).flatMap(([name, folders]) =
     severity: 'error',
     comment: `the folders of ${name} have an order (see its source map in docs/internals)`,
     from: { path: `${root}${from}/` },
-    to: { path: root, pathNot: mayImport.map((path) => root + path) },
+    to: { path: root, pathNot: [...mayImport, '(errors|retry-policy)\\.ts$'].map((path) => root + path) },
   });
   return [
     ...folders.map((from, position) =>

@@ -14,7 +14,7 @@ const node = await startNode({
   initialState: (): Claims => new Map(),
   apply: applyClaim,
 });
-stopOnSignals(() => node.shutdown());
+stopOnSignals(node);
 
 for await (const _ of setInterval(1000)) {
   const job = `report of ${new Date().toISOString().slice(0, 16)}`;

@@ -82,6 +82,6 @@ app.get('/', (_request, reply) => reply.type('text/html').send(page));
 // Keeps proxies from closing idle connections, and sends changes that arrived in a snapshot rather than by `apply`.
 setInterval(push, 15_000).unref();
 
-stopOnSignals(() => node.shutdown());
+stopOnSignals(node);
 await app.listen({ port: Number(PORT), host: '127.0.0.1' });
 console.log(`node ${id}: http://127.0.0.1:${PORT}`);

@@ -9,6 +9,6 @@ const node = await startNode({
   initialState: () => new Map<string, number>(),
   apply: (visits, page: string) => visits.set(page, (visits.get(page) ?? 0) + 1).get(page),
 });
-stopOnSignals(() => node.shutdown());
+stopOnSignals(node);
 console.log('visits of /home:', await node.propose('/home'));
 console.log('read on node', id, await node.read((visits) => visits.get('/home')));

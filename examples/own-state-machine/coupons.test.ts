@@ -1,6 +1,6 @@
 import { test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
-import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing';
+import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing/conformance';
 import { Coupons } from './coupons.ts';
 
 const COUNT = 1000;

@@ -1,5 +1,5 @@
 import { test } from 'node:test';
-import { logStoreSuite, runSuite } from 'zlayer-consensus-testing';
+import { logStoreSuite, runSuite } from 'zlayer-consensus-testing/conformance';
 import { OwnStoreFixture } from './own-store-fixture.ts';
 
 const create = () => new OwnStoreFixture();

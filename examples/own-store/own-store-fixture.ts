@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { LogStoreCorruption, LogStoreFixture } from 'zlayer-consensus-testing';
+import type { LogStoreCorruption, LogStoreFixture } from 'zlayer-consensus-testing/conformance';
 import { decodeLine, type LogWrite, linesOf } from './log-lines.ts';
 import { OwnLogStore } from './own-log-store.ts';
 

@@ -44,5 +44,5 @@ http.post<{ Params: { user: string } }>('/hits/:user', async ({ params, headers 
   return reply.code(httpStatus(result)).send(result);
 });
 http.post<{ Body: z.input<typeof Job> }>('/jobs', ({ body }) => node.commands.addJob(body));
-stopOnSignals(() => node.shutdown(), { server: http.server });
+stopOnSignals(node, { server: http.server });
 console.log(`listening on ${await http.listen({ host: '127.0.0.1', port: Number(PORT) })}`);

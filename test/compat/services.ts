@@ -247,7 +247,7 @@ export async function checkExpress(project: Project): Promise<void> {
   const headers = { 'content-type': 'application/json' };
   assert.deepEqual(await startAndSend({ method: 'POST', headers, body: '{ "text": "a" }' }), { id: 1 });
   assert.deepEqual(await startAndSend({}), [{ id: 1, text: 'a' }]);
-  await project.run('npx --no zlayer-sqlite check data/1');
+  await project.run('npx --no zlayer-sqlite verify data/1');
 
   await project.installAsIn('packages/cli/README.md');
   assert.match(await project.run('npx --no zlayer-consensus help'), /inspect/);

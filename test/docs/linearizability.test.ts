@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { DEFAULT_CHECK_LIMITS } from '../../packages/testing/src/index.ts';
+import { DEFAULT_CHECK_LIMITS } from '../../packages/testing/src/linearizability/index.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 

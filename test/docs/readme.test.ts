@@ -34,7 +34,7 @@ describe('the README', () => {
     const exported = publishedWorkspaces()
       .map(({ folder }) => JSON.parse(readRepositoryFile(`${folder}/package.json`)))
       .flatMap(({ name, exports }) => Object.keys(exports).map((key) => key.replace('.', name)))
-      .filter((name) => !/\/(extension|toolkit|test-support|package\.json)$/.test(name));
+      .filter((name) => !/\/(extension|toolkit|test-support|store|package\.json)$/.test(name));
     assert.deepEqual(listed?.toSorted(), exported.toSorted());
   });
 

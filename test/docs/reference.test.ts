@@ -3,26 +3,27 @@ import { globSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
-import { ERROR_CODES } from '../../packages/consensus/src/base/errors.ts';
 import { HEALTH_CODES } from '../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { APP_WARNINGS } from '../../packages/consensus/src/features/app/replica.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
 import { DATABASE_WARNINGS } from '../../packages/sqlite/src/node/thread/monitoring.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
+import { ALL_ERROR_CODES } from './error-codes.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
 describe('docs/reference/errors.md', () => {
-  const sections = findSections(readRepositoryFile('docs/reference/errors.md'), 2);
+  const sections = findSections(readRepositoryFile('docs/reference/errors.md'), 3);
 
   test('documents every error code, each once, and no other', () => {
     const documented = sections.map(({ heading }) => heading);
-    assert.deepEqual(documented.toSorted(), Object.keys(ERROR_CODES).toSorted());
+    assert.deepEqual(documented.toSorted(), ALL_ERROR_CODES.map(([code]) => code).toSorted());
+    assert.equal(new Set(documented).size, documented.length);
   });
 
   for (const { heading, text } of sections) {
     test(`gives the meaning, outcome and remedy of ${heading}`, () => {
       const retry = /^- Retry: `(\w+)`(?:, [^.]+)?\. Class/m.exec(text)?.[1];
-      assert.equal(retry, new Map<string, string>(Object.entries(ERROR_CODES)).get(heading));
+      assert.equal(retry, new Map(ALL_ERROR_CODES).get(heading));
       assert.deepEqual(
         [...text.matchAll(/^- (\w+):/gm)].map(([, label]) => label),
         ['Retry', 'Means', 'Applied', 'Do'],
@@ -31,9 +32,12 @@ describe('docs/reference/errors.md', () => {
   }
 
   test('names only error classes that exist', async () => {
-    const errors = new Map<string, unknown>(
-      Object.entries(await import('../../packages/consensus/src/base/errors.ts')),
-    );
+    const errors = new Map<string, unknown>();
+    for (const name of ['consensus', 'groups', 'coordination', 'sqlite']) {
+      for (const [key, value] of Object.entries(await import(`zlayer-${name}`))) {
+        errors.set(key, value);
+      }
+    }
     for (const { heading, text } of sections) {
       const name = /Class: `(\w+)`/.exec(text)?.[1] ?? '';
       assert.equal(typeof errors.get(name), 'function', `${heading}: ${name}`);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { logStoreSuite } from 'zlayer-consensus-testing';
+import { logStoreSuite } from 'zlayer-consensus-testing/conformance';
 // Runs the conformance suite on the example store.
 import '../../examples/own-store/own-log-store.test.ts';
 import { OwnStoreFixture } from '../../examples/own-store/own-store-fixture.ts';

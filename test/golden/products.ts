@@ -2,6 +2,7 @@
  * A small program for each package that stores data. All of them keep a list of items. Earlier releases have recorded
  * their data with these definitions, so only add to them.
  */
+
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,6 +16,7 @@ import { type Database, openDatabase, recoverDatabase, sql } from 'zlayer-sqlite
 import { sqliteKind } from 'zlayer-sqlite/groups';
 import { restoreSnapshot, startEtcd } from '../../packages/etcd/src/index.ts';
 import { restoreFile } from '../../packages/sqlite/src/cli/offline/backup-restore.ts';
+import { storeNodeOf } from '../support/store-node.ts';
 
 export interface Settings extends Pick<CommonNodeOptions, 'id' | 'address' | 'peers' | 'listen' | 'config'> {
   readonly directory: string;
@@ -118,7 +120,7 @@ async function startLmdb(settings: Settings): Promise<Running> {
 async function startKeys(settings: Settings): Promise<Running> {
   const keys = await startCoordination(settings);
   return {
-    ...operationsOf(keys.node, settings),
+    ...operationsOf(storeNodeOf(keys), settings),
     add: (item) => keys.put(`items/${item}`, item),
     list: async (options) => (await keys.list('items/', options)).map(({ value }) => String(value)),
     stop: () => keys.shutdown(),

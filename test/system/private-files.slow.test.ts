@@ -1,4 +1,5 @@
 /** Other users cannot read the data of any package, or its backups. */
+
 import assert from 'node:assert/strict';
 import { lstatSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -7,6 +8,7 @@ import { startCoordination } from 'zlayer-coordination';
 import { openDatabase } from 'zlayer-sqlite';
 import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
+import { storeNodeOf } from '../support/store-node.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 process.umask(0o022);
@@ -29,7 +31,7 @@ test('keys on disk are private, also in an existing directory, until groupReadab
   for (const groupReadable of [false, true]) {
     const keys = await startCoordination({ ...options, groupReadable });
     await keys.put('greeting', 'hello');
-    await keys.node.raft.trigger().snapshot();
+    await storeNodeOf(keys).raft.trigger().snapshot();
     await keys.shutdown();
     assert.deepEqual(modesBelow(root), groupReadable ? ['2750', '640'] : ['600', '700']);
   }

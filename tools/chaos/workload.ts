@@ -1,5 +1,5 @@
 /** A workload is a folder with `workload.ts`, for the clients and the checks, and `replica.ts`, for the nodes. */
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 import type { WorkloadChoice } from './cli/arguments.ts';
 import type { HistoryFile } from './client/history-file.ts';
 import type { ClientSetup, ClientTarget, RunningClients } from './client/protocol.ts';

@@ -10,7 +10,7 @@ import { program } from 'commander';
 import { publishedWorkspaces, ROOT } from './workspaces.ts';
 
 /** These entry points are for our own packages, and may change in any release. */
-const INTERNAL = ['./toolkit', './test-support'];
+const INTERNAL = ['./toolkit', './test-support', './store'];
 /** This entry point may change too, so its report is discarded, but its exports need docstrings. */
 const EXTENSION = './extension';
 

@@ -5,7 +5,7 @@ import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { createInterface } from 'node:readline';
 import { json } from 'node:stream/consumers';
 import { type Command, Option } from 'commander';
-import { ConsensusError, ERROR_CODES, type ErrorCode, IndeterminateError } from 'zlayer-consensus';
+import { ConsensusError, ERROR_CODES, IndeterminateError } from 'zlayer-consensus';
 import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 import { parseText, UsageError } from './options.ts';
 
@@ -214,6 +214,6 @@ async function readCertificates(options: ConnectionOptions, url: URL): Promise<C
   return Object.fromEntries(await Promise.all(read));
 }
 
-function isErrorCode(code: string | undefined): code is ErrorCode {
+function isErrorCode(code: string | undefined): code is keyof typeof ERROR_CODES {
   return code !== undefined && Object.hasOwn(ERROR_CODES, code);
 }

@@ -65,7 +65,10 @@ export { guardLogger, NO_OBSERVER } from './base/telemetry/logging.ts';
 export {
   BOOLEAN,
   COUNT,
+  checkFunction,
   checkOptions,
+  DURATION,
+  FUNCTION,
   type OptionRules,
   POSITIVE,
   type Rule,
@@ -112,7 +115,7 @@ export { isVotingStore, type MembershipChange } from './core/membership/membersh
 export { Session } from './engine/calls/session.ts';
 export { remoteCalls } from './features/app/calls.ts';
 export { Failover } from './features/client/failover.ts';
-export { type ClientDeps, resolveClientOptions } from './features/client/options.ts';
+export { CLIENT_OPTIONS, type ClientDeps, resolveClientOptions } from './features/client/options.ts';
 export { ApplyGuard } from './features/determinism/apply-guard.ts';
 export { recoveryIndex } from './features/offline/new-cluster.ts';
 export { histogramLines, labelText } from './features/operations/prometheus-text.ts';

@@ -1,24 +1,31 @@
 export type { Freshness } from 'zlayer-consensus/client';
-export { ChangeQueue } from './client/change-queue.ts';
 export type { Config, ConfigSchema } from './client/config.ts';
-export type { CoordinateOptions, Coordination } from './client/coordination.ts';
-export { coordinate } from './client/coordination.ts';
+export type { Coordination } from './client/coordination.ts';
 export type { Election, Leader, Leadership } from './client/election.ts';
 export type { Item, ItemEvent, WatchedItems } from './client/items.ts';
 export type { Keys, LeaseOptions, PutOptions, WatchPrefixOptions } from './client/keys.ts';
 export { KeysClient } from './client/keys-client.ts';
 export type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions } from './client/lock.ts';
-export { checkRequest, KEY_BYTES_MAX, KEYS_PER_STEP, LEASE_TTL_MS_MAX, OPERATIONS_MAX } from './core/check-request.ts';
-export type * from './core/requests.ts';
-export type { LeaseState } from './core/state.ts';
+export { KEY_BYTES_MAX, LEASE_TTL_MS_MAX, OPERATIONS_MAX } from './core/check-request.ts';
+export type {
+  Comparison,
+  DeleteRequest,
+  DeleteResponse,
+  KeyRange,
+  KeyValue,
+  Operation,
+  OperationResponse,
+  PutRequest,
+  PutResponse,
+  RangeRequest,
+  RangeResponse,
+  SortField,
+  TransactionRequest,
+  TransactionResponse,
+} from './core/requests.ts';
 export type { CoordinationErrorCode } from './errors.ts';
 export { CoordinationError, RevisionCompactedError } from './errors.ts';
 export type { Lease } from './lease/lease.ts';
 export type { StartOptions } from './start-coordination.ts';
 export { startCoordination } from './start-coordination.ts';
-export type { CoordinationStateMachine } from './state-machine/coordination-state-machine.ts';
-export { diskStateMachine } from './state-machine/disk-state-machine.ts';
-export { memoryStateMachine } from './state-machine/memory-state-machine.ts';
-export type { StepwiseReader } from './state-machine/stepwise-reader.ts';
-export type { Watch, WatchOptions } from './watch/change-feed.ts';
-export { eventBytes, type KeyEvent, type WatchedRevision, type WatchRequest } from './watch/watcher.ts';
+export type { WatchOptions } from './watch/change-feed.ts';

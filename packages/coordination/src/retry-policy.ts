@@ -1,7 +1,6 @@
 /** The pauses and error classes of this package's retries, and the logging of background failures. */
 import { ConsensusError, type ErrorCode, type Logger } from 'zlayer-consensus';
 import { isTransient } from 'zlayer-consensus/toolkit';
-import { CoordinationError, type CoordinationErrorCode } from './errors.ts';
 
 /** The pause before a single request is sent again. */
 export const REQUEST_RETRY_MS = 100;
@@ -9,11 +8,9 @@ export const REQUEST_RETRY_MS = 100;
 /** The pause before a task or a background loop starts again. */
 export const RESTART_MS = 1000;
 
-/** Returns a predicate for the library's transient errors and for the codes that one caller can also recover from. */
-export function transientOr(...codes: readonly (CoordinationErrorCode | ErrorCode)[]): (error: unknown) => boolean {
-  return (error) =>
-    isTransient(error) ||
-    ((error instanceof CoordinationError || ConsensusError.is(error)) && codes.includes(error.code));
+/** Returns a predicate for transient errors and for the codes that one caller can also recover from. */
+export function transientOr(...codes: readonly ErrorCode[]): (error: unknown) => boolean {
+  return (error) => isTransient(error) || (ConsensusError.is(error) && codes.includes(error.code));
 }
 
 /** Logs the failures of a periodic task on the leader, once for each run of failures with the same code. */

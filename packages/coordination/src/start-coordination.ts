@@ -1,7 +1,9 @@
 /** Starts a node with the key-value store in one call. */
 import { join } from 'node:path';
 import { type CommonNodeOptions, startNode } from 'zlayer-consensus';
-import { type CoordinateOptions, type Coordination, coordinate } from './client/coordination.ts';
+import { COMMON_NODE_OPTIONS } from 'zlayer-consensus/extension';
+import { checkOptions } from 'zlayer-consensus/toolkit';
+import { COORDINATE_OPTIONS, type CoordinateOptions, type Coordination, coordinate } from './client/coordination.ts';
 import { diskStateMachine } from './state-machine/disk-state-machine.ts';
 import { memoryStateMachine } from './state-machine/memory-state-machine.ts';
 
@@ -12,6 +14,7 @@ export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions,
  * Starts a node with keys, locks, elections and leases. As with `startNode`, run the same program on every node and at
  * every start. With a `directory`, the keys are stored on disk and may exceed memory.
  * @returns The coordination API, once the node accepts reads and writes.
+ * @throws TypeError for an unknown option or an option of the wrong type
  * @throws ConfigError, and the other errors of `startNode`
  *
  * @example
@@ -27,6 +30,8 @@ export interface StartOptions extends CommonNodeOptions, Pick<CoordinateOptions,
  * ```
  */
 export async function startCoordination(options: StartOptions): Promise<Coordination> {
+  const rules = { ...COMMON_NODE_OPTIONS, retainedRevisions: COORDINATE_OPTIONS.retainedRevisions };
+  checkOptions('startCoordination', options, rules);
   const { retainedRevisions, ...nodeOptions } = options;
   const { directory, lockTimeoutMs, allowUnlocked } = options;
   const state =

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { applyRecovery, applyRequests } from '../src/core/apply-request.ts';
 import { KeysClient, RevisionCompactedError, startCoordination } from '../src/index.ts';
@@ -24,7 +25,7 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
   });
   await keys.put('mode', 'at the backup');
   const { lastApplied, clusterId } = keys.node.metrics();
-  await keys.node.raft.trigger().snapshot();
+  await storeNodeOf(keys).raft.trigger().snapshot();
   await backupStorage({ directory: join(folder, 'original'), file, minIndex: lastApplied.index, clusterId });
   const config = await client.config('mode', String);
   const watch = client.watch('mode', { fromRevision: await keys.put('mode', 'lost') })[Symbol.asyncIterator]();
@@ -48,7 +49,7 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
       await t.waitFor(() => assert.equal(config.value, 'at the backup'), { timeout: 20_000 });
     }
   }
-  const response = await keys.node.propose({ type: 'compact', revision: 2 ** 52 });
+  const response = await storeNodeOf(keys).propose({ type: 'compact', revision: 2 ** 52 });
   assert.equal(response.type === 'rejected' && response.code, 'FUTURE_REVISION');
 });
 

@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
 import { credentials, Metadata } from '@grpc/grpc-js';
-import { ChangeQueue, type SingleRequest } from 'zlayer-coordination';
+import { ChangeQueue, type SingleRequest } from 'zlayer-coordination/store';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { GrpcServer } from '../src/grpc/grpc-server.ts';
 import { status } from '../src/grpc/status.ts';
@@ -397,7 +398,7 @@ test('catches up before it checks the keys of a lease that a call changes', asyn
   const { read } = Member.prototype;
   const reads = t.mock.method(Member.prototype, 'read');
   const [key, lease] = [Buffer.from('z'), 7n];
-  await store.node.propose({ type: 'grant', lease, ttlMs: 600_000 });
+  await storeNodeOf(store).propose({ type: 'grant', lease, ttlMs: 600_000 });
   for (const [method, request] of Object.entries({
     'KV.Put': { ...keys('a'), lease },
     'KV.Txn': { success: [{ requestTxn: { success: [{ requestPut: { ...keys('a'), lease } }] } }] },
@@ -407,12 +408,12 @@ test('catches up before it checks the keys of a lease that a call changes', asyn
   })) {
     // The member applies this put only while it catches up, as it would if it lagged.
     reads.mock.mockImplementationOnce(async function (this: Member, ...args) {
-      await store.node.propose({ type: 'put', key, value: key, lease });
+      await storeNodeOf(store).propose({ type: 'put', key, value: key, lease });
       return (await read.apply(this, args)) as never;
     });
     const { code }: { code?: number } = await client.call(method, request, alice);
     assert.equal(code, status.PERMISSION_DENIED, method);
-    await store.node.propose({ type: 'delete', key });
+    await storeNodeOf(store).propose({ type: 'delete', key });
   }
 });
 
@@ -422,10 +423,14 @@ test('does not list forbidden keys of a lease that is revoked during the call', 
   const [key, lease] = [Buffer.from('z'), 7n];
   const { read } = Member.prototype;
   t.mock.method(Member.prototype, 'read').mock.mockImplementationOnce(async function (this: Member, ...args) {
-    await store.node.propose({ type: 'grant', lease, ttlMs: 600_000, put: { key, value: key } });
+    await storeNodeOf(store).propose({ type: 'grant', lease, ttlMs: 600_000, put: { key, value: key } });
     return (await read.apply(this, args)) as never;
   });
-  t.mock.method(store, 'leaseLeftMs', () => store.node.propose({ type: 'revoke', lease }).then(() => null));
+  t.mock.method(store, 'leaseLeftMs', () =>
+    storeNodeOf(store)
+      .propose({ type: 'revoke', lease })
+      .then(() => null),
+  );
   const { code }: { code?: number } = await client.call('Lease.LeaseTimeToLive', { ID: lease, keys: true }, alice);
   assert.equal(code, status.PERMISSION_DENIED);
 });

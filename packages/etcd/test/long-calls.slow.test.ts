@@ -5,6 +5,7 @@ import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -132,7 +133,7 @@ test('lists more leases, and more keys of a lease, than fit into one step', asyn
   const ids = Array.from({ length: 1100 }, (_, index) => BigInt(index + 1));
   const puts = ids.map((id) => ({ type: 'put', key: Buffer.from(`${1000n + id}`), value: key, lease: 1n }) as const);
   const grants = ids.map((lease) => ({ type: 'grant', lease, ttlMs: 600_000 }) as const);
-  await keys.node.propose({ type: 'batch', requests: [...grants, ...puts] });
+  await storeNodeOf(keys).propose({ type: 'batch', requests: [...grants, ...puts] });
   const listed: { leases?: { ID: bigint }[] } = await client.call('Lease.LeaseLeases', {});
   assert.deepEqual(
     listed.leases?.map(({ ID }) => ID),

@@ -3,8 +3,9 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { connect } from 'node:http2';
 import { after, before, describe, type TestContext, test } from 'node:test';
-import { type CoordinationStateMachine, memoryStateMachine } from 'zlayer-coordination';
+import { type CoordinationStateMachine, memoryStateMachine } from 'zlayer-coordination/store';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { until } from '../../../test/support/until.ts';
 import { type Etcd, startEtcd } from '../src/start/start-etcd.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
@@ -119,7 +120,7 @@ describe('a member', () => {
     const nextValue = async (): Promise<string> => String((await shown.next()).value.kv.value);
     const won = await client.call('Election.Campaign', { name, value: Buffer.from('first') });
     assert.equal(await nextValue(), 'first');
-    const { mock } = t.mock.method(etcd.keys.node, 'read');
+    const { mock } = t.mock.method(storeNodeOf(etcd.keys), 'read');
     for (const candidate of 'abcde') {
       await client.call('KV.Put', { key: Buffer.from(`observed/${candidate}`), value: Buffer.from(candidate) });
     }

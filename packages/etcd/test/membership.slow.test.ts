@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { status } from '../src/grpc/status.ts';
 import { Member } from '../src/member/member.ts';
 import { checkHealthy } from '../src/member/member-changes.ts';
@@ -44,7 +45,7 @@ test('keeps the ID of a member from its addition to its removal, through any mem
     members.push(added);
     ids.push(ID);
   }
-  assert.equal(first.keys.node.voterCount(), 3);
+  assert.equal(storeNodeOf(first.keys).voterCount(), 3);
   const [, second = first, third = first] = members;
   const removed = await call(third, 'Remove', { ID: ids[1] });
   assert.deepEqual(removed.members?.map(({ name }) => name).sort(), ['n1', 'n2']);
@@ -62,7 +63,9 @@ test('remembers an added member across a restart, and promotes it at its updated
   t.after(() => rmSync(options.dataDir, { recursive: true }));
   assert.deepEqual(find(await call(first, 'Update', { ID, peerURLs: [n2] }), ID)?.peerURLs, [n2]);
   await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
-  await first.keys.node.wait(60_000).metrics(() => first.keys.node.voterCount() === 2);
+  await storeNodeOf(first.keys)
+    .wait(60_000)
+    .metrics(() => storeNodeOf(first.keys).voterCount() === 2);
   assert.equal(find(await list(first), ID)?.name, 'n2');
 });
 

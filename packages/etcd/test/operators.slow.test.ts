@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { assertConnectionIsDrained } from '../../../test/support/keep-alive.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { until } from '../../../test/support/until.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { status } from '../src/grpc/status.ts';
@@ -40,7 +41,9 @@ test('promotes an added member however long it takes to catch up', async (t) => 
   mock.mockImplementationOnce(() => Promise.reject(new TimeoutError('catching up', 10_000)));
   await client.call('Cluster.MemberAdd', { peerURLs: [n2] });
   await startMember(t, { name: 'n2', initialCluster: { n1, n2 }, initialClusterState: 'existing' });
-  await keys.node.wait().metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
+  await storeNodeOf(keys)
+    .wait()
+    .metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
   assert.equal(mock.callCount(), 2);
 });
 
@@ -53,7 +56,7 @@ test('compacts by revision count only every five minutes, so that snapshots can 
   const newest = Math.max(...(await Promise.all(Array.from({ length: 9 }, () => keys.put('key', '')))));
   // The expiry of a lease shows that the leader has run its periodic checks.
   for (const lease of [1n, 2n]) {
-    await keys.node.propose({ type: 'grant', lease, ttlMs: 1 });
+    await storeNodeOf(keys).propose({ type: 'grant', lease, ttlMs: 1 });
     await until(async () => (await keys.leaseLeftMs(lease)) === null);
   }
   assert.ok(await isKept(first));
@@ -88,7 +91,7 @@ test('rejects a removal that would cost the quorum, with hexadecimal IDs and no 
   const [gone, follower] = members.filter((member) => member !== leader);
   assert.ok(leader !== undefined && gone !== undefined && follower !== undefined);
   const goneId = gone.keys.node.nodeId;
-  await gone.keys.node.raft.shutdown();
+  await storeNodeOf(gone.keys).raft.shutdown();
   while ((leader.keys.node.metrics().replication?.get(goneId)?.contactAgeMs ?? 0) <= 2 * electionTimeoutMs) {
     await leader.keys.put('key', '');
   }

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { startEtcd } from '../src/start/start-etcd.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 
@@ -28,7 +29,7 @@ test('after a restore, revisions continue above all earlier ones, which are comp
   };
   const [key, file] = [btoa('k'), join(folder, 'backup')];
   const { lastApplied, clusterId } = etcd.keys.node.metrics();
-  await etcd.keys.node.raft.trigger().snapshot();
+  await storeNodeOf(etcd.keys).raft.trigger().snapshot();
   await backupStorage({ directory: join(folder, 'original'), file, minIndex: lastApplied.index, clusterId });
   const lost = (await post('put', { key, value: btoa('lost') })).header;
   const { nodeId } = etcd.keys.node;

@@ -5,6 +5,7 @@ import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { status } from '../src/grpc/status.ts';
 import { encodeMessage } from '../src/wire/schema.ts';
 import { rawCall } from './support/raw-call.ts';
@@ -47,7 +48,7 @@ test('reports its health over gRPC until its node stops', async (t) => {
   assert.deepEqual(await client.call('Health.Check', { service: 'x' }), { code: 5, details: 'unknown service' });
   const statuses = client.listen('Health.Watch', {})[Symbol.asyncIterator]();
   assert.deepEqual((await statuses.next()).value, { status: 1 });
-  await keys.node.shutdown();
+  await storeNodeOf(keys).shutdown();
   assert.deepEqual((await statuses.next()).value, { status: 2 });
 });
 

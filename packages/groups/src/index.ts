@@ -17,6 +17,7 @@ export type { HostSettings } from './host/host-parts.ts';
 export type { OpenOptions } from './host/open.ts';
 export type { HostOptions } from './host/start-host.ts';
 export { startHost } from './host/start-host.ts';
+export { NoGroupError, NoReplicaError } from './replicas/errors.ts';
 export type { KindInstance, StateCopy } from './replicas/replica.ts';
 export type { CallsOf, Group, GroupReader } from './routing/group.ts';
 export type {

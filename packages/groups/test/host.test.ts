@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NoReplicaError, PeerRefusedError } from 'zlayer-consensus';
+import { PeerRefusedError } from 'zlayer-consensus';
 import { sleep } from 'zlayer-consensus/toolkit';
 import { memoryKind } from '../src/index.ts';
+import { NoReplicaError } from '../src/replicas/errors.ts';
 import { list } from './support/kinds.ts';
 import { TestHosts } from './support/test-hosts.ts';
 

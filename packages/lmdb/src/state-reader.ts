@@ -1,5 +1,7 @@
 /** Read-only access to the state of an `LmdbStateMachine`, for the functions of `zlayer-consensus/offline`. */
+
 import type { StateReader } from 'zlayer-consensus/offline';
+import { BOOLEAN, checkOptions, required } from 'zlayer-consensus/toolkit';
 import { checkDataFile } from './file-check.ts';
 import { readOwner } from './state-directory.ts';
 import { StateEnvironment } from './state-environment.ts';
@@ -13,7 +15,9 @@ import { ALL_ROWS } from './state-key.ts';
  * @throws CorruptionError if the state is corrupt
  * @throws StorageError if it cannot be read
  */
-export async function openStateReader(path: string, { isInUse }: { readonly isInUse: boolean }): Promise<StateReader> {
+export async function openStateReader(path: string, options: { readonly isInUse: boolean }): Promise<StateReader> {
+  checkOptions('openStateReader', options, { isInUse: required(BOOLEAN) });
+  const { isInUse } = options;
   const owner = await readOwner(path);
   if (!isInUse) {
     await checkDataFile(path, { pages: 'all' });

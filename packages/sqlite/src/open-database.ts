@@ -41,7 +41,7 @@ export interface DatabaseOptions extends CommonNodeOptions, UserCode {
   /** Migrations to apply, once per cluster, before the call resolves. A string is a directory for `readMigrations`. */
   readonly migrations?: Migrations | string | undefined;
   /** Number of most recent idempotency keys (`id`) that the cluster retains. Default: 100,000. */
-  readonly rememberedMax?: number | undefined;
+  readonly maxIdempotencyKeys?: number | undefined;
   /** Serves SQL over HTTP to libSQL's clients and `zlayer-sqlite sql`, once the database is open. Default: off. */
   readonly remote?: RemoteOptions | undefined;
   /** Backs up every transaction, so that `recoverDatabase` can restore any moment. Default: off. */
@@ -56,7 +56,7 @@ const OPTIONS: OptionRules<DatabaseOptions> = {
   directory: required(STRING),
   from: STRING,
   migrations: MIGRATIONS,
-  rememberedMax: POSITIVE,
+  maxIdempotencyKeys: POSITIVE,
   remote: true,
   backup: true,
   scrubIntervalMs: POSITIVE,
@@ -80,7 +80,7 @@ const SCRUB_INTERVAL_MS = 24 * 3600 * 1000;
  * const items = database.all<{ id: number; text: string }>(sql`SELECT * FROM item`);
  * ```
  *
- * @param options the options of `startNode`, plus `from`, `migrations`, `rememberedMax`, `remote`, `backup`,
+ * @param options the options of `startNode`, plus `from`, `migrations`, `maxIdempotencyKeys`, `remote`, `backup`,
  * `scrubIntervalMs` and those of `UserCode`
  * @returns the database, once it accepts reads and writes. If no leader is found within two election timeouts, and the
  * file is intact and has tables and all migrations, it resolves anyway and serves stale reads until there is a leader.
@@ -121,7 +121,7 @@ async function openLocally(
   thread: NodeThread,
   options: Omit<DatabaseOptions, 'remote'>,
 ): Promise<{ readonly database: Database; readonly closed: AbortSignal; readonly markOpen: () => Promise<void> }> {
-  const { from, migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, backup, ...others } = options;
+  const { from, migrations: given = {}, maxIdempotencyKeys = REMEMBERED_DEFAULT, backup, ...others } = options;
   const {
     functions,
     aggregates,
@@ -174,7 +174,7 @@ async function openLocally(
     node.startBackup(state, backupConfig, logger, resolveConfig(config).handoverTimeoutMs);
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
-  return { database: new Database(started, state, { timeoutMs, rememberedMax }), closed: state.closed, markOpen };
+  return { database: new Database(started, state, { timeoutMs, maxIdempotencyKeys }), closed: state.closed, markOpen };
 }
 
 /**

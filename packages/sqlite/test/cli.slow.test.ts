@@ -55,9 +55,9 @@ describe('the command line', () => {
     const backup = newPath(t);
     const written = await runInOtherProcess('backup', directories[0], '--to', backup);
     assert.deepEqual(written, { code: 0, lines: [`backed up ${directories[0]} to ${backup}`] });
-    assert.equal((await run('restore', backup, '--to', directories[0])).code, 2);
+    assert.equal((await run('restore', backup, '--to', directories[0])).code, 1);
     await first.transaction(() => undefined);
-    assert.equal((await runInOtherProcess('compare', directories[0], backup)).code, 2, 'nothing to compare');
+    assert.equal((await runInOtherProcess('compare', directories[0], backup)).code, 1, 'nothing to compare');
     // The new cluster finds its migrations already applied.
     const openOther = await newCluster(t, 2);
     const others = newDirectories(t);
@@ -85,25 +85,26 @@ describe('the command line', () => {
     const at = readFileSync(path).lastIndexOf(Buffer.from('   '));
     writeSync(openSync(path, 'r+'), 'x', at);
     const compared = await run('compare', ...directories);
-    assert.deepEqual([compared.code, compared.lines.length], [1, 3]);
+    assert.deepEqual([compared.code, compared.lines.length], [2, 3]);
     assert.match(compared.lines[2] ?? '', /differs from .* in 1 pages/);
     writeSync(openSync(path, 'r+'), Buffer.alloc(3 * 4096, 1), 0, 3 * 4096, 8 * 4096);
-    const checked = await run('check', ...directories);
-    assert.equal(checked.code, 1);
-    assert.equal((await run('compare', directories[1], directories[1])).code, 1, 'equally corrupt');
+    const checked = await run('verify', ...directories);
+    assert.equal(checked.code, 2);
+    assert.equal((await run('compare', directories[1], directories[1])).code, 2, 'equally corrupt');
     assert.match(checked.lines.join('\n'), /1: valid.*\n.*2: corrupt/);
     for (const args of [
       [],
       ['compare'],
       ['look', path],
-      ['check', PROGRAM],
-      ['check', path, '--to', path],
+      ['verify', path, '--to', path],
       ['backup', path],
       ['backup', path, path, '--to', `${path}-backup`],
-      ['backup', path, '--to', path],
     ]) {
-      assert.equal((await run(...args)).code, 2, args.join(' '));
+      assert.equal((await run(...args)).code, 64, args.join(' '));
     }
+    assert.equal((await run('verify', PROGRAM)).code, 1);
+    // The error goes to standard error.
+    assert.deepEqual(await runInOtherProcess('backup', path, '--to', path), { code: 1, lines: [''] });
     assert.equal((await run('--help')).code, 0);
   });
 });

@@ -299,7 +299,7 @@ describe('a write with RETURNING', () => {
 
 describe('a transaction with an id', () => {
   test('is applied once, and every call returns the first result', async (t) => {
-    const database = await openAlone(t, { rememberedMax: 2 });
+    const database = await openAlone(t, { maxIdempotencyKeys: 2 });
     const insert = (id: string): Promise<unknown> => database.run(INSERT, { id });
     const [first] = await Promise.all([insert('a'), insert('a')]);
     assert.deepEqual([first, await insert('b'), await insert('a')], [first, { changes: 1, lastInsertRowid: 2 }, first]);

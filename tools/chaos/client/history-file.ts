@@ -1,6 +1,6 @@
 /** Writes the history of the clients to a file, for the checker. */
 import { closeSync, openSync, writeSync } from 'node:fs';
-import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing';
+import { type HistoryEvent, HistoryRecorder, type OpenOperation } from 'zlayer-consensus-testing/linearizability';
 import type { ReadLevel } from './protocol.ts';
 
 /** Diagnostic fields that are added to an event. The checker ignores them. */

@@ -1,4 +1,4 @@
-import { keyValueModel } from 'zlayer-consensus-testing';
+import { keyValueModel } from 'zlayer-consensus-testing/linearizability';
 import { Clients } from '../client/clients.ts';
 import { checkModel } from '../run/check-history.ts';
 import { readDigests } from '../run/state-checks.ts';

@@ -29,13 +29,8 @@ async function start() {
   return { member: node, groupOf: () => node };
 }
 
-let started: Awaited<ReturnType<typeof start>> | null = null;
 const server = createServer((request, response) => {
-  const group = started?.groupOf(request.url ?? '');
-  if (group === undefined) {
-    response.writeHead(503).end();
-    return;
-  }
+  const group = groupOf(request.url ?? '');
   json(request)
     .then<unknown>((id) => (id === null ? group.queries.list() : group.commands.append(Number(id))))
     .then(
@@ -43,6 +38,10 @@ const server = createServer((request, response) => {
       (error) => response.writeHead(httpStatus(error)).end(String(error)),
     );
 });
-stopOnSignals(async () => await started?.member.shutdown(), { server });
+const starting = start();
+stopOnSignals(
+  starting.then(({ member }) => member),
+  { server },
+);
+const { groupOf } = await starting;
 await once(server.listen(settings.http), 'listening');
-started = await start();

@@ -1,5 +1,5 @@
 /** The history of the `locks` workload, and its checker. */
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 
 export type LockInput =
   /** Lasts from acquiring the lock until the client releases it or learns that it is lost. */

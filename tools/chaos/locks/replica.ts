@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { startNode } from 'zlayer-consensus';
-import { coordinate, diskStateMachine, memoryStateMachine } from 'zlayer-coordination';
+import { coordinate, diskStateMachine, memoryStateMachine } from 'zlayer-coordination/store';
 import { replicaOf, type StartReplica } from '../cluster/replica.ts';
 
 export const startReplica: StartReplica = async (options, { isStateOnDisk }) => {

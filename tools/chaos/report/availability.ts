@@ -1,5 +1,5 @@
 /** Availability statistics: gaps between successful operations, and operation counts over time. */
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 import { percentile } from '../../shared/percentile.ts';
 
 /** In milliseconds since the start of the history. */

@@ -1,6 +1,11 @@
 /** Turns the result of checking a history into its report. */
 import { writeFileSync } from 'node:fs';
-import { checkLinearizability, type Model, type Operation, renderTimeline } from 'zlayer-consensus-testing';
+import {
+  checkLinearizability,
+  type Model,
+  type Operation,
+  renderTimeline,
+} from 'zlayer-consensus-testing/linearizability';
 import type { CheckReport } from '../report/result.ts';
 
 export type HistoryReport = Omit<CheckReport, 'seconds'>;

@@ -1,6 +1,6 @@
 /** Checks a history in a separate process, because the check can use a full core and a lot of memory. */
 import { readFileSync } from 'node:fs';
-import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
+import { operationsOf, parseHistory } from 'zlayer-consensus-testing/linearizability';
 import { serveRpc } from '../../shared/rpc.ts';
 import type { WorkloadChoice } from '../cli/arguments.ts';
 import type { CheckReport } from '../report/result.ts';

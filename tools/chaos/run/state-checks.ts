@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 import type { Cluster } from '../cluster/cluster.ts';
 import type { ReplicaReport } from '../report/result.ts';
 

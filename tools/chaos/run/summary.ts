@@ -1,7 +1,7 @@
 /** Computes the result of a run from its record and history. */
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg } from 'node:os';
-import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
+import { operationsOf, parseHistory } from 'zlayer-consensus-testing/linearizability';
 import type { ChaosArguments } from '../cli/arguments.ts';
 import { EXIT_CODES, type Outcome } from '../cli/exit-codes.ts';
 import type { EventNotes } from '../client/history-file.ts';

@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { operationsOf, parseHistory } from 'zlayer-consensus-testing';
+import { operationsOf, parseHistory } from 'zlayer-consensus-testing/linearizability';
 import { listBackups, recoverDatabase } from 'zlayer-sqlite';
 import { withServer } from '../../../packages/sqlite/test/backup/seaweedfs.ts';
 import { storeAt } from '../../../packages/sqlite/test/backup/store-option.ts';

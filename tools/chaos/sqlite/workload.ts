@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
-import { counterModel } from 'zlayer-consensus-testing';
+import { counterModel } from 'zlayer-consensus-testing/linearizability';
 import { inspectFile } from '../../../packages/sqlite/src/cli/offline/inspect-file.ts';
 import { Clients, type Operations } from '../client/clients.ts';
 import { checkModel, reportOf } from '../run/check-history.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 import { checkLocks, type LockInput, seenIn, seenWrites, textOf } from '../locks/lock-history.ts';
 
 type LockOperation = Operation<LockInput, null>;

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { formatHistory, type HistoryEvent } from 'zlayer-consensus-testing';
+import { formatHistory, type HistoryEvent } from 'zlayer-consensus-testing/linearizability';
 import { RpcClient } from '../../shared/rpc.ts';
 import { ownRunId, workDirectory } from '../cleanup/run-id.ts';
 import type { KeyInput, KeyOutput } from '../keys/operations.ts';

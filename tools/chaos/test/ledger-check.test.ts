@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Operation } from 'zlayer-consensus-testing';
+import type { Operation } from 'zlayer-consensus-testing/linearizability';
 import type { KeyInput, KeyOutput } from '../keys/operations.ts';
 import { checkLedger, describeLedger } from '../run/state-checks.ts';
 

@@ -1,4 +1,5 @@
 /** The workloads that run in each simulated process. */
+
 import { ConsensusError } from 'zlayer-consensus';
 import type { Operation, Request } from '../../../packages/coordination/src/core/requests.ts';
 import { CoordinationError, RevisionCompactedError } from '../../../packages/coordination/src/errors.ts';
@@ -6,6 +7,7 @@ import type { ExpectedChanges } from '../../../packages/coordination/test/suppor
 import { randomRange, randomRequest } from '../../../packages/coordination/test/support/random-requests.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Random } from '../../../test/support/random.ts';
+import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { GUARDED, type Holders, LOCK } from './holders.ts';
 import type { Incarnation } from './member.ts';
 import type { Oracle } from './oracle.ts';
@@ -33,33 +35,28 @@ async function pause(process: SimProcess, ms: number): Promise<void> {
 }
 
 /** Proposes random requests. */
-export async function request(
-  { process, keys: { node } }: Incarnation,
-  random: Random,
-  oracle: Oracle,
-): Promise<never> {
+export async function request({ process, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
   return await repeat(
     process,
     () => random.below(100),
     async () => {
       const { knownRevision, store } = oracle;
-      oracle.checkResponse(await node.propose(harmlessRequest(random, store.revision), TIMEOUT), knownRevision);
+      oracle.checkResponse(
+        await storeNodeOf(keys).propose(harmlessRequest(random, store.revision), TIMEOUT),
+        knownRevision,
+      );
     },
   );
 }
 
-export async function read(
-  { process, state, keys: { node } }: Incarnation,
-  random: Random,
-  oracle: Oracle,
-): Promise<never> {
+export async function read({ process, state, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
   return await repeat(
     process,
     () => random.below(200),
     async () => {
       const { knownRevision, store } = oracle;
       const range = { ...randomRange(random, store.revision), revision: 0 };
-      oracle.read(range, await node.read(() => state.range(range), TIMEOUT), knownRevision);
+      oracle.read(range, await storeNodeOf(keys).read(() => state.range(range), TIMEOUT), knownRevision);
     },
   );
 }

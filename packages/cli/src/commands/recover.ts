@@ -42,7 +42,7 @@ const SET_ADDRESS_HELP = `Use this when all members have moved and the applicati
 Writes the address to a separate file and leaves the log unchanged. A wrong address is harmless, because the node that responds there must have the member's instance ID.`;
 
 interface RecoverQuorumOptions {
-  readonly nodeId: number;
+  readonly id: number;
   readonly address?: string;
   readonly skipEntry?: number;
   readonly bumpIndex?: number;
@@ -124,7 +124,7 @@ function formatComparison({ storages, best }: ComparisonReport): string {
 }
 
 async function recover(context: Context, directory: string, options: RecoverQuorumOptions): Promise<void> {
-  const { nodeId, address, skipEntry, bumpIndex, yes = false, dryRun = false } = options;
+  const { id: nodeId, address, skipEntry, bumpIndex, yes = false, dryRun = false } = options;
   if (!dryRun && !yes && !context.isInteractive) {
     throw new UsageError('cannot ask for confirmation without a terminal: review --dry-run, then pass --yes');
   }

@@ -44,7 +44,7 @@ export async function withClient<T>(
 }
 
 /** `zlayer-groups` is an optional dependency, because the other commands do not need it. */
-async function loadGroups(): Promise<typeof import('zlayer-groups')> {
+export async function loadGroups(): Promise<typeof import('zlayer-groups')> {
   return await import('zlayer-groups').catch((error: NodeJS.ErrnoException) => {
     throw error.code === 'ERR_MODULE_NOT_FOUND'
       ? new Error('install the package zlayer-groups', { cause: error })

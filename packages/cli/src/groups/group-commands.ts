@@ -1,12 +1,11 @@
 /** The commands that upgrade, find and delete groups. */
 
 import type { Command } from 'commander';
-import { ConsensusError } from 'zlayer-consensus';
 import type { GroupName, ListedGroup } from 'zlayer-groups';
 import type { Context } from '../context.ts';
 import { formatCount, formatTable } from '../format.ts';
 import { parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
-import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
+import { type GroupsOptions, groupsCommand, loadGroups, withClient } from './connection.ts';
 import { formatName } from './format-status.ts';
 
 interface ListOptions extends GroupsOptions {
@@ -82,7 +81,8 @@ async function list(context: Context, options: ListOptions): Promise<void> {
 async function locate(context: Context, name: GroupName, options: GroupsOptions): Promise<void> {
   const addresses = await withClient(context, options, (client, limit) => client.locate(name.kind, name.key, limit));
   if (addresses.length === 0) {
-    throw new ConsensusError('NO_GROUP', `${formatName(name)} does not exist, or all its replicas are lost`);
+    const { NoGroupError } = await loadGroups();
+    throw new NoGroupError(`${formatName(name)} does not exist, or all its replicas are lost`);
   }
   context.finish({ ...name, addresses }, () => addresses.join('\n'));
 }
@@ -101,7 +101,8 @@ async function deleteGroup(context: Context, name: GroupName, options: DeleteOpt
   if (
     !(await withClient(context, options, (client, limit) => client.delete(name.kind, name.key, { ...limit, force })))
   ) {
-    throw new ConsensusError('NO_GROUP', `${formatName(name)} does not exist`);
+    const { NoGroupError } = await loadGroups();
+    throw new NoGroupError(`${formatName(name)} does not exist`);
   }
   context.finish(name, () => `${formatName(name)} was deleted`);
 }

@@ -1,11 +1,11 @@
 /** The errors of the library and their codes. Match on `code`, because messages may change. */
-import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
+import type { LogId, NodeId } from '../core/ids.ts';
 import type { BasicNode, JsonValue } from '../core/membership/membership.ts';
 import type { MembershipRejection } from '../core/rejection.ts';
 import { isError } from './realm.ts';
 
 /**
- * Maps each error code to its retry class. Codes are never reused.
+ * Maps each error code of the library to its retry class. Codes are never reused.
  * - `safe`: the request was not applied, so it can be retried (on another node, if this one has stopped).
  * - `unsafe`: the request may have been applied, or may still be. Retry it only if it is idempotent.
  * - `never`: the same call would fail again.
@@ -13,8 +13,6 @@ import { isError } from './realm.ts';
 export const ERROR_CODES = {
   CONFIG: 'never',
   NO_CLUSTER: 'never',
-  NO_GROUP: 'never',
-  NO_REPLICA: 'safe',
   NOT_LEADER: 'safe',
   BUSY: 'safe',
   NO_SPACE: 'safe',
@@ -28,7 +26,6 @@ export const ERROR_CODES = {
   LEASE_EXPIRED: 'safe',
   SESSION_EXPIRED: 'safe',
   INDETERMINATE: 'unsafe',
-  COMPACTED: 'never',
   MEMBERSHIP: 'never',
   CHANGE_IN_PROGRESS: 'safe',
   ALREADY_INITIALIZED: 'never',
@@ -47,8 +44,11 @@ export const ERROR_CODES = {
   STOPPED: 'safe',
 } as const;
 
+/** The retry class of each error code. Other packages add their codes to this interface, by declaration merging. */
+export interface ErrorCodes extends Readonly<typeof ERROR_CODES> {}
+
 /** The code of a `ConsensusError`. docs/reference/errors.md explains each code and how to handle it. */
-export type ErrorCode = keyof typeof ERROR_CODES;
+export type ErrorCode = keyof ErrorCodes;
 /** Whether a failed call can be retried. See `ERROR_CODES`. */
 export type Retry = 'safe' | 'unsafe' | 'never';
 
@@ -59,16 +59,22 @@ function nameOf(code: ErrorCode): string {
   return `${code.toLowerCase().replaceAll(/(?:^|_)(.)/g, (_match, first: string) => first.toUpperCase())}Error`;
 }
 
-/** The base class of the library's errors. `code` identifies the failure, and `retry` says whether a retry is safe. */
+/** The base class of the errors of all packages. `code` identifies the failure, and `retry` says whether a retry is safe. */
 export class ConsensusError extends Error {
   readonly code: ErrorCode;
   readonly retry: Retry;
 
-  constructor(code: ErrorCode, message: string, cause?: unknown) {
+  /** @param kind - A code of the library, or a code of another package with its retry class. */
+  constructor(
+    kind: keyof typeof ERROR_CODES | Pick<ConsensusError, 'code' | 'retry'>,
+    message: string,
+    cause?: unknown,
+  ) {
     super(message, cause === undefined ? undefined : { cause });
+    const { code, retry } = typeof kind === 'string' ? { code: kind, retry: ERROR_CODES[kind] } : kind;
     this.name = nameOf(code);
     this.code = code;
-    this.retry = ERROR_CODES[code];
+    this.retry = retry;
     Object.defineProperty(this, BRAND, { value: true });
   }
 
@@ -81,6 +87,14 @@ export class ConsensusError extends Error {
   static is(error: unknown): error is ConsensusError {
     return typeof error === 'object' && error !== null && BRAND in error;
   }
+}
+
+/**
+ * True for an error of the library itself. The errors of other packages, which their state machines and handlers throw,
+ * are handled like those of an application.
+ */
+export function isLibraryError(error: unknown): error is ConsensusError {
+  return ConsensusError.is(error) && Object.hasOwn(ERROR_CODES, error.code);
 }
 
 /** An invalid configuration field, and the rule that it violates. */
@@ -127,19 +141,6 @@ export class NoClusterError extends ConsensusError {
   }
 }
 
-/**
- * This host has no working replica of the group, and the call had no effect. Only hosts of `zlayer-groups` throw it.
- */
-export class NoReplicaError extends ConsensusError {
-  /** The other hosts that have a replica, if they are known. */
-  readonly addresses: readonly string[];
-
-  constructor(message: string, addresses: readonly string[] = [], cause?: unknown) {
-    super('NO_REPLICA', message, cause);
-    this.addresses = addresses;
-  }
-}
-
 /** The leader's address. */
 export type LeaderNode = Pick<BasicNode, 'addr'>;
 
@@ -177,9 +178,9 @@ export class BusyError extends ConsensusError {
    * - `'waits'`: calls that are waiting for a leader or another condition;
    * - `'session'`: unacknowledged requests of one client session;
    * - `'snapshot-chunks'`: received snapshot data that has not been written yet;
-   * - `'watches'`, `'transactions'`: watches of a coordination client, and queued SQLite transactions;
-   * - `'deletion'`: the group is being deleted;
    * - `'version'`: the cluster has not agreed on the request version that the request needs.
+   *
+   * Other packages, and peers of a newer release, name further limits: see docs/reference/errors.md.
    */
   readonly limit:
     | 'maxQueueDelayMs'
@@ -190,9 +191,6 @@ export class BusyError extends ConsensusError {
     | 'maxStreams'
     | 'maxTimers'
     | 'maxEffects'
-    | 'maxGroups'
-    | 'maxAwakeGroups'
-    | 'deletion'
     | 'requests'
     | 'pending-entries'
     | 'delayed-entries'
@@ -200,9 +198,8 @@ export class BusyError extends ConsensusError {
     | 'waits'
     | 'session'
     | 'snapshot-chunks'
-    | 'watches'
-    | 'transactions'
-    | 'version';
+    | 'version'
+    | (string & {});
   /** The estimated time until a retry can succeed, in ms; `null` if unknown. */
   readonly retryAfterMs: number | null;
 
@@ -335,17 +332,6 @@ export class LeaseExpiredError extends ConsensusError {
 export class SessionExpiredError extends ConsensusError {
   constructor(message: string) {
     super('SESSION_EXPIRED', message);
-  }
-}
-
-/** The requested entry was removed by log compaction. The log now starts at `oldestIndex`. */
-export class CompactedError extends ConsensusError {
-  readonly oldestIndex: LogIndex;
-
-  constructor(fromIndex: LogIndex, oldestIndex: LogIndex) {
-    const remedy = 'read the state and continue from its index, or raise maxInSnapshotLogToKeep to retain more entries';
-    super('COMPACTED', `entry ${fromIndex} was compacted: this node's log starts at ${oldestIndex}; ${remedy}`);
-    this.oldestIndex = oldestIndex;
   }
 }
 

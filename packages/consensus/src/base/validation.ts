@@ -3,7 +3,7 @@
  * callers, JSON or environment variables.
  */
 import { isCounter, isNodeId, type LogId, type LogIndex, type NodeId } from '../core/ids.ts';
-import { ConfigError, type ConfigProblem, describeValue } from './errors.ts';
+import { type ConfigProblem, describeValue } from './errors.ts';
 
 /** A requirement on the value of an option whose declared type is `T`. */
 export interface Rule<T> {
@@ -62,21 +62,11 @@ export const SIGNAL: Rule<AbortSignal> = rule(
   (value) => typeof Object(value).throwIfAborted === 'function',
 );
 
-/** Options that no longer exist, with what replaces each. */
-const REMOVED_OPTIONS: ReadonlyMap<string, string> = new Map([
-  ['maxFrameBytes', 'the frame limit is a constant of the protocol'],
-  ['keepOlder', 'only the newest snapshot is retained'],
-  ['olderSnapshots', 'only the newest snapshot is retained'],
-  ['snapshotOnDemand', 'the log is always compacted with snapshots'],
-  ['stopOnSignals', 'call stopOnSignals(stop) instead, with a function that shuts everything down'],
-]);
-
 /**
  * Validates an options object. Unknown names are rejected, so that a misspelled option is not mistaken for an omitted
  * one.
  * @param owner - The function or class that takes the options, for the message.
  * @throws TypeError for the first option that is unknown or violates its rule
- * @throws ConfigError for an option that was removed
  */
 export function checkOptions<Options extends object>(
   owner: string,
@@ -88,9 +78,6 @@ export function checkOptions<Options extends object>(
   }
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(rules, name)) {
-      if (REMOVED_OPTIONS.has(name)) {
-        throw new ConfigError([{ field: name, rule: `was removed; ${REMOVED_OPTIONS.get(name)}` }]);
-      }
       throw new TypeError(`${owner} has no option '${name}'; valid options are ${Object.keys(rules).join(', ')}`);
     }
   }

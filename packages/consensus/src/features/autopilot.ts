@@ -51,7 +51,7 @@ const OPTIONS: OptionRules<AutopilotOptions> = {
  * @throws ConfigError (`CONFIG`) if `voters` is missing or less than 1.
  */
 export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: AutopilotOptions): () => void {
-  checkOptions('the autopilot', options, OPTIONS);
+  checkOptions('startAutopilot', options, OPTIONS);
   const { voters, stableMs = 10_000, replaceAfterMs = 600_000, peers = [] } = options;
   const resolved = { voters, stableMs, replaceAfterMs, peers };
   if (!(voters >= 1)) {

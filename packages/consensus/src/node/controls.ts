@@ -1,6 +1,7 @@
 /** Manual control of a running node, for tests and maintenance: openraft's `Trigger` and `RuntimeConfigHandle`. */
+
 import { type CallOptions, Deadline, NO_OPTIONS } from '../base/deadline.ts';
-import { ConsensusError, describeValue, SnapshotError } from '../base/errors.ts';
+import { describeValue, isLibraryError, SnapshotError } from '../base/errors.ts';
 import type { StoredSnapshot } from '../base/ports/snapshot-store.ts';
 import { checkIndex, checkNodeId } from '../base/validation.ts';
 import { frozen } from '../core/frozen.ts';
@@ -49,7 +50,7 @@ export class Trigger {
       return frozen((await snapshots.builder.build()) ?? built);
     } catch (error) {
       this.#runtime.assertRunning();
-      if (ConsensusError.is(error)) {
+      if (isLibraryError(error)) {
         throw error;
       }
       throw new SnapshotError('cannot build a snapshot', error);

@@ -1,7 +1,6 @@
 /** Reads applied requests back from the log, in order, for the continuous backup of `zlayer-sqlite`. */
 
 import type { TimeLimit } from '../base/deadline.ts';
-import { CompactedError } from '../base/errors.ts';
 import { requestsOf } from '../codec/batch.ts';
 import { requestIn } from '../codec/session-bytes.ts';
 import { lastIndexOf } from '../core/entry.ts';
@@ -27,6 +26,9 @@ export interface AppliedBatch {
   /** The index at which the next read starts. */
   readonly nextIndex: LogIndex;
 }
+
+/** The entry that `NodeHandle.readLog` was asked for has been purged. It never reaches an application. */
+export class CompactedError extends Error {}
 
 /**
  * See `NodeHandle.readLog`.
@@ -66,6 +68,6 @@ export async function readLog(runtime: Runtime, fromIndex: LogIndex, limit: Time
 
 function requireRetained({ status }: Runtime, fromIndex: LogIndex): void {
   if (fromIndex <= status.purged.index) {
-    throw new CompactedError(fromIndex, status.purged.index + 1);
+    throw new CompactedError(`entry ${fromIndex} was purged: this node's log starts at ${status.purged.index + 1}`);
   }
 }

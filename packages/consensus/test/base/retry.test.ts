@@ -2,10 +2,12 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, test } from 'node:test';
 import { type CallOptions, Deadline, withTimeout } from '../../src/base/deadline.ts';
-import { ConsensusError, ERROR_CODES, type ErrorCode } from '../../src/base/errors.ts';
+import { ConsensusError, ERROR_CODES } from '../../src/base/errors.ts';
 import { fixedPause, isLeaderChange, isTransient, retry } from '../../src/base/retry.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
+
+type ErrorCode = keyof typeof ERROR_CODES;
 
 const BUSY = new ConsensusError('BUSY', 'overloaded');
 

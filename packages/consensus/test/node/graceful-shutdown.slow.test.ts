@@ -4,7 +4,7 @@ import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
 import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process.ts';
-import { startNode, stopOnSignals } from '../../src/index.ts';
+import { stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */
 const STUCK_SERVICE = `
@@ -73,16 +73,4 @@ test('stopOnSignals rejects invalid options', () => {
   // @ts-expect-error A framework's application is not a server.
   assert.throws(() => stopOnSignals(stop, { server: {} }), /server must be a server of node:http/);
   assert.throws(() => stopOnSignals(stop, { server: createServer(), delayMs: -1 }), /delayMs/);
-});
-
-test('startNode rejects the option stopOnSignals, and names the function', async () => {
-  const options = {
-    id: 1,
-    address: 'a:1',
-    peers: ['a:1'],
-    initialState: () => ({}),
-    apply: () => 0,
-    stopOnSignals: true,
-  };
-  await assert.rejects(startNode(options), { code: 'CONFIG', message: /call stopOnSignals\(/ });
 });

@@ -2,22 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { LmdbStateMachine } from '../../../lmdb/src/index.ts';
-import { FaultHub } from '../../../testing/src/fault-hub/fault-hub.ts';
-import { HttpNetwork, raftService } from '../../src/adapters/network/http/index.ts';
 import { MemHub } from '../../src/adapters/network/memory/index.ts';
-import { openDurableStorage } from '../../src/adapters/storage/data-directory.ts';
-import { FileLogStore, FileSnapshotStore } from '../../src/adapters/storage/index.ts';
-import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
+import { MemStorage } from '../../src/adapters/storage/memory/index.ts';
 import { NoClusterError } from '../../src/base/errors.ts';
-import {
-  backupStorage,
-  inspectBackup,
-  inspectStorage,
-  recoverQuorum,
-  restoreBackup,
-  verifyStorage,
-} from '../../src/features/offline/index.ts';
 import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
 import { addressOf, type KvNode, startCluster } from '../support/cluster.ts';
 
@@ -48,20 +35,6 @@ const OTHER_CALLS: Readonly<Record<string, (node: KvNode) => unknown>> = {
 };
 
 const MAKERS: Readonly<Record<string, () => unknown>> = {
-  FaultHub: () => new FaultHub(MISSPELT),
-  MemStateMachine: () => new MemStateMachine(MISSPELT),
-  HttpNetwork: () => new HttpNetwork(MISSPELT),
-  raftService: () => raftService({} as never, MISSPELT),
-  openDurableStorage: () => openDurableStorage(MISSPELT),
-  FileLogStore: () => new FileLogStore(MISSPELT),
-  LmdbStateMachine: () => new LmdbStateMachine(MISSPELT),
-  FileSnapshotStore: () => new FileSnapshotStore(MISSPELT),
-  inspectStorage: () => inspectStorage(MISSPELT),
-  verifyStorage: () => verifyStorage(MISSPELT),
-  backupStorage: () => backupStorage(MISSPELT),
-  inspectBackup: () => inspectBackup(MISSPELT),
-  restoreBackup: () => restoreBackup(MISSPELT),
-  recoverQuorum: () => recoverQuorum(MISSPELT),
   'withPorts, when the node is built': () => {
     const builder = new ConsensusNodeBuilder(1, addressOf(1)).withPorts(MISSPELT);
     return builder.buildWith(new MemStorage(), {} as never, new MemHub().network(addressOf(1)));

@@ -7,7 +7,6 @@ import {
   BusyError,
   ConsensusError,
   ERROR_CODES,
-  type ErrorCode,
   IndeterminateError,
   NotLeaderError,
   QuorumNotEnoughError,
@@ -21,9 +20,11 @@ import { failed, ok } from '../support/fake-network.ts';
 import { watch } from '../support/fake-node.ts';
 import { heartbeat, ScriptedPeers } from '../support/scripted-peers.ts';
 
+type ErrorCode = keyof typeof ERROR_CODES;
+
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 const sections = new Map(
-  findSections(readRepositoryFile('docs/reference/errors.md'), 2).map(({ heading, text }) => [heading, text]),
+  findSections(readRepositoryFile('docs/reference/errors.md'), 3).map(({ heading, text }) => [heading, text]),
 );
 
 /** The calls that retry automatically, as the document words it. */
@@ -81,7 +82,7 @@ describe('an error from the leader', () => {
         const arrived = arrivalOf(errorOf(code), type === 'read' ? 'readIndex' : 'forward');
         // The leader recognizes a batch that it has seen, so one with an unknown outcome is sent again.
         const isResent = type === 'propose' && arrived.code === 'INDETERMINATE';
-        const isPromised = isResent || promised(arrived.code).includes(name);
+        const isPromised = isResent || promised(arrived.code as ErrorCode).includes(name);
         const expected = { asked: isPromised ? 2 : 1, isDone: isPromised };
         assert.deepEqual(await askLeader(errorOf(code), type), expected, type);
       }

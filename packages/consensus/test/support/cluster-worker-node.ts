@@ -13,7 +13,7 @@ try {
     ...counter,
     ...options,
   });
-  stopOnSignals(() => node.shutdown());
+  stopOnSignals(node);
   process.send?.(await node.propose(null));
 } catch (error) {
   process.send?.(String(error));

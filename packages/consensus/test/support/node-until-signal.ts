@@ -9,7 +9,7 @@ const node = await startNode({
   initialState: () => [] as string[],
   apply: (lines, line: string) => lines.push(line),
 });
-stopOnSignals(() => node.shutdown());
+stopOnSignals(node);
 process.send?.('started');
 for await (const { type } of node.events()) {
   if (type === 'stopped') {

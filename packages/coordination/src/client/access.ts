@@ -8,6 +8,8 @@ import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { LockQueues } from './lock-queue.ts';
 
 export interface KeysAccess {
+  /** Aborts when the node has stopped or the client is closed. Its reason is `STOPPED` or `FATAL`. */
+  readonly signal: AbortSignal;
   readonly renewals: Renewals;
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   freshness(): Freshness;
@@ -16,6 +18,6 @@ export interface KeysAccess {
   range(request: RangeRequest, options?: ReadOptions): Promise<RangeResponse>;
   /** A monotonic read. A node reads its local state; a client retries until it gets a response or the signal aborts. */
   readMonotonic(request: RangeRequest, signal: AbortSignal | undefined): RangeResponse | Promise<RangeResponse>;
-  /** See `CoordinationStateMachine.watch`. */
+  /** Like `CoordinationStateMachine.watch`, but it fails with the reason of `signal` instead of `CLOSED`. */
   watch(request: WatchRequest, options: WatchOptions): AsyncIterableIterator<WatchedRevision>;
 }

@@ -1,7 +1,7 @@
 /** A live configuration value that is parsed once per change and read synchronously. */
 import type { Freshness } from 'zlayer-consensus/client';
+import { checkFunction } from 'zlayer-consensus/toolkit';
 import type { KeyValue } from '../core/requests.ts';
-import { checkFunction } from './check-arguments.ts';
 import { itemOf } from './items.ts';
 
 /**

@@ -1,16 +1,24 @@
 /** The key-value API on a cluster node, and the background work that each node runs for it. */
 
-import { type CallOptions, type ConsensusNode, consoleLogger, type Logger, type ReadOptions } from 'zlayer-consensus';
+import {
+  type CallOptions,
+  type ClusterNode,
+  type ConsensusNode,
+  consoleLogger,
+  type Logger,
+  type ReadOptions,
+} from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import { HEALTH_WARNINGS } from 'zlayer-consensus/operations';
 import type { NodePorts, TextLogger } from 'zlayer-consensus/ports';
-import { guardLogger } from 'zlayer-consensus/toolkit';
+import { checkOptions, guardLogger, isCounter, type OptionRules, rule } from 'zlayer-consensus/toolkit';
 import type { RangeRequest, Request, Response } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import { LeaseClock } from '../lease/lease-clock.ts';
 import { Renewals } from '../lease/renewals.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import { type Ports, SYSTEM_PORTS } from '../system/system-ports.ts';
+import type { KeysAccess } from './access.ts';
 import { startCompactor } from './compactor.ts';
 import { Config, type ConfigSchema, parserOf } from './config.ts';
 import { Keys } from './keys.ts';
@@ -28,6 +36,17 @@ export interface CoordinateOptions extends NodePorts {
   /** Receives a warning when a compaction or the revocation of an expired lease fails. Default: standard error. */
   readonly logger?: Logger | TextLogger | undefined;
 }
+
+export const COORDINATE_OPTIONS: OptionRules<CoordinateOptions> = {
+  retainedRevisions: rule(
+    'a positive integer, or Infinity',
+    (value) => value === Number.POSITIVE_INFINITY || (isCounter(value) && value > 0),
+  ),
+  logger: true,
+  clock: true,
+  timers: true,
+  random: true,
+};
 
 const RETAINED_REVISIONS = 10_000;
 
@@ -48,6 +67,7 @@ export function coordinate(
   state: CoordinationStateMachine,
   options: CoordinateOptions = {},
 ): Coordination {
+  checkOptions('coordinate', options, COORDINATE_OPTIONS);
   const { clock = SYSTEM_PORTS.clock, timers = SYSTEM_PORTS.timers, random = SYSTEM_PORTS.random } = options;
   const { retainedRevisions = RETAINED_REVISIONS } = options;
   const logger = guardLogger(options.logger ?? consoleLogger);
@@ -58,7 +78,8 @@ export function coordinate(
 /** Keys, locks, elections and leases on a cluster node. Returned by `startCoordination` and `coordinate`. */
 export class Coordination extends Keys {
   /** The underlying node, for health checks, metrics and membership changes. */
-  readonly node: ConsensusNode<Request, Response>;
+  readonly node: ClusterNode;
+  readonly #node: ConsensusNode<Request, Response>;
   readonly #state: CoordinationStateMachine;
   readonly #ports: Ports;
   readonly #renewals: Renewals;
@@ -69,29 +90,38 @@ export class Coordination extends Keys {
     const queues = new LockQueues(state);
     const access = {
       renewals: new Renewals({ ...ports, node, leaseClock: leaderRenewer({ node, leaseClock }) }),
-      queues,
       freshness: trackFreshness(node, ports),
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),
-      readMonotonic: (request: RangeRequest) => state.range(request),
-      watch: state.watch.bind(state),
+      ...localAccess(node.signal, state, queues),
     };
     super(access, ports);
     this.node = node;
+    this.#node = node;
     this.#state = state;
     this.#ports = ports;
     this.#renewals = access.renewals;
     serveClients({ ...ports, node, state, queues, leaseClock });
   }
 
+  /** Aborts when the node has stopped, after `shutdown` or a fatal error. Its reason is `STOPPED` or `FATAL`. */
+  get signal(): AbortSignal {
+    return this.#node.signal;
+  }
+
   /**
    * Releases all locks and leases, so that other nodes can take over immediately, and then shuts the node down. Running
    * tasks are aborted and get 10 seconds to finish. If the cluster is unavailable, the release is abandoned after a few
-   * seconds and the leases expire instead, as they do after `node.shutdown()` alone.
+   * seconds and the leases expire instead.
    */
   async shutdown(): Promise<void> {
     await this.resources.end(this.#ports);
-    await this.node.shutdown();
+    await this.#node.shutdown();
+  }
+
+  /** Calls `shutdown`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.shutdown();
   }
 
   /**
@@ -100,7 +130,7 @@ export class Coordination extends Keys {
    * @throws ConsensusError `TIMEOUT` if no leader responds in time
    */
   leaseLeftMs(lease: bigint, options?: CallOptions): Promise<number | null> {
-    return this.node.call({ type: 'lease-left', lease } satisfies ClientCall, options);
+    return this.#node.call({ type: 'lease-left', lease } satisfies ClientCall, options);
   }
 
   /**
@@ -122,7 +152,7 @@ export class Coordination extends Keys {
    */
   async config<T>(key: string, schema: ConfigSchema<T>, options?: CallOptions): Promise<Config<T>> {
     const parse = parserOf(schema);
-    await this.node.ensureLinearizable(options);
+    await this.#node.ensureLinearizable(options);
     const state = this.#state;
     const request = { type: 'range', key: Buffer.from(key) } as const;
     const config = new Config({
@@ -144,6 +174,39 @@ export class Coordination extends Keys {
     follow().catch(() => undefined);
     return config;
   }
+}
+
+/**
+ * Returns the calls that use the local state directly. When the node stops, they fail with its reason. The state's own
+ * `CLOSED` is for remote clients, which then try another node.
+ */
+function localAccess(
+  signal: AbortSignal,
+  state: CoordinationStateMachine,
+  queues: LockQueues,
+): Pick<KeysAccess, 'signal' | 'queues' | 'readMonotonic' | 'watch'> {
+  const rethrow = (error: unknown): never => {
+    throw signal.aborted && error instanceof CoordinationError && error.code === 'CLOSED' ? signal.reason : error;
+  };
+  return {
+    signal,
+    queues: { whenFirst: (contender) => queues.whenFirst(contender).catch(rethrow) },
+    readMonotonic(request) {
+      signal.throwIfAborted();
+      return state.range(request);
+    },
+    watch(request, options) {
+      signal.throwIfAborted();
+      const watch = state.watch(request, options);
+      return {
+        next: () => watch.next().catch(rethrow),
+        return: async () => (await watch.return?.()) ?? { done: true, value: undefined },
+        [Symbol.asyncIterator]() {
+          return this;
+        },
+      };
+    },
+  };
 }
 
 /**

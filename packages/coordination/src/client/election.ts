@@ -1,5 +1,7 @@
 /** Leader election: a lock whose holder publishes a value that every process can observe. */
+
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { KeyValue, PutRequest, RangeRequest } from '../core/requests.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { KeysAccess } from './access.ts';
@@ -8,11 +10,12 @@ import {
   acquireLock,
   type ChangeOptions,
   contenderPrefix,
+  HELD_LOCK_OPTIONS,
   type HeldLock,
   type HeldLockOptions,
   type LockDeps,
 } from './lock.ts';
-import { abortableGenerator, nextChange, readCurrent } from './observe.ts';
+import { nextChange, readCurrent, startWatch, WATCH_OPTIONS } from './observe.ts';
 
 /** The leader of an election, as observers see it. */
 export interface Leader {
@@ -34,7 +37,7 @@ export interface Leadership extends HeldLock {
 }
 
 export interface ElectionDeps extends LockDeps {
-  readonly access: Pick<KeysAccess, 'range' | 'readMonotonic' | 'watch'>;
+  readonly access: Pick<KeysAccess, 'signal' | 'range' | 'readMonotonic' | 'watch'>;
   change(operation: PutRequest, options: ChangeOptions): Promise<unknown>;
 }
 
@@ -58,6 +61,7 @@ export class Election {
    * @throws CoordinationError `LEASE_ENDED` if the candidate's lease is lost while it waits
    */
   async campaign(options: HeldLockOptions = {}): Promise<Leadership> {
+    checkOptions('campaign', options, HELD_LOCK_OPTIONS);
     const { held, lease } = await acquireLock(this.#deps, this.#name, options);
     // Resign on abort. Otherwise an aborted leader would block all other candidates until its process exits.
     const { signal } = options;
@@ -92,11 +96,12 @@ export class Election {
 
   /**
    * Yields the current leader, and again whenever the leader or its value changes. A slow reader skips to the latest
-   * state. Aborting the signal ends the iteration.
-   * @throws CoordinationError `CLOSED` when the node stops
+   * state.
+   * @throws from `next`: the signal's reason, or `FATAL` if the node fails. The iteration ends at `shutdown` or `close`.
    */
-  watch({ signal }: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
-    return abortableGenerator(signal, (own) => this.#watch({ signal: own }));
+  watch(options: WatchOptions = {}): AsyncGenerator<Leader | null, void, undefined> {
+    checkOptions('watch', options, WATCH_OPTIONS);
+    return startWatch(this.#deps.access, options.signal, (own) => this.#watch({ signal: own }));
   }
 
   async *#watch(options: WatchOptions): AsyncGenerator<Leader | null, void, undefined> {

@@ -1,14 +1,22 @@
 /** The key-value API for processes that are not cluster nodes. */
 
-import { BusyError, type CallOptions, type ReadOptions } from 'zlayer-consensus';
+import { BusyError, type CallOptions, ConsensusError, type ReadOptions } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import type { Timers } from 'zlayer-consensus/ports';
-import { Deadline, fixedPause, isError, retry } from 'zlayer-consensus/toolkit';
+import {
+  CLIENT_OPTIONS,
+  checkOptions,
+  Deadline,
+  fixedPause,
+  isError,
+  isTransient,
+  retry,
+} from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
 import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
-import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
+import { REQUEST_RETRY_MS, RESTART_MS } from '../retry-policy.ts';
 import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { KeyEvent, WatchedRevision, WatchRequest } from '../watch/watcher.ts';
@@ -44,13 +52,16 @@ const WATCHES_MAX = 3000;
 export class KeysClient extends Keys {
   readonly client: ConsensusClient<Request, Response>;
   readonly #ports: Ports;
-  readonly #closing = new AbortController();
+  readonly #closing: AbortController;
 
   constructor(options: ClientOptions<Request, Response>) {
+    checkOptions<ClientOptions<Request, Response>>('KeysClient', options, CLIENT_OPTIONS);
     const { clock = CLIENT_PORTS.clock, timers = CLIENT_PORTS.timers, random = CLIENT_PORTS.random } = options;
     const client = new ConsensusClient<Request, Response>(options);
     const ports = { clock, timers, random };
-    super(accessOf(client, ports), ports);
+    const closing = new AbortController();
+    super(accessOf(client, ports, closing.signal), ports);
+    this.#closing = closing;
     this.client = client;
     this.#ports = ports;
   }
@@ -111,12 +122,17 @@ export class KeysClient extends Keys {
    */
   async close(): Promise<void> {
     await this.resources.end(this.#ports);
-    this.#closing.abort();
+    this.#closing.abort(new ConsensusError('STOPPED', 'the client is closed'));
     await this.client.close();
+  }
+
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 }
 
-function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): KeysAccess {
+function accessOf(client: ConsensusClient<Request, Response>, ports: Ports, closed: AbortSignal): KeysAccess {
   const ranges = clientRanges(client, ports.timers);
   const changes = new ChangeQueue((request) => restoreErrors(client.propose(request)), ports.timers);
   const propose = (request: Request, options: CallOptions): Promise<Response> => {
@@ -137,6 +153,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports): Key
   const wait: Wait = (call, signal) => retryUntilAborted(ports, signal, (options) => callNode(call, options));
   const watches = { count: 0 };
   return {
+    signal: closed,
     renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
     queues: { whenFirst: (contender) => whenFirst(wait, contender) },
     freshness: () => client.freshness(),
@@ -248,7 +265,7 @@ async function retryUntilAborted<T>(
   attempt: (options: CallOptions) => Promise<T>,
 ): Promise<T> {
   const deadline = new Deadline(clock, { signal }, Number.POSITIVE_INFINITY);
-  const policy = fixedPause(timers, REQUEST_RETRY_MS, transientOr('CLOSED'));
+  const policy = fixedPause(timers, REQUEST_RETRY_MS, isTransient);
   return await retry(deadline, policy, () => attempt({ signal, timeoutMs: POLL_TIMEOUT_MS }));
 }
 

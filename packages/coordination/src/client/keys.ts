@@ -1,7 +1,16 @@
 /** The application API that nodes and remote clients share: keys, watches, leases, locks and elections. */
 import type { CallOptions, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
+import {
+  BOOLEAN,
+  checkFunction,
+  checkOptions,
+  Deadline,
+  fixedPause,
+  type OptionRules,
+  retry,
+  rule,
+} from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type {
   DeleteRequest,
@@ -22,7 +31,7 @@ import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
 import type { WatchRequest } from '../watch/watcher.ts';
 import type { KeysAccess } from './access.ts';
-import { bytesOf, checkFunction, checkOptionNames, type Names } from './check-arguments.ts';
+import { bytesOf } from './check-arguments.ts';
 import { Election } from './election.ts';
 import { HeldResources } from './held-resources.ts';
 import { type Item, itemOf, itemsOf, prefixRange, type WatchedItems } from './items.ts';
@@ -30,12 +39,14 @@ import {
   abortOnDeletion,
   acquireLock,
   type ChangeOptions,
+  HELD_LOCK_OPTIONS,
   type HeldLock,
   type HeldLockOptions,
+  LOCK_OPTIONS,
   type LockDeps,
   type LockOptions,
 } from './lock.ts';
-import { abortableGenerator, nextChange, readCurrent } from './observe.ts';
+import { nextChange, readCurrent, startWatch, WATCH_OPTIONS } from './observe.ts';
 
 /** Options of `Keys.put`. */
 export interface PutOptions extends ChangeOptions {
@@ -52,12 +63,12 @@ export interface LeaseOptions extends CallOptions {
 /** Options of `Keys.watch`. */
 export type WatchPrefixOptions = Omit<WatchRequest, 'key' | 'end'> & WatchOptions;
 
-const WATCH_OPTIONS: Names<WatchPrefixOptions> = {
+const PREFIX_OPTIONS: OptionRules<WatchPrefixOptions> = {
+  ...WATCH_OPTIONS,
   fromRevision: true,
-  only: true,
-  withPrevious: true,
-  withProgress: true,
-  signal: true,
+  only: rule("'put' or 'delete'", (value) => value === 'put' || value === 'delete'),
+  withPrevious: BOOLEAN,
+  withProgress: BOOLEAN,
 };
 
 const TTL_MS = 10_000;
@@ -65,8 +76,8 @@ const TTL_MS = 10_000;
 /**
  * The API shared by `Coordination` and `KeysClient`.
  *
- * A request that the store rejects throws a `CoordinationError` and has changed nothing. A cluster failure throws a
- * `ConsensusError`; after `INDETERMINATE`, a write may or may not have been applied.
+ * A request that the store rejects throws a `CoordinationError` and has changed nothing. A cluster failure throws
+ * another `ConsensusError`; after `INDETERMINATE`, a write may or may not have been applied.
  */
 export abstract class Keys {
   protected readonly access: KeysAccess;
@@ -171,24 +182,26 @@ export abstract class Keys {
 
   /**
    * Watches the keys that start with `prefix`, from the next revision or from `options.fromRevision`.
-   * @returns Each revision that changes these keys, once and in order. Aborting the signal ends the iteration.
-   * @throws RevisionCompactedError if the next revision has been compacted; CoordinationError `CLOSED` when the node stops
+   * @returns Each revision that changes these keys, once and in order.
+   * @throws RevisionCompactedError if the next revision has been compacted
+   * @throws from `next`: the signal's reason, or `FATAL` if the node fails. The iteration ends at `shutdown` or `close`.
    */
   watch(prefix: string, options: WatchPrefixOptions = {}): AsyncIterable<WatchedItems> {
-    checkOptionNames(options, WATCH_OPTIONS);
+    checkOptions('watch', options, PREFIX_OPTIONS);
     const { signal, ...request } = options;
     const watched = { ...request, ...prefixRange(prefix) };
-    return abortableGenerator(signal, (own) => itemsOf(this.access.watch(watched, { signal: own })));
+    return startWatch(this.access, signal, (own) => itemsOf(this.access.watch(watched, { signal: own })));
   }
 
   /**
    * Yields all keys that start with `prefix`: immediately, and again after each change. A node reads its local state. A
    * slow reader skips to the latest state. Each result reads the whole prefix, so use `watch` for many keys or to see
-   * every change. Aborting the signal ends the iteration.
-   * @throws CoordinationError `CLOSED` when the node stops
+   * every change.
+   * @throws from `next`: the signal's reason, or `FATAL` if the node fails. The iteration ends at `shutdown` or `close`.
    */
-  follow(prefix: string, { signal }: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
-    return abortableGenerator(signal, (own) => this.#follow(prefix, { signal: own }));
+  follow(prefix: string, options: WatchOptions = {}): AsyncGenerator<readonly Item[], void, undefined> {
+    checkOptions('follow', options, WATCH_OPTIONS);
+    return startWatch(this.access, options.signal, (own) => this.#follow(prefix, { signal: own }));
   }
 
   async *#follow(prefix: string, options: WatchOptions): AsyncGenerator<readonly Item[], void, undefined> {
@@ -213,7 +226,11 @@ export abstract class Keys {
    * Otherwise, the error of the task, or the signal's reason if the wait was aborted.
    */
   lock<T>(name: string, options: HeldLockOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => void this.#hold(name, options, task, resolve).catch(reject));
+    return new Promise((resolve, reject) => {
+      checkFunction('task', task);
+      checkOptions('lock', options, HELD_LOCK_OPTIONS);
+      this.#hold(name, options, task, resolve).catch(reject);
+    });
   }
 
   /**
@@ -242,6 +259,8 @@ export abstract class Keys {
     options: HeldLockOptions,
     task: (held: HeldLock) => void | Promise<void>,
   ): Promise<void> {
+    checkFunction('task', task);
+    checkOptions('leaderTask', options, HELD_LOCK_OPTIONS);
     await this.#supervise(options.signal, () => this.#hold(name, options, task));
   }
 
@@ -260,6 +279,7 @@ export abstract class Keys {
     options: LockOptions = {},
     task: (signal: AbortSignal) => void | Promise<void> = whenAborted,
   ): Promise<void> {
+    checkOptions('register', options, LOCK_OPTIONS);
     const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
     const attempt = async (signal: AbortSignal): Promise<void> => {
       const lease = await this.#grant({ ...options, signal }, put);
@@ -297,7 +317,6 @@ export abstract class Keys {
     task: (held: HeldLock) => T | Promise<T>,
     onResult?: (result: T) => void,
   ): Promise<void> {
-    checkFunction('task', task);
     await this.resources.run(options.signal, async (signal) => {
       const { held, lease } = await acquireLock(this.#lockDeps, name, { ...options, signal });
       try {

@@ -3,14 +3,14 @@
  * keys of the lock are deleted, so a release wakes exactly one contender.
  */
 import type { CallOptions } from 'zlayer-consensus';
-import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
+import { Deadline, fixedPause, type OptionRules, retry, SIGNAL } from 'zlayer-consensus/toolkit';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import { RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { KeysAccess } from './access.ts';
-import { bytesOf, checkOptionNames, type Names } from './check-arguments.ts';
+import { bytesOf } from './check-arguments.ts';
 import { INTERNAL_PREFIX } from './items.ts';
 import type { LockQueues } from './lock-queue.ts';
 import { nextChange, readCurrent } from './observe.ts';
@@ -29,7 +29,9 @@ export interface HeldLockOptions extends LockOptions {
   readonly value?: string;
 }
 
-const OPTIONS: Names<HeldLockOptions> = { signal: true, ttlMs: true, value: true };
+/** The store checks the TTL. */
+export const LOCK_OPTIONS: OptionRules<LockOptions> = { signal: SIGNAL, ttlMs: true };
+export const HELD_LOCK_OPTIONS: OptionRules<HeldLockOptions> = { ...LOCK_OPTIONS, value: true };
 
 /** A lock that this process holds. */
 export interface HeldLock {
@@ -75,7 +77,6 @@ export interface AcquiredLock {
 
 /** Resolves when the lock is held. */
 export async function acquireLock(deps: LockDeps, name: string, given: HeldLockOptions): Promise<AcquiredLock> {
-  checkOptionNames(given, OPTIONS);
   const { queues, random, grant } = deps;
   const { value = '', ...options } = given;
   const prefix = contenderPrefix(name);
@@ -141,7 +142,7 @@ export async function abortOnDeletion(
   };
   // Through these retries, a client with too many watches polls the key. A rejected credential may be replaced; if it
   // is not, the renewals fail as well and the lease expires.
-  const policy = fixedPause(timers, RESTART_MS, transientOr('CLOSED', 'UNAUTHENTICATED'));
+  const policy = fixedPause(timers, RESTART_MS, transientOr('UNAUTHENTICATED'));
   try {
     await retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, watch);
   } catch (error) {

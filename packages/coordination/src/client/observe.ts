@@ -1,4 +1,6 @@
 /** Helpers for loops that read the state again after each change and do not need to see every event. */
+import { ConsensusError } from 'zlayer-consensus';
+import { type OptionRules, SIGNAL } from 'zlayer-consensus/toolkit';
 import type { RangeRequest, RangeResponse } from '../core/requests.ts';
 import { RevisionCompactedError } from '../errors.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
@@ -40,20 +42,37 @@ export async function nextChange(
   }
 }
 
+export const WATCH_OPTIONS: OptionRules<WatchOptions> = { signal: SIGNAL };
+
 /**
- * Creates a generator whose `return()` takes effect immediately. Normally `return()` waits for a pending `next()`,
- * which for a watch may never settle. The signal passed to `start` aborts with `given` and on `return()`.
+ * Starts a watch that follows the rule of all packages: it throws the reason of `given`, and ends when its node or client
+ * stops. The signal passed to `start` aborts with `given` and on `return()`, which therefore takes effect immediately.
+ * Normally `return()` waits for a pending `next()`, which for a watch may never settle.
+ * @throws the reason why the node or client has stopped
  */
-export function abortableGenerator<T>(
+export function startWatch<T>(
+  access: Pick<KeysAccess, 'signal'>,
   given: AbortSignal | undefined,
-  start: (signal: AbortSignal) => AsyncGenerator<T, void, undefined>,
+  start: (signal: AbortSignal) => AsyncIterable<T>,
 ): AsyncGenerator<T, void, undefined> {
+  access.signal.throwIfAborted();
   const left = new AbortController();
-  const values = start(given === undefined ? left.signal : AbortSignal.any([given, left.signal]));
+  const values = untilStopped(start(given === undefined ? left.signal : AbortSignal.any([given, left.signal])), given);
   const leave = values.return.bind(values);
   values.return = (value) => {
     left.abort();
     return leave(value);
   };
   return values;
+}
+
+async function* untilStopped<T>(values: AsyncIterable<T>, signal?: AbortSignal): AsyncGenerator<T, void, undefined> {
+  try {
+    yield* values;
+  } catch (error) {
+    if (!ConsensusError.is(error) || error.code !== 'STOPPED') {
+      throw error;
+    }
+  }
+  signal?.throwIfAborted();
 }

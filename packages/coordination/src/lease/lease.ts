@@ -208,8 +208,7 @@ export class Lease {
 
   #finish(reason: string, cause?: unknown): void {
     if (!this.#abort.signal.aborted) {
-      const options = cause === undefined ? undefined : { cause };
-      this.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} has ended: ${reason}`, options));
+      this.abort(new CoordinationError('LEASE_ENDED', `lease ${this.id} has ended: ${reason}`, cause));
     }
   }
 }

@@ -211,7 +211,8 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   /**
    * Delivers each revision that changes the watched keys, once and in order, as this node applies it. The watch starts
    * with this call, not with the first `next()`, and survives snapshot installations. A slow reader is served from the
-   * stored history, so it can lag as far as the last compaction. Aborting the signal ends the iteration.
+   * stored history, so it can lag as far as the last compaction. Unlike in the watches of `Keys`, aborting the
+   * signal ends the iteration without an error.
    * @throws RevisionCompactedError from this call or from the iterator, if the next revision has been compacted
    * @throws CoordinationError `CLOSED` when the node stops
    */

@@ -1,5 +1,7 @@
 /** Stores the keys in LMDB, where they may exceed memory. */
+
 import type { LockOptions } from 'zlayer-consensus/storage/files';
+import { checkOptions, FUNCTION, LOCK_OPTIONS, required, STRING } from 'zlayer-consensus/toolkit';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import type { Request, Response } from '../core/requests.ts';
 import type { ReadTables } from '../core/tables.ts';
@@ -25,5 +27,6 @@ class DiskMachine extends LmdbStateMachine<Request, Response> implements TablesM
 
 /** Creates a state machine that stores the keys on disk. Pass it to the node and then to `coordinate`. */
 export function diskStateMachine(options: DiskStateOptions): CoordinationStateMachine {
+  checkOptions('diskStateMachine', options, { ...LOCK_OPTIONS, directory: required(STRING), onWrite: FUNCTION });
   return new CoordinationStateMachine((apply) => new DiskMachine(options, apply));
 }

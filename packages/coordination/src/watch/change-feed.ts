@@ -15,8 +15,8 @@ import { WatcherIndex } from './watcher-index.ts';
 
 /** Options of all watches. */
 export interface WatchOptions {
-  /** Aborting it ends the watch: a `for await` loop over the watch finishes without an error. */
-  readonly signal?: AbortSignal;
+  /** Aborting it ends the watch, and the iterator throws the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** An open watch. Iterate over it to receive the changes. */

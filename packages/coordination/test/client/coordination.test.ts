@@ -90,7 +90,7 @@ test('rejects invalid arguments before sending anything', async (t) => {
     keys.lock('lock', { timeoutMs: 500 } as object, () => null),
     /valid options are signal, ttlMs, value/,
   );
-  assert.throws(() => keys.watch('a', { from: 1 } as object), /unknown option 'from'; valid options are fromRevision/);
+  assert.throws(() => keys.watch('a', { from: 1 } as object), /watch has no option 'from'; valid options are/);
   assert.equal(state.revisions.newest, newest);
 });
 
@@ -112,7 +112,7 @@ describe('follow', () => {
     assert.deepEqual(await next(), ['jobs/2', 'jobs/3']);
     const last = next();
     abort.abort();
-    assert.equal(await last, undefined);
+    await assert.rejects(last, { name: 'AbortError' });
   });
 });
 
@@ -260,7 +260,7 @@ describe('shutdown', () => {
     );
     await assert.rejects(
       second.keys.lock('lock', LONG, () => null),
-      { code: 'CLOSED' },
+      { code: 'STOPPED' },
     );
   });
 });

@@ -37,7 +37,7 @@ describe('an election', () => {
     assert.ok((await second.keys.election('shard').campaign()).token > first.token);
   });
 
-  test('ends a watch when its signal aborts', async (t) => {
+  test('throws from a watch when its signal aborts', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys }] = await cluster.roles();
     const abort = new AbortController();
@@ -45,7 +45,7 @@ describe('an election', () => {
     await shown.next();
     const waiting = shown.next();
     abort.abort();
-    assert.deepEqual(await waiting, { done: true, value: undefined });
+    await assert.rejects(waiting, { name: 'AbortError' });
   });
 
   test('reports the holder of the lock of the same name as the leader', async (t) => {

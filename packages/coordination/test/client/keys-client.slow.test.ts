@@ -105,12 +105,11 @@ describe('KeysClient', () => {
     const client = clientOf(t, cluster);
     const seen: string[] = [];
     const fromRevision = 1 + (await client.put('n', 'before'));
-    const end = new AbortController();
     const watching = (async () => {
-      for await (const { events } of client.watch('n/', { fromRevision, signal: end.signal })) {
+      for await (const { events } of client.watch('n/', { fromRevision })) {
         seen.push(...events.map(({ item }) => String(item?.value)));
         if (seen.length >= 20) {
-          end.abort();
+          break;
         }
       }
     })();

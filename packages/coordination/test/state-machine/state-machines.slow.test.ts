@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing';
+import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing/conformance';
 import { Random } from '../../../../test/support/random.ts';
 import { KEY_BYTES_MAX } from '../../src/core/check-request.ts';
 import type { Request, Response } from '../../src/core/requests.ts';

@@ -6,7 +6,7 @@ process.on('disconnect', () => process.exit());
 const [number, ...peers] = process.argv.slice(2);
 const id = Number(number);
 const keys = await startCoordination({ id, address: peers[id - 1] ?? '', peers });
-stopOnSignals(() => keys.shutdown());
+stopOnSignals(keys);
 await keys.leaderTask('lock', { ttlMs: 3_600_000 }, async ({ signal }) => {
   process.send?.('held');
   await new Promise((resolve) => signal.addEventListener('abort', resolve));

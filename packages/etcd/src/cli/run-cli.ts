@@ -1,6 +1,5 @@
 /** The `zlayer-etcd` command: starts a member and runs it until a signal arrives. */
 
-import { once } from 'node:events';
 import { stopOnSignals } from 'zlayer-consensus';
 import { isError } from 'zlayer-consensus/toolkit';
 import { isRemoved } from '../member/is-removed.ts';
@@ -108,14 +107,12 @@ async function restore(file: string | undefined, options: EtcdOptions): Promise<
 
 /** Like etcd, a member exits when it fails or is removed. Otherwise its clients would keep watches that never fire. */
 async function serve(given: EtcdOptions): Promise<void> {
-  // Process 1 would otherwise ignore a signal while it waits for its peers. Until then, there is no call to complete.
-  let stop = (): Promise<void> => Promise.resolve();
-  stopOnSignals(() => stop());
   const options = await withAutoTls(given);
   const nodeOptions = resolveOptions(options).node;
-  const etcd = await startEtcd(options);
-  const { node } = etcd.keys;
-  stop = () => etcd.shutdown();
+  const starting = startEtcd(options);
+  stopOnSignals(starting);
+  const etcd = await starting;
+  const { node } = etcd;
   // Test harnesses wait for these words, which etcd logs.
   print(`ready to serve client requests at ${etcd.clientAddresses.join(' and ')}`);
   let isChecking = false;
@@ -133,12 +130,6 @@ async function serve(given: EtcdOptions): Promise<void> {
       void exitIfRemoved();
     }
   });
-  await once(node.signal, 'abort');
-  const { stopped } = node.metrics();
-  if (stopped?.code === 'FATAL') {
-    await etcd.shutdown();
-    throw stopped;
-  }
 }
 
 function print(line: string): void {

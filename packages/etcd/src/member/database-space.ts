@@ -7,7 +7,7 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Histogram } from 'zlayer-consensus/toolkit';
-import type { CoordinationStateMachine, SingleRequest } from 'zlayer-coordination';
+import type { CoordinationStateMachine, SingleRequest } from 'zlayer-coordination/store';
 import { NO_SPACE, StatusError, status } from '../grpc/status.ts';
 
 /** The part of `Member` that is used here. `alarms` lists the IDs of the members for which NOSPACE is raised. */

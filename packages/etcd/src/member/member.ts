@@ -3,16 +3,16 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ConsensusNode, Logger, RaftMetrics } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/toolkit';
+import type { Coordination } from 'zlayer-coordination';
 import {
   ChangeQueue,
-  type Coordination,
   type CoordinationStateMachine,
   type DoneResponse,
   type Request,
   type Response,
   type SingleRequest,
   type SingleResponse,
-} from 'zlayer-coordination';
+} from 'zlayer-coordination/store';
 import { rejection, statusOfWrite } from '../grpc/status.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { afterThisTick } from '../wire/system/timers.ts';
@@ -58,6 +58,7 @@ export interface MemberTimeouts {
 }
 
 export interface MemberDeps {
+  readonly node: ConsensusNode<Request, Response>;
   readonly keys: Coordination;
   readonly state: CoordinationStateMachine;
   readonly database: Database;
@@ -83,10 +84,10 @@ export class Member {
   /** The header fields that all responses of one event-loop tick share. */
   #sharedHeader: Omit<ResponseHeader, 'revision'> | null = null;
 
-  constructor({ keys, state, database, times, logger }: MemberDeps) {
+  constructor({ node, keys, state, database, times, logger }: MemberDeps) {
     this.keys = keys;
     this.state = state;
-    this.node = keys.node;
+    this.node = node;
     this.space = new DatabaseSpace(this, database);
     this.times = times;
     this.logger = logger;

@@ -1,14 +1,14 @@
 /** `etcdserverpb.KV`: reads, writes, transactions and compaction. */
 
-import {
-  checkRequest,
-  type DeleteRequest,
-  type DeleteResponse,
-  type Operation,
-  type OperationResponse,
-  type TransactionRequest,
-  type TransactionResponse,
+import type {
+  DeleteRequest,
+  DeleteResponse,
+  Operation,
+  OperationResponse,
+  TransactionRequest,
+  TransactionResponse,
 } from 'zlayer-coordination';
+import { checkRequest } from 'zlayer-coordination/store';
 import type { Service } from '../grpc/grpc-server.ts';
 import { unknownOutcome } from '../grpc/status.ts';
 import {

@@ -9,8 +9,8 @@ import {
   type RangeResponse,
   RevisionCompactedError,
   type TransactionResponse,
-  type WatchRequest,
 } from 'zlayer-coordination';
+import type { WatchRequest } from 'zlayer-coordination/store';
 import { StatusError, status } from '../grpc/status.ts';
 import type { Caller, Member } from '../member/member.ts';
 import { randomId } from '../wire/system/timers.ts';

@@ -1,5 +1,7 @@
 /** `etcdserverpb.Watch`. One call multiplexes any number of watches, each identified by its watch ID. */
-import { eventBytes, type KeyEvent, RevisionCompactedError, type Watch, type WatchRequest } from 'zlayer-coordination';
+
+import { RevisionCompactedError } from 'zlayer-coordination';
+import { eventBytes, type KeyEvent, type Watch, type WatchRequest } from 'zlayer-coordination/store';
 import type { Service } from '../grpc/grpc-server.ts';
 import { rejection, statusOf } from '../grpc/status.ts';
 import { keyRange, revisionOf } from '../member/kv/convert.ts';

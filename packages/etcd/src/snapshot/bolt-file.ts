@@ -2,7 +2,7 @@
  * Writes a bbolt database sequentially, with little of it in memory. The meta pages come first and point to the root,
  * so the layout is planned from the value sizes before any value is read.
  */
-import { KEYS_PER_STEP } from 'zlayer-coordination';
+import { KEYS_PER_STEP } from 'zlayer-coordination/store';
 import { nextTurn } from '../wire/system/timers.ts';
 import {
   branchPage,

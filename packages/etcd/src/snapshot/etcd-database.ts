@@ -1,5 +1,5 @@
 /** Exports the current keys, leases, users and roles as an etcd database that is compacted to the current revision. */
-import { type CoordinationStateMachine, KEYS_PER_STEP } from 'zlayer-coordination';
+import { type CoordinationStateMachine, KEYS_PER_STEP } from 'zlayer-coordination/store';
 import type { AuthState } from '../member/auth/auth-state.ts';
 import { scanKeys } from '../member/kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';

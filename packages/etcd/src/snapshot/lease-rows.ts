@@ -1,5 +1,5 @@
 /** Collects the leases of a snapshot in steps, in the order of their unsigned IDs, in which etcd stores them. */
-import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination';
+import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination/store';
 import { scanLeases } from '../member/kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
 import { nextTurn } from '../wire/system/timers.ts';

@@ -78,6 +78,7 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
       groupReadable: options.groupReadable,
       lockTimeoutMs: options.lockTimeoutMs,
       allowUnlocked: options.allowUnlocked,
+      signal: options.signal,
       join: options.initialClusterState === 'existing',
       clusterState: options.initialClusterState,
       metadata: metadataOf(metadata),

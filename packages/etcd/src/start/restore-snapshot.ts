@@ -3,19 +3,19 @@ import { createHash } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { ConsensusNode, Logger } from 'zlayer-consensus';
-import { fillDirectory, recoveryIndex } from 'zlayer-consensus/toolkit';
+import { checkOptions, fillDirectory, recoveryIndex, required, STRING } from 'zlayer-consensus/toolkit';
+import { CoordinationError } from 'zlayer-coordination';
 import {
-  CoordinationError,
   diskStateMachine,
   type ImportedKey,
   type Request,
   type Response,
   type SingleRequest,
-} from 'zlayer-coordination';
+} from 'zlayer-coordination/store';
 import { readAuth } from '../snapshot/auth-buckets.ts';
 import { BoltReader, corrupt } from '../snapshot/bolt-reader.ts';
 import type { LeaseGrantMessage } from '../wire/messages.ts';
-import type { EtcdOptions } from '../wire/options.ts';
+import { ETCD_OPTIONS, type EtcdOptions } from '../wire/options.ts';
 import { decodeMessage } from '../wire/schema.ts';
 import { dataDirOf, resolveOptions } from './resolve-options.ts';
 import { startMemberNode } from './start-member-node.ts';
@@ -50,7 +50,16 @@ const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
  * @throws CorruptionError if the file is damaged or is not a snapshot
  * @throws CoordinationError `KEY_TOO_LONG` if a key exceeds the limit of this package
  */
-export async function restoreSnapshot({ file, ...options }: RestoreOptions): Promise<RestoreReport> {
+export async function restoreSnapshot(given: RestoreOptions): Promise<RestoreReport> {
+  const { name, dataDir: path, initialClusterToken, allowUnlocked } = ETCD_OPTIONS;
+  checkOptions('restoreSnapshot', given, {
+    file: required(STRING),
+    name,
+    dataDir: path,
+    initialClusterToken,
+    allowUnlocked,
+  });
+  const { file, ...options } = given;
   const dataDir = resolve(dataDirOf(options));
   const handle = await open(file);
   try {

@@ -1,16 +1,17 @@
 /** Starts a member: a Raft node with the key-value store, and etcd's API on top of it. */
+
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { consoleLogger, type JsonValue, type Logger } from 'zlayer-consensus';
+import { type ClusterNode, consoleLogger, type JsonValue, type Logger } from 'zlayer-consensus';
+import { adaptLogger, checkOptions } from 'zlayer-consensus/toolkit';
+import { type Coordination, OPERATIONS_MAX } from 'zlayer-coordination';
 import {
-  type Coordination,
   type CoordinationStateMachine,
   coordinate,
   diskStateMachine,
   memoryStateMachine,
-  OPERATIONS_MAX,
-} from 'zlayer-coordination';
+} from 'zlayer-coordination/store';
 import { GrpcServer, type Service } from '../grpc/grpc-server.ts';
 import { AuditLog } from '../member/auth/audit-log.ts';
 import { jsonWebTokens, OWN_TOKENS, type Tokens } from '../member/auth/tokens.ts';
@@ -31,7 +32,7 @@ import { leaseService } from '../services/lease-service.ts';
 import { electionService, lockService } from '../services/lock-service.ts';
 import { maintenanceService } from '../services/maintenance-service.ts';
 import { watchService } from '../services/watch-service.ts';
-import type { EtcdOptions } from '../wire/options.ts';
+import { ETCD_OPTIONS, type EtcdOptions, JWT_OPTIONS } from '../wire/options.ts';
 import { withAutoTls } from './auto-tls.ts';
 import { MemberPorts, type PortHandlers } from './member-ports.ts';
 import { type ResolvedOptions, resolveOptions } from './resolve-options.ts';
@@ -45,6 +46,10 @@ export interface Etcd extends AsyncDisposable {
   readonly clientAddresses: readonly string[];
   /** Direct access to the keys from this process, without gRPC. */
   readonly keys: Coordination;
+  /** The Raft node, for health checks and metrics. Change the members through etcd's API. */
+  readonly node: ClusterNode;
+  /** Aborts when the node has stopped, after `shutdown` or a fatal error. Its reason is `STOPPED` or `FATAL`. */
+  readonly signal: AbortSignal;
   /** Stops accepting calls, completes those in flight, transfers leadership and closes all resources. */
   shutdown(): Promise<void>;
 }
@@ -53,6 +58,7 @@ export interface Etcd extends AsyncDisposable {
  * Starts an etcd-compatible member in this process.
  * @returns The member, once it accepts reads and writes. At the first start, that requires all members of
  * `initialCluster` to be running.
+ * @throws TypeError for an unknown option or an option of the wrong type
  * @throws ConfigError, and the other errors of `startNode`
  *
  * @example
@@ -62,6 +68,11 @@ export interface Etcd extends AsyncDisposable {
  * ```
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
+  checkOptions('startEtcd', options, ETCD_OPTIONS);
+  if (options.jwt !== undefined) {
+    checkOptions('the option `jwt`', options.jwt, JWT_OPTIONS);
+  }
+  options.signal?.throwIfAborted();
   const resolved = resolveOptions(await withAutoTls(options));
   const logger = loggerOf(options);
   const tokens = options.jwt === undefined ? OWN_TOKENS : await jsonWebTokens(options.jwt);
@@ -91,14 +102,14 @@ async function startMember(options: EtcdOptions, parts: MemberParts): Promise<Et
   try {
     checkPeerUrl(node, options);
     if (resolved.isJoining) {
-      await node.wait(Number.MAX_SAFE_INTEGER).metrics(hasAppliedJoin);
+      await node.wait(Number.MAX_SAFE_INTEGER, { signal: options.signal }).metrics(hasAppliedJoin);
     }
   } catch (error) {
     await node.shutdown();
     throw error;
   }
   const keys = coordinate(node, state, { retainedRevisions: Number.POSITIVE_INFINITY, logger });
-  const member = new Member({ keys, state, database, times, logger });
+  const member = new Member({ node, keys, state, database, times, logger });
   startBackgroundTasks(member, options);
   const api = grpcServer(member, tokens, new AuditLog(logger), options);
   const shutdown = async (): Promise<void> => {
@@ -121,7 +132,7 @@ async function startMember(options: EtcdOptions, parts: MemberParts): Promise<Et
       `failed to publish the client URLs; the member list keeps the old ones until the next start: ${String(error)}`,
     );
   });
-  return { clientAddresses, keys, shutdown, [Symbol.asyncDispose]: shutdown };
+  return { clientAddresses, keys, node, signal: node.signal, shutdown, [Symbol.asyncDispose]: shutdown };
 }
 
 async function createDatabase(dataDir: string | undefined, { quotaBackendBytes }: EtcdOptions): Promise<Database> {
@@ -171,13 +182,16 @@ async function publish({ node }: Member, metadata: JsonValue): Promise<void> {
 }
 
 function loggerOf(options: EtcdOptions): Logger {
+  const target = adaptLogger(options.logger ?? consoleLogger);
   const writer =
     (level: keyof Logger) =>
     (fields: object, message: string): void =>
-      consoleLogger[level]({}, formatForOperator(message, fields, options));
+      target[level](options.logger === undefined ? {} : fields, formatForOperator(message, fields, options));
   const ignore = (): void => undefined;
   const quiet = { debug: ignore, info: ignore, warn: ignore, error: writer('error') };
-  return options.inMemory === true ? quiet : { ...quiet, info: writer('info'), warn: writer('warn') };
+  return options.inMemory === true && options.logger === undefined
+    ? quiet
+    : { ...quiet, info: writer('info'), warn: writer('warn') };
 }
 
 function grpcServer(

@@ -7,7 +7,7 @@ import { createServer, type Server } from 'node:http';
 import { createServer as createSecureServer } from 'node:https';
 import { type CommonNodeOptions, ConfigError, type ConsensusNode, type Logger, startNode } from 'zlayer-consensus';
 import { limitConnections, TlsRotation } from 'zlayer-consensus/toolkit';
-import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination';
+import type { CoordinationStateMachine, Request, Response } from 'zlayer-coordination/store';
 import { membersOf } from '../member/member-list.ts';
 import type { EtcdOptions } from '../wire/options.ts';
 import type { ResolvedOptions } from './resolve-options.ts';

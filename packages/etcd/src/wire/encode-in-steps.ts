@@ -3,7 +3,7 @@
  * between them.
  */
 import protobuf, { type Field, type Type } from 'protobufjs';
-import { KEYS_PER_STEP } from 'zlayer-coordination';
+import { KEYS_PER_STEP } from 'zlayer-coordination/store';
 import { toJson } from './json.ts';
 import { encodeAs } from './schema.ts';
 import { nextTurn } from './system/timers.ts';

@@ -1,5 +1,17 @@
 /** The options of a member. Most correspond to the etcd flag of the same name. */
+import type { CommonNodeOptions } from 'zlayer-consensus';
 import type { LockOptions } from 'zlayer-consensus/storage/files';
+import {
+  BOOLEAN,
+  COUNT,
+  LOCK_OPTIONS,
+  type OptionRules,
+  POSITIVE,
+  type Rule,
+  rule,
+  SIGNAL,
+  STRING,
+} from 'zlayer-consensus/toolkit';
 
 /** How to sign and verify JSON Web Tokens. It must be the same on all members. */
 export interface JwtOptions {
@@ -103,4 +115,59 @@ export interface EtcdOptions extends LockOptions {
   readonly maxRequestBytes?: number;
   /** The maximum number of comparisons or operations in a transaction. Default 128. */
   readonly maxTxnOps?: number;
+  /** Receives messages for operators, as for `startNode`. Default: standard error. */
+  readonly logger?: CommonNodeOptions['logger'];
+  /** Aborts the start, which waits for the other members of a new cluster; the call rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
 }
+
+const URLS: Rule<readonly string[]> = rule(
+  'an array of URLs',
+  (value) => Array.isArray(value) && value.every((url) => typeof url === 'string'),
+);
+const OBJECT: Rule<object> = rule('an object', (value) => typeof value === 'object' && value !== null);
+
+export const ETCD_OPTIONS: OptionRules<EtcdOptions> = {
+  ...LOCK_OPTIONS,
+  name: STRING,
+  dataDir: STRING,
+  groupReadable: BOOLEAN,
+  inMemory: BOOLEAN,
+  listenClientUrls: URLS,
+  advertiseClientUrls: URLS,
+  listenMetricsUrls: URLS,
+  initialCluster: OBJECT,
+  initialClusterState: rule("'new' or 'existing'", (value) => value === 'new' || value === 'existing'),
+  advertisePeerUrl: STRING,
+  listenPeerUrls: URLS,
+  initialClusterToken: STRING,
+  certFile: STRING,
+  keyFile: STRING,
+  trustedCaFile: STRING,
+  clientCertAuth: BOOLEAN,
+  peerCertFile: STRING,
+  peerKeyFile: STRING,
+  peerTrustedCaFile: STRING,
+  autoTls: BOOLEAN,
+  peerAutoTls: BOOLEAN,
+  allowUnauthenticated: BOOLEAN,
+  jwt: OBJECT,
+  strictReconfigCheck: BOOLEAN,
+  heartbeatIntervalMs: POSITIVE,
+  electionTimeoutMs: POSITIVE,
+  watchProgressIntervalMs: POSITIVE,
+  retainedRevisions: POSITIVE,
+  retentionMs: POSITIVE,
+  quotaBackendBytes: COUNT,
+  maxRequestBytes: POSITIVE,
+  maxTxnOps: POSITIVE,
+  logger: true,
+  signal: SIGNAL,
+};
+
+export const JWT_OPTIONS: OptionRules<JwtOptions> = {
+  signMethod: true,
+  publicKeyFile: STRING,
+  privateKeyFile: STRING,
+  ttlMs: POSITIVE,
+};

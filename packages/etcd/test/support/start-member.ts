@@ -1,5 +1,6 @@
 import { rmSync } from 'node:fs';
 import type { TestContext } from 'node:test';
+import { storeNodeOf } from '../../../../test/support/store-node.ts';
 import { type Etcd, startEtcd } from '../../src/start/start-etcd.ts';
 import type { EtcdOptions } from '../../src/wire/options.ts';
 import { ApiClient } from './api-client.ts';
@@ -14,7 +15,7 @@ export async function startMember(t: TestContext, options: EtcdOptions): Promise
   const client = new ApiClient(etcd.clientAddresses[0] ?? '');
   t.after(async () => {
     client.close();
-    await etcd.keys.node.raft.shutdown();
+    await storeNodeOf(etcd.keys).raft.shutdown();
     await etcd.shutdown();
     if (options.dataDir === undefined) {
       rmSync(dataDir, { recursive: true });

@@ -5,13 +5,14 @@
  * has not applied, because they may have been acknowledged.
  */
 
-import { ConsensusError, CorruptionError, NoReplicaError, SnapshotError } from 'zlayer-consensus';
+import { ConsensusError, CorruptionError, SnapshotError } from 'zlayer-consensus';
 import { compareLogIds } from 'zlayer-consensus/core';
 import { handleOf } from 'zlayer-consensus/extension';
 import { type Clock, IN_PLACE_FORMAT, type SnapshotReader } from 'zlayer-consensus/ports';
 import { abortable, crcOf, Deadline, schema as is, isTransient, type TimeLimit } from 'zlayer-consensus/toolkit';
 import { isLost, listedIndex } from '../catalogue/catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import { NoReplicaError } from '../replicas/errors.ts';
 import type { Replica, StateCopy } from '../replicas/replica.ts';
 import type { LocalReplicaDeps } from '../routing/local-replica.ts';
 import type { Maintenance } from '../routing/router.ts';

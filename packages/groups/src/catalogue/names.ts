@@ -1,7 +1,8 @@
 /** The name of a group, and the limits on it. */
 
-import { ConsensusError } from 'zlayer-consensus';
+import type { ConsensusError } from 'zlayer-consensus';
 import { describeValue } from 'zlayer-consensus/toolkit';
+import { NoGroupError } from '../replicas/errors.ts';
 
 /** A group is named by its kind, which selects its state machine, and a key that the application chooses. */
 export interface GroupName {
@@ -37,5 +38,5 @@ export function checkKey(key: unknown): void {
 }
 
 export function noGroupError(name: GroupName): ConsensusError {
-  return new ConsensusError('NO_GROUP', `${labelOf(name)} does not exist: it was never written to, or was deleted`);
+  return new NoGroupError(`${labelOf(name)} does not exist: it was never written to, or was deleted`);
 }

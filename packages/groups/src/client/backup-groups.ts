@@ -5,6 +5,7 @@ import type { OpenFile } from 'zlayer-consensus/ports';
 import { checkOptions, crcOf } from 'zlayer-consensus/toolkit';
 import { PART_BYTES, type ResultOf, type SnapshotCursor, type SnapshotInfo } from '../backup/protocol.ts';
 import { type GroupName, nameText } from '../catalogue/names.ts';
+import { NoGroupError } from '../replicas/errors.ts';
 import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';
 
@@ -60,7 +61,7 @@ async function listNames(batch: Batch): Promise<GroupName[]> {
     after = page.next;
   }
   if (names.size === 0 && batch.options.kind !== undefined) {
-    throw new ConsensusError('NO_GROUP', `the cluster has no group of the kind '${batch.options.kind}'`);
+    throw new NoGroupError(`the cluster has no group of the kind '${batch.options.kind}'`);
   }
   return [...names.values()];
 }

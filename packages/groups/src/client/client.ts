@@ -80,7 +80,7 @@ export class GroupClient<Of extends Kinds = Kinds> {
    * @throws TypeError for an unknown option, `CONFIG` for an invalid value
    */
   constructor(options: Omit<ClientOptions, 'codec'>) {
-    this.#deps = resolveClientOptions(options);
+    this.#deps = resolveClientOptions('GroupClient', options);
     this.#failover = new Failover(this.#deps);
   }
 

@@ -3,6 +3,7 @@
 import { ConsensusError, CorruptionError, IndeterminateError } from 'zlayer-consensus';
 import { BOOLEAN, checkOptions, isError, type OptionRules, STRING } from 'zlayer-consensus/toolkit';
 import { checkKey, labelOf } from '../catalogue/names.ts';
+import { NoGroupError } from '../replicas/errors.ts';
 import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';
 
@@ -49,7 +50,7 @@ export async function restoreGroups(deps: BatchDeps, options: RestoreOptions): P
     .map((entry) => ({ ...entry, key: toKey ?? entry.key }));
   if (entries.length === 0 && kind !== undefined) {
     const wanted = batch.name === null ? `group of the kind '${kind}'` : labelOf(batch.name);
-    throw new ConsensusError('NO_GROUP', `the backup in ${directory} has no ${wanted}`);
+    throw new NoGroupError(`the backup in ${directory} has no ${wanted}`);
   }
   const report = { restoredCount: 0, skippedCount: 0 };
   await batch.forEach(entries, async (entry) => {

@@ -2,7 +2,7 @@
 
 import { type CallOptions, ConsensusError } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import { BOOLEAN, CALL_OPTIONS, Deadline, type OptionRules } from 'zlayer-consensus/toolkit';
+import { BOOLEAN, CALL_OPTIONS, checkOptions, Deadline, type OptionRules } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../catalogue/names.ts';
 import type { Kind, OpenableKind } from '../routing/kinds.ts';
 import { replicaContext } from '../routing/local-replica.ts';
@@ -31,6 +31,7 @@ export async function openGroup(
   if (openHandle === null) {
     throw new TypeError(`the kind '${name.kind}' has no handle to open; use \`host.group\``);
   }
+  checkOptions('open', options, OPEN_OPTIONS);
   const deadline = new Deadline(clock, options, config.proposeTimeoutMs, OPEN_OPTIONS);
   const open = (access: 'read' | 'write'): Promise<unknown> =>
     router.route(

@@ -97,6 +97,7 @@ const SETTINGS: OptionRules<HostSettings> = {
  */
 export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Promise<Host<Of>> {
   checkOptions<HostOptions>('startHost', options, { ...COMMON_NODE_OPTIONS, ...SETTINGS });
+  options.signal?.throwIfAborted();
   const { directory, listen } = options;
   const [needsDirectory] = Object.entries(options.kinds).find(([, kind]) => kind.needsDirectory) ?? [];
   if (directory === undefined && needsDirectory !== undefined) {

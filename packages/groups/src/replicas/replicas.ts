@@ -4,7 +4,7 @@
  */
 
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
-import { BusyError, msgpackCodec, NoReplicaError, NotLeaderError, StoppedError } from 'zlayer-consensus';
+import { BusyError, msgpackCodec, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import {
   type FailureMemory,
@@ -35,6 +35,7 @@ import {
   withTimeout,
 } from 'zlayer-consensus/toolkit';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
+import { NoReplicaError } from './errors.ts';
 import type { KindInstance } from './replica.ts';
 import { memberOf, Replica } from './replica.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';

@@ -8,13 +8,13 @@ import {
   type ConsensusNode,
   type Logger,
   type NodeId,
-  NoReplicaError,
 } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from '../catalogue/catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse } from '../catalogue/catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import { NoReplicaError } from '../replicas/errors.ts';
 import { type Replicas, withLabel } from '../replicas/replicas.ts';
 import type { ReplicaId } from '../replicas/shared-network.ts';
 import type { Router } from './router.ts';

@@ -8,7 +8,6 @@ import {
   ConsensusError,
   IndeterminateError,
   type NodeId,
-  NoReplicaError,
   NoSpaceError,
   NotLeaderError,
   StoppedError,
@@ -34,6 +33,7 @@ import {
 import type { Catalogue } from '../catalogue/catalogue.ts';
 import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
 import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import { NoReplicaError } from '../replicas/errors.ts';
 import type { Replica } from '../replicas/replica.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { ReplicaId } from '../replicas/shared-network.ts';

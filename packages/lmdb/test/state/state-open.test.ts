@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { cpSync, statSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { test } from 'node:test';
-import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
 test('syncs the name of a state that a killed process installed, before removing the old state', async (context) => {
@@ -20,9 +19,4 @@ test('syncs the name of a state that a killed process installed, before removing
   });
   await openMachine(context, directory);
   assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
-});
-
-test('rejects the removed option snapshotOnDemand', (context) => {
-  const options = { directory: makeDirectory(context), apply: () => null, snapshotOnDemand: true };
-  assert.throws(() => new LmdbStateMachine(options), { code: 'CONFIG' });
 });

@@ -1,6 +1,7 @@
 /** The part of continuous backup that runs on the consensus thread: it reads the log, and reports the lag. */
-import { ConsensusError, type ConsensusNode, type LogIndex } from 'zlayer-consensus';
-import { handleOf, type NodeHandle } from 'zlayer-consensus/extension';
+
+import type { ConsensusNode, LogIndex } from 'zlayer-consensus';
+import { CompactedError, handleOf, type NodeHandle } from 'zlayer-consensus/extension';
 import { isInlineBatch } from '../file/batch/large-batch.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 import { decodeBatchEntry } from '../replica/batch-entry.ts';
@@ -188,7 +189,7 @@ export class LogSource {
     try {
       return await readSegment(readBatches, from, until);
     } catch (error) {
-      if (ConsensusError.is(error) && error.code === 'COMPACTED') {
+      if (error instanceof CompactedError) {
         return { type: 'unavailable' };
       }
       throw error;

@@ -1,25 +1,31 @@
 /** The commands of `zlayer-sqlite`. */
+
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
+import { ConsensusError } from 'zlayer-consensus';
 import { isError } from 'zlayer-consensus/toolkit';
+import { isCorruption } from '../sql/errors.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { backupFile, restoreFile } from './offline/backup-restore.ts';
 import { findDifferences, type Inspection, inspectFile } from './offline/inspect-file.ts';
 import { addServeCommand } from './serve.ts';
 import { runShell, type ShellOptions } from './shell/shell.ts';
 
-type ExitCode = 0 | 1 | 2;
+/** The same as those of `zlayer-consensus`. */
+const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64 } as const;
+
+type ExitCode = (typeof EXIT_CODES)[keyof typeof EXIT_CODES];
 type Print = (line: string) => void;
 
 const HELP_FOOTER = `
 A database is the data directory of a node, which may be running, or a backup file.
-Exit codes: 0 on success, 1 if corruption or a difference was found, 2 if the command failed.`;
+Exit codes: 0 on success, 1 if the command failed, 2 if corruption or a difference was found, 64 for a usage error.`;
 
-/** Runs one command and resolves with its exit code. All output goes to `print`, except the errors of `sql`. */
-export async function runCli(args: readonly string[], print: Print): Promise<ExitCode> {
-  let exitCode: ExitCode = 0;
-  const program = createProgram(print, (code) => {
+/** Runs one command and resolves with its exit code. The shell of `sql` writes its errors to standard error itself. */
+export async function runCli(args: readonly string[], print: Print, printError: Print = print): Promise<ExitCode> {
+  let exitCode: ExitCode = EXIT_CODES.ok;
+  const program = createProgram(print, printError, (code) => {
     exitCode = code;
   });
   try {
@@ -28,29 +34,29 @@ export async function runCli(args: readonly string[], print: Print): Promise<Exi
   } catch (error) {
     // Commander has already printed its usage error or the help.
     if (error instanceof CommanderError) {
-      return error.exitCode === 0 ? 0 : 2;
+      return error.exitCode === 0 ? EXIT_CODES.ok : EXIT_CODES.usage;
     }
-    print(`error: ${isError(error) ? error.message : error}`);
-    return 2;
+    printError(`error: ${isError(error) ? error.message : error}`);
+    const isCorrupt = isCorruption(error) || (ConsensusError.is(error) && error.code === 'CORRUPTION');
+    return isCorrupt ? EXIT_CODES.corrupt : EXIT_CODES.failed;
   }
 }
 
-function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Command {
-  const write = (text: string): void => print(text.trimEnd());
+function createProgram(print: Print, printError: Print, setExitCode: (code: ExitCode) => void): Command {
   const program = new Command('zlayer-sqlite')
-    .description('Serves, queries, checks, compares, backs up and restores replicated SQLite databases.')
+    .description('Serves, queries, verifies, compares, backs up and restores replicated SQLite databases.')
     .addHelpText('afterAll', HELP_FOOTER)
-    .configureOutput({ writeOut: write, writeErr: write })
+    .configureOutput({ writeOut: (text) => print(text.trimEnd()), writeErr: (text) => printError(text.trimEnd()) })
     .exitOverride();
   addServeCommand(program, print);
   program
-    .command('check <databases...>')
+    .command('verify <databases...>')
     .description('check integrity, and print the state ID and a checksum of all pages')
-    .action((paths: string[]) => setExitCode(check(paths.map(inspectDatabase), print)));
+    .action((paths: string[]) => setExitCode(verify(paths.map(inspectDatabase), print)));
   program
     .command('compare <databases...>')
     .description('check that databases in the same state have identical pages')
-    .action((paths: string[]) => setExitCode(compare(paths.map(inspectDatabase), print)));
+    .action((paths: string[]) => setExitCode(compare(paths.map(inspectDatabase), print, printError)));
   program
     .command('backup <database>')
     .description('copy a database to a new file')
@@ -74,23 +80,25 @@ function createProgram(print: Print, setExitCode: (code: ExitCode) => void): Com
     .option('--token-file <file>', 'a file with a token on its first line')
     .option('--json', 'print the rows of each statement as one line of JSON')
     .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) =>
-      setExitCode((await runShell({ ...options, urls: urls.split(','), script, print })) ? 0 : 2),
+      setExitCode(
+        (await runShell({ ...options, urls: urls.split(','), script, print })) ? EXIT_CODES.ok : EXIT_CODES.failed,
+      ),
     );
   return program;
 }
 
-function check(inspections: readonly Inspection[], print: Print): ExitCode {
+function verify(inspections: readonly Inspection[], print: Print): ExitCode {
   for (const inspection of inspections) {
     print(describe(inspection));
     for (const problem of inspection.problems) {
       print(`  ${problem}`);
     }
   }
-  return inspections.some(({ problems }) => problems.length > 0) ? 1 : 0;
+  return inspections.some(({ problems }) => problems.length > 0) ? EXIT_CODES.corrupt : EXIT_CODES.ok;
 }
 
 /** Compares each database with the first one that is in the same state. */
-function compare(inspections: readonly Inspection[], print: Print): ExitCode {
+function compare(inspections: readonly Inspection[], print: Print, printError: Print): ExitCode {
   let hasDifference = false;
   for (const [index, inspection] of inspections.entries()) {
     print(describe(inspection));
@@ -106,12 +114,12 @@ function compare(inspections: readonly Inspection[], print: Print): ExitCode {
   }
   const stateCount = new Set(inspections.map(({ batchId }) => batchId)).size;
   if (stateCount > 1) {
-    print(`found ${stateCount} different states, which cannot be compared: pause writes and retry`);
+    printError(`found ${stateCount} different states, which cannot be compared: pause writes and retry`);
   }
   if (hasDifference || inspections.some(({ problems }) => problems.length > 0)) {
-    return 1;
+    return EXIT_CODES.corrupt;
   }
-  return stateCount > 1 ? 2 : 0;
+  return stateCount > 1 ? EXIT_CODES.failed : EXIT_CODES.ok;
 }
 
 function describe({ path, batchId, pageCount, checksums, problems }: Inspection): string {

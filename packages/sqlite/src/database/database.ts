@@ -34,10 +34,10 @@ export interface DatabaseDefaults {
   /** Default timeout of a transaction. */
   readonly timeoutMs: number;
   /** Number of idempotency keys that the cluster retains. */
-  readonly rememberedMax: number;
+  readonly maxIdempotencyKeys: number;
 }
 
-/** The default of `rememberedMax`. */
+/** The default of `maxIdempotencyKeys`. */
 export const REMEMBERED_DEFAULT = 100_000;
 
 /** A `SqliteStateMachine`, or a handle that finds the current one of a tenant's database. */
@@ -178,9 +178,9 @@ export abstract class BaseDatabase extends View {
   ): Promise<T> {
     checkOptions('transactionAsync', options, ASYNC_OPTIONS);
     const { id, ...others } = options;
-    const { rememberedMax } = this.#defaults;
+    const { maxIdempotencyKeys } = this.#defaults;
     const runDeduplicated =
-      id === undefined ? run : (transaction: Transaction) => runOnceAsync(transaction, run, { id, rememberedMax });
+      id === undefined ? run : (transaction: Transaction) => runOnceAsync(transaction, run, { id, maxIdempotencyKeys });
     return await (await this.begin(others)).complete(runDeduplicated);
   }
 
@@ -302,9 +302,9 @@ export abstract class BaseDatabase extends View {
 
   #transact<T>(run: (transaction: Transaction) => T, options: TransactionOptions, access: AcquireOptions): Promise<T> {
     const { signal, timeoutMs = this.#defaults.timeoutMs, id } = options;
-    const { rememberedMax } = this.#defaults;
+    const { maxIdempotencyKeys } = this.#defaults;
     const runDeduplicated =
-      id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, rememberedMax });
+      id === undefined ? run : (transaction: Transaction) => runOnce(transaction, run, { id, maxIdempotencyKeys });
     const execute = (writer: DatabaseSync): T => runTransaction(Connection.of(writer), runDeduplicated, access);
     return this.#state.transaction(execute, { signal, timeoutMs });
   }

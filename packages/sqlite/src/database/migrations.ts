@@ -9,7 +9,7 @@ import { scrubFile } from '../file/scrub.ts';
 import type { DatabaseNode } from '../node/thread/database-node.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { Connection } from '../sql/connection.ts';
-import { isCorruption } from '../sql/errors.ts';
+import { isClusterError, isCorruption } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
 import type { View } from '../sql/view.ts';
 import { checkForeignKeys, runTransaction, type Transaction } from './transaction.ts';
@@ -78,7 +78,7 @@ export async function migrate(
     node.read((view) => findPending(view, migrations), options);
   const pending = await readPending().catch(async (error: unknown) => {
     // A damaged page can look like a modified migration, and would then keep this node from ever starting its scrub.
-    if (ConsensusError.is(error) || signal?.aborted || !(await scrubFile(state).then(() => false, isCorruption))) {
+    if (isClusterError(error) || signal?.aborted || !(await scrubFile(state).then(() => false, isCorruption))) {
       throw error;
     }
     await confirmFile(node, state, signal);

@@ -6,7 +6,9 @@
  * the counter has not changed for too long, a waiting call takes over. The checks are writes, and only the pauses between
  * them count, so an election or a long transaction does not cause a takeover.
  */
-import { ConsensusError, IndeterminateError } from 'zlayer-consensus';
+
+import { IndeterminateError } from 'zlayer-consensus';
+import { isClusterError } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
 import { pause } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
@@ -114,7 +116,7 @@ async function repeat(beat: () => Promise<unknown>, signal: AbortSignal): Promis
       .then(beat)
       .catch((error: unknown) => {
         // A missed beat is harmless. If it leads to a takeover, the final write reports that.
-        failure ??= signal.aborted || ConsensusError.is(error) ? null : { error };
+        failure ??= signal.aborted || isClusterError(error) ? null : { error };
       });
   }
   if (failure !== null) {

@@ -113,7 +113,7 @@ function callSynchronously<T>(run: (transaction: Transaction) => T, transaction:
 interface Idempotency {
   readonly id: string;
   /** Number of keys to retain, across the whole cluster. */
-  readonly rememberedMax: number;
+  readonly maxIdempotencyKeys: number;
 }
 
 const RESULTS = msgpackCodec<never, unknown>();
@@ -147,9 +147,9 @@ function recall<T>(transaction: Transaction, { id }: Idempotency): { readonly re
   return done === undefined ? null : { result: RESULTS.decodeResponse(done.result) as T };
 }
 
-function remember<T>(transaction: Transaction, result: T, { id, rememberedMax }: Idempotency): T {
+function remember<T>(transaction: Transaction, result: T, { id, maxIdempotencyKeys }: Idempotency): T {
   const bytes = RESULTS.encodeResponse(result);
   const { lastInsertRowid } = transaction.run(sql`INSERT INTO zlayer_done (id, result) VALUES (${id}, ${bytes})`);
-  transaction.run(sql`DELETE FROM zlayer_done WHERE number <= ${Number(lastInsertRowid) - rememberedMax}`);
+  transaction.run(sql`DELETE FROM zlayer_done WHERE number <= ${Number(lastInsertRowid) - maxIdempotencyKeys}`);
   return result;
 }

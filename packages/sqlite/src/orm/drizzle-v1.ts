@@ -7,6 +7,7 @@
  * const db = connectDrizzle(database, (executors) => drizzle(executors, { relations }));
  * ```
  */
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { BaseDatabase } from '../database/database.ts';
 import type { Changes } from '../database/transaction.ts';
 import type { StatementResult } from '../sql/connection.ts';
@@ -95,8 +96,10 @@ export function connectDrizzle<Db extends DrizzleTransactions>(
 export function migrateDrizzle<T>(
   database: BaseDatabase,
   migrate: (executors: DrizzleExecutors, run: (texts: string[]) => Promise<void>) => Promise<T>,
-  { migrationLimitMs }: Pick<OrmOptions, 'migrationLimitMs'> = {},
+  options: Pick<OrmOptions, 'migrationLimitMs'> = {},
 ): Promise<T> {
+  checkOptions('migrateDrizzle', options, { migrationLimitMs: true });
+  const { migrationLimitMs } = options;
   return runMigrator(database, (executor, run) => migrate(executorsOf(executor), run), migrationLimitMs);
 }
 

@@ -6,6 +6,7 @@
  * const db = drizzle(database, { schema });
  * ```
  */
+
 import type { DrizzleConfig } from 'drizzle-orm';
 import type { MigrationConfig } from 'drizzle-orm/migrator';
 import type { SQLiteTransactionConfig } from 'drizzle-orm/sqlite-core';
@@ -17,10 +18,19 @@ import {
   type SqliteRemoteDatabase,
 } from 'drizzle-orm/sqlite-proxy';
 import { migrate as migrateWith } from 'drizzle-orm/sqlite-proxy/migrator';
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { BaseDatabase } from '../database/database.ts';
 import type { StatementResult } from '../sql/connection.ts';
 import { copySql, type SqlValue, toSql } from '../sql/sql.ts';
-import { type Executor, type OrmOptions, runMigrator, Session, type SessionTransaction, toObjects } from './session.ts';
+import {
+  type Executor,
+  ORM_OPTIONS,
+  type OrmOptions,
+  runMigrator,
+  Session,
+  type SessionTransaction,
+  toObjects,
+} from './session.ts';
 
 export type { OrmOptions } from './session.ts';
 
@@ -57,6 +67,7 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
   database: BaseDatabase,
   config: DrizzleConfig<Schema> & OrmOptions = {},
 ): ReplicatedDrizzle<Schema> {
+  checkOptions('drizzle', config, { ...ORM_OPTIONS, logger: true, schema: true, casing: true, cache: true });
   type Db = SqliteRemoteDatabase<Schema>;
   type Tx = Parameters<Parameters<Db['transaction']>[0]>[0];
   const open = (executor: Executor): Db => {
@@ -94,8 +105,16 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
 /** Runs Drizzle's migrator in one transaction, limited by `migrationLimitMs`. All nodes may call it concurrently. */
 export async function migrate(
   database: BaseDatabase,
-  { migrationLimitMs, ...config }: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
+  options: MigrationConfig & Pick<OrmOptions, 'migrationLimitMs'>,
 ): Promise<void> {
+  const rules = {
+    migrationsFolder: true,
+    migrationsTable: true,
+    migrationsSchema: true,
+    migrationLimitMs: true,
+  } as const;
+  checkOptions('migrate', options, rules);
+  const { migrationLimitMs, ...config } = options;
   const connectTo = (executor: Executor): SqliteRemoteDatabase =>
     connect(async (text, values, method) => toRemote(await executor.execute(text, values), method));
   await runMigrator(database, (executor, run) => migrateWith(connectTo(executor), run, config), migrationLimitMs);

@@ -67,7 +67,7 @@ const NOTHING: StatementResult = { columns: [], rows: [], changes: null };
 
 const HINT = "use a migration, or the database's transactionAsync with enforcesForeignKeys: false";
 
-const ORM_OPTIONS: OptionRules<OrmOptions> = { consistency: true, limitMs: true, migrationLimitMs: true };
+export const ORM_OPTIONS: OptionRules<OrmOptions> = { consistency: true, limitMs: true, migrationLimitMs: true };
 
 /** @throws TypeError for an unknown option */
 export function checkOrmOptions(owner: string, options: OrmOptions): void {

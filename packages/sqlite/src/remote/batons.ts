@@ -74,7 +74,7 @@ export class Batons {
     if (
       this.#isClosed ||
       session.transaction?.state === 'missing' ||
-      this.#waiting.size >= this.#backend.config.streamsMax
+      this.#waiting.size >= this.#backend.config.maxStreams
     ) {
       stream.close();
       return baton;
@@ -117,12 +117,12 @@ export class Batons {
   }
 
   #open(caller: Identity): Stream {
-    const { streamsMax } = this.#backend.config;
-    if (this.#activeCount + this.#waiting.size >= streamsMax) {
+    const { maxStreams } = this.#backend.config;
+    if (this.#activeCount + this.#waiting.size >= maxStreams) {
       // Some clients never close their streams.
       const [oldest] = [...this.#waiting].find(([, { stream }]) => stream.session.isAutocommit) ?? [];
       if (oldest === undefined) {
-        throw new BusyError('transactions', `overloaded: ${streamsMax} streams are in use (streamsMax); retry later`);
+        throw new BusyError('transactions', `overloaded: ${maxStreams} streams are in use (maxStreams); retry later`);
       }
       this.#remove(oldest)?.close();
     }
@@ -160,7 +160,7 @@ function onceClosed(socket: Socket, startTimer: () => () => void): () => void {
   const onClose = (): void => {
     cancel = startTimer();
   };
-  // Many transactions may share a connection. `streamsMax` limits their number.
+  // Many transactions may share a connection. `maxStreams` limits their number.
   socket.setMaxListeners(0).once('close', onClose);
   return () => cancel();
 }

@@ -26,11 +26,11 @@ export interface RemoteOptions {
   /** A transaction is rolled back after this many milliseconds. Default: 60,000. Maximum: one hour. */
   readonly transactionLimitMs?: number | undefined;
   /** The largest request body. Default: 8 MiB. */
-  readonly requestBytesMax?: number | undefined;
+  readonly maxRequestBytes?: number | undefined;
   /** The approximate limit on the rows in one response, and the longest value that a statement can use. Default: 32 MiB. */
-  readonly responseBytesMax?: number | undefined;
+  readonly maxResponseBytes?: number | undefined;
   /** The number of open streams, and of requests in progress. Beyond it, requests fail with `BUSY`. Default: 512. */
-  readonly streamsMax?: number | undefined;
+  readonly maxStreams?: number | undefined;
 }
 
 type Limit = Exclude<keyof RemoteOptions, 'address' | 'migrationCredentials'>;
@@ -54,9 +54,9 @@ const RULES: OptionRules<RemoteOptions> = {
   },
   idleLimitMs: POSITIVE,
   transactionLimitMs: POSITIVE,
-  requestBytesMax: POSITIVE,
-  responseBytesMax: POSITIVE,
-  streamsMax: POSITIVE,
+  maxRequestBytes: POSITIVE,
+  maxResponseBytes: POSITIVE,
+  maxStreams: POSITIVE,
 };
 
 /** @throws TypeError for an unknown option or one of the wrong type; ConfigError that lists every invalid value */
@@ -70,9 +70,9 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     statementLimitMs: options.statementLimitMs ?? Math.min(2000, statementMaxMs),
     idleLimitMs: options.idleLimitMs ?? 5000,
     transactionLimitMs: options.transactionLimitMs ?? 60_000,
-    requestBytesMax: options.requestBytesMax ?? 8 * MIB,
-    responseBytesMax: options.responseBytesMax ?? 32 * MIB,
-    streamsMax: options.streamsMax ?? 512,
+    maxRequestBytes: options.maxRequestBytes ?? 8 * MIB,
+    maxResponseBytes: options.maxResponseBytes ?? 32 * MIB,
+    maxStreams: options.maxStreams ?? 512,
   };
   const atMost = (name: Limit, max: number, reason = '') =>
     config[name] > max && Number.isFinite(config[name])
@@ -93,8 +93,8 @@ export function resolveRemote(options: RemoteOptions, node: CommonNodeOptions, t
     ...atMost('statementLimitMs', statementMaxMs, sharing),
     ...atMost('idleLimitMs', LIMIT_MAX_MS),
     ...atMost('transactionLimitMs', LIMIT_MAX_MS),
-    ...atMost('requestBytesMax', BODY_BYTES_MAX),
-    ...atMost('responseBytesMax', BODY_BYTES_MAX),
+    ...atMost('maxRequestBytes', BODY_BYTES_MAX),
+    ...atMost('maxResponseBytes', BODY_BYTES_MAX),
     ...(isOpen ? [{ field: 'remote', rule: 'requires credentials, because it needs no client certificate' }] : []),
   ];
   if (problems.length > 0) {

@@ -137,24 +137,24 @@ class RemoteService {
   async #serve(endpoint: Endpoint, request: IncomingMessage): Promise<string> {
     const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
     checkRole(caller, { method: 'sql', role: 'read' });
-    const { streamsMax, requestBytesMax, responseBytesMax } = this.#config;
+    const { maxStreams, maxRequestBytes, maxResponseBytes } = this.#config;
     const exchange: Exchange = {
       caller,
       socket: request.socket,
-      bytesLeft: responseBytesMax,
-      errorBytesLeft: responseBytesMax,
+      bytesLeft: maxResponseBytes,
+      errorBytesLeft: maxResponseBytes,
       hasFailedBegin: false,
     };
     const outline = new BodyOutline();
-    const isBusy = this.#requestCount >= streamsMax;
+    const isBusy = this.#requestCount >= maxStreams;
     this.#requestCount += isBusy ? 0 : 1;
     try {
-      const body = await readBody(request, isBusy ? 0 : requestBytesMax, outline);
+      const body = await readBody(request, isBusy ? 0 : maxRequestBytes, outline);
       if (isBusy) {
-        throw new BusyError('transactions', `overloaded: ${streamsMax} requests are in progress; retry later`);
+        throw new BusyError('transactions', `overloaded: ${maxStreams} requests are in progress; retry later`);
       }
       if (body === null) {
-        throw new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${requestBytesMax} bytes (requestBytesMax)`);
+        throw new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${maxRequestBytes} bytes (maxRequestBytes)`);
       }
       return await this.#respondTo(endpoint, body, exchange);
     } catch (thrown) {

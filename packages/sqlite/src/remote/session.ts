@@ -18,7 +18,7 @@ import { type Backend, RemoteTransaction } from './transaction.ts';
 export interface Exchange {
   readonly caller: Caller;
   readonly socket: Socket;
-  /** The unused part of `responseBytesMax`. */
+  /** The unused part of `maxResponseBytes`. */
   bytesLeft: number;
   /** The same for error messages. They are counted separately, so that they cannot make a later statement fail. */
   errorBytesLeft: number;
@@ -134,7 +134,7 @@ export class RemoteSession {
     const params = parsed.parameters.map((name) => ({ name }));
     exchange.bytesLeft -= JSON.stringify([params, cols]).length;
     if (exchange.bytesLeft < 0) {
-      throw new RemoteError('RESPONSE_TOO_LARGE', 'the descriptions exceed responseBytesMax: send fewer at a time');
+      throw new RemoteError('RESPONSE_TOO_LARGE', 'the descriptions exceed maxResponseBytes: send fewer at a time');
     }
     return { params, cols, is_explain: parsed.isExplain, is_readonly: !isWrite };
   }

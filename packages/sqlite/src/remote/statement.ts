@@ -33,7 +33,7 @@ export interface RunOptions {
   readonly isChange: boolean;
   readonly dropsTable: boolean;
   readonly wantsRows: boolean;
-  /** How much of `responseBytesMax` earlier results of the same response have left. */
+  /** How much of `maxResponseBytes` earlier results of the same response have left. */
   readonly bytesLeft: number;
 }
 
@@ -106,7 +106,7 @@ export function runStatement(connection: Connection, query: Sql, options: RunOpt
   const count = (moreBytes: number): void => {
     bytes += moreBytes;
     if (bytes > bytesLeft) {
-      const limit = `the rows exceed ${config.responseBytesMax} bytes (responseBytesMax)`;
+      const limit = `the rows exceed ${config.maxResponseBytes} bytes (maxResponseBytes)`;
       throw new RemoteError('RESPONSE_TOO_LARGE', `${limit}: select fewer at a time`);
     }
   };
@@ -137,9 +137,9 @@ export function describeColumns(connection: Connection, text: string, config: Re
   return columns.map(({ name, type }) => ({ name, decltype: type }));
 }
 
-function limited<T>(connection: Connection, { statementLimitMs, responseBytesMax }: RemoteConfig, run: () => T): T {
+function limited<T>(connection: Connection, { statementLimitMs, maxResponseBytes }: RemoteConfig, run: () => T): T {
   try {
-    return withLimits(connection, { limitMs: statementLimitMs, valueBytesMax: responseBytesMax }, run);
+    return withLimits(connection, { limitMs: statementLimitMs, valueBytesMax: maxResponseBytes }, run);
   } catch (error) {
     const message = `the statement was stopped after ${statementLimitMs} ms (statementLimitMs), and changed nothing`;
     throw isInterrupt(error) ? new RemoteError('STATEMENT_TIMEOUT', message) : error;

@@ -1,6 +1,7 @@
 /** A stream of Hrana: it runs the requests of a pipeline in order, on one session. */
-import { ConsensusError } from 'zlayer-consensus';
+
 import { isError } from 'zlayer-consensus/toolkit';
+import { isClusterError } from '../sql/errors.ts';
 import {
   type Condition,
   RemoteError,
@@ -189,7 +190,7 @@ function countError(thrown: unknown, exchange: Exchange): WireError {
 
 export function toWireError(error: unknown): WireError {
   const { message = String(error), code }: { message?: string; code?: unknown } = isError(error) ? error : {};
-  const isKnown = error instanceof RemoteError || ConsensusError.is(error) || String(code).startsWith('SQLITE_');
+  const isKnown = error instanceof RemoteError || isClusterError(error) || String(code).startsWith('SQLITE_');
   // The checks that apply to all callers throw TypeError and RangeError.
   const otherCode = isError(error) && /^(?:Type|Range)Error$/.test(error.name) ? 'SQL_REJECTED' : 'INTERNAL';
   return { message: message.slice(0, MESSAGE_LENGTH_MAX), code: isKnown ? primaryOf(String(code)) : otherCode };

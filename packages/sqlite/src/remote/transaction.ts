@@ -2,11 +2,13 @@
  * The transaction of a remote caller, from its BEGIN until it sends COMMIT or ROLLBACK. If the transaction is rolled back
  * earlier, its statements fail. Otherwise the rest of them would each be committed on their own.
  */
-import { ConsensusError } from 'zlayer-consensus';
+
+import type { ConsensusError } from 'zlayer-consensus';
 import type { AsyncTransaction } from '../database/async-transaction.ts';
 import type { Database } from '../database/database.ts';
 import { checkForeignKeys } from '../database/transaction.ts';
 import type { Connection } from '../sql/connection.ts';
+import { isClusterError } from '../sql/errors.ts';
 import { View } from '../sql/view.ts';
 import type { RemoteConfig } from './options.ts';
 import { RemoteError } from './protocol.ts';
@@ -176,7 +178,7 @@ function connectionOf(open: AsyncTransaction): Connection {
   try {
     return View.connectionOf(open);
   } catch (error) {
-    throw abortedError(ConsensusError.is(error) ? reasonOf(error) : 'a statement failed');
+    throw abortedError(isClusterError(error) ? reasonOf(error) : 'a statement failed');
   }
 }
 

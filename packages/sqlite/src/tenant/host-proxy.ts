@@ -2,6 +2,7 @@
  * The application's proxy for a host that runs on a consensus thread (host-handlers.ts). That thread keeps sending
  * heartbeats and replicating entries while a statement blocks this one.
  */
+
 import {
   BusyError,
   type CallOptions,
@@ -16,6 +17,7 @@ import { NodeProxy, withoutSignal } from '../node/thread/node-proxy.ts';
 import { type ApplicationSide, startThread, type Thread } from '../node/thread/start-thread.ts';
 import { type Handlers, invoke, typedCall } from '../node/thread/thread-rpc.ts';
 import { WAITING_DEFAULT } from '../replica/waiting-transaction.ts';
+import { isClusterError } from '../sql/errors.ts';
 import type { UserCode } from '../sql/user-code.ts';
 import type { HostProxyCalls, HostThreadCalls, ThreadHostOptions } from './host-handlers.ts';
 import { TenantFile } from './tenant-file.ts';
@@ -172,7 +174,7 @@ class HostProxy implements ApplicationSide {
       try {
         resolve(await attempt(timeoutMs, replica));
       } catch (error) {
-        if (ConsensusError.is(error) && error.retry !== 'unsafe') {
+        if (isClusterError(error) && error.retry !== 'unsafe') {
           throw error;
         }
         reject(error);

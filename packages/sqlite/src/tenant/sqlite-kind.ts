@@ -29,7 +29,7 @@ export interface SqliteKindOptions extends UserCode {
    */
   readonly migrations?: Migrations | string | undefined;
   /** Number of most recent idempotency keys (`id`) that each database retains. Default: 100,000. */
-  readonly rememberedMax?: number | undefined;
+  readonly maxIdempotencyKeys?: number | undefined;
   /**
    * The size in bytes above which a transaction that grows a database fails with `NO_SPACE`. Free pages do not count. A
    * function receives the tenant's key whenever its replica wakes, and may return `Infinity`. Default: no limit.
@@ -49,18 +49,18 @@ export interface SqliteKindOptions extends UserCode {
  *
  * SQL runs on the thread that called `startHost`. The consensus of all databases runs in one worker thread, unless the
  * host also has other kinds, or the option `listen`. The host needs a `directory`.
- * @param options the migrations, `rememberedMax`, `maxBytes`, and those of `UserCode`
+ * @param options the migrations, `maxIdempotencyKeys`, `maxBytes`, and those of `UserCode`
  * @returns a value for the option `kinds` of `startHost`
  * @throws TypeError or RangeError for an invalid option; the file system's error if the migrations cannot be read
  */
 export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<TenantDatabase> {
   checkOptions('sqliteKind', options, {
     migrations: MIGRATIONS,
-    rememberedMax: POSITIVE,
+    maxIdempotencyKeys: POSITIVE,
     maxBytes: rule('a positive number, or a function', (value) => typeof value === 'function' || isLimit(value)),
     ...USER_CODE_OPTIONS,
   });
-  const { migrations: given = {}, rememberedMax = REMEMBERED_DEFAULT, maxBytes, ...code } = options;
+  const { migrations: given = {}, maxIdempotencyKeys = REMEMBERED_DEFAULT, maxBytes, ...code } = options;
   const migrations = typeof given === 'string' ? readMigrations(given) : given;
   checkUserCode(code);
   const kind: OpenableKind<TenantDatabase> & TenantKind = {
@@ -83,7 +83,7 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Tenant
       const file = new TenantFile(replica, code);
       await file.awakeReplica(local).prepare(migrations, limit);
       const handle = new TenantHandle(file, local);
-      return new TenantDatabase(handle, { timeoutMs: local.config.proposeTimeoutMs, rememberedMax });
+      return new TenantDatabase(handle, { timeoutMs: local.config.proposeTimeoutMs, maxIdempotencyKeys });
     },
   };
   return kind;

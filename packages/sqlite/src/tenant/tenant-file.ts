@@ -5,8 +5,9 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CallOptions, type LogIndex, NoReplicaError, StoppedError, StorageError } from 'zlayer-consensus';
+import { type CallOptions, type LogIndex, StoppedError, StorageError } from 'zlayer-consensus';
 import type { ReplicaInfo } from 'zlayer-groups';
+import { NoReplicaError } from 'zlayer-groups';
 import type { Migrations } from '../database/migrations.ts';
 import { ReadTransaction } from '../file/connections.ts';
 import { BUSY_TIMEOUT_MS } from '../file/replica-file.ts';

@@ -19,14 +19,18 @@ import { handleOf } from 'zlayer-consensus/extension';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import { systemFileSystem, whenAborted } from 'zlayer-consensus/toolkit';
 import type { KindInstance, LocalReplica, ReplicaContext, ReplicaInfo } from 'zlayer-groups';
+import { NoGroupError, NoReplicaError } from 'zlayer-groups';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import { InPlaceState } from '../node/copy/in-place-state.ts';
 import { type DatabaseCalls, serveNode } from '../node/thread/node-handlers.ts';
 import type { NodeCalls } from '../node/thread/node-proxy.ts';
 import { RemoteFile, type RestoreCalls, type StateCalls } from '../node/thread/remote-file.ts';
-import type { Call, Handlers } from '../node/thread/thread-rpc.ts';
+import { addErrorClasses, type Call, type Handlers } from '../node/thread/thread-rpc.ts';
 import type { ApplyOutcome } from '../replica/replica.ts';
 import { SNAPSHOT_CODEC_ID } from '../replica/state-machine/entries.ts';
+
+// Both threads load this module.
+addErrorClasses({ NoGroupError, NoReplicaError });
 
 /** The calls of a `TenantState` to its replica. Only `nextChunk` is served before `attach`. */
 export interface ReplicaCalls extends RestoreCalls, DatabaseCalls, NodeCalls {}

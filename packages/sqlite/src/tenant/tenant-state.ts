@@ -1,6 +1,6 @@
 /** A tenant's database from one wake to the next hibernation, on the application's thread. See tenant-replica.ts. */
 
-import { type CallOptions, ConsensusError, StoppedError, TimeoutError } from 'zlayer-consensus';
+import { type CallOptions, StoppedError, TimeoutError } from 'zlayer-consensus';
 import { abortable } from 'zlayer-consensus/toolkit';
 import { confirmFile, type Migrations, migrate } from '../database/migrations.ts';
 import { DatabaseNode } from '../node/thread/database-node.ts';
@@ -8,6 +8,7 @@ import { stateHandlers } from '../node/thread/remote-file.ts';
 import type { Call, Handlers } from '../node/thread/thread-rpc.ts';
 import { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import type { TransactionQueueOptions } from '../replica/transaction-queue.ts';
+import { isClusterError } from '../sql/errors.ts';
 import { after, nextTurn, nowMs } from '../sql/system/pause.ts';
 import type { FileOwner, TenantFile } from './tenant-file.ts';
 import type { TenantHost } from './tenant-handle.ts';
@@ -98,7 +99,7 @@ export class TenantState implements FileOwner {
       await confirmFile(this.node, this.state, undefined);
       await migrate(this.node, this.state, { migrations, signal: undefined });
     } catch (error) {
-      this.#retryAtMs = ConsensusError.is(error) ? 0 : nowMs() + MIGRATION_RETRY_MS;
+      this.#retryAtMs = isClusterError(error) ? 0 : nowMs() + MIGRATION_RETRY_MS;
       throw error;
     } finally {
       release();

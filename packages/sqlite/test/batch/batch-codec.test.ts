@@ -41,13 +41,13 @@ describe('the batch codec', () => {
     }
   });
 
-  test('throws MALFORMED for truncation at any offset, and for trailing bytes', (t) => {
+  test('throws INVALID_BATCH for truncation at any offset, and for trailing bytes', (t) => {
     const [origin, other] = openTwo(t);
     const bytes = encodeBatch(change(origin, "UPDATE item SET text = 'ROW 500' WHERE id = 500"));
     for (let length = 0; length < bytes.byteLength; length += 1) {
-      assert.throws(() => decodeBatch(bytes.subarray(0, length), other), { code: 'MALFORMED' });
+      assert.throws(() => decodeBatch(bytes.subarray(0, length), other), { code: 'INVALID_BATCH' });
     }
-    assert.throws(() => decodeBatch(Buffer.concat([bytes, bytes]), other), { code: 'MALFORMED' });
+    assert.throws(() => decodeBatch(Buffer.concat([bytes, bytes]), other), { code: 'INVALID_BATCH' });
     for (const file of [origin, other]) {
       file.close();
     }

@@ -50,7 +50,7 @@ test('nothing is stored of a transaction that was idle for too long', async (t) 
 });
 
 test('nothing is stored of a transaction with an oversized or malformed request', async (t) => {
-  const { url, database, client } = await serveAlone(t, { requestBytesMax: 1000 });
+  const { url, database, client } = await serveAlone(t, { maxRequestBytes: 1000 });
   await assert.rejects(transfer(url, 'x'.repeat(300_000)), { code: 'PAYLOAD_TOO_LARGE' });
   const malformed = await pipeline(url, [{ type: 'other' }], await pipeline(url, ['BEGIN']));
   assert.deepEqual([malformed.status, ...codesOf(malformed)], [200, 'PROTOCOL']);
@@ -62,7 +62,7 @@ test('nothing is stored of a transaction with an oversized or malformed request'
 });
 
 test('nothing is stored of a transaction whose request finds the node overloaded', async (t) => {
-  const { url, database } = await serveAlone(t, { streamsMax: 1 });
+  const { url, database } = await serveAlone(t, { maxStreams: 1 });
   const client = connect({ url });
   await client.exec('BEGIN');
   const slow = request(`${url}/v3/pipeline`, { method: 'POST', headers: { expect: '100-continue' } });
@@ -102,7 +102,7 @@ test('behind a round-robin balancer, a transaction that reaches the wrong node c
 });
 
 test('a stream keeps its foreign keys disabled after its transaction was lost', async (t) => {
-  const { url } = await serveAlone(t, { requestBytesMax: 1000 });
+  const { url } = await serveAlone(t, { maxRequestBytes: 1000 });
   const begun = await pipeline(url, ['PRAGMA foreign_keys = off', 'BEGIN']);
   const refused = await pipeline(url, ['SELECT 1', ' '.repeat(1000)], begun);
   assert.deepEqual(codesOf(refused), ['PAYLOAD_TOO_LARGE', 'PAYLOAD_TOO_LARGE']);

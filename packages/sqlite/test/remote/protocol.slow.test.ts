@@ -188,7 +188,7 @@ describe('the protocol', () => {
   });
 
   test('runs nothing of a malformed or oversized request, and keeps its stream', async (t) => {
-    const { url, database } = await serveAlone(t, { requestBytesMax: 1000 });
+    const { url, database } = await serveAlone(t, { maxRequestBytes: 1000 });
     const { baton } = await pipeline(url, []);
     const withValue = (value: object) => ({ type: 'execute', stmt: { sql: 'SELECT ?', args: [value] } });
     const malformed: readonly (readonly [object, string])[] = [
@@ -215,7 +215,7 @@ describe('the protocol', () => {
   });
 
   test('accepts a baton once, and bounds the number of streams', async (t) => {
-    const { url, database } = await serveAlone(t, { streamsMax: 2 });
+    const { url, database } = await serveAlone(t, { maxStreams: 2 });
     const idle = await pipeline(url, []);
     const first = await pipeline(url, ['BEGIN']);
     const second = await pipeline(url, [insert('a')], first);
@@ -338,7 +338,7 @@ describe('limits', () => {
   });
 
   test('a result that is too large fails its statement, and a write with it', NEEDS_EXTENSION, async (t) => {
-    const { url, client, database } = await serveAlone(t, { responseBytesMax: 10_000 });
+    const { url, client, database } = await serveAlone(t, { maxResponseBytes: 10_000 });
     await assert.rejects(client.execute(countTo(10_000).replace('count(*)', 'i')), { code: 'RESPONSE_TOO_LARGE' });
     await assert.rejects(client.execute('SELECT length(randomblob(20000))'), { code: 'SQLITE_TOOBIG' });
     const write = "INSERT INTO item (text) VALUES ('a'), ('b') RETURNING zeroblob(6000)";
@@ -349,7 +349,7 @@ describe('limits', () => {
   });
 
   test('escapes, declared types and error messages count towards the size of a response', async (t) => {
-    const { url, client } = await serveAlone(t, { responseBytesMax: 10_000 });
+    const { url, client } = await serveAlone(t, { maxResponseBytes: 10_000 });
     await client.execute(`CREATE TABLE wide (value ${'t'.repeat(6000)})`);
     const selects = ['SELECT value, value FROM wide', "SELECT printf('%.2000c', char(1))"];
     assert.deepEqual(codesOf(await pipeline(url, selects)), ['RESPONSE_TOO_LARGE', 'RESPONSE_TOO_LARGE']);

@@ -111,7 +111,10 @@ test('an address other than loopback requires credentials, and incomplete settin
     ['--id db', /a name such as db-0/],
   ] as const) {
     const lines: string[] = [];
-    assert.equal(await runCli(['serve', ...flags.split(' ')], (line) => lines.push(line)), 2);
+    assert.equal(
+      await runCli(['serve', ...flags.split(' ')], (line) => lines.push(line)),
+      flags === '--id db' ? 64 : 1,
+    );
     assert.match(lines.join('\n'), message);
   }
 });

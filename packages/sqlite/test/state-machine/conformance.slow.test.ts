@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
-import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing';
+import { runSuite, stateMachineSuite } from 'zlayer-consensus-testing/conformance';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { NumberMachine } from './number-machine.ts';
 

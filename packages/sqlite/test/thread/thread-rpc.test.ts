@@ -7,11 +7,11 @@ import {
   ConsensusError,
   FatalError,
   IndeterminateError,
-  NoReplicaError,
   NoSpaceError,
   StoppedError,
   StorageError,
 } from 'zlayer-consensus';
+import { NoGroupError, NoReplicaError } from 'zlayer-groups';
 import { type Handlers, ThreadRpc } from '../../src/node/thread/thread-rpc.ts';
 import { ReplicaFileError } from '../../src/sql/errors.ts';
 
@@ -37,7 +37,7 @@ test('an error keeps its class, code, fields and causes', async (t) => {
     new NoSpaceError([1], 100),
     new BusyError('deletion', 'the group is being deleted'),
     new NoReplicaError('moved', ['10.0.0.1:9000']),
-    new ConsensusError('NO_GROUP', 'a code without a class'),
+    new NoGroupError('a code without a class'),
     new ConsensusError('TIMEOUT', 'not a TimeoutError'),
     new FatalError(1, 'its log failed', new StorageError('cannot write', systemError)),
     new ReplicaFileError('WRITE_FAILED', 'cannot write', systemError),

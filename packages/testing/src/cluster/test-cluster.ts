@@ -339,6 +339,11 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     await this.advance(1);
   }
 
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
   /**
    * Disconnects the nodes in `side` from all other nodes, but not from each other. Earlier partitions stay in effect.
    */

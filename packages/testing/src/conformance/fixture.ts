@@ -1,5 +1,7 @@
 /** Fixtures: the storage that an adapter under test uses, and the faults that can be injected into it. */
+
 import type { StoreIdentity } from 'zlayer-consensus/ports';
+import { BOOLEAN, FUNCTION, type OptionRules, required } from 'zlayer-consensus/toolkit';
 
 /**
  * The storage behind one store, such as a directory, a database or a block of memory. It is initially empty.
@@ -96,3 +98,10 @@ export function skipReasonFor(
   const missing = needed.find((capability) => !capabilities.includes(capability));
   return missing === undefined ? null : `${REASONS[missing]} (capabilities: no '${missing}')`;
 }
+
+/** The rules for the options that the suites of all stores have. */
+export const SUITE_OPTIONS: OptionRules<CapabilityOptions & { create(): unknown }> = {
+  persistent: required(BOOLEAN),
+  capabilities: true,
+  create: required(FUNCTION),
+};

@@ -1,4 +1,5 @@
 /** Decides whether a history is linearizable. */
+import { checkOptions, FUNCTION } from 'zlayer-consensus/toolkit';
 import type { CheckResult, CheckStatistics, Linearization, UndecidedPartition } from './check-result.ts';
 import { type Blocked, ConflictWindow } from './explain/conflict.ts';
 import { explainViolation } from './explain/explain-violation.ts';
@@ -50,6 +51,12 @@ export function checkLinearizability<Input, Output, State>(
   model: Model<Input, Output, State>,
   limits: Partial<CheckLimits> = {},
 ): CheckResult<Input, Output> {
+  checkOptions('checkLinearizability', limits, {
+    isOverdue: FUNCTION,
+    maxCacheEntries: true,
+    maxExplanationSteps: true,
+    maxSteps: true,
+  });
   assertTimes(operations);
   return new Check(operations, model, { ...DEFAULT_CHECK_LIMITS, ...limits }).run();
 }

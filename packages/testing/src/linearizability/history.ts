@@ -6,6 +6,7 @@
  * {"type":"ok","id":0,"at":2.25,"output":7}
  * ```
  */
+import { checkOptions, FUNCTION } from 'zlayer-consensus/toolkit';
 import type { Operation, ProcessId } from './operation.ts';
 
 /** The start or end of a call. Both have the same `id`. `at` is in milliseconds and strictly increases. */
@@ -158,6 +159,7 @@ export class HistoryRecorder<Input, Output> {
   #lastAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: HistoryRecorderOptions<Input, Output> = {}) {
+    checkOptions('HistoryRecorder', options, { now: FUNCTION, onEvent: FUNCTION });
     this.#now = options.now ?? (() => this.#events.length);
     this.#onEvent = options.onEvent ?? (() => {});
   }

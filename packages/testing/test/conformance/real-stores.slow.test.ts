@@ -21,7 +21,7 @@ import {
   type StateMachineFixture,
   snapshotStoreSuite,
   stateMachineSuite,
-} from '../../src/index.ts';
+} from '../../src/conformance/index.ts';
 import { StateDisk } from '../../src/simulated/disk/sim-disk.ts';
 
 const CAPABILITIES: readonly FixtureCapability[] = ['lock', 'crash', 'crash-points', 'faults', 'corruption'];

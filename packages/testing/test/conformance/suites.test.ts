@@ -10,7 +10,7 @@ import {
   logStoreSuite,
   snapshotStoreSuite,
   stateMachineSuite,
-} from '../../src/index.ts';
+} from '../../src/conformance/index.ts';
 
 describe('notCovered', () => {
   const create = () => assert.fail('listing the cases must not create a fixture');
@@ -24,7 +24,8 @@ describe('notCovered', () => {
     [stateMachineSuite<number, number>, ['crash', 'faults', 'lock']],
   ] as const) {
     test(`of ${makeSuite.name} names the option that each skipped case needs`, () => {
-      const reasons = (options: CapabilityOptions) => reasonsOf(makeSuite({ ...requests, ...options, create }));
+      const own = makeSuite.name === 'stateMachineSuite' ? requests : ({} as typeof requests);
+      const reasons = (options: CapabilityOptions) => reasonsOf(makeSuite({ ...own, ...options, create }));
       assert.deepEqual(reasons({ persistent: false }), ['persistent: false']);
       assert.deepEqual(
         reasons({ persistent: true }),

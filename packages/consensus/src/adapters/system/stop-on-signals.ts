@@ -1,9 +1,11 @@
 /** Connects the signals of the process to a graceful shutdown. */
+
 import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { ConsensusError, describeValue } from '../../base/errors.ts';
 import { sleep } from '../../base/retry.ts';
 import { systemTimers } from '../../base/system/system-ports.ts';
-import { checkFunction, checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
+import { checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
 
 /** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
@@ -13,6 +15,14 @@ const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 
 /** How long the client of a kept-alive connection gets to send a further request, whose response ends the connection. */
 const KEEP_ALIVE_DRAIN_MS = 1000;
+
+/** Whatever runs a node: the result of `startNode`, `openDatabase`, `startCoordination`, `startHost` or `startEtcd`. */
+export interface Service {
+  /** Aborts when the node has stopped. Its reason is a `ConsensusError` with the code `STOPPED` or `FATAL`. */
+  readonly signal: AbortSignal;
+  /** Stops the node gracefully, and releases all resources. Idempotent. */
+  shutdown(): Promise<void>;
+}
 
 /** The options of `stopOnSignals`. */
 export interface StopOnSignalsOptions {
@@ -34,10 +44,13 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
 };
 
 /**
- * On SIGINT or SIGTERM, waits for `delayMs` and for the requests in flight on `server`, calls `stop`, closes the server,
- * and ends the process as the signal normally would. A second signal ends it immediately. If the application has its own
+ * On SIGINT or SIGTERM, waits for `delayMs` and for the requests in flight on `server`, shuts `target` down, closes the
+ * server, and ends the process as the signal normally would. A second signal ends it immediately. If the application has its own
  * listener for the signal, the application decides when the process exits. Process 1 of a container, which no such
  * signal can end, exits with code 130 or 143.
+ *
+ * If the node of `target` stops with a fatal error, the same happens without `delayMs`, and the process exits with code 1
+ * so that its supervisor restarts it.
  *
  * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
  *
@@ -45,39 +58,78 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * mounted node needs its peers to complete writes and to transfer leadership.
  *
  * ```js
- * const stopping = stopOnSignals(() => node.shutdown(), { server, delayMs: 10_000 });
+ * const starting = startNode(options);
+ * const stopping = stopOnSignals(starting, { server, delayMs: 10_000 });
+ * const node = await starting;
  * const isReady = () => !stopping.aborted && node.health().ready;
  * ```
  *
- * @param stop - Shuts the node down. If it fails, the error is written to standard error and the process still ends.
+ * @param target - A service, or the promise of one: a signal does not wait for a start that is still in progress, as the
+ * first start waits for all peers. Or a function that stops whatever the process runs; fatal errors are then the
+ * application's concern. If the shutdown fails, the error is written to standard error and the process still ends.
  * @returns A signal that aborts when the shutdown begins. Use it for the readiness probe, and to end event streams.
  * @throws TypeError for an unknown option or an argument of the wrong type
  */
-export function stopOnSignals(stop: () => Promise<unknown>, options: StopOnSignalsOptions = {}): AbortSignal {
-  checkFunction('stopOnSignals: stop', stop);
+export function stopOnSignals(
+  target: Service | Promise<Service> | (() => Promise<unknown>),
+  options: StopOnSignalsOptions = {},
+): AbortSignal {
+  if (![target, Object(target).shutdown, Object(target).then].some((value) => typeof value === 'function')) {
+    throw new TypeError(`stopOnSignals takes a service, its promise or a function, not ${describeValue(target)}`);
+  }
   checkOptions('stopOnSignals', options, RULES);
   const { server, delayMs = 0, requestTimeoutMs = 10_000 } = options;
   const stopping = new AbortController();
   const requestsEnded = server && trackRequests(server);
-  onFirstSignal(async () => {
+  let stop = typeof target === 'function' ? target : null;
+  const shutDown = async (waitMs: number): Promise<void> => {
     stopping.abort();
-    await Promise.all([drainConnections(), delayMs > 0 && sleep(systemTimers, delayMs)]);
+    await Promise.all([drainConnections(), waitMs > 0 && sleep(systemTimers, waitMs)]);
     if (requestsEnded !== undefined) {
       await requestsEnded(requestTimeoutMs);
     }
     try {
-      await stop();
+      await stop?.();
     } catch (error) {
       // Written directly: the process ends before a warning would be printed.
       process.stderr.write(`the graceful shutdown failed: ${error}\n`);
     }
     server?.close().closeAllConnections();
-  });
+  };
+  onFirstSignal(() => shutDown(delayMs));
+  const onStarted = (service: Service): void => {
+    stop = () => service.shutdown();
+    whenFailed(service, () => stopping.signal.aborted || finishProcess(shutDown(0), () => process.exit(1)));
+  };
+  if (typeof target !== 'function') {
+    // The caller awaits the promise too, and handles a failed start.
+    Promise.resolve(target).then(onStarted, () => undefined);
+  }
   return stopping.signal;
 }
 
-/** The number of `handle` calls in progress. The last one to finish ends the process. */
+function whenFailed({ signal }: Service, onFailure: () => void): void {
+  const check = (): void => {
+    if (ConsensusError.is(signal.reason) && signal.reason.code === 'FATAL') {
+      onFailure();
+    }
+  };
+  signal.addEventListener('abort', check);
+  check();
+}
+
+/** The number of shutdowns in progress. The last one to finish ends the process. */
 let runningCount = 0;
+
+function finishProcess(shutdown: Promise<void>, end: () => void): void {
+  runningCount += 1;
+  void shutdown.finally(() => {
+    runningCount -= 1;
+    if (runningCount === 0) {
+      end();
+    }
+  });
+}
 
 /** Runs `handle`, and then ends the process. */
 function onFirstSignal(handle: () => Promise<void>): void {
@@ -86,13 +138,7 @@ function onFirstSignal(handle: () => Promise<void>): void {
       for (const remove of removers) {
         remove();
       }
-      runningCount += 1;
-      void handle().finally(() => {
-        runningCount -= 1;
-        if (runningCount === 0) {
-          endProcess(signal);
-        }
-      });
+      finishProcess(handle(), () => endProcess(signal));
     };
     process.on(signal, onSignal);
     return () => {

@@ -3,7 +3,7 @@
 import { types } from 'node:util';
 import type { LogId } from '../../core/ids.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
-import { ConsensusError, StorageError, type ThrownError } from '../errors.ts';
+import { type ConsensusError, isLibraryError, StorageError, type ThrownError } from '../errors.ts';
 import { isError } from '../realm.ts';
 
 /** The deterministic context of `apply`. It is identical on every node, and may be retained after the call. */
@@ -127,7 +127,7 @@ export function isLocalFailure(error: unknown): boolean {
 
 /** True for a library error that is local to this node. Only serialization errors occur identically on all nodes. */
 function isLocalLibraryError(error: unknown): error is ConsensusError {
-  return ConsensusError.is(error) && error.code !== 'SERIALIZATION';
+  return isLibraryError(error) && error.code !== 'SERIALIZATION';
 }
 
 /** Matches V8's messages exactly, because an application's error may also mention allocation or quote a request. */

@@ -4,14 +4,13 @@ import type { ErrorCode } from '../../base/errors.ts';
 import {
   ApplyFailedError,
   BusyError,
-  CompactedError,
   ConsensusError,
   IndeterminateError,
   InvalidRequestError,
+  isLibraryError,
   type LeaderNode,
   LeaseExpiredError,
   MembershipError,
-  NoReplicaError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,
@@ -55,7 +54,7 @@ export const remoteFailure: is.Schema<RemoteFailure> = is.object({
   details: is.json,
 });
 
-/** The code of anything that is not a `ConsensusError`. */
+/** The code of anything for which `isRemoteError` is false. */
 const UNEXPECTED = 'UNEXPECTED';
 
 /** Longer messages are truncated. */
@@ -73,13 +72,13 @@ const thrown = is.object<ThrownError>({
 });
 
 /** The errors that keep their code on the caller's side. All others are failures of the peer itself. */
-const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
+const KINDS: Map<string, ErrorKind> = new Map(
   Object.entries({
     NOT_LEADER: kind({ nodeId: is.nodeId, ...leader }, (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode)),
     BUSY: kind(
       { limit: is.string, retryAfterMs: is.nullable(is.number) },
       // A newer peer may name a limit that this version does not know. The error is still `BUSY`, so pass it on.
-      (d, message) => new BusyError(d.limit as BusyError['limit'], message, d.retryAfterMs),
+      (d, message) => new BusyError(d.limit, message, d.retryAfterMs),
     ),
     NO_SPACE: kind({ nodes: nodeIds, minFreeBytes: is.number }, (d) => new NoSpaceError(d.nodes, d.minFreeBytes)),
     PAYLOAD_TOO_LARGE: kind(
@@ -92,7 +91,6 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
       (d) => new ApplyFailedError(d.logId, d.isUndone, d.thrown),
     ),
     TIMEOUT: kind({ timeoutMs: is.number }, (d) => new TimeoutError('the request', d.timeoutMs)),
-    COMPACTED: kind({ oldestIndex: is.counter }, (d) => new CompactedError(0, d.oldestIndex)),
     QUORUM_NOT_ENOUGH: kind(
       { voters: nodeIds, confirmed: nodeIds },
       (d) => new QuorumNotEnoughError(d.voters, d.confirmed),
@@ -117,8 +115,6 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
     MIGRATION_FAILED: plain((message) => new ConsensusError('MIGRATION_FAILED', message)),
     CONFIG: plain((message) => new ConsensusError('CONFIG', message)),
     NO_CLUSTER: plain((message) => new ConsensusError('NO_CLUSTER', message)),
-    NO_GROUP: plain((message) => new ConsensusError('NO_GROUP', message)),
-    NO_REPLICA: kind({ addresses: is.array(is.string) }, (d, message) => new NoReplicaError(message, d.addresses)),
     MEMBERSHIP: kind({ unresponsiveVoters: nodeIds }, (d, message) => Object.assign(new MembershipError(message), d)),
     CHANGE_IN_PROGRESS: plain((message) => new ConsensusError('CHANGE_IN_PROGRESS', message)),
     ALREADY_INITIALIZED: plain((message) => new ConsensusError('ALREADY_INITIALIZED', message)),
@@ -126,9 +122,27 @@ const KINDS: ReadonlyMap<string, ErrorKind> = new Map(
   } satisfies { readonly [Code in ErrorCode]?: ErrorKind }),
 );
 
+/**
+ * Lets an error of another package keep its code and class on the caller's side. Call it beside the class, so that every
+ * process that can expect the error has declared it.
+ * @param fields - The fields of the error that are sent, and their schemas.
+ */
+export function declareRemoteError<Details>(
+  code: ErrorCode,
+  fields: { readonly [Name in keyof Details]: is.Schema<Details[Name]> },
+  create: (details: Details, message: string) => ConsensusError,
+): void {
+  KINDS.set(code, kind(fields, create));
+}
+
+/** True for an error that is sent under its own code. A handler's other errors are sent as `INVALID_REQUEST`. */
+export function isRemoteError(error: unknown): error is ConsensusError {
+  return ConsensusError.is(error) && (KINDS.has(error.code) || isLibraryError(error));
+}
+
 /** Converts anything that was thrown into the form that is sent to the caller. */
 export function toRemoteFailure(error: unknown): RemoteFailure {
-  if (!ConsensusError.is(error)) {
+  if (!isRemoteError(error)) {
     const message = isError(error) ? `${error.name}: ${error.message}` : String(error);
     return { code: UNEXPECTED, message: sanitize(message), details: {} };
   }

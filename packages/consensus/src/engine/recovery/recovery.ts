@@ -1,6 +1,6 @@
 /** Opens the stores of a node and executes the recovery plan (`recovery-plan.ts`), before the network opens. */
 
-import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError } from '../../base/errors.ts';
+import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
 import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
@@ -68,7 +68,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...deps, logState, snapshot }).catch((error: unknown) => {
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
-    throw ConsensusError.is(error) ? error : fatalError(nodeId, error);
+    throw isLibraryError(error) ? error : fatalError(nodeId, error);
   });
   return { identity, initial, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
 }

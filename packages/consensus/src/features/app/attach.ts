@@ -2,7 +2,7 @@
 
 import { copyOfData } from '../../base/copy-data.ts';
 import { CALL_OPTIONS, type CallOptions, NO_OPTIONS } from '../../base/deadline.ts';
-import { ConsensusError, describeValue, InvalidRequestError } from '../../base/errors.ts';
+import { describeValue, InvalidRequestError, isLibraryError } from '../../base/errors.ts';
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import type { Timers } from '../../base/ports/clock.ts';
 import { checkOptions, type OptionRules } from '../../base/validation.ts';
@@ -141,7 +141,7 @@ async function prepareForClient(node: AnyNode, replica: Replica, request: unknow
   try {
     return await prepare(node, replica, { command, input, idempotencyKey }, NO_OPTIONS);
   } catch (error) {
-    throw ConsensusError.is(error) ? error : new InvalidRequestError(thrownOf(error));
+    throw isLibraryError(error) ? error : new InvalidRequestError(thrownOf(error));
   }
 }
 

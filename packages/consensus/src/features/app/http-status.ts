@@ -3,17 +3,15 @@
 import { ConsensusError, type ErrorCode } from '../../base/errors.ts';
 import { isError } from '../../base/realm.ts';
 
-/** Any other code maps to 503 if a retry is safe, and otherwise to 500. */
+/** An error of another package may have a `status`. Any other code maps to 503 if a retry is safe, and otherwise to 500. */
 const STATUSES: { readonly [Code in ErrorCode]?: number } = {
   INVALID_REQUEST: 400,
   SERIALIZATION: 400,
   UNAUTHENTICATED: 401,
   PERMISSION_DENIED: 403,
-  NO_GROUP: 404,
   MEMBERSHIP: 409,
   CHANGE_IN_PROGRESS: 409,
   ALREADY_INITIALIZED: 409,
-  COMPACTED: 410,
   PAYLOAD_TOO_LARGE: 413,
   NO_CLUSTER: 503,
   INDETERMINATE: 504,
@@ -34,7 +32,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: number } = {
  */
 export function httpStatus(outcome: unknown): number {
   if (ConsensusError.is(outcome)) {
-    return STATUSES[outcome.code] ?? (outcome.retry === 'safe' ? 503 : 500);
+    return STATUSES[outcome.code] ?? Object(outcome).status ?? (outcome.retry === 'safe' ? 503 : 500);
   }
   const { ok, error, code, status, statusCode } = Object(outcome);
   const isData = !isError(outcome);

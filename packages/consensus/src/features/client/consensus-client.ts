@@ -65,7 +65,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
 
   /** @throws TypeError for an unknown option, `CONFIG` for an invalid value */
   constructor(options: ClientOptions<Request, Response>) {
-    this.#deps = resolveClientOptions(options);
+    this.#deps = resolveClientOptions('ConsensusClient', options);
     this.clusterName = this.#deps.clusterName;
     this.#failover = new Failover(this.#deps);
     this.#session = this.session();

@@ -45,7 +45,7 @@ export interface ClientDeps {
   readonly random: Random;
 }
 
-const OPTIONS: OptionRules<ClientOptions> = {
+export const CLIENT_OPTIONS: OptionRules<ClientOptions> = {
   endpoints: true,
   authToken: true,
   tls: true,
@@ -59,8 +59,11 @@ const OPTIONS: OptionRules<ClientOptions> = {
 };
 
 /** @throws TypeError, ConfigError */
-export function resolveClientOptions<Request, Response>(options: ClientOptions<Request, Response>): ClientDeps {
-  checkOptions('ConsensusClient', options, OPTIONS);
+export function resolveClientOptions<Request, Response>(
+  owner: string,
+  options: ClientOptions<Request, Response>,
+): ClientDeps {
+  checkOptions(owner, options, CLIENT_OPTIONS);
   const { endpoints, tls, timeoutMs = DEFAULT_CONFIG.proposeTimeoutMs, clusterName, codec } = options;
   // An explicit `undefined` is probably an unset environment variable. Pass it on, so that the network rejects it.
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};

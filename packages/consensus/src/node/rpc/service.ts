@@ -26,6 +26,7 @@ import {
   type ResponseOf,
   withForwarded,
 } from '../../codec/rpc/methods.ts';
+import { isRemoteError } from '../../codec/rpc/remote-error.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
 import { drain } from '../handover.ts';
 import { isCoreLeader, retryOnLeader, waitUntil } from '../leadership.ts';
@@ -214,7 +215,7 @@ export class NodeService implements Service {
       return { payload: codec.encodeResponse(await handler(argument)) };
     } catch (error) {
       // An application error is the result of the call, not a failure of this node.
-      throw ConsensusError.is(error) || signal.aborted ? error : new InvalidRequestError(thrownOf(error));
+      throw isRemoteError(error) || signal.aborted ? error : new InvalidRequestError(thrownOf(error));
     }
   }
 

@@ -6,7 +6,6 @@ import {
   ConsensusError,
   CorruptionError,
   ERROR_CODES,
-  type ErrorCode,
   FatalError,
   IndeterminateError,
   InvalidRequestError,
@@ -28,6 +27,8 @@ import {
 } from '../../../src/base/errors.ts';
 import { decodeRemoteFailure, encodeRemoteFailure } from '../../../src/codec/peer/peer-bytes.ts';
 import { fromRemoteFailure, toRemoteFailure } from '../../../src/codec/rpc/remote-error.ts';
+
+type ErrorCode = keyof typeof ERROR_CODES;
 
 const peer = { peerAddr: 'b:9000' };
 const leaderNode = { addr: 'c:9000' };

@@ -1,6 +1,6 @@
 /** The permissions that each method requires while authentication is enabled, as in etcd 3.7. */
 import type { Role } from 'zlayer-consensus/ports';
-import type { CoordinationStateMachine } from 'zlayer-coordination';
+import type { CoordinationStateMachine } from 'zlayer-coordination/store';
 import type {
   DeleteRangeMessage,
   LeaseMessage,

@@ -1,6 +1,6 @@
 /** Converts between etcd's KV messages and the store's requests and responses, which have the same semantics. */
+
 import type {
-  CompactRequest,
   Comparison,
   DeleteRequest,
   DeleteResponse,
@@ -16,6 +16,7 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from 'zlayer-coordination';
+import type { CompactRequest } from 'zlayer-coordination/store';
 import { rejection, StatusError, status } from '../../grpc/status.ts';
 import type {
   CompactionMessage,

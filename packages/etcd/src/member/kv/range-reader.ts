@@ -4,12 +4,8 @@
  * The store counts quickly only near its current revision. A client that pages through a range asks for the same
  * revision and the same end each time, so the count of one page follows from that of an earlier one.
  */
-import {
-  type RangeRequest,
-  type RangeResponse,
-  RevisionCompactedError,
-  type StepwiseReader,
-} from 'zlayer-coordination';
+import { type RangeRequest, type RangeResponse, RevisionCompactedError } from 'zlayer-coordination';
+import type { StepwiseReader } from 'zlayer-coordination/store';
 import { keyAfter } from './scan-keys.ts';
 
 type State = Pick<StepwiseReader, 'range'>;

@@ -1,7 +1,8 @@
 /** Scans keys and leases, yielding to the event loop between pages. */
 
 import { crc32 } from 'node:zlib';
-import { type CoordinationStateMachine, KEYS_PER_STEP, type KeyValue, type LeaseState } from 'zlayer-coordination';
+import type { KeyValue } from 'zlayer-coordination';
+import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination/store';
 import { nextTurn } from '../../wire/system/timers.ts';
 
 const ZERO = Uint8Array.of(0);

@@ -67,7 +67,7 @@ export function encodeBatch(
 
 /**
  * Computes the pages that result from applying an encoded batch to `database`, without changing the database.
- * @throws ReplicaFileError `MALFORMED` if the bytes are not a valid batch; `DIVERGED` if `database` has another size
+ * @throws ReplicaFileError `INVALID_BATCH` if the bytes are not a valid batch; `DIVERGED` if `database` has another size
  * than the one on which the batch was executed
  */
 export function decodeBatch(
@@ -81,7 +81,7 @@ export function decodeBatch(
     if (!isError(error, RangeError)) {
       throw error;
     }
-    throw new ReplicaFileError('MALFORMED', `cannot decode the batch in a log entry: ${error.message}`, error);
+    throw new ReplicaFileError('INVALID_BATCH', `cannot decode the batch in a log entry: ${error.message}`, error);
   }
 }
 

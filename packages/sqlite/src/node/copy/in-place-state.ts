@@ -71,7 +71,7 @@ const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 10_000;
 
 const REBUILD_HINT =
-  'start a new cluster from a backup or from the best file, with `zlayer-sqlite check` and `restore`';
+  'start a new cluster from a backup or from the best file, with `zlayer-sqlite verify` and `restore`';
 
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;

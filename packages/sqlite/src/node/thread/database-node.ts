@@ -86,13 +86,16 @@ export class DatabaseReader {
 
 /** The node normally runs in a worker thread, so that a blocked application does not cause elections. */
 export class DatabaseNode extends DatabaseReader {
+  /** Undefined for the replica of a tenant, which its host starts again. */
+  readonly signal: AbortSignal | undefined;
   readonly #call: Call<DatabaseCalls>;
   readonly #state: SqliteStateMachine;
   #closing: Promise<void> | null = null;
   #finishBackup: (() => Promise<void>) | null = null;
 
-  constructor(call: Call<DatabaseCalls>, state: SqliteStateMachine) {
+  constructor(call: Call<DatabaseCalls>, state: SqliteStateMachine, stopped?: AbortSignal) {
     super(({ signal, ...options }) => call('waitUntilFresh', [options], { signal }), state);
+    this.signal = stopped;
     this.#call = call;
     this.#state = state;
   }

@@ -29,7 +29,7 @@ export async function startDatabaseNode(
   const proxy = new NodeProxy<DatabaseMetrics>(options);
   const caller = await (thread === 'worker' ? startInThread : startHere)(options, state, proxy);
   return {
-    node: new DatabaseNode(caller.call, state),
+    node: new DatabaseNode(caller.call, state, proxy.signal),
     publicNode: proxy.connect(caller),
     markOpen: () => caller.call('markOpen', []),
   };

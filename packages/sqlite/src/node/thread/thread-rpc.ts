@@ -7,9 +7,9 @@ import {
   type Worker,
 } from 'node:worker_threads';
 import * as library from 'zlayer-consensus';
-import { ConsensusError, type ErrorCode, IndeterminateError, TimeoutError } from 'zlayer-consensus';
+import { ConsensusError, IndeterminateError, TimeoutError } from 'zlayer-consensus';
 import { describeValue, isError, whenAborted } from 'zlayer-consensus/toolkit';
-import { ReplicaFileError, type ReplicaFileErrorCode } from '../../sql/errors.ts';
+import { ReplicaFileError } from '../../sql/errors.ts';
 import { soon } from '../../sql/system/pause.ts';
 
 // `Calls` is an interface with one method per call, which gives its arguments and its result.
@@ -230,10 +230,9 @@ export class ThreadRpc<Calls> implements Caller<Calls> {
 /** An error in transit between threads. `structuredClone` would drop its class, and properties such as `code`. */
 export type SerializedError =
   | { readonly type: 'cloned'; readonly error: unknown; readonly code: string | null }
-  | (Explanation & { readonly type: 'file'; readonly code: ReplicaFileErrorCode })
   | (Explanation & {
-      readonly type: 'library';
-      readonly code: ErrorCode;
+      readonly type: 'ours';
+      readonly kind: Pick<ConsensusError, 'code' | 'retry'>;
       readonly fields: object;
       readonly hasSubclass: boolean;
     });
@@ -252,14 +251,11 @@ export function serializeError(error: unknown, depth = 0): SerializedError {
     message,
     cause: cause === undefined || depth === CAUSES_MAX ? undefined : serializeError(cause, depth + 1),
   });
-  if (error instanceof ReplicaFileError) {
-    return { type: 'file', code: error.code, ...explain(error) };
-  }
   if (ConsensusError.is(error)) {
     const all = { ...error };
     const fields = isCloneable(all) ? all : Object.fromEntries(Object.entries(all).filter(isCloneable));
     const hasSubclass = error instanceof classOf(error);
-    return { type: 'library', code: error.code, ...explain(error), fields, hasSubclass };
+    return { type: 'ours', kind: { code: error.code, retry: error.retry }, ...explain(error), fields, hasSubclass };
   }
   const code = isError(error) && 'code' in error && typeof error.code === 'string' ? error.code : null;
   const cloneable = isCloneable(error) ? error : new Error(isError(error) ? error.message : describeValue(error));
@@ -271,10 +267,7 @@ export function deserializeError(sent: SerializedError): unknown {
     return sent.code === null ? sent.error : Object.assign(Object(sent.error), { code: sent.code });
   }
   const cause = sent.cause && deserializeError(sent.cause);
-  if (sent.type === 'file') {
-    return new ReplicaFileError(sent.code, sent.message, cause);
-  }
-  const error = Object.assign(new ConsensusError(sent.code, sent.message, cause), sent.fields);
+  const error = Object.assign(new ConsensusError(sent.kind, sent.message, cause), sent.fields);
   return sent.hasSubclass ? Object.setPrototypeOf(error, classOf(error).prototype) : error;
 }
 
@@ -287,9 +280,16 @@ function isCloneable(value: unknown): boolean {
   }
 }
 
-/** The name of an error follows from its code, so it is the same in minified code. */
+/** By the `name` of their instances, which is the same in minified code. */
+const errorClasses: object = { ...library, ReplicaFileError };
+
+/** Lets the errors of an optional package keep their class. Call it on both threads. */
+export function addErrorClasses(classes: Readonly<Record<string, new (...args: never) => ConsensusError>>): void {
+  Object.assign(errorClasses, classes);
+}
+
 function classOf({ name }: ConsensusError): typeof ConsensusError {
-  return Reflect.get(library, name) ?? ConsensusError;
+  return Reflect.get(errorClasses, name) ?? ConsensusError;
 }
 
 /**

@@ -3,12 +3,13 @@
  * is a copy of the database file. It runs on the application thread; copy/in-place-state.ts adapts it for the consensus
  * thread.
  */
+
 import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import {
   BusyError,
   type CallOptions,
-  ConsensusError,
+  type ConsensusError,
   FatalError,
   type NodeId,
   SnapshotError,
@@ -31,7 +32,7 @@ import { type Checksum, checksumsPathOf, type PageChecksums } from '../../file/p
 import { checkPlatform, ReplicaFile } from '../../file/replica-file.ts';
 import { CHUNK_PAGES, hashClosedFile, scrubFile } from '../../file/scrub.ts';
 import type { Connection } from '../../sql/connection.ts';
-import { isCorruption, ReplicaFileError } from '../../sql/errors.ts';
+import { isClusterError, isCorruption, ReplicaFileError } from '../../sql/errors.ts';
 import { pause } from '../../sql/system/pause.ts';
 import type { UserCode } from '../../sql/user-code.ts';
 import { View } from '../../sql/view.ts';
@@ -71,6 +72,8 @@ function isFinal(error: ConsensusError): boolean {
 
 /** The part of a `ConsensusNode` that transactions need. */
 export interface Proposer {
+  /** Aborts when the node stops. Without it, calls fail with `STOPPED` even after a fatal error. */
+  readonly signal?: AbortSignal | undefined;
   propose(entry: Uint8Array): Promise<ApplyOutcome>;
   /** See `LeaseRenewer.start`; null stops it. Without this method, the write lease is not renewed. */
   renewLease?(renewal: Uint8Array | null, limitMs: number): void;
@@ -134,9 +137,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /** The connection for reading applied state. Do not retain it: installing a snapshot replaces it. */
   get connection(): Connection {
-    if (this.#file === null && this.#nodeId !== null) {
-      throw new StoppedError(this.#nodeId);
-    }
+    this.#assertNotStopped();
     this.#flush.tryNow();
     return this.#openFile().connection;
   }
@@ -240,6 +241,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /** Reports changes to `tables` as this node applies them. */
   watch(tables: readonly string[], options: WatchOptions): AsyncGenerator<TableChange, void> {
+    this.#assertNotStopped();
     this.#flush.now();
     this.#changes ??= new TableChanges(this.#openFile(), this.#applied.lastApplied.index);
     return this.#changes.watch(tables, options);
@@ -444,7 +446,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       return;
     }
     this.#flush.tryNow();
-    this.#queue.close(new StoppedError(this.#nodeId));
+    this.#queue.close(this.#stopError(this.#nodeId));
     this.#changes?.end(new FatalError(this.#nodeId, 'see its log or `node.metrics()` for the cause'));
     try {
       if (this.#file.isUsable && this.#corruption === null && !this.#flush.hasFailed) {
@@ -456,6 +458,16 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       this.#file = null;
       this.#undoSetAside();
     }
+  }
+
+  #assertNotStopped(): void {
+    if (this.#file === null && this.#nodeId !== null) {
+      throw this.#stopError(this.#nodeId);
+    }
+  }
+
+  #stopError(nodeId: NodeId): Error {
+    return this.#node?.signal?.reason ?? new StoppedError(nodeId);
   }
 
   /** Swaps in the copy synchronously, so that no read finds the database closed. */
@@ -570,7 +582,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
           return;
         }
       } catch (error) {
-        if (!ConsensusError.is(error)) {
+        if (!isClusterError(error)) {
           throw error;
         }
         if (error.retry === 'unsafe') {

@@ -1,7 +1,8 @@
 /** The contract of the `LogStore` port as runnable test cases. */
 
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import { type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
-import { skipReasonFor } from '../fixture.ts';
+import { SUITE_OPTIONS, skipReasonFor } from '../fixture.ts';
 import { batchChecks, reopenedBatchChecks } from './batch-cases.ts';
 import type { LogStoreSuiteOptions } from './context.ts';
 import { LogStoreContext } from './context.ts';
@@ -33,6 +34,7 @@ import { lockChecks, reopenedWriteChecks, writeChecks } from './write-cases.ts';
  * Otherwise they are listed in `notCovered`.
  */
 export function logStoreSuite(options: LogStoreSuiteOptions): ConformanceSuite {
+  checkOptions('logStoreSuite', options, { ...SUITE_OPTIONS, seed: true });
   return makeSuite(
     [
       { checks: shapeChecks, skipReason: null },

@@ -1,4 +1,5 @@
 /** The contract of the `Network` port as runnable test cases. */
+import { checkOptions, FUNCTION, required } from 'zlayer-consensus/toolkit';
 import { type Checks, type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
 import type { NetworkFixture, NetworkSuiteOptions } from './fixture.ts';
 import * as messages from './message-cases.ts';
@@ -36,6 +37,7 @@ const CHECKS: Checks<NetworkFixture> = {
  * runSuite(networkSuite({ create: createMyNetworkFixture }), test);
  * ```
  */
-export function networkSuite({ create }: NetworkSuiteOptions): ConformanceSuite {
-  return makeSuite([{ checks: CHECKS, skipReason: null }], create);
+export function networkSuite(options: NetworkSuiteOptions): ConformanceSuite {
+  checkOptions('networkSuite', options, { create: required(FUNCTION) });
+  return makeSuite([{ checks: CHECKS, skipReason: null }], options.create);
 }

@@ -1,7 +1,8 @@
 /** The contract of the `SnapshotStore` port as runnable test cases. */
 
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import { type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
-import { skipReasonFor } from '../fixture.ts';
+import { SUITE_OPTIONS, skipReasonFor } from '../fixture.ts';
 import { reopenedSnapshotChecks, resumeChecks, snapshotChecks, snapshotLockChecks } from './basic-cases.ts';
 import { SnapshotStoreContext, type SnapshotStoreSuiteOptions } from './context.ts';
 import { snapshotCorruptionChecks } from './corruption-cases.ts';
@@ -15,6 +16,7 @@ import { snapshotFaultChecks } from './fault-cases.ts';
  * Otherwise they are listed in `notCovered`.
  */
 export function snapshotStoreSuite(options: SnapshotStoreSuiteOptions): ConformanceSuite {
+  checkOptions('snapshotStoreSuite', options, SUITE_OPTIONS);
   return makeSuite(
     [
       { checks: snapshotChecks, skipReason: null },

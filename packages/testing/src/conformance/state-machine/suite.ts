@@ -1,7 +1,8 @@
 /** The contract of the `StateMachine` port as runnable test cases. */
 
+import { checkOptions, FUNCTION, POSITIVE, required } from 'zlayer-consensus/toolkit';
 import { type CheckGroup, type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
-import { type FixtureCapability, skipReasonFor } from '../fixture.ts';
+import { type FixtureCapability, SUITE_OPTIONS, skipReasonFor } from '../fixture.ts';
 import { applyChecks, failingApplyChecks, reopenedApplyChecks } from './apply-cases.ts';
 import { StateMachineContext, type StateMachineSuiteOptions } from './context.ts';
 import { stateCrashChecks, stateCrashPointChecks, stateFaultChecks, stateLockChecks } from './crash-cases.ts';
@@ -14,6 +15,13 @@ import { reopenedRestoreChecks, restoreChecks, snapshotViewChecks, stateChecksum
 export function stateMachineSuite<Request, Response>(
   options: StateMachineSuiteOptions<Request, Response>,
 ): ConformanceSuite {
+  checkOptions('stateMachineSuite', options, {
+    ...SUITE_OPTIONS,
+    codec: true,
+    makeRequest: required(FUNCTION),
+    makeFailingRequest: true,
+    manyRequests: POSITIVE,
+  });
   const skipReason = (...needed: readonly FixtureCapability[]): string | null =>
     options.persistent ? skipReasonFor(options, ...needed) : 'the state machine is not durable (persistent: false)';
   const cannotFail =

@@ -1,4 +1,5 @@
 /** Draws a violation as SVG, with a lane per process, a bar per operation, and the longest valid order. */
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { ShownViolation } from '../check-result.ts';
 import { type Bar, type Lane, type Layout, layOut, type Point } from './layout.ts';
 import { escapeText, FONT_SIZE, pixels, shorten, widthOf } from './text.ts';
@@ -26,8 +27,10 @@ export interface TimelineSvgOptions {
 /** Renders a violation as a self-contained `<svg>` element with light and dark styles, at least 1180 pixels wide. */
 export function renderTimelineSvg<Input, Output>(
   violation: ShownViolation<Input, Output>,
-  { timeUnit = '' }: TimelineSvgOptions = {},
+  options: TimelineSvgOptions = {},
 ): string {
+  checkOptions('renderTimelineSvg', options, { timeUnit: true });
+  const { timeUnit = '' } = options;
   const labelsWidth = Math.min(
     LABELS_MAX_WIDTH,
     Math.max(...violation.operations.map(processWidth), widthOf('process')),

@@ -1,4 +1,5 @@
 /** Renders a violation as an HTML page or as one line of text. */
+import { checkOptions } from 'zlayer-consensus/toolkit';
 import type { ShownOperation, ShownViolation } from '../check-result.ts';
 import { durationIn, escapeText, formatTime } from './text.ts';
 import { renderTimelineSvg } from './timeline-svg.ts';
@@ -17,8 +18,10 @@ export interface TimelineOptions {
  */
 export function renderTimeline<Input, Output>(
   violation: ShownViolation<Input, Output>,
-  { title = 'Not linearizable', timeUnit = '' }: TimelineOptions = {},
+  options: TimelineOptions = {},
 ): string {
+  checkOptions('renderTimeline', options, { title: true, timeUnit: true });
+  const { title = 'Not linearizable', timeUnit = '' } = options;
   return `<!doctype html>
 <html lang="en">
 <head>

@@ -15,8 +15,8 @@ describe('timeouts of the HTTP network', () => {
   });
 });
 
-test('rejects tuning parameters and a frame limit, on both sides', () => {
-  for (const field of [...Object.keys(HTTP_TUNING), 'maxFrameBytes']) {
+test('rejects tuning parameters, on both sides', () => {
+  for (const field of Object.keys(HTTP_TUNING)) {
     const expected = { code: 'CONFIG', message: new RegExp(field) };
     assert.throws(() => resolveNetworkOptions({ [field]: 10_000 }), expected);
     assert.throws(() => raftService({ inbound: null }, { [field]: 10_000 }), expected);

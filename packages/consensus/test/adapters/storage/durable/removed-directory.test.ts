@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { freeAddresses } from '../../../../../../test/support/free-addresses.ts';
-import { diskStateMachine } from '../../../../../coordination/src/index.ts';
+import { diskStateMachine } from '../../../../../coordination/src/store.ts';
 import { FileSnapshotStore } from '../../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../../src/adapters/system/system-file-system.ts';
 import { startNode } from '../../../../src/index.ts';

@@ -188,7 +188,5 @@ test('rejects invalid options in the constructor', () => {
   for (const options of [{ blockBytes: 511 }, { blockBytes: 2 ** 25 }]) {
     assert.throws(() => new FileSnapshotStore({ directory: DIRECTORY, ...options }), RangeError);
   }
-  const removed = { directory: DIRECTORY, keepOlder: 1 };
-  assert.throws(() => new FileSnapshotStore(removed), { code: 'CONFIG' });
   assert.ok(makeStore(new MemFileSystem()) instanceof FileSnapshotStore);
 });

@@ -1,0 +1,38 @@
+/**
+ * The key-value store below the API of this package: its state machines, requests and watches. `zlayer-etcd` is built on it.
+ *
+ * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ *
+ * @module zlayer-coordination/store
+ */
+export { ChangeQueue } from './client/change-queue.ts';
+export { type CoordinateOptions, coordinate } from './client/coordination.ts';
+export { checkRequest, KEYS_PER_STEP } from './core/check-request.ts';
+export type {
+  BatchRequest,
+  BatchResponse,
+  CompactRequest,
+  DoneResponse,
+  GrantRequest,
+  ImportedKey,
+  ImportRequest,
+  RejectedResponse,
+  RenewRequest,
+  RenewResponse,
+  Request,
+  Response,
+  RevokeRequest,
+  ScannedPart,
+  Setting,
+  SettingRequest,
+  SingleRequest,
+  SingleResponse,
+  SweepRequest,
+} from './core/requests.ts';
+export type { LeaseState } from './core/state.ts';
+export type { CoordinationStateMachine } from './state-machine/coordination-state-machine.ts';
+export { diskStateMachine } from './state-machine/disk-state-machine.ts';
+export { memoryStateMachine } from './state-machine/memory-state-machine.ts';
+export type { StepwiseReader } from './state-machine/stepwise-reader.ts';
+export type { Watch } from './watch/change-feed.ts';
+export { eventBytes, type KeyEvent, type WatchedRevision, type WatchRequest } from './watch/watcher.ts';
