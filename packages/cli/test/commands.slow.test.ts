@@ -163,7 +163,7 @@ describe('backup and restore', () => {
     const { workspace, withState } = await startServing(t, 1);
     const { directory, connection } = withState('leader');
     const [file, restored] = [workspace.at('backup'), workspace.at('restored')];
-    const restore = ['restore', file, '--to', restored, '--node-id', '4', '--address', 'd:1', '--bump-index', '500'];
+    const restore = ['restore', file, '--to', restored, '--id', '4', '--address', 'd:1', '--bump-index', '500'];
     const made = await runCommand(['backup', directory, '--to', file, ...connection]);
     assert.match(made.output, /^Wrote .*backup, \d.*last entry {2}1:3,/s);
     const { code, stdout } = await runProgram(restore);
@@ -219,7 +219,7 @@ describe('recover-quorum', () => {
       await workspace.stop(running);
     }
     const directory = workspace.directory(2);
-    const command = ['recover-quorum', directory, '--node-id', '2'];
+    const command = ['recover-quorum', directory, '--id', '2'];
     const before = await contentOf(directory);
     const dry = await runProgram([...command, '--dry-run']);
     assert.equal(dry.code, 0);
@@ -246,7 +246,7 @@ describe('recover-quorum', () => {
     const running = await workspace.single(3);
     const { term, index } = running.node.metrics().lastApplied;
     await workspace.stop(running);
-    const command = ['recover-quorum', workspace.directory(1), '--node-id', '1', '--yes', '--skip-entry'];
+    const command = ['recover-quorum', workspace.directory(1), '--id', '1', '--yes', '--skip-entry'];
     const { code, stdout } = await runProgram([...command, String(index)]);
     assert.equal(code, 0);
     const text = stdout.replaceAll(/\s+/g, ' ');
@@ -260,7 +260,7 @@ describe('recover-quorum', () => {
   test('does not prompt with --yes, and rejects a directory that is in use', async (t) => {
     const workspace = await Workspace.prepare(t);
     const all = await workspace.three();
-    const command = ['recover-quorum', workspace.directory(1), '--node-id', '1', '--yes', '--address', 'new:1'];
+    const command = ['recover-quorum', workspace.directory(1), '--id', '1', '--yes', '--address', 'new:1'];
     const rejected = await runProgram(command);
     assert.equal(rejected.code, 1);
     assert.match(rejected.stderr, /is in use by another process/);

@@ -13,7 +13,7 @@ export const application: Product = {
     fetchBackup(release, to, () => admin(release, `zlayer-consensus backup /data/node --to ${BACKUP}`)),
   async restore(release, from) {
     await release.install({ maintenance: true });
-    const node = `--node-id 1 --address ${release.hostNameOf(0)}:9000`;
+    const node = `--id 1 --address ${release.hostNameOf(0)}:9000`;
     await restoreVolumes(release, from, [0], `zlayer-consensus restore ${BACKUP} --to /data/node ${node}`);
   },
 };

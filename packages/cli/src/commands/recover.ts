@@ -60,10 +60,10 @@ export function addRecoveryCommands(program: Command, context: Context): void {
   program
     .command('recover-quorum')
     .summary('make a survivor the only voter after a majority is permanently lost')
-    .usage('[options] <directory> --node-id <id>')
+    .usage('[options] <directory> --id <id>')
     .description(RECOVER_QUORUM_HELP)
     .argument('<directory>', "the survivor's data directory", parseText)
-    .requiredOption('--node-id <id>', "the survivor's ID, as a check against using the wrong directory", parsePositive)
+    .requiredOption('--id <id>', "the survivor's ID, as a check against using the wrong directory", parsePositive)
     .option('--address <host:port>', 'the address at which other nodes reach it (default: unchanged)', parseAddress)
     .option('--skip-entry <index>', 'discard the request in this entry', parsePositive)
     .addOption(bumpIndexOption())
@@ -115,7 +115,7 @@ function formatComparison({ storages, best }: ComparisonReport): string {
     paragraphs.push('None of these nodes can be recovered: restore a backup.');
   } else {
     const { directory, identity, end } = best;
-    const command = `zlayer-consensus recover-quorum ${directory} --node-id ${identity.nodeId} --dry-run`;
+    const command = `zlayer-consensus recover-quorum ${directory} --id ${identity.nodeId} --dry-run`;
     paragraphs.push(
       `Recover node ${identity.nodeId}, which is the most up to date (${formatLogId(end)}):\n  ${command}`,
     );

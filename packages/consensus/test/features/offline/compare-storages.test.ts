@@ -49,7 +49,7 @@ test('the compare command prints the next step, and excludes corrupt directories
   const run = (...directories: string[]) => runCommand(['compare', ...directories]);
   const intact = await run(long, short);
   assert.equal(intact.code, 0);
-  assert.ok(intact.output.includes(`recover-quorum ${short} --node-id 1 --dry-run`), intact.output);
+  assert.ok(intact.output.includes(`recover-quorum ${short} --id 1 --dry-run`), intact.output);
   const withCorrupt = await run(corrupt, long);
   assert.equal(withCorrupt.code, 2);
   assert.match(withCorrupt.output, /Excluded .*corrupt, although it may have newer data: .*\n\nRecover node 1/s);
