@@ -21,6 +21,8 @@ const ENTRY_BYTES_MAX = MAX_RECORD_BYTES - 1024;
 
 export interface GroupLogStoreDeps {
   readonly isDurable: boolean;
+  /** Its writes to the shared log precede the entries. */
+  readonly beforeAppend: (() => void) | undefined;
   readonly open: (options: LogStoreOpenOptions) => Promise<OpenGroup>;
   /** Closes the group's snapshot store, which must not outlive the log store. */
   readonly closeSnapshots: () => Promise<void>;
@@ -96,6 +98,7 @@ export class GroupLogStore implements LogStore {
   }
 
   append(entries: readonly Entry[]): Promise<void> {
+    this.#deps.beforeAppend?.();
     return this.#write('append', (group) => {
       checkAppend(group, entries);
       for (const entry of entries) {

@@ -158,14 +158,16 @@ export class SharedLog {
    * Returns the unopened stores of a replica. Only one log store of a group can be open at a time. Closing it closes the
    * snapshot store too. Opening it rejects with a `CorruptionError` if the group is corrupt.
    * @param initial Used if the group has no record. It becomes durable with the next write, or at `close`.
+   * @param beforeAppend Called for each append. What it writes to this log precedes the entries.
    */
-  storage(group: GroupId, initial: InitialGroup): NodeStorage {
+  storage(group: GroupId, initial: InitialGroup, beforeAppend?: () => void): NodeStorage {
     checkGroupId(group);
     const { isDurable, freeBytes } = this.#options.log;
     const snapshotStore = new GroupSnapshotStore(isDurable, () => logStore.group);
     const logStore: GroupLogStore = new GroupLogStore({
       isDurable,
       open: (options) => this.#openGroup(group, initial, options),
+      beforeAppend,
       closeSnapshots: () => snapshotStore.close(),
       freeBytes: freeBytes === undefined ? undefined : () => this.#cachedFreeBytes(),
     });

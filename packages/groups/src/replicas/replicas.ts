@@ -16,7 +16,6 @@ import {
 } from 'zlayer-consensus/extension';
 import type {
   Codec,
-  LogStore,
   Message,
   NodeStorage,
   Observer,
@@ -480,14 +479,18 @@ export class Replicas {
     return replica;
   }
 
-  #storageOf({ group, generation }: ReplicaId, spec: ReplicaSpec): NodeStorage {
+  #storageOf({ group, generation }: ReplicaId, spec: ReplicaSpec, beforeAppend?: () => void): NodeStorage {
     const founders = spec.founders?.map((host) => [host, memberOf(host, generation)] as const);
-    return this.#deps.log.storage(group, {
-      instanceId: String(generation),
-      clusterId: `group-${group}`,
-      version: spec.firstVersion,
-      firstEntry: founders === undefined ? null : firstEntry(new Map(founders)),
-    });
+    return this.#deps.log.storage(
+      group,
+      {
+        instanceId: String(generation),
+        clusterId: `group-${group}`,
+        version: spec.firstVersion,
+        firstEntry: founders === undefined ? null : firstEntry(new Map(founders)),
+      },
+      beforeAppend,
+    );
   }
 
   async #start(id: ReplicaId, spec: ReplicaSpec): Promise<Replica> {
@@ -495,7 +498,9 @@ export class Replicas {
     const { nodeId, clock, random, logger } = node.env;
     const { group, generation } = id;
     const instance = await spec.instantiate();
-    const { logStore, snapshotStore } = this.#storageOf(id, spec);
+    let withTimers: Replica | null = null;
+    const beforeAppend = (): void => void (withTimers && this.#resetWakeTime(withTimers));
+    const { logStore, snapshotStore } = this.#storageOf(id, spec, beforeAppend);
     const handle = await startReplica(this.shared, {
       nodeId,
       address: memberOf(nodeId, generation).addr,
@@ -517,7 +522,8 @@ export class Replicas {
     try {
       const replica = new Replica(id, handle, instance);
       if (handle.appStatus() !== null) {
-        this.#resetWakeTimeOnAppend(replica, logStore);
+        replica.wakeAtMs = this.#deps.log.summary(group)?.wakeAtMs ?? null;
+        withTimers = replica;
       }
       return replica;
     } catch (error) {
@@ -527,17 +533,11 @@ export class Replicas {
   }
 
   /** The journal keeps the order of writes, so no entry is durable without the new wake time, even if all hosts crash. */
-  #resetWakeTimeOnAppend(replica: Replica, logStore: LogStore): void {
-    const { log } = this.#deps;
-    const append = logStore.append.bind(logStore);
-    replica.wakeAtMs = log.summary(replica.group)?.wakeAtMs ?? null;
-    logStore.append = (entries) => {
-      if (replica.wakeAtMs !== WAKE_AT_ONCE) {
-        replica.wakeAtMs = WAKE_AT_ONCE;
-        log.setWakeTime(replica.group, WAKE_AT_ONCE).catch(replica.handle.env.fail);
-      }
-      return append(entries);
-    };
+  #resetWakeTime(replica: Replica): void {
+    if (replica.wakeAtMs !== WAKE_AT_ONCE) {
+      replica.wakeAtMs = WAKE_AT_ONCE;
+      this.#deps.log.setWakeTime(replica.group, WAKE_AT_ONCE).catch(replica.handle.env.fail);
+    }
   }
 
   async #beforeHibernate(id: ReplicaId): Promise<void> {

@@ -36,7 +36,7 @@ const asResult: ResultMapper<unknown> = (_logId, response) => resultOf(response)
 export function attach(node: AnyNode, replica: Replica): OperatorApi & { commands: object; queries: object } {
   const { handle, registry, executor, store } = replica;
   const dispatcher = new Dispatcher(replica);
-  executor.onChange = () => dispatcher.wake();
+  executor.onChange(() => dispatcher.wake());
   handle.extend({
     leaderJob: dispatcher,
     appStatus: () => replica.status(),

@@ -158,9 +158,8 @@ function instantiate(
     versions: registry.versions,
     migrations: registry.migrations,
   });
-  executor.observe(store.stateMachine);
   return {
-    stateMachine: store.stateMachine,
+    stateMachine: executor.observed(store.stateMachine),
     attach: (node) =>
       Object.assign(node, attach(node, new Replica({ handle: handleOf(node), registry, executor, store }))),
   };

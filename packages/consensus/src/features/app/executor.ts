@@ -14,6 +14,7 @@ import { type CommandRequest, SYSTEM_REQUESTS, type System, type SystemRequest }
 import { type AppResponse, isRejected, isRejection, responseOf } from './result.ts';
 import { type AppTransaction, setTimer, TIMERS, type TimerRow, unpack } from './tables.ts';
 
+type AnyStateMachine = StateMachine<unknown, unknown>;
 type Outcome = AppResponse | FailedRequest;
 type Run = (state: unknown, call: CommandRequest, context: Context) => AppResponse;
 
@@ -21,13 +22,12 @@ type Run = (state: unknown, call: CommandRequest, context: Context) => AppRespon
 const POSTPONE_MS = 10_000;
 
 export class Executor {
-  /** Called during `apply` when timers or effects may have changed. It must not read or change the state. */
-  onChange: () => void = () => undefined;
   /** The commands that have added a timer or an effect since this process started. Only they are subject to the limits. */
   readonly addsTimers: Set<string> = new Set();
   readonly addsEffects: Set<string> = new Set();
   readonly #registry: Registry;
   readonly #run: Run;
+  readonly #listeners: (() => void)[] = [];
   /** The argument of the state machine's current `apply`. `null` before the first one on an opened or restored state. */
   #commands: Commands<unknown, unknown> | null = null;
   readonly #outbox = new Outbox((description) => this.#commands?.reportDifference(description));
@@ -38,19 +38,26 @@ export class Executor {
     this.#run = guard?.wrap(run, { isInMemory, isRejected }) ?? run;
   }
 
-  /** Observes the state machine that calls `apply`, whichever store it belongs to. */
-  observe(stateMachine: StateMachine<unknown, unknown>): void {
-    const [apply, restore] = [stateMachine.apply.bind(stateMachine), stateMachine.restore.bind(stateMachine)];
-    stateMachine.apply = (commands) => {
-      if (this.#commands === null) {
-        this.#outbox.startAt(commands.applied.lastApplied.index);
-      }
-      this.#commands = commands;
-      return apply(commands);
-    };
-    stateMachine.restore = async (...snapshot) => {
-      await restore(...snapshot);
-      this.#commands = null;
+  /** Calls `listener` during `apply` when timers or effects may have changed. It must not read or change the state. */
+  onChange(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Returns the state machine for the node: that of the store, whose calls of `apply` and `restore` this one observes. */
+  observed(machine: AnyStateMachine): AnyStateMachine {
+    return {
+      ...membersOf(machine),
+      apply: (commands) => {
+        if (this.#commands === null) {
+          this.#outbox.startAt(commands.applied.lastApplied.index);
+        }
+        this.#commands = commands;
+        return machine.apply(commands);
+      },
+      restore: async (...snapshot) => {
+        await machine.restore(...snapshot);
+        this.#commands = null;
+      },
     };
   }
 
@@ -69,12 +76,18 @@ export class Executor {
     // Safe: nodes build the requests, including those of clients.
     const request = given as CommandRequest | SystemRequest;
     if ('system' in request) {
-      this.onChange();
+      this.#notify();
       return this.#applySystem(transaction, request, context);
     }
     return request.idempotency === undefined
       ? this.#execute(transaction, request, context, null)
       : this.#executeOnce(transaction, request, request.idempotency, context);
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) {
+      listener();
+    }
   }
 
   #isKnown(command: string | null): boolean {
@@ -145,7 +158,7 @@ export class Executor {
         this.addsTimers.add(command);
       }
     }
-    this.onChange();
+    this.#notify();
   }
 
   #applySystem(transaction: AppTransaction, request: SystemRequest, context: ApplyContext): Outcome {
@@ -243,4 +256,30 @@ function postpone(
   if (timer?.id === id) {
     transaction.put(TIMERS, { ...timer, dueMs: context.timeMs + POSTPONE_MS, id: context.logId.index, error });
   }
+}
+
+/** Returns an object that forwards to `machine`. The compiler requires a line for each member of the interface. */
+function membersOf(machine: AnyStateMachine): AnyStateMachine {
+  const members: { readonly [Name in keyof Required<AnyStateMachine>]: AnyStateMachine[Name] } = {
+    isDurable: machine.isDurable,
+    versions: machine.versions,
+    isValidateReadOnly: machine.isValidateReadOnly,
+    snapshotFormat: machine.snapshotFormat,
+    open: machine.open.bind(machine),
+    apply: machine.apply.bind(machine),
+    snapshot: machine.snapshot.bind(machine),
+    restore: machine.restore.bind(machine),
+    close: machine.close.bind(machine),
+    validate: machine.validate?.bind(machine),
+    recoveryRequest: machine.recoveryRequest?.bind(machine),
+    activationRequest: machine.activationRequest?.bind(machine),
+    tryMigration: machine.tryMigration?.bind(machine),
+    records: machine.records?.bind(machine),
+    read: machine.read?.bind(machine),
+    checksum: machine.checksum?.bind(machine),
+    holdWrites: machine.holdWrites?.bind(machine),
+    checkFiles: machine.checkFiles?.bind(machine),
+  };
+  // Safe: the node treats a member that is `undefined` as absent.
+  return members as AnyStateMachine;
 }
