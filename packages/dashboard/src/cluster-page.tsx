@@ -19,7 +19,7 @@ interface ClusterPageProps {
 }
 
 export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPageProps) {
-  const { status: own, leader, leaderError, mayAct, hasGroups } = watched.latest;
+  const { status: own, leader, leaderError, mayAct, endpoints } = watched.latest;
   const status = leader?.status ?? own;
   // Nothing may be shown as healthy on the basis of an old status.
   const isCurrent = silentMs === null && leaderError === null;
@@ -42,7 +42,7 @@ export function ClusterPage({ watched, silentMs, token, onSignOut }: ClusterPage
           </button>
         )}
       </header>
-      {hasGroups && <Groups token={token} />}
+      {endpoints?.includes('groups') && <Groups token={token} />}
       <section class={`summary ${summary.level}`}>
         <div class="verdict">
           <div aria-live="polite">

@@ -12,8 +12,8 @@ import type { NodeId } from '../core/ids.ts';
 
 /**
  * A feature's hooks into a node. Every member is optional. A node may have several extensions: their `checkProposal`,
- * `leaderJob`, `metrics`, `healthWarnings` and `startupProblem` all apply, and for any other member, the extension added
- * last wins.
+ * `leaderJob`, `metrics`, `healthWarnings`, `startupProblem` and `endpoints` all apply, and for any other member, the
+ * extension added last wins.
  */
 export interface Extension {
   /** Receives every remote call before the node does. Returns the response, or `null` to let the node handle it. */
@@ -55,8 +55,11 @@ export interface Extension {
   readonly tracing?: Tracing;
   /** Supplies `RaftMetrics.app`. */
   readonly appStatus?: () => AppStatus;
-  /** Answers `/raft/groups` with what the caller may see, as plain data. */
-  readonly groupsStatus?: (caller: Caller) => Promise<object>;
+  /**
+   * Further endpoints of `operationsService`, by their name below its prefix. Each answers a GET from a caller with the
+   * role `monitor`, with what that caller may see, as plain data.
+   */
+  readonly endpoints?: ReadonlyMap<string, (caller: Caller) => Promise<object>>;
 }
 
 /** The extensions of one node. */
@@ -87,6 +90,7 @@ export class Extensions {
       ...Object.assign({}, ...added),
       ...(checks.length > 1 && { checkProposal }),
       metrics: added.flatMap(({ metrics = [] }) => metrics),
+      endpoints: new Map(added.flatMap(({ endpoints = [] }) => [...endpoints])),
       healthWarnings: added.flatMap(({ healthWarnings = [] }) => healthWarnings),
       startupProblem: () => added.flatMap(({ startupProblem }) => startupProblem?.() ?? []).join('; ') || null,
     };

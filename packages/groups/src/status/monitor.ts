@@ -40,7 +40,9 @@ export class Monitor {
     const { clock, config } = deps.node.env;
     deps.node.extend({
       metrics: hostMetrics(() => this.reporter.metrics()),
-      groupsStatus: (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller),
+      endpoints: new Map([
+        ['groups', (caller) => this.status(new Deadline(clock, {}, config.proposeTimeoutMs), caller)],
+      ]),
     });
   }
 

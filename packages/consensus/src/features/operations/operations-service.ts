@@ -17,7 +17,7 @@ import { type Caller, checkRole, limitRole, requestAccess } from '../../base/por
 import { BOOLEAN, checkOptions, type OptionRules, STRING } from '../../base/validation.ts';
 import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
-import { type OperationsCall, ROUTES, type Route, respond } from './routes.ts';
+import { type OperationsCall, type Route, respond, routeAt } from './routes.ts';
 
 /** Options of `operationsService`. A caller that is admitted without a credential has the role `monitor`. */
 export interface OperationsOptions extends AccessOptions {
@@ -68,8 +68,9 @@ const PROBES: readonly string[] = ['/livez', '/readyz'];
  * | `/raft/ui` | the dashboard, for a browser |
  * | `/raft/metrics` | the metrics, for Prometheus |
  * | `/raft/status`, `/raft/watch` | the cluster's status, once or every second |
- * | `/raft/groups` | on a host of `zlayer-groups`, the status of all hosts and groups |
  * | `/raft/actions/...` | changes the cluster, for the command line |
+ *
+ * A package that runs on the node may add further endpoints below the prefix.
  *
  * The probes need no credential. Their response includes the reasons only for callers with the role `monitor`.
  *
@@ -93,7 +94,7 @@ export function operationsService(target: OperationsTarget, options: OperationsO
   };
   const routeOf = (path: string): Route | undefined =>
     (metricsOnly ? path === `${prefix}/metrics` : path.startsWith(`${prefix}/`))
-      ? ROUTES.get(path.slice(prefix.length))
+      ? routeAt(path.slice(prefix.length), nodeOf())
       : undefined;
   const isPage = (path: string): boolean => !metricsOnly && path === prefix + PAGE;
   const handles = (request: IncomingMessage): boolean => {

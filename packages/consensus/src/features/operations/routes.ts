@@ -1,7 +1,6 @@
 /** The endpoints below the prefix, all of which need a credential. */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { HttpRejection } from '../../adapters/network/http/rejection.ts';
 import { ConsensusError, ProtocolError } from '../../base/errors.ts';
 import { type Caller, includesRole, permissionDenied, type Role } from '../../base/ports/access.ts';
 import { isError } from '../../base/realm.ts';
@@ -53,7 +52,6 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
       ),
     ),
   ],
-  ['/groups', readRoute(serveGroups)],
   ...Object.keys(METHODS)
     .filter(isAdminMethod)
     .map((name): [string, Route] => [
@@ -66,12 +64,13 @@ function readRoute(run: Route['run']): Route {
   return { method: 'GET', role: 'monitor', run };
 }
 
-async function serveGroups({ node, caller, response }: OperationsCall): Promise<void> {
-  const { groupsStatus } = node.raft.runtime.extensions.current;
-  if (groupsStatus === undefined) {
-    throw new HttpRejection('no-such-endpoint', new ProtocolError('this node is not a host of groups'));
-  }
-  respond(response, 200, JSON_TYPE, JSON.stringify(await groupsStatus(caller)));
+/** Returns the route for a path below the prefix. Those of extensions exist only once the node has started. */
+export function routeAt(path: string, node: OperationsCall['node'] | null): Route | undefined {
+  const read = node?.raft.runtime.extensions.current.endpoints?.get(path.slice(1));
+  const added =
+    read &&
+    readRoute(async ({ caller, response }) => respond(response, 200, JSON_TYPE, JSON.stringify(await read(caller))));
+  return ROUTES.get(path) ?? added;
 }
 
 /** The response includes the error's details, such as the leader's address, because the caller is an administrator. */

@@ -28,8 +28,8 @@ export interface StatusUpdate extends NodeUpdate {
   readonly leaderError: string | null;
   /** True if the caller may also change the cluster from the dashboard. */
   readonly mayAct: boolean;
-  /** True on a host of `zlayer-groups`, which also serves `/raft/groups`. */
-  readonly hasGroups?: boolean;
+  /** The names of the endpoints that packages have added below the prefix. */
+  readonly endpoints?: readonly string[];
 }
 
 const INTERVAL_MS = 1000;
@@ -53,7 +53,7 @@ export async function streamStatus(
     const update: StatusUpdate = {
       ...(await reader.next()),
       mayAct,
-      hasGroups: extensions.current.groupsStatus !== undefined,
+      endpoints: [...(extensions.current.endpoints?.keys() ?? [])],
     };
     const isFlowing = response.write(`${JSON.stringify(update)}\n`);
     if (update.status.state === 'shutdown') {

@@ -11,6 +11,7 @@ import {
   type StatusUpdate,
 } from '../../../src/features/operations/index.ts';
 import { ConfigError, startNode } from '../../../src/index.ts';
+import { handleOf } from '../../../src/node/node-handle.ts';
 import { closeServer, listen } from '../../adapters/network/http/http-fixture.ts';
 import { REAL_TIME, SILENT, startCluster } from '../../support/cluster.ts';
 
@@ -56,6 +57,25 @@ describe('operationsService', () => {
     assert.equal(await statusOf(`${failed}/livez`), 503);
     assert.equal(await statusOf(`${failed}/readyz`), 503);
     assert.equal(await statusOf(`${failed}/raft/metrics`), 200, 'it still tells');
+  });
+
+  test('serves the endpoints of extensions to monitors, but not beside the metrics alone', async (t) => {
+    const node = (await startCluster(t, { ids: [1], ports: REAL_TIME })).node(1);
+    const token = 'the-monitor-secret';
+    const options = { credentials: { grafana: { role: 'monitor', token } } } as const;
+    const [url, metricsOnly] = [await serve(t, node, options), await serve(t, node, { ...options, metricsOnly: true })];
+    assert.equal(await statusOf(`${url}/raft/first`, token), 404);
+    for (const name of ['first', 'second']) {
+      handleOf(node).extend({ endpoints: new Map([[name, async ({ identity }) => ({ [name]: identity.name })]]) });
+    }
+    const response = await fetch(`${url}/raft/first`, { headers: { authorization: `Bearer ${token}` } });
+    assert.deepEqual(await response.json(), { first: 'grafana' });
+    const statuses = [
+      statusOf(`${url}/raft/second`, token),
+      statusOf(`${url}/raft/second`),
+      statusOf(`${metricsOnly}/raft/second`, token),
+    ];
+    assert.deepEqual(await Promise.all(statuses), [200, 401, 404]);
   });
 
   test('serves metrics to callers with either token', async (t) => {

@@ -47,8 +47,6 @@ const ALLOWED: Readonly<Record<string, readonly Role[]>> = {
   status: MONITORS,
   metrics: MONITORS,
   watch: MONITORS,
-  // Only the role `read` sees the names of groups, which the tests of the command line check.
-  groups: MONITORS,
   addLearner: ADMINS,
   addVoter: ADMINS,
   changeMembership: ADMINS,
@@ -64,11 +62,6 @@ function isAllowed(role: Role, name: string): boolean {
   const roles = ALLOWED[name];
   assert.ok(roles !== undefined, `${name} has no rule`);
   return roles.includes(role);
-}
-
-/** The status of an authorized GET. A node that is not a host has no groups. */
-function statusOfRead(path: string): number {
-  return path === '/groups' ? 404 : 200;
 }
 
 const STATE = {
@@ -165,7 +158,7 @@ describe('the access matrix', () => {
       for (const addr of [address, clientAddress, operationsAddress]) {
         const isServed = addr !== operationsAddress || path === '/metrics';
         for (const role of ROLES) {
-          const served = method === 'POST' ? 400 : statusOfRead(path);
+          const served = method === 'POST' ? 400 : 200;
           const expected = isAllowed(role, path.split('/').at(-1) ?? '') ? served : 403;
           assert.equal(await statusOf(addr, path, tokenOf(role)), isServed ? expected : 404, `${role} ${path}`);
         }
@@ -196,7 +189,7 @@ describe('the access matrix', () => {
       assert.equal(await send(method), 'PERMISSION_DENIED', method);
     }
     for (const [path, { method }] of ROUTES) {
-      assert.equal(await statusOf(address, path, null), method === 'POST' ? 403 : statusOfRead(path), path);
+      assert.equal(await statusOf(address, path, null), method === 'POST' ? 403 : 200, path);
     }
   });
 
