@@ -4,6 +4,7 @@
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Argument, program } from 'commander';
 
 const REPORTS = 'node_modules/.cache/coverage';
 
@@ -35,12 +36,13 @@ function measure(name: string): string {
 }
 
 const packages = readdirSync('packages');
-const names = process.argv.length > 2 ? process.argv.slice(2) : packages;
-const unknown = names.find((name) => !packages.includes(name));
-if (unknown !== undefined) {
-  console.error(`unknown package '${unknown}'; choose from ${packages.join(', ')}`);
-  process.exit(1);
-}
+const { args } = program
+  .name('npm run coverage --')
+  .description("Measures how much of each package's src its own tests run, including the slow ones.")
+  .addArgument(new Argument('[package...]', 'the folders of the packages; default: all').choices(packages))
+  .showSuggestionAfterError(false)
+  .parse();
+const names = args.length > 0 ? args : packages;
 
 mkdirSync(REPORTS, { recursive: true });
 console.log('| package | lines % | branches % | functions % |\n|---|---|---|---|');

@@ -1,26 +1,28 @@
-/**
- * Runs tests on the Node.js that runs this script.
- *
- * - `npm test` runs the fast tests, which need nothing but `npm ci`.
- * - `npm run test:full` also runs the files named `*.slow.test.ts`. These take long, or need root, the npm registry or
- *   system packages. With `-- --slow-only` it runs only those.
- * - `--track-promises` is slower, but names the test that caused an uncaught error.
- * - Both accept files, folders and flags of `node --test`: `npm test -- path/to/vote.test.ts --test-name-pattern=joint`.
- *   Paths are relative to the working directory, which is the package's folder in `npm test -w PACKAGE`.
- * - Every test is listed if a single file is run. Otherwise only failed and skipped tests are.
- */
+/** `npm test` and `npm run test:full`: runs tests on the Node.js that runs this script. */
 import { spawn } from 'node:child_process';
-import { globSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { globSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join, relative, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { program } from 'commander';
 import { COMPILE_CACHE, SOURCE_FLAGS } from '../test/support/source-flags.ts';
 
-const OWN_FLAGS = ['--full', '--slow-only', '--track-promises'];
-
-const args = process.argv.slice(2);
-const namedPaths = args.filter((arg) => !arg.startsWith('-'));
-const nodeFlags = args.filter((arg) => arg.startsWith('-') && !OWN_FLAGS.includes(arg));
+const command = program
+  .name('npm test --')
+  .description(
+    'Runs the fast tests, which need nothing but npm ci. Every test is listed if a single file is run, and otherwise ' +
+      'only failed and skipped ones. Flags of node --test are passed on, such as --test-name-pattern=joint.',
+  )
+  .argument('[path...]', "files and folders, relative to the package's folder with npm test -w PACKAGE")
+  .option('--full', 'also run *.slow.test.ts, which take long, or need root, the npm registry or system packages')
+  .option('--slow-only', 'run only those')
+  .option('--track-promises', 'name the test that caused an uncaught error; slower')
+  .option('--imitate-macos', 'on Linux, run with the platform name and the TMPDIR of macOS')
+  .allowUnknownOption()
+  .parse();
+const options = command.opts<{ full?: true; slowOnly?: true; trackPromises?: true; imitateMacos?: true }>();
+const namedPaths = command.args.filter((arg) => !arg.startsWith('-'));
+const nodeFlags = command.args.filter((arg) => arg.startsWith('-'));
 
 const ROOT = resolve(import.meta.dirname, '..');
 const paths = (namedPaths.length > 0 ? namedPaths : ['.']).map((path) => resolve(path));
@@ -28,7 +30,7 @@ process.chdir(ROOT);
 
 function isSelected(file: string): boolean {
   const isSlow = file.endsWith('.slow.test.ts');
-  return args.includes('--slow-only') ? isSlow : !isSlow || args.includes('--full');
+  return options.slowOnly ? isSlow : !isSlow || options.full === true;
 }
 
 /** Returns the file at an absolute path, or the selected tests in that folder. Exits if there are none. */
@@ -80,7 +82,7 @@ const reporter = files.length === 1 ? 'spec' : import.meta.resolve('./shared/sum
 
 const flags = [
   ...SOURCE_FLAGS,
-  ...(args.includes('--track-promises') ? [] : [`--import=${import.meta.resolve('./shared/untracked-promises.ts')}`]),
+  ...(options.trackPromises ? [] : [`--import=${import.meta.resolve('./shared/untracked-promises.ts')}`]),
   '--test',
   '--test-timeout=300000',
   // Some tests wait for timeouts, so one process more than cores keeps them all busy.
@@ -89,9 +91,19 @@ const flags = [
   ...nodeFlags,
 ];
 
+/** The temporary folder of macOS has a path of 49 bytes, which leads through a link and ends with a slash. */
+function macosEnvironment(): NodeJS.ProcessEnv {
+  const folder = mkdtempSync('/tmp/macos-');
+  const link = join(folder, 'T').padEnd(48, 'T');
+  process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
+  symlinkSync(mkdtempSync(join(folder, 'private-')), link);
+  const preload = `--import=${import.meta.resolve('./shared/darwin-platform.js')}`;
+  return { TMPDIR: `${link}/`, NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} ${preload}` };
+}
+
 const child = spawn(process.execPath, [...flags, ...groups.map(entryOf)], {
   stdio: 'inherit',
-  env: { NODE_COMPILE_CACHE: COMPILE_CACHE, ...process.env },
+  env: { NODE_COMPILE_CACHE: COMPILE_CACHE, ...process.env, ...(options.imitateMacos && macosEnvironment()) },
 });
 child.on('exit', (code, signal) => {
   process.exitCode = signal === null ? (code ?? 1) : 1;

@@ -54,7 +54,7 @@ jobs:
       - run: npm install --global npm@11.19.1
       - run: npm ci && npm run docs -- build
 
-  # The test suites need Linux. This job checks that a user of another system can create a project and run the packages.
+  # Checks that a user of another system can create a project and run the packages, and that the fast tests pass on macOS.
   platforms:
     strategy:
       fail-fast: false
@@ -80,3 +80,5 @@ jobs:
         working-directory: ../project
       - run: node platform.mjs 2
         working-directory: ../project
+      - if: runner.os == 'macOS'
+        run: npm test

@@ -1,11 +1,6 @@
 /**
  * Runs five hosts with a group for each tenant. A page shows how a killed host is replaced under load, and then has
  * buttons to kill, add and remove hosts.
- *
- *   npm run demo -- groups               prints the URL of the page; stop with Ctrl-C
- *   npm run demo -- groups --port 9300   the port of the page
- *   npm run demo -- groups --tenants N   the number of tenants: 500 by default; 10000 takes several minutes
- *   npm run demo -- groups --smoke       runs without the page, and exits with 0 if no order was lost
  */
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -13,19 +8,22 @@ import { createServer, type IncomingMessage, type ServerResponse } from 'node:ht
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
 import { freeAddresses } from '../../test/support/free-addresses.ts';
 import { Hosts } from './hosts.ts';
 import { Tenants } from './tenants.ts';
 
-const { values } = parseArgs({
-  options: {
-    port: { type: 'string', default: '9300' },
-    tenants: { type: 'string', default: '500' },
-    smoke: { type: 'boolean', default: false },
-  },
-});
-if (!/^[1-9]\d{0,5}$/.test(values.tenants)) throw new RangeError('--tenants must be an integer from 1 to 999999');
+const values = program
+  .name('npm run demo -- groups')
+  .description('Runs five hosts with a group for each tenant, and prints the URL of a page. Stop it with Ctrl-C.')
+  .option('--port <port>', 'the port of the page', '9300')
+  .option('--tenants <n>', 'the number of tenants; 10000 take several minutes', '500')
+  .option('--smoke', 'run without the page, and exit with 0 if no order was lost', false)
+  .showSuggestionAfterError(false)
+  .parse()
+  .opts<{ port: string; tenants: string; smoke: boolean }>();
+if (!/^[1-9]\d{0,5}$/.test(values.tenants)) program.error('error: --tenants must be an integer from 1 to 999999');
+if (!/^\d+$/.test(values.port) || Number(values.port) > 65_535) program.error('error: --port must be from 0 to 65535');
 
 const directory = await mkdtemp(join(tmpdir(), 'zlayer-groups-'));
 const hosts = new Hosts(await freeAddresses(5), directory);

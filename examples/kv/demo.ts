@@ -1,33 +1,31 @@
 /**
  * Three nodes of the key-value example as processes on loopback. The demo writes while it kills nodes, and fails unless
  * every acknowledged write is then on every node.
- *
- *   npm run demo                on a terminal, the nodes keep running afterwards; Ctrl-C stops them
- *   npm run demo -- --stay      keeps them running without a terminal too
- *   npm run demo -- --keys N    the number of keys to write to disk; default 2000
- *   npm run demo -- --data DIR  stores the data in DIR, and continues with existing data
- *   npm run demo -- --memory    keeps everything in memory; killed nodes are not restarted
  */
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
 import { DemoCluster } from './demo/cluster.ts';
 import { memorySmoke } from './demo/memory-smoke.ts';
 import { smoke } from './demo/smoke.ts';
 import { printInstructions, restartExited, watch } from './demo/watch.ts';
 
-const { values } = parseArgs({
-  options: {
-    stay: { type: 'boolean', default: process.stdout.isTTY === true },
-    memory: { type: 'boolean', default: false },
-    keys: { type: 'string', default: '2000' },
-    data: { type: 'string' },
-  },
-});
+const values = program
+  .name('npm run demo --')
+  .description('Writes to three local nodes while it kills them, and checks that no acknowledged write is lost.')
+  .option('--stay', 'keep the nodes running until Ctrl-C, as on a terminal', process.stdout.isTTY === true)
+  .option('--keys <n>', 'the number of keys to write to disk', '2000')
+  .option('--data <directory>', 'store the data there, and continue with existing data')
+  .option('--memory', 'keep everything in memory; killed nodes are not restarted', false)
+  .addHelpText('after', '\nOther demos, each with its own --help: npm run demo -- sqlite, groups, orchestrator or etcd')
+  .showSuggestionAfterError(false)
+  .parse()
+  .opts<{ stay: boolean; keys: string; data?: string; memory: boolean }>();
 const keys = Number(values.keys);
-if (!Number.isSafeInteger(keys) || keys < 1)
-  throw new RangeError(`--keys must be a positive integer, got ${values.keys}`);
+if (!Number.isSafeInteger(keys) || keys < 1) {
+  program.error(`error: --keys must be a positive integer, got ${values.keys}`);
+}
 const print = (line: string): void => {
   process.stdout.write(`${line}\n`);
 };

@@ -6,11 +6,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { program } from 'commander';
 
 const MEMBER = fileURLToPath(new URL('./member.ts', import.meta.url));
 const IDS = [1, 2, 3];
 
-const given = process.argv.slice(2);
+const { args: given } = program
+  .name('npm run demo -- orchestrator')
+  .description("Starts three local members, runs tasks on them, and kills the scheduler's process.")
+  .argument('[address...]', 'the addresses of the members; by default, ports 9101 to 9103 on loopback')
+  .showSuggestionAfterError(false)
+  .parse();
 const peers = given.length > 0 ? given : IDS.map((id) => `127.0.0.1:${9100 + id}`);
 const directory = mkdtempSync(join(tmpdir(), 'orchestrator-'));
 const startedMs = performance.now();

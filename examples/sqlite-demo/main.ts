@@ -1,25 +1,25 @@
-/**
- * Runs three local nodes, and serves a page that shows their sales and has buttons to kill them.
- *
- *   npm run demo -- sqlite              prints the URL of the page; stop with Ctrl-C
- *   npm run demo -- sqlite --port 9200  port of the page; the nodes use the next three ports
- *   npm run demo -- sqlite --smoke      kills each node once, and exits with 0 if no sale was lost
- */
+/** Runs three local nodes, and serves a page that shows their sales and has buttons to kill them. */
 import { readFileSync, rmSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
+import { program } from 'commander';
 import { Machines } from './machines.ts';
 
 const SENT_EVERY_MS = 250;
 
-const { values } = parseArgs({
-  options: { port: { type: 'string', default: '9200' }, smoke: { type: 'boolean', default: false } },
-});
+const values = program
+  .name('npm run demo -- sqlite')
+  .description('Runs a shop on three nodes of replicated SQLite, and prints the URL of a page. Stop it with Ctrl-C.')
+  .option('--port <port>', 'the port of the page; the nodes use the next three', '9200')
+  .option('--smoke', 'kill each node once, and exit with 0 if no sale was lost', false)
+  .showSuggestionAfterError(false)
+  .parse()
+  .opts<{ port: string; smoke: boolean }>();
 const port = Number(values.port);
+if (!/^\d+$/.test(values.port) || port > 65_532) program.error('error: --port must be from 0 to 65532');
 const directory = await mkdtemp(join(tmpdir(), 'zlayer-shop-'));
 const machines = new Machines(
   [1, 2, 3].map((id) => `127.0.0.1:${port + id}`),

@@ -26,6 +26,7 @@ program
   .description('Runs the checks of the repository without modifying any source file.')
   .addArgument(new Argument('[part...]', 'run only these parts').choices(names))
   .addOption(new Option('--without <part...>', 'skip these parts').choices(names))
+  .showSuggestionAfterError(false)
   .parse();
 const named = program.args;
 const { without = [] } = program.opts<{ without?: string[] }>();

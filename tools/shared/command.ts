@@ -22,7 +22,7 @@ export function createCommand(script: string, description: string): Command {
     .configureOutput({ outputError: () => undefined })
     .exitOverride(({ exitCode, message }) => {
       if (exitCode !== EXIT_CODES.ok) {
-        throw new UsageError(message.replace(/^error: /, ''));
+        throw new UsageError(message.replace(/^error: /, '').replace('\n', ' '));
       }
     });
 }
@@ -33,7 +33,7 @@ export async function runCommand(main: (argv: readonly string[]) => Promise<numb
     process.exit(await main(process.argv.slice(2)));
   } catch (error) {
     const isUsage = error instanceof UsageError;
-    console.error(isUsage ? `error: ${error.message}\n(--help lists all options)` : error);
+    console.error(isUsage ? `error: ${error.message} (--help lists all options)` : error);
     process.exit(isUsage ? EXIT_CODES.usage : EXIT_CODES.crash);
   }
 }

@@ -7,6 +7,7 @@ const { seed, points } = program
   .description('Crashes nodes at seeded points, and checks the database file after recovery.')
   .option('--seed <n>', 'the first seed', integer({ min: 0 }), 1)
   .option('--points <n>', 'number of crash points', integer({ min: 1 }), 10_000)
+  .showSuggestionAfterError(false)
   .parse()
   .opts<{ seed: number; points: number }>();
 const openCount = await runCrashPoints(seed, points);

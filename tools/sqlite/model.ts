@@ -7,6 +7,7 @@ const { seed, steps } = program
   .description('Runs the model-based test of the replicated database.')
   .option('--seed <n>', 'the first seed', integer({ min: 0 }), 1)
   .option('--steps <n>', 'total number of steps', integer({ min: 1 }), 1_000_000)
+  .showSuggestionAfterError(false)
   .parse()
   .opts<{ seed: number; steps: number }>();
 

@@ -66,7 +66,7 @@ describe('a client port', () => {
   });
 
   test('enables TCP keep-alive, so that connections of dead clients are closed', {
-    skip: platform !== 'linux',
+    skip: platform !== 'linux' && 'reads /proc/net/tcp, which only Linux has',
   }, async () => {
     const own = Number(port.address.split(':')[1]);
     // Send nothing: while data is unacknowledged, the kernel reports a different timer.

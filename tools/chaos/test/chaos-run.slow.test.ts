@@ -102,7 +102,7 @@ describe('a chaos run', { timeout: 240_000 }, () => {
   test('explains an invalid option and exits with 1', async () => {
     const command = new NodeProcess(null, [MAIN, '--nemesis', 'meteor']);
     assert.equal((await command.exit)[0], 1);
-    assert.match(command.stderr, /unknown nemesis 'meteor'.*\n\(--help lists all options/);
+    assert.match(command.stderr, /unknown nemesis 'meteor'.* \(--help lists all options/);
   });
 
   test('prints the same schedule for the same seed', async () => {
