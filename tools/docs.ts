@@ -11,6 +11,8 @@ await runCommand(async (argv) => {
     .parse(argv, { from: 'user' });
   const flags = Object.entries(command.opts()).flatMap(([name, value]) => [`--${name}`, String(value)]);
   const npm = (...args: readonly string[]): number =>
-    spawnSync(process.execPath, [process.env['npm_execpath'] ?? 'npm', '--prefix', 'site', ...args], { stdio: 'inherit' }).status ?? EXIT_CODES.interrupted;
+    spawnSync(process.execPath, [process.env['npm_execpath'] ?? 'npm', '--prefix', 'site', ...args], {
+      stdio: 'inherit',
+    }).status ?? EXIT_CODES.interrupted;
   return npm('install', '--no-save') || npm('run', 'start', '--', ...command.args, ...flags);
 });

@@ -30,7 +30,9 @@ function run(folder: string, args: readonly string[]): Promise<{ code: unknown; 
 
 describe('command lines', { concurrency: 2 }, () => {
   for (const folder of ['.', 'packages/sqlite']) {
-    const { scripts }: { scripts: Record<string, string> } = JSON.parse(readFileSync(join(ROOT, folder, 'package.json'), 'utf8'));
+    const { scripts }: { scripts: Record<string, string> } = JSON.parse(
+      readFileSync(join(ROOT, folder, 'package.json'), 'utf8'),
+    );
     for (const [name, script] of Object.entries(scripts).filter(([each]) => !NOT_OURS.has(each))) {
       for (const words of [[], ...(SUBCOMMANDS[name] ?? []).map((word) => [word])]) {
         test([folder, name, ...words].join(' '), async () => {
