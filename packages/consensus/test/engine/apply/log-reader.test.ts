@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CompactedError } from '../../../src/node/log-reader.ts';
 import { handleOf } from '../../../src/node/node-handle.ts';
 import { startCluster } from '../../support/cluster.ts';
 
@@ -26,5 +27,5 @@ test('starts within a batch, gives each request its own log ID, and fails once i
   );
   await node.raft.trigger().snapshot();
   await node.wait().metrics(({ purged }) => purged.index >= before + 2, 'the purge');
-  await assert.rejects(read(), { code: 'COMPACTED' });
+  await assert.rejects(read(), CompactedError);
 });
