@@ -21,6 +21,22 @@ const packagesOfSite: Plugin = {
       : { resolve: { alias: [{ find: VUE, replacement: join(SITE, 'node_modules/vue') }] } },
 };
 
+/**
+ * VitePress asks Vite to prebundle its dependencies, which Vite looks for beside the pages, with a warning for each.
+ * They are ES modules, and work as they are.
+ */
+const withoutWarnings: Plugin = {
+  name: 'without-warnings',
+  enforce: 'post',
+  config({ optimizeDeps }) {
+    if (optimizeDeps?.include !== undefined) {
+      optimizeDeps.include = optimizeDeps.include.filter((name) => !name.startsWith('vitepress > '));
+    }
+  },
+  // VitePress 1 names its search index by URL, where Vite 6 expects an ID.
+  resolveId: (id) => (id === '/@localSearchIndex' ? id : null),
+};
+
 // biome-ignore lint/style/noDefaultExport: VitePress loads the default export.
 export default defineConfig({
   title: 'zlayer-consensus',
@@ -51,7 +67,7 @@ export default defineConfig({
     resolve: { alias: { 'node:assert/strict': join(SITE, 'playground/assert.ts') } },
     // The alias for Vue bypasses its `exports`, so only the JSX runtime that has a folder can be imported.
     esbuild: { jsx: 'automatic', jsxImportSource: 'vue', jsxDev: false },
-    plugins: [packagesOfSite],
+    plugins: [packagesOfSite, withoutWarnings],
     // The search index and the larger API pages are loaded on demand.
     build: { chunkSizeWarningLimit: 4000 },
   },
