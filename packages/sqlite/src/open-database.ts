@@ -111,7 +111,8 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
     }
     await markOpen();
   } catch (error) {
-    await database.close();
+    // No caller has written yet, so an incomplete backup must not hide why the start failed.
+    await Promise.allSettled([database.close()]);
     throw error;
   }
   return database;
@@ -171,7 +172,7 @@ async function openLocally(
   }
   void scrubContinuously(state, scrubIntervalMs, (error) => logger.error({ error }, `the scrub has failed: ${error}`));
   if (backupConfig !== null) {
-    node.startBackup(state, backupConfig, logger, resolveConfig(config).handoverTimeoutMs);
+    node.startBackup(state, backupConfig, logger);
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
   return { database: new Database(started, state, { timeoutMs, maxIdempotencyKeys }), closed: state.closed, markOpen };

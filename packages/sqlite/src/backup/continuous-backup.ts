@@ -5,7 +5,7 @@
 import { type Logger, StorageError } from 'zlayer-consensus';
 import { readOffset } from '../replica/position-offset.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
-import { after, nowMs, pause } from '../sql/system/pause.ts';
+import { nowMs, pause, within } from '../sql/system/pause.ts';
 import type { Point } from './format.ts';
 import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
@@ -42,27 +42,22 @@ export class ContinuousBackup {
   }
 
   /**
-   * Refuses further writes, and stores all that were acknowledged. Logs a warning if that fails or takes longer than
-   * `timeoutMs`, and never rejects.
+   * Stores all that this node has applied. Stop the writes first.
+   * @throws StorageError if that fails or takes longer than `timeoutMs`
    */
   async finish(timeoutMs: number): Promise<void> {
-    const { state, logger } = this.#deps;
     const finish = async (): Promise<string | null> => {
-      const problem = await within(
-        timeoutMs / 2,
-        state.stopWrites().then(() => null),
-        'a write is still in flight',
-      );
       await this.#followLeadership();
       this.#isFinishing = true;
       this.#stepping.abort();
       await this.#stepsEnded;
       await this.#uploader?.finish();
-      return this.#uploader === null ? 'this node has not had a leader' : problem;
+      return this.#uploader === null ? 'this node has not had a leader' : null;
     };
-    const problem = await within(timeoutMs, finish().catch(String), `the store did not respond within ${timeoutMs} ms`);
+    const late = (): string => this.#uploader?.status.problem ?? `the store did not respond within ${timeoutMs} ms`;
+    const problem = await within(timeoutMs, finish().catch(String), late);
     if (problem !== null) {
-      logger.warn({}, `closing although the backup may lack the latest transactions: ${problem}`);
+      throw new StorageError(`the database is closed, but its backup may lack the latest transactions: ${problem}`);
     }
   }
 
@@ -83,7 +78,7 @@ export class ContinuousBackup {
     const { log, state } = this.#deps;
     const previous = this.#uploader;
     const before = previous?.leadership;
-    const reported = await log.report(previous?.status ?? { lagMs: 0, problem: null });
+    const reported = await log.report(previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null });
     const leadership = reported ?? (before && { ...before, isLeader: false });
     const isUnchanged = leadership?.term === before?.term && leadership?.isLeader === before?.isLeader;
     if (
@@ -130,11 +125,4 @@ function sourceOf(state: SqliteStateMachine): BackupSource {
       ...(await state.snapshot()),
     }),
   };
-}
-
-/** Resolves as `promise` does, or with `late` after `timeoutMs`. */
-function within<T>(timeoutMs: number, promise: Promise<T>, late: T): Promise<T> {
-  const { promise: timedOut, resolve } = Promise.withResolvers<T>();
-  const cancelTimer = after(timeoutMs, () => resolve(late));
-  return Promise.race([promise, timedOut]).finally(cancelTimer);
 }

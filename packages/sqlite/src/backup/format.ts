@@ -159,8 +159,16 @@ export function putObject(
   return store.put(key, bytes, signal);
 }
 
-/** @throws DamagedObjectError; StorageError for a newer format */
-export async function getObject(store: BackupStore, key: string, signal: AbortSignal | undefined): Promise<Buffer> {
+/**
+ * Reads a damaged object twice, because the first response may have been damaged on its way.
+ * @throws DamagedObjectError; StorageError for a newer format
+ */
+export function getObject(store: BackupStore, key: string, signal: AbortSignal | undefined): Promise<Buffer> {
+  const get = (): Promise<Buffer> => getOnce(store, key, signal);
+  return get().catch((error: unknown) => (error instanceof DamagedObjectError ? get() : Promise.reject(error)));
+}
+
+async function getOnce(store: BackupStore, key: string, signal: AbortSignal | undefined): Promise<Buffer> {
   const found = await store.get(key, signal);
   if (found === null) {
     throw new DamagedObjectError(key, `the backup is incomplete: ${key} is missing`);

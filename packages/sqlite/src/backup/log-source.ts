@@ -25,6 +25,8 @@ export interface BackupStatus {
   readonly lagMs: number;
   /** Why the backup fails; null if it works. */
   readonly problem: string | null;
+  /** Why expired objects remain in the store; null if they are deleted. */
+  readonly retentionProblem: string | null;
 }
 
 export type LogRead =
@@ -138,7 +140,8 @@ export class LogSource {
   readonly #node: NodeHandle;
   /** Null until the first report, and so on a node without continuous backup. */
   #completeAtMs: number | null = null;
-  #isFailing = false;
+  /** The health codes that have been stated. */
+  readonly #warnings = new Set<string>();
 
   constructor(node: ConsensusNode<Uint8Array, unknown>) {
     this.#node = handleOf(node);
@@ -153,20 +156,30 @@ export class LogSource {
   }
 
   /** Returns null until this node has applied everything that earlier leaders committed. */
-  report({ lagMs, problem }: BackupStatus): Leadership | null {
-    const { appliedLogId, health, identity, isLeader, status, stopped } = this.#node;
+  report({ lagMs, problem, retentionProblem }: BackupStatus): Leadership | null {
+    const { appliedLogId, identity, isLeader, status, stopped } = this.#node;
     this.#completeAtMs = nowMs() - lagMs;
-    if (problem === null) {
-      health.withdraw('BACKUP_FAILS');
-    } else if (!this.#isFailing) {
-      // Only the first failure is reported, because every change of the message would be logged.
-      health.state('BACKUP_FAILS', `the continuous backup fails, and is being retried: ${problem}`);
-    }
-    this.#isFailing = problem !== null;
+    this.#warn('BACKUP_FAILS', 'the continuous backup fails, and is being retried', problem);
+    this.#warn(
+      'BACKUP_RETENTION_FAILS',
+      'the backup keeps growing, because it cannot delete objects',
+      retentionProblem,
+    );
     const { term } = status;
     const { clusterId } = identity;
     const isCurrent = appliedLogId.term === term && stopped === null;
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
+  }
+
+  #warn(code: string, what: string, problem: string | null): void {
+    if (problem === null) {
+      this.#warnings.delete(code);
+      this.#node.health.withdraw(code);
+    } else if (!this.#warnings.has(code)) {
+      // Only the first failure is reported, because every change of the message would be logged.
+      this.#warnings.add(code);
+      this.#node.health.state(code, `${what}: ${problem}`);
+    }
   }
 
   /** See `Segment.clockOffsetMs`. Null unless this node is the leader. */

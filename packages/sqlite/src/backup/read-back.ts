@@ -28,10 +28,8 @@ export class ReadBack {
     for (let bytes = 0; queue.length > 0 && bytes < BYTES_MAX; ) {
       const group = queue.splice(0, queue[0]?.startsWith('log/') ? DOWNLOADS_MAX : 1);
       const readOne = async (key: string): Promise<void> => {
-        const get = (): Promise<Buffer> => getObject(store, key, signal);
         try {
-          // The first response may have been damaged on its way.
-          const { byteLength } = await get().catch(get);
+          const { byteLength } = await getObject(store, key, signal);
           bytes += byteLength;
         } catch (error) {
           if (!(error instanceof DamagedObjectError)) {

@@ -15,6 +15,7 @@ import {
 import { syncDirectoryOf, writeCopy } from '../file/database-file.ts';
 import { ReplicaFile } from '../file/replica-file.ts';
 import { Replica } from '../replica/replica.ts';
+import { pause } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
 import { readObjects } from './catalog.ts';
 import { Chain, type Objects } from './chain.ts';
@@ -28,7 +29,7 @@ import {
   snapshotKey,
 } from './format.ts';
 import { END, type Moment, momentIn, planRecovery, type RecoveryPlan, type Target } from './recovery-plan.ts';
-import { type BackupStore, resolveStore } from './store.ts';
+import { type BackupStore, RETRY_PAUSE_MS, resolveStore, withRetries } from './store.ts';
 
 /** Options of `recoverDatabase`. Without `time` and `position`, it restores the end of the backup. */
 export interface RecoverOptions {
@@ -107,10 +108,10 @@ const decompress = promisify(gunzip);
  * Lists the periods that can be restored from a continuous backup, oldest first. It reads only the names of objects, so
  * it shows the gap of a missing object, but that of a corrupt one only after the leader has found it.
  * @param store the `store` of the option `backup`
- * @throws the errors of the store
+ * @throws the error of the store, if it refuses a call or keeps failing
  */
 export async function listBackups(store: string | BackupStore): Promise<BackupRange[]> {
-  const clusters = await readObjects({ store: resolveStore(store) });
+  const clusters = await readObjects({ store: openStore(store) });
   return [...clusters]
     .flatMap(([clusterId, objects]) =>
       new Chain(objects).periods.map(({ first, last }) => ({
@@ -133,12 +134,13 @@ export async function listBackups(store: string | BackupStore): Promise<BackupRa
  * @returns the cluster, time and position that were restored
  * @throws RangeError if the backup does not cover the time or position, or `clusterId` is needed
  * @throws CorruptionError (`CORRUPTION`) if an object that is needed is missing or corrupt; the message names the gap
- * @throws TypeError for an invalid option, or if the file exists; the errors of the store
+ * @throws TypeError for an invalid option, or if the file exists
+ * @throws the error of the store, if it refuses a call or keeps failing
  */
 export async function recoverDatabase(options: RecoverOptions): Promise<RecoveryReport> {
   checkOptions('recoverDatabase', options, RULES);
   const { to, clusterId, onProgress } = options;
-  const [store, target] = [resolveStore(options.store), targetOf(options)];
+  const [store, target] = [openStore(options.store), targetOf(options)];
   // SQLite would apply the WAL or journal of an earlier database to the new file.
   const existing = [to, `${to}-wal`, `${to}-journal`].find((path) => existsSync(path));
   if (existing !== undefined) {
@@ -171,6 +173,10 @@ export async function recoverDatabase(options: RecoverOptions): Promise<Recovery
       throw new CorruptionError([...problems, Object(error).message].join('; '), error);
     }
   }
+}
+
+function openStore(store: string | BackupStore): BackupStore {
+  return withRetries(resolveStore(store), { firstPauseMs: RETRY_PAUSE_MS, pause });
 }
 
 /** The newest cluster may be a drill, or may have been started empty by mistake, so none is chosen by default. */

@@ -7,7 +7,7 @@ import { randomId } from '../sql/system/random-id.ts';
 
 /**
  * Stores the objects of a continuous backup. Keys are ASCII paths with `/` as the separator. A method rejects if the
- * store cannot be reached; the backup then repeats the call later. See `s3Store` in `zlayer-sqlite/s3`.
+ * store cannot be reached, and the call is then repeated. See `s3Store` in `zlayer-sqlite/s3`.
  */
 export interface BackupStore {
   /** Stores an object atomically, and resolves once it is durable. */
@@ -32,6 +32,68 @@ export function resolveStore(store: string | BackupStore): BackupStore {
     );
   }
   return store;
+}
+
+export interface RetryOptions {
+  /** It doubles with each attempt, up to eight times its value. */
+  readonly firstPauseMs: number;
+  readonly pause: (durationMs: number, signal?: AbortSignal) => Promise<void>;
+  /** Holds the latest error of each call that is being repeated. */
+  readonly failures?: Set<{ readonly method: keyof BackupStore; error: unknown }>;
+}
+
+/** With `RETRY_PAUSE_MS`, a call is repeated for 26 seconds. An open snapshot must not wait for the store forever. */
+const ATTEMPTS = 16;
+export const RETRY_PAUSE_MS = 250;
+
+/** Returns a store that repeats each call that fails, unless the store has refused it. All calls are idempotent. */
+export function withRetries(store: BackupStore, { firstPauseMs, pause, failures }: RetryOptions): BackupStore {
+  async function retry<T>(
+    method: keyof BackupStore,
+    signal: AbortSignal | undefined,
+    call: () => Promise<T>,
+  ): Promise<T> {
+    const failure: { readonly method: keyof BackupStore; error: unknown } = { method, error: null };
+    try {
+      for (let attempt = 1; ; attempt += 1) {
+        try {
+          return await call();
+        } catch (error) {
+          if (attempt === ATTEMPTS || signal?.aborted || isRefusal(error)) {
+            throw error;
+          }
+          failures?.add(Object.assign(failure, { error }));
+          await pause(firstPauseMs * Math.min(2 ** (attempt - 1), 8), signal);
+        }
+      }
+    } finally {
+      failures?.delete(failure);
+    }
+  }
+  return {
+    put: (key, bytes, signal) => retry('put', signal, () => store.put(key, bytes, signal)),
+    get: (key, signal) => retry('get', signal, () => store.get(key, signal)),
+    delete: (keys, signal) => retry('delete', signal, () => store.delete(keys, signal)),
+    async *list(prefix, signal) {
+      yield* await retry('list', signal, async () => {
+        const keys: string[] = [];
+        for await (const key of store.list(prefix, signal)) {
+          keys.push(key);
+        }
+        return keys;
+      });
+    },
+  };
+}
+
+/** True for wrong credentials or a wrong location, which the user should learn at once. */
+function isRefusal(error: unknown): boolean {
+  const { code, name, $metadata: metadata } = Object(error);
+  return (
+    ['EACCES', 'EPERM', 'EROFS', 'ENOTDIR'].includes(code) ||
+    name === 'CredentialsProviderError' ||
+    [301, 401, 403, 404].includes(metadata?.httpStatusCode)
+  );
 }
 
 /**

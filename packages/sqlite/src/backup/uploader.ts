@@ -22,11 +22,10 @@ import {
 import type { BackupStatus, Leadership, RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
 import { ReadBack } from './read-back.ts';
+import { type BackupStore, RETRY_PAUSE_MS, type RetryOptions, withRetries } from './store.ts';
 
 export const CHECK_INTERVAL_MS = 60_000;
 const PART_BYTES = 4 * 1024 * 1024;
-/** A snapshot keeps the old contents of every page that changes, so it cannot wait for the store forever. */
-const PART_ATTEMPTS = 8;
 const BEHIND = 'it is more than a minute behind, because the store is slow or the first snapshot is not complete';
 
 const compress = promisify(gzip);
@@ -50,7 +49,7 @@ export interface UploaderDeps {
   readonly logger: Logger;
   readonly clock: {
     nowMs(): number;
-    pause(durationMs: number, signal: AbortSignal): Promise<void>;
+    pause(durationMs: number, signal?: AbortSignal): Promise<void>;
   };
 }
 
@@ -71,6 +70,8 @@ type Task = 'log' | 'check' | 'snapshot' | 'expire' | 'gap';
 export class Uploader {
   readonly #deps: UploaderDeps;
   readonly leadership: Leadership;
+  readonly #store: BackupStore;
+  readonly #failures: NonNullable<RetryOptions['failures']> = new Set();
   readonly #stopping = new AbortController();
   readonly #readBack = new ReadBack();
   #cursor: Cursor | null = null;
@@ -85,6 +86,8 @@ export class Uploader {
   constructor(deps: UploaderDeps, leadership: Leadership) {
     this.#deps = deps;
     this.leadership = leadership;
+    const firstPauseMs = Math.min(deps.config.intervalMs, RETRY_PAUSE_MS);
+    this.#store = withRetries(deps.config.store, { firstPauseMs, pause: deps.clock.pause, failures: this.#failures });
     this.#completeAtMs = deps.clock.nowMs();
   }
 
@@ -92,8 +95,15 @@ export class Uploader {
     const lagMs = this.#deps.clock.nowMs() - this.#completeAtMs;
     // If the store hangs, no task fails, so the lag must be reported as a problem too.
     const isBehind = this.leadership.isLeader && lagMs > CHECK_INTERVAL_MS + this.#deps.config.intervalMs;
-    const [problem = isBehind ? BEHIND : null] = this.#problems.values();
-    return { lagMs, problem };
+    const all = [
+      ...[...this.#problems].map(([task, text]) => ({ isRetention: task === 'expire', text })),
+      ...[...this.#failures].map(({ method, error }) => ({ isRetention: method === 'delete', text: String(error) })),
+    ];
+    return {
+      lagMs,
+      problem: all.find(({ isRetention }) => !isRetention)?.text ?? (isBehind ? BEHIND : null),
+      retentionProblem: all.find(({ isRetention }) => isRetention)?.text ?? null,
+    };
   }
 
   /** The ID under which the backup is being written; null until the store has been read. */
@@ -249,7 +259,7 @@ export class Uploader {
 
   /** Advances `cursor` to `until`. */
   async #storeSegments(cursor: Cursor, until: Point): Promise<'stored' | 'unavailable' | 'diverged'> {
-    const { config, log } = this.#deps;
+    const { log } = this.#deps;
     for (let from = cursor.point; from !== null && from.index < until.index; from = cursor.point) {
       const read = await log.read(from, until);
       if (read.type !== 'segment') {
@@ -257,7 +267,7 @@ export class Uploader {
       }
       const { clusterId, clockOffsetMs } = cursor;
       const key = segmentKey({ clusterId, from, to: read.to, id: randomId(4), clockOffsetMs });
-      await putObject(config.store, key, read.body, this.#stopping.signal);
+      await putObject(this.#store, key, read.body, this.#stopping.signal);
       cursor.point = read.to;
     }
     return cursor.point?.index === until.index && cursor.point.checksum !== until.checksum ? 'diverged' : 'stored';
@@ -307,35 +317,15 @@ export class Uploader {
       const { point, positionOffset } = opened;
       const snapshot = { clusterId, point, id: randomId(8), positionOffset, partCount: 0, clockOffsetMs };
       for await (const part of joinChunks(opened.chunks())) {
-        await this.#putPart(
-          partKey(snapshot, snapshot.partCount),
-          await compress(part, { level: constants.Z_BEST_SPEED }),
-        );
+        const body = await compress(part, { level: constants.Z_BEST_SPEED });
+        await putObject(this.#store, partKey(snapshot, snapshot.partCount), body, signal);
+        this.#problems.delete('snapshot');
         snapshot.partCount += 1;
       }
-      await this.#putPart(snapshotKey(snapshot), new Uint8Array(0));
+      await putObject(this.#store, snapshotKey(snapshot), new Uint8Array(0), signal);
     } finally {
       signal.removeEventListener('abort', close);
       await opened.close();
-    }
-  }
-
-  /** Retries the part alone, because a large snapshot that began again at each failure would never be completed. */
-  async #putPart(key: string, body: Uint8Array): Promise<void> {
-    const { config, clock } = this.#deps;
-    const { signal } = this.#stopping;
-    for (let attempt = 1; ; attempt += 1) {
-      try {
-        await putObject(config.store, key, body, signal);
-        this.#problems.delete('snapshot');
-        return;
-      } catch (error) {
-        if (attempt === PART_ATTEMPTS || signal.aborted) {
-          throw error;
-        }
-        this.#problems.set('snapshot', String(error));
-        await clock.pause(Math.min(config.intervalMs, 500) * 2 ** (attempt - 1), signal);
-      }
     }
   }
 
@@ -388,7 +378,7 @@ export class Uploader {
   }
 
   #scope(clusterId: string): ClusterScope {
-    return { store: this.#deps.config.store, clusterId, signal: this.#stopping.signal };
+    return { store: this.#store, clusterId, signal: this.#stopping.signal };
   }
 
   async #runIfDue(task: Task, run: () => Promise<unknown>): Promise<void> {

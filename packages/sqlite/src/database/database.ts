@@ -335,7 +335,11 @@ export class Database extends BaseDatabase {
     return this.node.signal;
   }
 
-  /** Transfers leadership if this node is the leader, stops the node and closes the database. Idempotent. */
+  /**
+   * Waits for the writes in flight, transfers leadership if this node is the leader, stops the node and closes the
+   * database. A later call does nothing.
+   * @throws StorageError (`STORAGE`), once the database is closed, if its `backup` may lack the latest transactions
+   */
   shutdown(): Promise<void> {
     return this.#node.shutdown();
   }

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConsensusError } from 'zlayer-consensus';
 import { type Rule, rule } from 'zlayer-consensus/toolkit';
-import { scrubFile } from '../file/scrub.ts';
+import { type ScrubTarget, scrubFile } from '../file/scrub.ts';
 import type { DatabaseNode } from '../node/thread/database-node.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { Connection } from '../sql/connection.ts';
@@ -78,7 +78,7 @@ export async function migrate(
     node.read((view) => findPending(view, migrations), options);
   const pending = await readPending().catch(async (error: unknown) => {
     // A damaged page can look like a modified migration, and would then keep this node from ever starting its scrub.
-    if (isClusterError(error) || signal?.aborted || !(await scrubFile(state).then(() => false, isCorruption))) {
+    if (isClusterError(error) || signal?.aborted || !(await isDamaged(state, error))) {
       throw error;
     }
     await confirmFile(node, state, signal);
@@ -96,6 +96,19 @@ export async function migrate(
       checkForeignKeys(transaction, state.view, `migration ${name}`);
     };
     await state.transaction((writer) => runTransaction(Connection.of(writer), run), { ...options, isMigration: true });
+  }
+}
+
+/** @throws AggregateError, which includes the `symptom` that led here, if the file cannot be verified */
+export async function isDamaged(target: ScrubTarget, symptom: unknown): Promise<boolean> {
+  try {
+    await scrubFile(target);
+    return false;
+  } catch (error) {
+    if (isCorruption(error)) {
+      return true;
+    }
+    throw new AggregateError([symptom, error], `${symptom}; the file could not be verified either: ${error}`);
   }
 }
 

@@ -1,6 +1,5 @@
 /** Finds damage in pages that nothing writes. The check is local: it needs the checksum of the state, and no other node. */
 import { closeSync, openSync, readSync, statSync } from 'node:fs';
-import { isCorruption } from '../sql/errors.ts';
 import { nextTurn, pause } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
 import { PAGE_BYTES } from './database-file.ts';
@@ -28,7 +27,7 @@ export async function scrubFile(target: ScrubTarget): Promise<void> {
   }
 }
 
-/** Verifies a database once per `intervalMs`, evenly spread, until it is closed. Never rejects. */
+/** Verifies a database once per `intervalMs`, evenly spread, until it is closed. Every error goes to `onError`. */
 export async function scrubContinuously(
   target: ScrubTarget,
   intervalMs: number,
@@ -42,13 +41,9 @@ export async function scrubContinuously(
       chunk %= count;
       target.verifyChunk(chunk);
     } catch (error) {
-      // The repair reports damage.
-      if (!isCorruption(error)) {
-        onError(error);
-      }
+      onError(error);
     }
-    // It rejects only when the database is closed.
-    await pause(intervalMs / count, target.closed).catch(() => undefined);
+    await pause(intervalMs / count, target.closed).catch((error: unknown) => target.closed.aborted || onError(error));
   }
 }
 

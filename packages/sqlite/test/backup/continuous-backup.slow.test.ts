@@ -125,8 +125,11 @@ test('an outage does not keep the log from being compacted, and leaves a gap tha
   const stored = await insert(database, 1);
   await untilStored(store, stored);
   store.before = fail;
-  const lost = await insert(database, 2);
-  let count = 2;
+  // The segment with this write is being retried, and so survives the outage.
+  await insert(database, 2);
+  await until(() => isFailing(database));
+  const lost = await insert(database, 3);
+  let count = 3;
   while (database.node.metrics().purged.index <= lost) {
     await insert(database, ++count, 30_000);
   }
@@ -149,12 +152,27 @@ test('close stores the last transactions, a restart continues, and a store that 
   }
   assert.equal(store.keysIn('snapshots/').length, 1);
   store.before = () => new Promise(() => undefined);
-  const warnings: string[] = [];
-  const logger = { ...SILENT, warn: (_: object, message: string) => warnings.push(message) };
-  const database = await open(1, { logger, config: { ...CONFIG, handoverTimeoutMs: 10 } });
+  const database = await open(1, { config: { ...CONFIG, handoverTimeoutMs: 10 } });
   await insert(database, 3);
+  await assert.rejects(database.close(), { code: 'STORAGE', message: /may lack the latest transactions/ });
+  assert.equal(database.signal.aborted, true);
   await database.close();
-  assert.match(warnings.join('\n'), /may lack the latest transactions/);
+});
+
+test('a store that refuses deletions has its own warning, and the backup goes on', async (t) => {
+  const store = new MemoryStore();
+  store.before = (method) => method === 'delete' && fail();
+  const database = await (await newCluster(t, 1, backingUpTo(store, { snapshotIntervalMs: 1, retentionMs: 1 })))(1);
+  const codes = (): string[] => database.node.health().reasons.map(({ code }) => code);
+  let count = 0;
+  while (!codes().includes('BACKUP_RETENTION_FAILS')) {
+    await untilStored(store, await insert(database, ++count));
+  }
+  await untilStored(store, await insert(database, ++count));
+  assert.deepEqual([await isFailing(database), database.node.health().ready], [false, true]);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(count));
+  store.before = () => undefined;
+  await until(() => !codes().includes('BACKUP_RETENTION_FAILS'));
 });
 
 test('close stores every write that was acknowledged while it ran, also on a follower after the leader', async (t) => {

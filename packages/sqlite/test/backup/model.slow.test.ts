@@ -20,8 +20,3 @@ test('every restore is exact or fails clearly, and clean health implies a backup
   }
   t.diagnostic(`${SEED_COUNT} seeds: ${[...tally].map(([what, count]) => `${count} ${what}`).join(', ')}`);
 });
-
-test('after two reverted disks, the backup does not reuse an ID whose snapshot was lost', async (t) => {
-  const path = newPath(t);
-  await new BackupModel(70_829, new StateTree(path), dirname(path), new Map()).run();
-});

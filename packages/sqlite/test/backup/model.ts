@@ -49,6 +49,7 @@ class FaultyStore implements BackupStore {
   /** Uploads that have timed out, and still arrive. */
   readonly #late: (() => void)[] = [];
   readonly #random: Random;
+  #failureCount = 0;
   isFailing = false;
 
   constructor(random: Random) {
@@ -58,7 +59,7 @@ class FaultyStore implements BackupStore {
   async put(key: string, bytes: Uint8Array): Promise<void> {
     if (this.isFailing && this.#random.once(4)) {
       this.#late.push(() => this.objects.set(key, bytes));
-      throw new Error('timeout');
+      throw this.#failure('timeout');
     }
     this.#mayFail();
     this.objects.set(key, bytes);
@@ -107,8 +108,14 @@ class FaultyStore implements BackupStore {
 
   #mayFail(): void {
     if (this.isFailing && this.#random.once(4)) {
-      throw new Error('503 Slow Down');
+      throw this.#failure('503 Slow Down');
     }
+  }
+
+  /** Every second one is a refusal, which is not repeated. Otherwise hardly any failure would reach the uploader. */
+  #failure(message: string): Error {
+    this.#failureCount += 1;
+    return Object.assign(new Error(message), { code: this.#failureCount % 2 === 1 ? 'EACCES' : 'EIO' });
   }
 }
 

@@ -142,6 +142,19 @@ test('a corrupt, truncated, misplaced or missing object, or an abort, leaves no 
   assert.deepEqual(readdirSync(dirname(to)), before);
 });
 
+test('a download that breaks off or arrives truncated does not end a restore', async (t) => {
+  const store = new BuiltStore(t);
+  await store.addSnapshot(1);
+  await store.addSegment([1, 3]);
+  const [get, faults] = [store.get.bind(store), ['reset', 'truncated', 'none', 'reset']];
+  store.get = async (key) => {
+    const fault = faults.shift();
+    assert.notEqual(fault, 'reset');
+    return (await get(key))?.subarray(fault === 'truncated' ? 1 : 0) ?? null;
+  };
+  assert.deepEqual([await recoverIds(t, { store }), faults], [upTo(3), []]);
+});
+
 test('an object that is intact, but does not result in the checksum in its name, is rejected', async (t) => {
   const store = await newStore(t);
   await store.addSegment([6, 7], 0, [6, 6]);

@@ -1,13 +1,14 @@
 /** What a database asks of its Raft node: reads, proposals, the write lease and the backup. It is not public. */
 
 import { types } from 'node:util';
-import type { Logger, RaftMetrics, ReadOptions } from 'zlayer-consensus';
+import { DEFAULT_CONFIG, type Logger, type RaftMetrics, type ReadOptions } from 'zlayer-consensus';
 import { checkOptions, type OptionRules, SIGNAL } from 'zlayer-consensus/toolkit';
 import { ContinuousBackup } from '../../backup/continuous-backup.ts';
 import type { RemoteLogSource } from '../../backup/log-source.ts';
 import type { BackupConfig } from '../../backup/options.ts';
 import type { ApplyOutcome } from '../../replica/replica.ts';
 import type { SqliteStateMachine } from '../../replica/state-machine/sqlite-state-machine.ts';
+import { within } from '../../sql/system/pause.ts';
 import type { View } from '../../sql/view.ts';
 import type { DatabaseCalls } from './node-handlers.ts';
 import type { Call } from './thread-rpc.ts';
@@ -90,13 +91,20 @@ export class DatabaseNode extends DatabaseReader {
   readonly signal: AbortSignal | undefined;
   readonly #call: Call<DatabaseCalls>;
   readonly #state: SqliteStateMachine;
+  readonly #handoverTimeoutMs: number;
   #closing: Promise<void> | null = null;
-  #finishBackup: (() => Promise<void>) | null = null;
+  #backup: ContinuousBackup | null = null;
 
-  constructor(call: Call<DatabaseCalls>, state: SqliteStateMachine, stopped?: AbortSignal) {
+  constructor(
+    call: Call<DatabaseCalls>,
+    state: SqliteStateMachine,
+    stopped?: AbortSignal,
+    handoverTimeoutMs: number = DEFAULT_CONFIG.handoverTimeoutMs,
+  ) {
     super(({ signal, ...options }) => call('waitUntilFresh', [options], { signal }), state);
     this.signal = stopped;
     this.#call = call;
+    this.#handoverTimeoutMs = handoverTimeoutMs;
     this.#state = state;
   }
 
@@ -112,24 +120,33 @@ export class DatabaseNode extends DatabaseReader {
     this.#call('renewLease', [renewal, limitMs]).catch(() => undefined);
   }
 
-  /** Starts the continuous backup. A shutdown waits for it for up to `finishTimeoutMs`. */
-  startBackup(state: SqliteStateMachine, config: BackupConfig, logger: Logger, finishTimeoutMs: number): void {
+  /** Starts the continuous backup. A shutdown waits for it for up to `handoverTimeoutMs`. */
+  startBackup(state: SqliteStateMachine, config: BackupConfig, logger: Logger): void {
     const log: RemoteLogSource = {
       report: (status) => this.#call('reportBackup', [status]),
       read: (from, until) => this.#call('readForBackup', [from, until]),
       clockOffsetMs: () => this.#call('clockOffsetForBackup', []),
       waitUntilFresh: () => this.#call('waitUntilFresh', [{}]),
     };
-    const backup = new ContinuousBackup({ config, log, state, logger });
-    this.#finishBackup = () => backup.finish(finishTimeoutMs);
+    this.#backup = new ContinuousBackup({ config, log, state, logger });
   }
 
+  /** Only the calls that overlap the first one get its error. */
   shutdown(): Promise<void> {
-    const stop = (): Promise<void> => {
-      this.#state.endWatches();
-      return this.#call('shutdown', []);
-    };
-    this.#closing ??= this.#finishBackup?.().then(stop) ?? stop();
+    this.#closing ??= this.#stop().finally(() => {
+      this.#closing = Promise.resolve();
+    });
     return this.#closing;
+  }
+
+  async #stop(): Promise<void> {
+    try {
+      // A write in flight would otherwise fail with `INDETERMINATE`. Without a majority, it still does.
+      await within(this.#handoverTimeoutMs / 2, this.#state.stopWrites(), () => undefined);
+      await this.#backup?.finish(this.#handoverTimeoutMs);
+    } finally {
+      this.#state.endWatches();
+      await this.#call('shutdown', []);
+    }
   }
 }

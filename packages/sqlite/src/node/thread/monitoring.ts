@@ -3,7 +3,7 @@
 import { type MetricSpec, one } from 'zlayer-consensus/extension';
 
 /** They leave the node ready. docs/operations/monitoring.md explains each. */
-export const DATABASE_WARNINGS: readonly string[] = ['LONG_WRITE_LEASE', 'BACKUP_FAILS'];
+export const DATABASE_WARNINGS: readonly string[] = ['LONG_WRITE_LEASE', 'BACKUP_FAILS', 'BACKUP_RETENTION_FAILS'];
 
 export function databaseMetrics(
   lease: { readonly heldMs: number },

@@ -1,6 +1,6 @@
 /** Starts the Raft node of a database, normally in a worker thread. */
 
-import type { ClusterNode } from 'zlayer-consensus';
+import { type ClusterNode, resolveConfig } from 'zlayer-consensus';
 import type { SqliteStateMachine } from '../../replica/state-machine/sqlite-state-machine.ts';
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import { type DatabaseMetrics, DatabaseNode } from './database-node.ts';
@@ -29,7 +29,7 @@ export async function startDatabaseNode(
   const proxy = new NodeProxy<DatabaseMetrics>(options);
   const caller = await (thread === 'worker' ? startInThread : startHere)(options, state, proxy);
   return {
-    node: new DatabaseNode(caller.call, state, proxy.signal),
+    node: new DatabaseNode(caller.call, state, proxy.signal, resolveConfig(options.config).handoverTimeoutMs),
     publicNode: proxy.connect(caller),
     markOpen: () => caller.call('markOpen', []),
   };

@@ -27,6 +27,13 @@ export function after(milliseconds: number, action: () => void): () => void {
   return () => timers.clearTimeout(timer);
 }
 
+/** Settles as `promise` does, or resolves with the result of `late` after `timeoutMs`. */
+export function within<T>(timeoutMs: number, promise: Promise<T>, late: () => T): Promise<T> {
+  const { promise: timedOut, resolve } = Promise.withResolvers<T>();
+  const cancelTimer = after(timeoutMs, () => resolve(late()));
+  return Promise.race([promise, timedOut]).finally(cancelTimer);
+}
+
 /** Returns monotonic time in milliseconds. */
 export function nowMs(): number {
   return performance.now();

@@ -1,0 +1,47 @@
+import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
+import { test } from 'node:test';
+import { type BackupStore, withRetries } from '../../src/backup/store.ts';
+import { MemoryStore } from './support.ts';
+
+function retrying(store: BackupStore): { readonly store: BackupStore; readonly pausesMs: readonly number[] } {
+  const pausesMs: number[] = [];
+  return { store: withRetries(store, { firstPauseMs: 250, pause: async (ms) => void pausesMs.push(ms) }), pausesMs };
+}
+
+test('every kind of call is repeated, and a listing that breaks off yields each key once', async () => {
+  const [inner, failed] = [new MemoryStore(), new Set<string>()];
+  const failOnce = (method: string): void => {
+    if (!failed.has(method)) {
+      failed.add(method);
+      throw new Error('connection reset');
+    }
+  };
+  inner.before = failOnce;
+  const list = inner.list.bind(inner);
+  inner.list = async function* (prefix) {
+    yield* list(prefix);
+    failOnce('the end of a listing');
+  };
+  const { store } = retrying(inner);
+  await store.put('a/b', Uint8Array.of(1));
+  assert.deepEqual(await Readable.from(store.list('a/')).toArray(), ['a/b']);
+  await store.delete(['a/b']);
+  assert.deepEqual([failed.size, inner.objects.size], [4, 0]);
+});
+
+test('a call fails after 26 seconds, or at once if the store refuses it', async () => {
+  for (const [error, totalMs] of [
+    [{ code: 'ECONNRESET' }, 25_750],
+    [{ $metadata: { httpStatusCode: 503 } }, 25_750],
+    [{ $metadata: { httpStatusCode: 403 } }, 0],
+    [{ code: 'EACCES' }, 0],
+  ] as const) {
+    const { store, pausesMs } = retrying(Object.assign(new MemoryStore(), { get: () => Promise.reject(error) }));
+    await assert.rejects(store.get('a'), error);
+    assert.equal(
+      pausesMs.reduce((sum, ms) => sum + ms, 0),
+      totalMs,
+    );
+  }
+});
