@@ -53,7 +53,7 @@ serviceMonitor:
 
 # If true, a pod stays pending rather than share a machine with another, or unbalance the zones.
 requireSpread: false
-# Must cover the requests in flight, the handover and a snapshot of the state.
+# Must cover the requests in flight, the handover and a snapshot of the state. sqlite needs 40, plus the snapshot.
 terminationGracePeriodSeconds: 90
 
 # These are copied into the pod or its container.

@@ -161,6 +161,7 @@ describe('the Helm chart', { skip }, () => {
     assert.throws(() => render('product=etcd'), /etcd requires tlsSecret/);
     assert.throws(() => render('product=groups,backup.url=s3://a/b'), /only for the product sqlite/);
     assert.throws(() => render('product=sqlite,backup.endpoint=http://a'), /requires backup.url/);
+    assert.throws(() => render('product=sqlite,terminationGracePeriodSeconds=30'), /at least 40/);
     assert.throws(() => render('product=sqlite,replicaCount=5'), /schema/);
   });
 });

@@ -15,6 +15,9 @@
 {{- if and .Values.migrationToken (ne .Values.product "sqlite") }}
   {{- fail "migrationToken is only for the product sqlite" }}
 {{- end }}
+{{- if and (eq .Values.product "sqlite") (lt (int .Values.terminationGracePeriodSeconds) 40) }}
+  {{- fail "terminationGracePeriodSeconds must be at least 40 for sqlite, whose shutdown may take that long" }}
+{{- end }}
 {{- if and .Values.backup.endpoint (not .Values.backup.url) }}
   {{- fail "backup.endpoint requires backup.url" }}
 {{- end }}

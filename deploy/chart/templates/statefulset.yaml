@@ -67,10 +67,13 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 5
+          {{- /* zlayer-sqlite waits by itself, and meanwhile asks its clients to reconnect. */}}
+          {{- if ne .Values.product "sqlite" }}
           lifecycle:
             # The Service still sends new connections for a moment after the pod's deletion.
             preStop:
               sleep: { seconds: 5 }
+          {{- end }}
           envFrom:
             - configMapRef: { name: {{ .Release.Name }}-cluster }
             - configMapRef: { name: {{ .Release.Name }}-first-start, optional: true }

@@ -22,7 +22,7 @@ import { checkPlatform } from './file/replica-file.ts';
 import { scrubContinuously } from './file/scrub.ts';
 import { type NodeThread, type StartedNode, startDatabaseNode } from './node/thread/start-node.ts';
 import { needsExtension, type RemoteOptions, resolveRemote } from './remote/options.ts';
-import { serveRemote } from './remote/server.ts';
+import { type RemoteService, serveRemote } from './remote/server.ts';
 import { SqliteStateMachine } from './replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from './replica/waiting-transaction.ts';
 import { after } from './sql/system/pause.ts';
@@ -96,6 +96,16 @@ export async function openDatabase(options: DatabaseOptions): Promise<Database> 
 
 /** Like `openDatabase`, with the Raft node on the given thread. */
 export async function openDatabaseOn(thread: NodeThread, options: DatabaseOptions): Promise<Database> {
+  return (await openWithParts(thread, options)).database;
+}
+
+/** A database, with what `zlayer-sqlite serve` needs in order to stop it gracefully. */
+export interface OpenedDatabase extends Pick<StartedNode, 'markStopping'> {
+  readonly database: Database;
+  readonly service: RemoteService | null;
+}
+
+export async function openWithParts(thread: NodeThread, options: DatabaseOptions): Promise<OpenedDatabase> {
   checkPlatform();
   const { remote, ...local } = options;
   options.signal?.throwIfAborted();
@@ -104,24 +114,22 @@ export async function openDatabaseOn(thread: NodeThread, options: DatabaseOption
   if (config !== null && needsExtension(config)) {
     local.extensions = [...(local.extensions ?? []), (await import('./remote/extension.ts')).findExtension()];
   }
-  const { database, closed, markOpen } = await openLocally(thread, local);
+  const { database, closed, started } = await openLocally(thread, local);
   try {
-    if (config !== null) {
-      await serveRemote(database, { config, node: local, signal: closed });
-    }
-    await markOpen();
+    const service = config && (await serveRemote(database, { config, node: local, signal: closed }));
+    await started.markOpen();
+    return { database, service, markStopping: started.markStopping };
   } catch (error) {
     // No caller has written yet, so an incomplete backup must not hide why the start failed.
     await Promise.allSettled([database.close()]);
     throw error;
   }
-  return database;
 }
 
 async function openLocally(
   thread: NodeThread,
   options: Omit<DatabaseOptions, 'remote'>,
-): Promise<{ readonly database: Database; readonly closed: AbortSignal; readonly markOpen: () => Promise<void> }> {
+): Promise<{ readonly database: Database; readonly closed: AbortSignal; readonly started: StartedNode }> {
   const { from, migrations: given = {}, maxIdempotencyKeys = REMEMBERED_DEFAULT, backup, ...others } = options;
   const {
     functions,
@@ -142,7 +150,7 @@ async function openLocally(
   }
   const state = new SqliteStateMachine(join(directory, 'db'), code);
   const started = await startDatabaseNode(nodeOptions, state, thread);
-  const { node, markOpen } = started;
+  const { node } = started;
   state.connect(node);
   try {
     const restored = join(directory, RESTORED_NAME);
@@ -175,7 +183,7 @@ async function openLocally(
     node.startBackup(state, backupConfig, logger);
   }
   const timeoutMs = config?.proposeTimeoutMs ?? DEFAULT_CONFIG.proposeTimeoutMs;
-  return { database: new Database(started, state, { timeoutMs, maxIdempotencyKeys }), closed: state.closed, markOpen };
+  return { database: new Database(started, state, { timeoutMs, maxIdempotencyKeys }), closed: state.closed, started };
 }
 
 /**

@@ -145,7 +145,7 @@ export class Pod {
   /** Deletes the pod gracefully. */
   async terminate(): Promise<void> {
     this.#leaveService();
-    await delay((1000 * this.#options.spec.containers[0].lifecycle.preStop.sleep.seconds) / SPEED_UP);
+    await delay((1000 * (this.#options.spec.containers[0].lifecycle?.preStop.sleep.seconds ?? 0)) / SPEED_UP);
     await this.#signal('SIGTERM');
     await this.loseMachine();
   }

@@ -1,9 +1,10 @@
 /** `zlayer-sqlite serve`: translates flags and environment variables into the options of `openDatabase`. */
+import { once } from 'node:events';
 import { isIPv4 } from 'node:net';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { stopOnSignals } from 'zlayer-consensus';
+import { ConsensusError, stopOnSignals } from 'zlayer-consensus';
 import { parseAddress } from 'zlayer-consensus/toolkit';
-import { type DatabaseOptions, openDatabase } from '../open-database.ts';
+import { type DatabaseOptions, type OpenedDatabase, openWithParts } from '../open-database.ts';
 import { pause } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
 import { openStore } from './backup-commands.ts';
@@ -28,7 +29,9 @@ interface Flags extends Readonly<Partial<Record<`${TokenName}TokenFile`, string>
   readonly clusterState?: 'new' | 'existing';
   readonly sqlAddress: string;
   readonly operationsAddress?: string;
+  readonly from?: string;
   readonly migrations?: string;
+  readonly extensions?: string;
   readonly tlsCaFile?: string;
   readonly tlsCertFile?: string;
   readonly tlsKeyFile?: string;
@@ -38,11 +41,18 @@ interface Flags extends Readonly<Partial<Record<`${TokenName}TokenFile`, string>
   readonly statementLimitMs?: number;
   readonly idleLimitMs?: number;
   readonly transactionLimitMs?: number;
+  readonly shutdownDelayMs?: number;
 }
+
+/** The guide's HAProxy needs three failed probes, one second apart. */
+const SHUTDOWN_DELAY_MS = 5000;
+/** The limit of each of the two waits of a shutdown: for the leader's permission, and for open transactions. */
+const SHUTDOWN_WAIT_MS = 10_000;
 
 const HELP = `
 Instead of a file, a token can be in a variable such as ZLAYER_SQLITE_WRITE_TOKEN.
-An address other than loopback requires credentials. SIGTERM and SIGINT stop the node gracefully.`;
+An address other than loopback requires credentials. SIGTERM and SIGINT stop the node gracefully, and a
+second signal ends it at once.`;
 
 export function addServeCommand(program: Command, print: (line: string) => void): void {
   const command = program
@@ -71,7 +81,9 @@ function createOptions(): Option[] {
     ]),
     new Option('--sql-address <host:port>', 'where to serve SQL').default('127.0.0.1:8080'),
     new Option('--operations-address <host:port>', 'a further address for probes and metrics, without TLS'),
+    new Option('--from <file>', 'an existing SQLite database to import, unless the cluster has tables'),
     new Option('--migrations <path>', 'a directory of migrations to apply'),
+    new Option('--extensions <paths>', 'SQLite extensions to load, separated by commas'),
     new Option('--peer-token-file <file>', 'the token that the nodes share'),
     ...CLIENTS.map(([name, role]) => {
       const purpose = name === 'migration' ? ', for migrations' : '';
@@ -86,6 +98,10 @@ function createOptions(): Option[] {
     number('--statement-limit-ms <n>', 'the time limit of a statement, or Infinity'),
     number('--idle-limit-ms <n>', 'how long a transaction may wait for its client'),
     number('--transaction-limit-ms <n>', 'the time limit of a transaction'),
+    new Option(
+      '--shutdown-delay-ms <n>',
+      'how long to keep serving after a signal (default: 5000; 0 for a local node)',
+    ).argParser(parseDelay),
   ];
 }
 
@@ -95,12 +111,20 @@ async function serve(flags: Flags, print: (line: string) => void): Promise<void>
   // The first start waits for the peers, and a migration may be slow. The handlers are installed first, because
   // PID 1 in a container ignores a signal that has no handler.
   const signal = stopOnSignals(async () => {
-    const database = await opening.catch(() => null);
-    await database?.close();
-    // The last responses, which tell whether a write was applied, are sent first.
-    await pause(0);
+    const opened = await opening.catch(() => null);
+    try {
+      await draining;
+    } finally {
+      // The last responses, which tell whether a write was applied, are sent before the process ends.
+      await opened?.database.close().finally(() => pause(0));
+    }
   });
-  const opening = openDatabase({ ...options, signal });
+  const opening = openWithParts('worker', { ...options, signal });
+  const draining = Promise.all([opening.catch(() => null), once(signal, 'abort')]).then(
+    ([opened]) => opened && drain(opened, flags, print),
+  );
+  // The function above reports its error.
+  draining.catch(() => undefined);
   try {
     await opening;
   } catch (error) {
@@ -112,19 +136,37 @@ async function serve(flags: Flags, print: (line: string) => void): Promise<void>
   print(`node ${flags.id} serves SQL at ${options.tls === undefined ? 'http' : 'https'}://${flags.sqlAddress}`);
 }
 
+/** Fails the probe, and keeps serving until the clients have moved to other nodes and their transactions have ended. */
+async function drain({ database, service, markStopping }: OpenedDatabase, flags: Flags, print: (line: string) => void) {
+  const { address, peers = address, voters, sqlAddress, operationsAddress } = flags;
+  const isLocal = peers === address && (voters ?? operationsAddress) === undefined && isLoopback(sqlAddress);
+  const { shutdownDelayMs = isLocal ? 0 : SHUTDOWN_DELAY_MS } = flags;
+  await markStopping();
+  const permitted = database.node.drain({ timeoutMs: SHUTDOWN_WAIT_MS }).catch((error: unknown) => {
+    // The only voter has nobody to ask.
+    if (!(ConsensusError.is(error) && error.code === 'MEMBERSHIP')) {
+      print(`node ${flags.id} stops although the other nodes may lack a quorum: ${error}`);
+    }
+  });
+  await Promise.all([permitted, pause(shutdownDelayMs)]);
+  await service?.closeWhenIdle(isLocal ? shutdownDelayMs : SHUTDOWN_WAIT_MS);
+}
+
 function nodeOptionsOf(flags: Flags): DatabaseOptions {
-  const { id, directory, address, peers = address, voters, operationsAddress, migrations } = flags;
+  const { id, directory, address, peers = address, voters, operationsAddress, from, migrations, extensions } = flags;
   const { sqlAddress, statementLimitMs, idleLimitMs, transactionLimitMs } = flags;
   const migrationCredentials = tokenOf(flags, 'migration') === undefined ? [] : ['migration'];
   return {
     id,
     directory,
     address,
-    peers: peers.split(',').map((peer) => peer.trim()),
+    peers: splitList(peers),
     ...(voters !== undefined && { join: true, autopilot: { voters } }),
     clusterState: flags.clusterState,
     operationsAddress,
+    from,
     migrations,
+    extensions: extensions === undefined ? [] : splitList(extensions),
     remote: { address: sqlAddress, migrationCredentials, statementLimitMs, idleLimitMs, transactionLimitMs },
   };
 }
@@ -191,6 +233,10 @@ function isLoopback(address: string): boolean {
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }
 
+function splitList(text: string): string[] {
+  return text.split(',').map((item) => item.trim());
+}
+
 function variableOf(flag: string): string {
   return `ZLAYER_SQLITE_${flag.toUpperCase().replaceAll('-', '_')}`;
 }
@@ -206,6 +252,13 @@ function parseId(text: string): number {
 function parseNumber(text: string): number {
   if (!/^(?:[1-9]\d*|Infinity)$/.test(text)) {
     throw new InvalidArgumentError('Expected a positive integer.');
+  }
+  return Number(text);
+}
+
+function parseDelay(text: string): number {
+  if (!/^\d{1,7}$/.test(text)) {
+    throw new InvalidArgumentError('Expected an integer from 0 to 9999999.');
   }
   return Number(text);
 }

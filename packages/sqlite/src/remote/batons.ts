@@ -48,6 +48,11 @@ export class Batons {
     this.#backend = backend;
   }
 
+  /** True if a transaction is waiting for its next request. */
+  get hasTransaction(): boolean {
+    return [...this.#waiting.values()].some(({ stream }) => !stream.session.isAutocommit);
+  }
+
   /**
    * Returns the stream of a baton, or a new one for null. The caller must pass it to `keep`.
    * @throws BusyError if no stream can be opened, but never for the baton of a transaction

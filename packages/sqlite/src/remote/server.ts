@@ -18,7 +18,7 @@ import {
   TlsRotation,
 } from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
-import { after } from '../sql/system/pause.ts';
+import { after, nowMs, pause } from '../sql/system/pause.ts';
 import { Batons, isInTransaction } from './batons.ts';
 import type { RemoteConfig } from './options.ts';
 import { BodyOutline, cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';
@@ -28,6 +28,11 @@ import { type Stream, toWireError } from './stream.ts';
 import type { Backend } from './transaction.ts';
 
 type Endpoint = 'version' | 'pipeline' | 'cursor';
+
+interface Reply {
+  readonly baton: string | null;
+  readonly body: string;
+}
 
 /**
  * Clients ask for the version without their token. The other endpoints need the role `read`, and each statement is
@@ -45,6 +50,8 @@ export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map([
 const KEEP_ALIVE_MS = 120_000;
 /** Bounds the response to a refused pipeline, which repeats the error for each of its requests. */
 const REFUSED_RESULTS_MAX = 1000;
+/** How often a server that is about to close looks for a moment without requests and transactions. */
+const IDLE_POLL_MS = 5;
 
 export interface ServerOptions {
   readonly config: RemoteConfig;
@@ -57,7 +64,7 @@ export interface ServerOptions {
  * Starts the server, and resolves once it is listening.
  * @throws ConfigError if it cannot listen on the address
  */
-export async function serveRemote(database: Database, { config, node, signal }: ServerOptions): Promise<void> {
+export async function serveRemote(database: Database, { config, node, signal }: ServerOptions): Promise<RemoteService> {
   const logger = guardLogger(node.logger ?? consoleLogger);
   const tls = node.tls === undefined ? null : new TlsRotation({ source: node.tls, needsCa: true, logger });
   const server = createServer(tls);
@@ -72,6 +79,7 @@ export async function serveRemote(database: Database, { config, node, signal }: 
     service.close();
   }
   signal.addEventListener('abort', () => service.close(), { once: true });
+  return service;
 }
 
 /** The modules are loaded only here, because importing them slows down the start of every application. */
@@ -85,7 +93,7 @@ function createServer(tls: TlsRotation | null): Server {
   return server;
 }
 
-class RemoteService {
+export class RemoteService {
   readonly #config: RemoteConfig;
   readonly #server: Server;
   readonly #batons: Batons;
@@ -119,14 +127,30 @@ class RemoteService {
     this.#closeConnectionsIfDone();
   }
 
+  /** Closes the server once no request is in progress and no transaction is open, or after `timeoutMs`. */
+  async closeWhenIdle(timeoutMs: number): Promise<void> {
+    const endMs = nowMs() + timeoutMs;
+    while ((this.#requestCount > 0 || this.#batons.hasTransaction) && nowMs() < endMs) {
+      await pause(IDLE_POLL_MS);
+    }
+    this.close();
+  }
+
   async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
     try {
       const endpoint = ENDPOINTS.get(`${request.method} ${request.url?.split('?', 1)[0]}`);
       if (endpoint === undefined) {
         const message = `no such endpoint; this server has ${[...ENDPOINTS.keys()].join(', ')}`;
         sendError(response, 404, new RemoteError('PROTOCOL', message));
+      } else if (endpoint === 'version') {
+        send(response, 200, '{}');
       } else {
-        send(response, 200, endpoint === 'version' ? '{}' : await this.#serve(endpoint, request));
+        const { baton, body } = await this.#serve(endpoint, request);
+        // `drainOnSignals` asks every client to reconnect, which would take this transaction to another node.
+        if (isInTransaction(baton) && response.shouldKeepAlive && response.hasHeader('connection')) {
+          response.setHeader('connection', 'keep-alive');
+        }
+        send(response, 200, body);
       }
     } catch (error) {
       this.#reject(request, response, error);
@@ -134,7 +158,7 @@ class RemoteService {
     this.#closeConnectionsIfDone();
   }
 
-  async #serve(endpoint: Endpoint, request: IncomingMessage): Promise<string> {
+  async #serve(endpoint: Endpoint, request: IncomingMessage): Promise<Reply> {
     const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
     checkRole(caller, { method: 'sql', role: 'read' });
     const { maxStreams, maxRequestBytes, maxResponseBytes } = this.#config;
@@ -168,24 +192,24 @@ class RemoteService {
       const failure = { type: 'error', error: toWireError(thrown) };
       const results = new Array(Math.min(Math.max(1, requestCount), REFUSED_RESULTS_MAX)).fill(failure);
       const head = { baton, base_url: null };
-      return endpoint === 'pipeline' ? JSON.stringify({ ...head, results }) : toLines([head, failure]);
+      return { baton, body: endpoint === 'pipeline' ? JSON.stringify({ ...head, results }) : toLines([head, failure]) };
     } finally {
       this.#requestCount -= isBusy ? 0 : 1;
     }
   }
 
-  async #respondTo(endpoint: Endpoint, body: Buffer, exchange: Exchange): Promise<string> {
+  async #respondTo(endpoint: Endpoint, body: Buffer, exchange: Exchange): Promise<Reply> {
     if (!isUtf8(body)) {
       throw new RemoteError('PROTOCOL', 'the body is not UTF-8');
     }
     if (endpoint === 'pipeline') {
       const { baton, requests } = decodePipeline(body.toString());
       const [next, results] = await this.#run(baton, exchange, (stream) => stream.runPipeline(requests, exchange));
-      return JSON.stringify({ baton: next, base_url: null, results });
+      return { baton: next, body: JSON.stringify({ baton: next, base_url: null, results }) };
     }
     const { baton, steps } = decodeCursor(body.toString());
     const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(steps, exchange));
-    return toLines([{ baton: next, base_url: null }, ...cursorEntries(batch)]);
+    return { baton: next, body: toLines([{ baton: next, base_url: null }, ...cursorEntries(batch)]) };
   }
 
   /** Returns the next baton, and the result of `run`, which reports errors in its result and never rejects. */

@@ -7,12 +7,14 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createClient } from '@libsql/client/http';
+import { getLoadablePath } from 'sqlite-vec';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
+import { until } from '../../../../test/support/until.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
 import { recoverDatabase } from '../../src/index.ts';
 import { newPath } from '../support/replica.ts';
-import { NEEDS_EXTENSION, pipeline } from './support.ts';
+import { codesOf, NEEDS_EXTENSION, pipeline } from './support.ts';
 
 const MAIN = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
 const [PEER_TOKEN, WRITE_TOKEN] = ['the-secret-token-of-the-nodes', 'the-secret-token-of-a-writer'];
@@ -26,7 +28,7 @@ function serve(t: TestContext, variables: Readonly<Record<string, string | undef
   t.after(() => child.kill('SIGKILL'));
   const printed = once(child.stdout, 'data').then(String);
   const logged = once(child.stderr, 'data');
-  return { printed, logged, stop: () => child.kill('SIGTERM') && exited };
+  return { child, printed, logged, stop: () => child.kill('SIGTERM') && exited };
 }
 
 test('nodes that are configured by variables serve SQL and probes, and complete the backup on SIGTERM', async (t) => {
@@ -68,7 +70,9 @@ test('without arguments, a single node serves SQL on loopback, and keeps its dat
   }
   const script = `ip link set lo up && mkfifo out || exit
     "$@" serve > out &
-    head -n 1 out && "$@" sql http://127.0.0.1:8080 'SELECT 6 * 7'`;
+    head -n 1 out && "$@" sql http://127.0.0.1:8080 'SELECT 6 * 7' && kill $!
+    wait $!
+    echo "exit code $?"`;
   const cwd = dirname(newPath(t));
   const args = [...isolate, script, 'sh', process.execPath, '--conditions=zlayer-source', MAIN];
   const { stdout, stderr } = spawnSync('unshare', args, {
@@ -77,7 +81,7 @@ test('without arguments, a single node serves SQL on loopback, and keeps its dat
     timeout: 100_000,
     killSignal: 'SIGKILL',
   });
-  assert.match(stdout, /^node 1 serves SQL at http:\/\/127\.0\.0\.1:8080\n.*42/s, stderr);
+  assert.match(stdout, /^node 1 serves SQL at http:\/\/127\.0\.0\.1:8080\n.*42.*exit code 143/s, stderr);
   assert.ok(existsSync(join(cwd, 'data', 'db')));
 });
 
@@ -91,6 +95,78 @@ test('a migration token rebuilds a referenced table, which a write token cannot'
   await assert.rejects(as(WRITE_TOKEN).execute('DROP TABLE item'), { code: 'SQL_REJECTED' });
   await as(MIGRATION_TOKEN).execute('DROP TABLE item');
   assert.equal((await as(WRITE_TOKEN).execute('SELECT * FROM child')).rows.length, 1);
+});
+
+test('takes over an existing file, whose schema needs an extension', async (t) => {
+  const [[ADDRESS, SQL_ADDRESS], FROM] = [await freeAddresses(2), newPath(t)];
+  const file = new DatabaseSync(FROM, { allowExtension: true });
+  file.loadExtension(getLoadablePath());
+  file.exec(
+    "CREATE VIRTUAL TABLE place USING vec0 (at float[2]); INSERT INTO place (at) VALUES ('[0, 0]'), ('[9, 9]')",
+  );
+  file.close();
+  await serve(t, { ADDRESS, SQL_ADDRESS, DIRECTORY: newPath(t), FROM, EXTENSIONS: getLoadablePath() }).printed;
+  const nearest = "SELECT rowid FROM place WHERE at MATCH '[8, 8]' AND k = 1";
+  assert.deepEqual((await createClient({ url: `http://${SQL_ADDRESS}` }).execute(nearest)).toJSON().rows, [[2]]);
+});
+
+/** Starts nodes with a table `item`, and returns the first, with the URL of its SQL and a test of its probe. */
+async function serveCluster(t: TestContext, count: number, variables: Readonly<Record<string, string>>) {
+  const [OPERATIONS_ADDRESS, ...addresses] = await freeAddresses(1 + 2 * count);
+  const peers = addresses.slice(0, count);
+  const nodes = peers.map((ADDRESS, at) => {
+    const own = { ID: `${at + 1}`, ADDRESS, SQL_ADDRESS: addresses[count + at], DIRECTORY: newPath(t) };
+    const limits = { IDLE_LIMIT_MS: '600000', TRANSACTION_LIMIT_MS: '600000' };
+    return serve(t, { ...own, ...limits, ...(at === 0 && { OPERATIONS_ADDRESS }), PEERS: peers.join(), ...variables });
+  });
+  await Promise.all(nodes.map(({ printed }) => printed));
+  const url = `http://${addresses[count]}`;
+  const isReady = async (): Promise<boolean> => (await fetch(`http://${OPERATIONS_ADDRESS}/readyz`)).ok;
+  await until(isReady);
+  await pipeline(url, ['CREATE TABLE item (text)']);
+  return { ...(nodes[0] ?? assert.fail()), url, isReady };
+}
+
+test('after SIGTERM, the probe fails while SQL is served, until a second signal', async (t) => {
+  const { url, isReady, stop } = await serveCluster(t, 1, { SHUTDOWN_DELAY_MS: '600000' });
+  const exited = stop();
+  await until(async () => !(await isReady()));
+  const headerAfter = async (sql: string): Promise<string | null> => {
+    const body = JSON.stringify({ requests: [{ type: 'execute', stmt: { sql } }] });
+    const response = await fetch(`${url}/v2/pipeline`, { method: 'POST', body });
+    assert.match(await response.text(), /"type":"ok"/);
+    return response.headers.get('connection');
+  };
+  assert.deepEqual(
+    [await headerAfter("INSERT INTO item VALUES ('a')"), await headerAfter('BEGIN')],
+    ['close', 'keep-alive'],
+  );
+  assert.equal(await isReady(), false);
+  await stop();
+  assert.deepEqual(await exited, [null, 'SIGTERM']);
+});
+
+test('after SIGTERM, a node hands over and stays until its open transaction has committed', async (t) => {
+  const { url, isReady, stop } = await serveCluster(t, 3, { SHUTDOWN_DELAY_MS: '0' });
+  let reply = await pipeline(url, ['BEGIN IMMEDIATE']);
+  const exited = stop();
+  await until(async () => !(await isReady()));
+  // Longer than the second that a kept-alive connection gets in any case.
+  for (const endMs = performance.now() + 2000; performance.now() < endMs; ) {
+    reply = await pipeline(url, ["INSERT INTO item VALUES ('a')"], reply);
+    assert.deepEqual(codesOf(reply), ['OK']);
+  }
+  assert.deepEqual(codesOf(await pipeline(url, ['COMMIT'], reply)), ['OK']);
+  assert.deepEqual(await exited, [null, 'SIGTERM']);
+});
+
+test('a node stops although its drain is refused and its transaction never ends, and is never ready again', async (t) => {
+  const { url, isReady, stop, child } = await serveCluster(t, 2, { SHUTDOWN_DELAY_MS: '0' });
+  await pipeline(url, ['BEGIN']);
+  const exited = stop();
+  assert.match(String(await once(child.stdout, 'data')), /stops although the other nodes may lack a quorum/);
+  assert.equal(await isReady(), false);
+  assert.deepEqual(await exited, [null, 'SIGTERM']);
 });
 
 test('a node that is still waiting for its peers stops on SIGTERM', async (t) => {
@@ -108,6 +184,7 @@ test('an address other than loopback requires credentials, and incomplete settin
     ['--address 10.0.0.1:9000 --write-token-file a', /authenticate each other/],
     ['--tls-cert-file a', /requires all of/],
     ['--backup-endpoint http://localhost', /require --backup/],
+    ['--shutdown-delay-ms Infinity', /an integer from 0/],
     ['--id db', /a name such as db-0/],
   ] as const) {
     const lines: string[] = [];

@@ -39,6 +39,8 @@ export interface DatabaseCalls {
 export interface StandaloneCalls extends DatabaseCalls, NodeCalls {
   /** Lets the node become ready. */
   markOpen(): void;
+  /** Makes the node report that it is not ready from now on. A drain that is refused would make it ready again. */
+  markStopping(): void;
 }
 
 /** Starts a node on `file` and returns its handlers. `callProxy` calls its `NodeProxy`. */
@@ -75,6 +77,15 @@ export async function startNodeOver(
       ...handlers,
       markOpen() {
         isOpen = true;
+      },
+      markStopping() {
+        const reason = { code: 'DRAINING', message: `node ${options.id} has been told to stop` };
+        handleOf(node).extend({
+          adjustHealth: ({ reasons }) => ({
+            ready: false,
+            reasons: [reason, ...reasons.filter(({ code }) => code !== reason.code)],
+          }),
+        });
       },
     };
   } finally {

@@ -19,6 +19,8 @@ export interface StartedNode {
   readonly publicNode: ClusterNode<DatabaseMetrics>;
   /** Lets the node become ready. */
   markOpen(): Promise<void>;
+  /** See `StandaloneCalls`. */
+  markStopping(): Promise<void>;
 }
 
 export async function startDatabaseNode(
@@ -32,6 +34,7 @@ export async function startDatabaseNode(
     node: new DatabaseNode(caller.call, state, proxy.signal, resolveConfig(options.config).handoverTimeoutMs),
     publicNode: proxy.connect(caller),
     markOpen: () => caller.call('markOpen', []),
+    markStopping: () => caller.call('markStopping', []),
   };
 }
 
