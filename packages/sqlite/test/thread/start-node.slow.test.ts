@@ -24,7 +24,7 @@ describe('the node of a database', () => {
     await open(1, { address: peers[0] ?? '', peers });
     const client = new ConsensusClient({ endpoints: peers, timeoutMs: 60_000 });
     t.after(() => client.close());
-    await assert.rejects(client.propose(new Uint8Array(1)), /clients need sessions/);
+    await assert.rejects(client.propose(new Uint8Array(1)), { code: 'PERMISSION_DENIED' });
   });
 
   test('keeps leading while its application blocks, and lets other nodes write meanwhile', async (t) => {
