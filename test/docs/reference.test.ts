@@ -6,6 +6,7 @@ import { DEFAULT_CONFIG } from '../../packages/consensus/src/base/config.ts';
 import { HEALTH_CODES } from '../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { APP_WARNINGS } from '../../packages/consensus/src/features/app/replica.ts';
 import { startNode } from '../../packages/consensus/src/start-node.ts';
+import { GROUPS_DIVERGED } from '../../packages/groups/src/upkeep/diverged-groups.ts';
 import { DATABASE_WARNINGS } from '../../packages/sqlite/src/node/thread/monitoring.ts';
 import { ENTRY_POINTS } from './entry-points.ts';
 import { ALL_ERROR_CODES } from './error-codes.ts';
@@ -50,7 +51,7 @@ describe('docs/operations/monitoring.md', () => {
     const sections = findSections(readRepositoryFile('docs/operations/monitoring.md'), 2);
     const health = sections.find(({ heading }) => heading === 'Health')?.text ?? '';
     const documented = [...health.matchAll(/^\| `([A-Z_]+)` \| [^|]+ \| [^|]+ \|$/gm)].map(([, code]) => code);
-    assert.deepEqual(documented, [...HEALTH_CODES, ...APP_WARNINGS, ...DATABASE_WARNINGS]);
+    assert.deepEqual(documented, [...HEALTH_CODES, ...APP_WARNINGS, ...DATABASE_WARNINGS, GROUPS_DIVERGED]);
   });
 });
 

@@ -86,10 +86,10 @@ export class ClusterClient {
   }
 
   /**
-   * Runs an action on the node, which forwards it to the leader if necessary.
+   * Runs an action on the node, which forwards it to the leader if necessary, and returns its result.
    * @throws IndeterminateError if the request was sent but no response arrived
    */
-  async runAction(name: string, request: object, timeoutMs?: number): Promise<void> {
+  async runAction(name: string, request: object, timeoutMs?: number): Promise<unknown> {
     const limitMs = Math.min((timeoutMs ?? Number.POSITIVE_INFINITY) + TIMEOUT_MARGIN_MS, MAX_DELAY_MS);
     // Check that the node responds. A paused node would otherwise run the action when it resumes, possibly hours later.
     await this.#statusAt(this.#url, { idleTimeoutMs: Math.min(limitMs, IDLE_TIMEOUT_MS) });
@@ -103,7 +103,7 @@ export class ClusterClient {
     }, IDLE_TIMEOUT_MS);
     try {
       const body = JSON.stringify({ ...request, timeoutMs });
-      await json(await this.#send(this.#url, `actions/${name}`, { body, idleTimeoutMs: 0, signal }));
+      return await json(await this.#send(this.#url, `actions/${name}`, { body, idleTimeoutMs: 0, signal }));
     } finally {
       clearTimeout(deadline);
       clearInterval(livenessCheck);

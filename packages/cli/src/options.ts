@@ -48,3 +48,8 @@ export function bumpIndexOption(): Option {
   const description = 'continue the log after this index (default: the current time in microseconds)';
   return new Option('--bump-index <index>', description).argParser(parseNonNegative);
 }
+
+/** Parses IDs that are separated by commas, such as `1,2`. */
+export function parseIds(value: string): number[] {
+  return value.split(',').map((id) => parsePositive(id));
+}

@@ -120,6 +120,14 @@ describe('zlayer-consensus groups', () => {
     }
   });
 
+  test('replace-state needs the role admin, and a group or --all', async () => {
+    const denied = await run('alice', 'replace-state counter alice --from 1 --json');
+    assert.equal(JSON.parse(denied.output).error.code, 'PERMISSION_DENIED');
+    assert.equal((await run('operator', 'replace-state')).code, 64);
+    assert.equal((await run('operator', 'replace-state --all')).output, 'no states differ\n');
+    assert.match((await run('operator', 'replace-state counter alice')).errors, /no difference .* is known/);
+  });
+
   test('drain needs the role admin, empties a host and keeps the data, and undrain ends it', async () => {
     assert.equal(JSON.parse((await run('alice', 'drain --id 1 --json')).output).error.code, 'PERMISSION_DENIED');
     assert.match((await run('operator', 'drain --id 9')).errors, /there is no host 9/);

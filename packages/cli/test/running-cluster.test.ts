@@ -48,7 +48,7 @@ class RunningCluster {
       logger,
       config: REAL_TIME_CONFIG,
       initialState: (): string[] => [],
-      apply: (lines, line: string) => lines.push(line),
+      apply: (lines, line: string) => lines.push(line === 'ID' ? `${id === 3}` : line),
     });
     this.#nodes[id - 1] = node;
     return node;
@@ -91,6 +91,19 @@ describe('the command line on a running cluster', () => {
     await leader.raft.wait().metrics(isHeld);
     await cluster.run('accept-clock-jump', cluster.leaderId() === 1 ? 2 : 1);
     assert.ok(Math.abs(leader.metrics().clockSkewMs) < 10_000);
+  });
+
+  test('shows a fenced node with the command, and replaces its state', async (t) => {
+    const cluster = await RunningCluster.start(t);
+    await cluster.node(1).propose('ID');
+    const hint = /node 3 reports STATE_DIVERGED: .*`zlayer-consensus replace-state --url URL --from \d --to 3`/;
+    await t.waitFor(async () => assert.match(await cluster.run('status'), hint), { timeout: 60_000 });
+    assert.match((await cluster.tryRun('replace-state --from 1 --to 9')).errors, /node 9 is not a member/);
+    assert.match(
+      await cluster.run('replace-state --from 2 --to 3', 3),
+      /^node 3 has the state of node 2; its own is saved as /,
+    );
+    assert.deepEqual(await cluster.node(3).read((lines) => [...lines]), ['false']);
   });
 
   test('reports a dead node and replaces it through a follower', async (t) => {

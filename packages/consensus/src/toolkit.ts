@@ -94,13 +94,21 @@ export { splitFrames } from './codec/peer/frame-stream.ts';
 export { decodePooledMessage, encodeMessage } from './codec/peer/message-bytes.ts';
 export { decodePeerRequest, encodePeerRequest } from './codec/peer/peer-bytes.ts';
 export { allocatePayload, decodeRecord, MAX_RECORD_BYTES, recordOf } from './codec/record.ts';
-export { callPeer, decodeReply, decodeRequest, encodeReply, encodeRequest } from './codec/rpc/methods.ts';
+export {
+  callPeer,
+  decodeReply,
+  decodeRequest,
+  encodeReply,
+  encodeRequest,
+  REPLACE_STATE_TIMEOUT_MS,
+} from './codec/rpc/methods.ts';
 export { fromRemoteFailure } from './codec/rpc/remote-error.ts';
 export type { Schema } from './codec/rpc/schema.ts';
 export { encodeForSession, unwrapRequests, wrapPlain } from './codec/session-bytes.ts';
 export {
   decodeAppliedState,
   encodeAppliedState,
+  parseVerdict,
   readHardState,
   readStoredSnapshot,
   writeHardState,

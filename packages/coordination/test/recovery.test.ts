@@ -5,9 +5,11 @@ import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { override } from '../../consensus/test/support/override.ts';
 import { applyRecovery, applyRequests } from '../src/core/apply-request.ts';
 import { KeysClient, RevisionCompactedError, startCoordination } from '../src/index.ts';
 import { MemoryTables } from '../src/state-machine/memory-tables.ts';
+import { Cluster } from './support/cluster.ts';
 
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -66,4 +68,22 @@ test('compacted history is removed on both sides of the gap in the revisions', (
   );
   const kept = Array.from(tables.table<[number, number], unknown>('changes').range(), ([[changedAt]]) => changedAt);
   assert.deepEqual(kept, [revision + 9, revision + 10]);
+});
+
+test('a node whose keys differ serves those of another after replaceState', async (t) => {
+  const [leader, , wrong] = await (await Cluster.start(t)).roles();
+  const apply = wrong.state.apply.bind(wrong.state);
+  const request = { type: 'put', key: Buffer.from('mode'), value: Buffer.from('wrong') } as const;
+  const { mock } = t.mock.method(wrong.state, 'apply', (commands: Parameters<typeof apply>[0]) => {
+    const next = () => {
+      const command = commands.next();
+      return command && override(command, { request });
+    };
+    return apply(override(commands, { next }));
+  });
+  await leader.keys.put('mode', 'right');
+  assert.equal(String((await wrong.keys.get('mode'))?.value), 'wrong');
+  mock.restore();
+  await leader.node.replaceState({ from: leader.id, to: [wrong.id] });
+  assert.equal(String((await wrong.keys.get('mode'))?.value), 'right');
 });

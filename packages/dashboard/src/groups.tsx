@@ -16,6 +16,7 @@ const COLUMNS = ['Host', 'State', 'Replicas', 'Awake', 'Leading', 'Calls per sec
 
 const REASONS = {
   'no-quorum': 'no quorum',
+  diverged: 'states differ',
   failed: 'failed',
   unreachable: 'unreachable',
   lost: 'lost',
@@ -75,7 +76,8 @@ function summarizeGroups(status: GroupsStatus | string): Summary {
   const down = hosts.filter(({ isReachable }) => !isReachable).map(({ id }) => id);
   const findings = [
     unavailableCount > 0 && `Calls to ${plural(unavailableCount, 'group')} fail without a quorum.`,
-    underReplicatedCount > 0 && `Replicas are missing in ${plural(underReplicatedCount, 'group')}.`,
+    (status.groups?.diverged?.length ?? 0) > 0 && 'The states of some groups differ: stop any rollout, and see below.',
+    underReplicatedCount > 0 && `Replicas are missing or differ in ${plural(underReplicatedCount, 'group')}.`,
     down.length > 0 && `No response from host ${down.join(', ')}: restart or drain it.`,
     hosts.some(({ load }) => load !== null && load.failedCount > 0) && "Replicas have failed: see their host's log.",
     !hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',

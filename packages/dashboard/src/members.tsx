@@ -142,7 +142,7 @@ function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
 export function Reason({ code, message }: { readonly code: string; readonly message: string }) {
   return (
     <p class="reason">
-      <code>{code}</code> {message}
+      <code>{code}</code> {message.split('`').map((part, at) => (at % 2 === 0 ? part : <kbd key={at}>{part}</kbd>))}
     </p>
   );
 }

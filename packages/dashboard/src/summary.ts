@@ -14,6 +14,7 @@ const STATES = {
   unknown: { level: 'unknown', label: 'Unknown', phrase: null },
   unreachable: { level: 'bad', label: 'Unreachable', phrase: 'is not responding' },
   diverged: { level: 'bad', label: 'Diverged', phrase: 'has diverged from the majority' },
+  split: { level: 'bad', label: 'State disputed', phrase: 'has a state that no majority confirms' },
   drained: { level: 'risk', label: 'Drained', phrase: 'is drained and may stop' },
   draining: { level: 'risk', label: 'Draining', phrase: 'is waiting for permission to stop' },
   recovering: { level: 'risk', label: 'Recovering', phrase: 'is recovering lost entries' },
@@ -38,6 +39,7 @@ export function stateOf({ health, isReachable, details, ...member }: MemberStatu
     ['unknown', health === null],
     ['unreachable', health === 'unreachable' || isReachable === false],
     ['diverged', codes.includes('STATE_DIVERGED') || codes.includes('LOG_DIVERGED')],
+    ['split', codes.includes('STATES_DIFFER')],
     ['drained', member.isDrained],
     ['draining', codes.includes('DRAINING')],
     ['recovering', member.isRecovering],
@@ -135,8 +137,8 @@ function summarizeCluster(status: ClusterStatus): Summary {
     spare === 0
       ? 'One more voter failure can stop writes.'
       : `Writes survive the failure of ${plural(spare, 'voter')}.`;
-  if (troubled.some(({ name }) => name === 'diverged')) {
-    return verdict('bad', 'Replicas differ', outlook);
+  if (troubled.some(({ name }) => name === 'diverged' || name === 'split')) {
+    return verdict('bad', 'Replicas differ', 'Stop any rollout, and see the messages below.');
   }
   if (spare === 0 && members.filter(({ role }) => role !== 'learner').length > 2) {
     return verdict('risk', 'At risk', outlook);

@@ -72,6 +72,7 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a drained voter', updateOf([{}, {}, { isDrained: true, code: 'DRAINING' }]), /^risk At risk: Node 3 is drained/],
   ['a pending drain', updateOf([{}, {}, { code: 'DRAINING' }]), /^risk Degraded: Node 3 is waiting for permission/],
   ['a diverged state', updateOf([{}, {}, { code: 'STATE_DIVERGED' }]), /^bad Replicas differ: Node 3 has diverged/],
+  ['a split', updateOf([{}, { code: 'STATES_DIFFER' }]), /^bad Replicas differ: Node 2 has a state that no majority/],
   ['a diverged log', updateOf([{}, {}, { code: 'LOG_DIVERGED', health: 'lagging' }]), /^bad Replicas differ/],
   ["a follower's warning", updateOf([{}, {}, { code: 'DISK_SLOW' }]), /^risk Degraded: Node 3 needs attention/],
   ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],

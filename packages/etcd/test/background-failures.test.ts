@@ -8,7 +8,7 @@ import { bidiStream } from '../src/services/methods.ts';
 for (const [code, needsLeader, isEnded] of [
   ['NOT_MEMBER', false, true],
   ['NO_LEADER', true, true],
-  ['STATE_DIVERGED', true, true],
+  ['STATE_DIVERGED', false, true],
   ['NO_LEADER', false, false],
   ['CATCHING_UP', true, false],
   ['DISK_SLOW', true, false],

@@ -22,3 +22,11 @@ test('chooses the hint by the fields of an error, whatever its message says', ()
 test('replaces the ID of a known member with its name', () => {
   assert.equal(formatForOperator(`node ${memberIdOf('a')} stopped`, {}, { name: 'a' }), 'node a stopped');
 });
+
+test('keeps the IDs in a command that the operator is to run', () => {
+  const id = memberIdOf('n1');
+  assert.equal(
+    formatForOperator(`node ${id}: run \`x --to ${id}\``, {}, { name: 'n1' }),
+    `node n1: run \`x --to ${id}\``,
+  );
+});

@@ -4,7 +4,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { TimeoutError } from 'zlayer-consensus';
+import { ConsensusNode, TimeoutError } from 'zlayer-consensus';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { assertConnectionIsDrained } from '../../../test/support/keep-alive.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
@@ -45,6 +45,34 @@ test('promotes an added member however long it takes to catch up', async (t) => 
     .wait()
     .metrics(({ committedMembership }) => committedMembership.membership.configs[0]?.length === 2);
   assert.equal(mock.callCount(), 2);
+});
+
+test('a fenced member is unavailable until it is given the state of another', async (t) => {
+  const initialCluster = await peerUrls();
+  const [first, second] = await Promise.all([
+    startMember(t, { name: 'n1', initialCluster }),
+    startMember(t, { name: 'n2', initialCluster }),
+  ]);
+  const [from, key] = [first.keys.node.nodeId, Buffer.from('key')];
+  const { node } = second.keys;
+  await first.client.call('KV.Put', { key, value: key });
+  assert.ok(node instanceof ConsensusNode);
+  await node.raft.runtime.stateCheck.fenceFor(from, null);
+  for (const serializable of [true, false]) {
+    const reply: { code?: number } = await second.client.call('KV.Range', { key, serializable });
+    assert.equal(reply.code, status.UNAVAILABLE);
+  }
+  const probes = await Promise.all(
+    ['livez', 'readyz'].map((page) => fetch(`http://${second.clientAddresses[0]}/${page}`)),
+  );
+  assert.deepEqual(
+    probes.map(({ ok }) => ok),
+    [true, false],
+  );
+  const { backups } = await first.keys.node.replaceState({ from, to: [node.nodeId] });
+  assert.match(backups[0]?.location ?? '', /replaced-.*\.backup$/);
+  await second.client.call('KV.Put', { key, value: Buffer.from('new') });
+  assert.equal(String((await second.keys.get('key'))?.value), 'new');
 });
 
 test('compacts by revision count only every five minutes, so that snapshots can finish', async (t) => {

@@ -10,6 +10,7 @@ export type { BackupReport } from './client/backup-groups.ts';
 export type { BackupOptions } from './client/batch.ts';
 export type { DrainOptions } from './client/client.ts';
 export { GroupClient } from './client/client.ts';
+export type { ReplaceStateOptions, ReplaceStateReport } from './client/replace-state.ts';
 export type { RestoreOptions, RestoreReport } from './client/restore-groups.ts';
 export type { UpgradeOptions, UpgradeReport } from './client/upgrade-groups.ts';
 export type { Host } from './host/host.ts';
@@ -40,3 +41,4 @@ export type {
   UnhealthyGroup,
   UnhealthyReason,
 } from './status/status.ts';
+export type { DivergedGroup, ReplacedGroup } from './upkeep/diverged-groups.ts';

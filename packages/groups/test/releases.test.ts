@@ -2,40 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
 import { memoryKind } from '../src/index.ts';
-import { TestHosts } from './support/test-hosts.ts';
-
-/** Appends the version to each item. A `suffix` changes `apply` without a version. */
-function release(min: number, max: number, suffix = '') {
-  const shop = memoryKind({
-    versions: { min, max },
-    initialState: (): string[] => [],
-    apply: (items, item: string, { version }) => items.push(`${item}${version}${suffix}`) && version,
-    query: (items, _query: null) => items.join(),
-  });
-  return { kinds: { shop } };
-}
-
-async function start(first = release(1, 1), hostCount = 3) {
-  const hosts = await TestHosts.start({ ...first, hostCount, hibernateAfterMs: 2000 });
-  const read = (id: number, key = 'a') =>
-    hosts.run(hosts.host(id).group('shop', key).query(null, { consistency: 'stale' }));
-  return {
-    hosts,
-    read,
-    readAll: async () => [await read(1), await read(2), await read(3)],
-    write: (item: string, key = 'a') => hosts.run(hosts.host(1).group('shop', key).propose(item)),
-    status: () => hosts.run(hosts.host(1).status()),
-    asleep: () => hosts.until(() => hosts.awakeCount === 0, 'all groups to hibernate'),
-    async deploy(next: typeof first, ids = [1, 2, 3], how: 'stop' | 'kill' = 'stop') {
-      for (const id of ids) {
-        await (how === 'stop' ? hosts.stop(id) : hosts.crash(id, false));
-      }
-      await hosts.run(Promise.all(ids.map((id) => hosts.launch(id, next, hosts.ids))));
-      await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.isRegistered), 'the registrations');
-      await hosts.advance(300);
-    },
-  };
-}
+import { release, start } from './support/releases.ts';
 
 test('a host that is down counts with its last versions until it is removed', async () => {
   const { hosts, write, deploy, status } = await start();
@@ -169,32 +136,6 @@ test('new code applies no old request when the only replica of a group moves', a
   await hosts.run(Promise.all([launching, hosts.host(1).node.addLearner(2, hosts.addressOf(2))]));
   await hosts.run(hosts.host(1).drain(1));
   assert.equal(await read(2), 'a1');
-});
-
-for (const [role, id] of [
-  ['leader', 1],
-  ['follower', 2],
-] as const) {
-  test(`a ${role} whose state differs is repaired before its group hibernates`, async () => {
-    const { hosts, write, readAll, deploy, asleep } = await start();
-    await deploy(release(1, 1, '!'), [id]);
-    await write('a');
-    await asleep();
-    assert.deepEqual(await readAll(), Array(3).fill('a1'));
-    assert.match(hosts.logLines.join(), new RegExp(`the state of node ${id} .* differs from the majority's`));
-  });
-}
-
-test('a group whose states have no majority hibernates, and the status is degraded', async () => {
-  const { hosts, write, deploy, asleep, status } = await start();
-  await deploy(release(1, 1, '!'), [2]);
-  await deploy(release(1, 1, '?'), [3]);
-  await write('a');
-  await asleep();
-  assert.match(hosts.logLines.join(), /the states of the replicas differ/);
-  await hosts.until(() => hosts.awakeCount > 0, 'the repair');
-  await asleep();
-  assert.equal((await status()).health, 'degraded');
 });
 
 test('a replay that differs after a crash stops only that replica, and the previous release saves it', async () => {

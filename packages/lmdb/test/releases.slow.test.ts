@@ -83,3 +83,30 @@ test('an apply that writes another row is found, although it returns nothing', a
     await cluster.close();
   }
 });
+
+test('a state that differs is fenced through a restart, and is replaced by an operator', async () => {
+  const folder = temporaryDirectory();
+  const cluster = await startTestCluster({
+    stateMachine: (name: string) => {
+      const fee = (cents: number): number => (cents === 10 && /3/.test(name) ? 5 : 1);
+      return new LmdbStateMachine<number, void>({
+        directory: join(folder, name),
+        apply: (rows, cents) => rows.table('payments').put(cents, cents + fee(cents)),
+      });
+    },
+  });
+  const read = (id: number) => cluster.run(cluster.node(id).read((rows) => rows.table('payments').get(10)));
+  try {
+    await cluster.run(cluster.node(1).propose(10));
+    await cluster.advance(15_000);
+    cluster.crash(3);
+    await cluster.restart(3);
+    await assert.rejects(read(3), { code: 'NOT_LEADER', message: /STATE_DIVERGED/ });
+    await cluster.run(cluster.node(1).replaceState({ from: 3, to: [1, 2] }));
+    await cluster.run(cluster.node(2).propose(20));
+    await cluster.advance(15_000);
+    assert.deepEqual([await read(1), await read(2), await read(3)], [15, 15, 15]);
+  } finally {
+    await cluster.close();
+  }
+});

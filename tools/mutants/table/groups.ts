@@ -248,8 +248,8 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/groups/src/replicas/replicas.ts',
-        search: 'isLarge || handle.hasUnsavedRequests',
-        replace: 'isLarge',
+        search: 'isDisputed || handle.hasUnsavedRequests',
+        replace: 'isDisputed',
       },
     ],
     test: 'packages/groups/test/releases.test.ts',
@@ -261,11 +261,11 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/groups/src/replicas/state-comparison.ts',
-        search: 'return !differ && all.every',
-        replace: 'return all.every',
+        search: "return 'different';",
+        replace: "return 'equal';",
       },
     ],
-    test: 'packages/groups/test/releases.test.ts',
+    test: 'packages/groups/test/diverged-groups.test.ts',
   },
   {
     name: 'replica-replay-unchecked',

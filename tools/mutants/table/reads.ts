@@ -277,8 +277,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/apply/apply-queue.ts',
-        search: 'if (this.startedMs !== null) {',
-        replace: 'if (Number.isNaN(this.startedMs)) {',
+        search: 'this.startedMs === null ?',
+        replace: '!Number.isNaN(this.startedMs) ?',
       },
     ],
     pinned: [2],

@@ -37,6 +37,7 @@ export class Operator {
   readonly #unitMs: number;
   readonly #random: SeededRandom;
   #jobs = 0;
+  #isReplacingStates = false;
   /** Removed members that may be added again. */
   readonly #removed = new Set<SimNode>();
   /** Leaders that may still carry out a request to shrink the cluster. */
@@ -108,6 +109,37 @@ export class Operator {
       }
       this.#cluster.fail({ message: `bootstrapping failed: ${result.code} ${result.message}`, isInvariant: false });
     });
+  }
+
+  /**
+   * If a running member is fenced or part of a split, gives all others the state of one, without knowing which is right.
+   * A call that fails is repeated the next time, perhaps with another source.
+   */
+  async replaceStates(): Promise<void> {
+    const members = this.#cluster.membership()?.nodes;
+    const running = this.#cluster.nodes.filter(
+      ({ id, isUp, instanceId }) => isUp && members?.get(id)?.instanceId === instanceId,
+    );
+    if (this.#isReplacingStates || !running.some(({ isDisputed }) => isDisputed)) {
+      return;
+    }
+    const source = this.#random.pick(running);
+    const others = running.filter((node) => node !== source && (node.stateMachine?.lastApplied.index ?? 0) > 0);
+    this.#isReplacingStates = true;
+    await this.#job(async () => {
+      const call = (to: readonly SimNode[]): Promise<CallResult<unknown>> =>
+        callNode(source, (node) =>
+          node.replaceState({ from: source.id, to: to.map(({ id }) => id) }, { timeoutMs: 4 * this.#timeoutMs }),
+        );
+      const result = await call(others);
+      this.#cluster.trace.line(source.id, `OPERATOR replaces the other states: ${result.isOk || result.message}`);
+      if (!result.isOk) {
+        // A source that has only a copy must be accepted first, and a receiver may need an unfenced leader to catch up.
+        await call([]);
+        await this.#cluster.after(this.#unitMs);
+      }
+    });
+    this.#isReplacingStates = false;
   }
 
   /** Starts a new machine and adds it. */

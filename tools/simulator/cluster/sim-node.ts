@@ -212,9 +212,10 @@ export class SimNode implements NodeView {
     return this.#node?.metrics().instanceId ?? null;
   }
 
-  /** True if the state has diverged for the second time, so that the node waits for an operator. */
-  get needsRestart(): boolean {
-    return this.#node?.raft.runtime.reporter.report().needsRestart === true;
+  /** True if the node is fenced or part of a split, so that it waits for an operator. */
+  get isDisputed(): boolean {
+    const verdict = this.#node?.raft.runtime.stateCheck.verdict;
+    return verdict !== undefined && (verdict.divergedFrom !== null || verdict.splitAt !== null);
   }
 
   /** Calls `listener` once when the process ends. Returns a function that removes the listener. */
@@ -365,7 +366,8 @@ export class SimNode implements NodeView {
         started: (applied: LogId) => isCurrent() && board.started(this, applied),
         applied: (applied) => isCurrent() && board.applied(this, applied),
         viewed: (state) => isCurrent() && board.viewed(this, state),
-        restored: (restored) => isCurrent() && board.restored(this, restored),
+        restored: (restored) =>
+          isCurrent() && board.restored(this, { ...restored, isOtherState: restored.isOtherState || this.isDisputed }),
       },
     });
     const watched = new WatchedLogStore(logStore, {

@@ -49,9 +49,32 @@ export async function checkHealed(
   await Promise.all(calls.keys.map((key, position) => checkWrite(cluster, calls, key, position)));
 }
 
-/** Follows `checkHealed`, whose writes have woken all replicas. A wrong state may have become the majority's. */
+/**
+ * Follows `checkHealed`, whose writes have woken all replicas. Every group whose states differ must be in the status, and
+ * the operator's call must make them equal. It may keep a wrong state.
+ */
 export async function checkStates(cluster: HostCluster, calls: GroupCalls): Promise<void> {
-  await settle(cluster, 'groups hibernate', () => cluster.upNodes().flatMap(unfinishedWork));
+  const asleep = (): Promise<void> =>
+    settle(cluster, 'groups hibernate', () => cluster.upNodes().flatMap(unfinishedWork));
+  const { client } = cluster.hosts.connect(cluster.ids);
+  await asleep();
+  const listed = (await client.status()).groups?.diverged ?? [];
+  cluster.oracles.mayClearVerdicts = true;
+  for (const { kind, key, fenced, split } of listed) {
+    const hosts =
+      cluster
+        .upNodes()[0]
+        ?.host.parts.catalogue.find({ kind, key })
+        ?.replicas.map(({ host }) => host) ?? [];
+    const from = hosts.find((host) => !fenced.includes(host)) ?? split[0] ?? fenced[0];
+    const limit = { timeoutMs: LIMIT_TIMEOUTS * cluster.unitMs };
+    await client.replaceState({ ...limit, group: { kind, key }, from, to: hosts.filter((host) => host !== from) });
+  }
+  await asleep();
+  const [left] = (await client.status()).groups?.diverged ?? [];
+  if (left !== undefined) {
+    throw new LivenessFailure('the operator can replace states', `group ${left.key}: ${left.message}`);
+  }
   for (const key of calls.keys) {
     const replicas = cluster.upNodes()[0]?.host.parts.catalogue.find({ kind: 'list', key })?.replicas ?? [];
     const groups = replicas.map(({ host }) => cluster.hosts.host(host).group('list', key));
@@ -59,7 +82,7 @@ export async function checkStates(cluster: HostCluster, calls: GroupCalls): Prom
       groups.map((group) => group.read(({ isWrong }) => isWrong, { consistency: 'stale' })),
     );
     if (new Set(flags).size > 1) {
-      throw new LivenessFailure('wrong states are repaired', `group ${key} hibernates with different states`);
+      throw new LivenessFailure('wrong states are reported', `group ${key} hibernates with different states`);
     }
   }
 }

@@ -126,6 +126,10 @@ export class HostCluster implements Targets {
     return [catalogueDisk.conditions, groupsDisk.conditions];
   }
 
+  get oracles(): ReplicaOracles {
+    return this.#deps.oracles;
+  }
+
   /** Runs the oracles. Call it after every callback. */
   observe(): void {
     const { oracles, trace } = this.#deps;
@@ -233,6 +237,9 @@ export class HostCluster implements Targets {
     const erase = parts.log.erase.bind(parts.log);
     parts.log.erase = async (group) => {
       const summary = parts.log.summary(group);
+      if (parts.log.disputed.has(group) && parts.catalogue.state.groups.has(group) && id !== this.corruptId) {
+        oracles.checkSaved(id, group);
+      }
       await erase(group);
       if (summary !== null && process.isAlive) {
         oracles.erased(id, group, Number(summary.instanceId));
@@ -241,7 +248,20 @@ export class HostCluster implements Targets {
         process.io(() => onErasure?.(id));
       }
     };
+    this.#watchBackups(up);
     this.#interceptMessages(up);
+  }
+
+  /** A backup is complete once its manifest has its name. */
+  #watchBackups({ id, host }: UpHost): void {
+    const { fileSystem } = host.parts.log.backups ?? {};
+    const rename = fileSystem?.rename.bind(fileSystem);
+    Object.assign(fileSystem ?? {}, {
+      rename: async (from: string, to: string) => {
+        await rename?.(from, to);
+        this.#deps.oracles.saved(id, Number(/replaced\/(\d+)-/.exec(to)?.[1]));
+      },
+    });
   }
 
   /** The messages of replicas travel in remote calls, which the simulated network neither traces nor duplicates. */

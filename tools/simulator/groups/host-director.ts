@@ -268,8 +268,7 @@ export class HostDirector {
     const mayDestroy = this.#mayDestroy && cluster.processOf(id) !== null;
     if (action.type === 'demote') {
       operator.drain(id);
-    } else if (action.type === 'wrong-state' && cluster.replicationFactor % 2 === 1) {
-      // An even number of replicas could end without a majority.
+    } else if (action.type === 'wrong-state') {
       this.#deps.kinds.pendingWrongStates.add(id);
     } else if (action.type === 'remove') {
       operator.remove(id);

@@ -14,8 +14,12 @@ interface Seen {
   traced: string;
 }
 
+const VERDICTS: ReadonlySet<string> = new Set(['STATE_DIVERGED', 'STATES_DIFFER']);
+
 export class ReplicaOracles {
-  readonly counts = { hibernations: 0, creations: 0, deletions: 0, moves: 0 };
+  readonly counts = { hibernations: 0, creations: 0, deletions: 0, moves: 0, 'saved states': 0 };
+  /** Set once the operator has begun to replace states. */
+  mayClearVerdicts = false;
   readonly #trace: Trace;
   readonly #onViolation: (property: string, message: string) => void;
   /** By group and host. */
@@ -25,6 +29,10 @@ export class ReplicaOracles {
   /** The latest term in which a replica has hibernated, by group. */
   readonly #hibernatedTerms = new Map<number, number>();
   readonly #erased = new Set<string>();
+  /** The replicas that have reported a fence, by host, group and generation. */
+  readonly #fenced = new Set<string>();
+  /** The hosts and groups whose state is in a backup. */
+  readonly #saved = new Set<string>();
   /** The latest generation in each group's last settled replicas, as of `#catalogueIndex`. */
   readonly #generations = new Map<number, number>();
   readonly #deleted = new Set<number>();
@@ -44,6 +52,20 @@ export class ReplicaOracles {
   erased(host: NodeId, group: number, generation: number): void {
     this.#trace.line(host, `g${group} ERASED generation ${generation}`);
     this.#erased.add(`${host}/${group}/${generation}`);
+  }
+
+  /** A backup of a replica is complete. */
+  saved(host: NodeId, group: number): void {
+    this.#trace.line(host, `g${group} SAVED`);
+    this.counts['saved states'] += 1;
+    this.#saved.add(`${host}/${group}`);
+  }
+
+  /** The state of a replica that is fenced or part of a split is being replaced or erased. */
+  checkSaved(host: NodeId, group: number): void {
+    if (!this.#saved.has(`${host}/${group}`)) {
+      this.#onViolation('a disputed state is saved first', `host ${host} has no backup of group ${group}`);
+    }
   }
 
   /** Call it for every host's copy of the catalogue. */
@@ -94,6 +116,7 @@ export class ReplicaOracles {
         }
         this.#trace.line(host, `g${group} ${runtime.hasHibernated ? 'hibernated' : 'stopped'}`);
       });
+      this.#watchVerdict(host, replica, isAlive);
       if (this.#erased.has(`${host}/${group}/${generation}`)) {
         this.#onViolation('no replica comes back empty', `host ${host} has erased group ${group}, and starts it again`);
       }
@@ -133,6 +156,34 @@ export class ReplicaOracles {
     if (configs.every((voters) => 2 * [...voters].filter(isFree).length > [...voters].length)) {
       this.#onViolation('leases are protected', `host ${host} has a lease of group ${group}, but a majority may vote`);
     }
+  }
+
+  #watchVerdict(host: NodeId, { group, generation, handle, isFenced }: Replica, isAlive: () => boolean): void {
+    const { health } = handle;
+    const key = `${host}/${group}/${generation}`;
+    const checkCleared = (): void => {
+      if (this.#fenced.delete(key) && !this.mayClearVerdicts) {
+        this.#onViolation('only the operator clears a verdict', `group ${group} is no longer fenced on host ${host}`);
+      }
+    };
+    // A disk that has lost writes may have lost the verdict with them.
+    if (handle.status.lostUpTo !== null) {
+      this.#fenced.delete(key);
+    } else if (!isFenced) {
+      checkCleared();
+    }
+    handle.env.events.listen((event) => {
+      if (!isAlive()) {
+        return;
+      }
+      if (event.type === 'reason-stated' && event.reason.code === 'STATE_DIVERGED') {
+        this.#fenced.add(key);
+      } else if (event.type === 'reason-withdrawn' && event.code === 'STATE_DIVERGED') {
+        checkCleared();
+      } else if (event.type === 'snapshot-installed' && health.read().reasons.some(({ code }) => VERDICTS.has(code))) {
+        this.checkSaved(host, group);
+      }
+    });
   }
 
   #traceState(host: NodeId, seen: Seen): void {

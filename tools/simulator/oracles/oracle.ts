@@ -23,7 +23,7 @@ export interface RestoredState {
   readonly digest: number;
   /** The hash of the state itself. */
   readonly stateHash: number;
-  /** True if the previous state had diverged, in which case an older snapshot may replace it. */
+  /** True if the previous state had diverged or was fenced, in which case an older snapshot may replace it. */
   readonly isOtherState: boolean;
 }
 

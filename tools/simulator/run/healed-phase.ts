@@ -99,7 +99,7 @@ export class HealedPhase {
 
   #hasConverged(): boolean {
     this.#deps.repairOverlooked();
-    if (this.#deps.operator.isBusy) {
+    if (this.#deps.operator.isBusy || this.#members().some(({ isDisputed }) => isDisputed)) {
       return false;
     }
     const leader = this.#leader();
@@ -115,7 +115,7 @@ export class HealedPhase {
     }
     return this.#members().every((node) => {
       const other = node.core;
-      // After a state repair, the state machine reapplies entries that the core already counts as applied.
+      // After `replaceState`, the state machine reapplies entries that the core already counts as applied.
       const appliedIndex = node.stateMachine?.lastApplied.index;
       return other !== null && appliedIndex === lastIndex && other.hardState.term === core.hardState.term;
     });
@@ -137,8 +137,8 @@ export class HealedPhase {
   }
 
   /**
-   * A diverged state must be detected and replaced after the next write, if a majority agrees on one state. The
-   * majority may be the diverged state, because a leader may have sent it out before the divergence was detected.
+   * A diverged state must be detected after the next write, if a majority agrees on one state. The operator then
+   * replaces states, and may keep the diverged one.
    */
   async #findWrongStates(): Promise<void> {
     const { cluster, calls } = this.#deps;
@@ -211,6 +211,9 @@ export class HealedPhase {
       if (timeline.nowMs > endMs) {
         throw new LivenessFailure(property, `not within ${limit} election timeouts\n${cluster.describe()}`);
       }
+      this.#deps.operator
+        .replaceStates()
+        .catch((error: unknown) => cluster.fail({ message: String(error), isInvariant: false }));
       await cluster.after(this.#unitMs / 20);
     }
   }

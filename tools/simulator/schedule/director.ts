@@ -104,17 +104,12 @@ export class Director {
   }
 
   /**
-   * Repairs a node that lost its data while it was being added, and has become a member since. Restarts one whose state
-   * has diverged twice.
+   * Repairs a node that lost its data while it was being added, and has become a member since.
    */
   repairOverlooked(): void {
     const { cluster, operator } = this.#deps;
     const members = cluster.membership()?.nodes;
     for (const node of cluster.nodes) {
-      if (node.needsRestart) {
-        node.crash();
-        node.start();
-      }
       const known = members?.get(node.id)?.instanceId ?? null;
       const isOther = known !== null && node.instanceId !== null && node.instanceId !== known;
       if (isOther && !cluster.lost.has(node)) {

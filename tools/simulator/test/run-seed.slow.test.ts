@@ -30,7 +30,7 @@ test('preserves every property under all kinds of faults, and serves after heali
   assert.ok(results.some(({ counts }) => counts.memberships > 5));
 });
 
-test('detects and replaces a diverged state that no response reveals', async () => {
+test('detects a diverged state that no response reveals, and lets the operator replace it', async () => {
   // This seed fails without state comparison.
   const { outcome, message } = await runSeed({ seed: 9, faults: ['wrong-state'] });
   assert.deepEqual([outcome, message], ['ok', null]);

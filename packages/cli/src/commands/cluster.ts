@@ -1,11 +1,12 @@
 /** Commands that query or change a running cluster over HTTP. */
 import type { Command } from 'commander';
+import type { ReplaceStateResult } from 'zlayer-consensus';
 import { clearLossMark } from 'zlayer-consensus/offline';
 import type { ClusterStatus, MemberStatus } from 'zlayer-consensus/operations';
 import { addConnectionOptions, ClusterClient, type ConnectionOptions, IDLE_TIMEOUT_MS } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
 import { formatCount, formatNumber, formatTable, formatTime } from '../format.ts';
-import { parseAddress, parsePositive, parseText, UsageError } from '../options.ts';
+import { parseAddress, parseIds, parsePositive, parseText, UsageError } from '../options.ts';
 
 interface ClusterOptions extends ConnectionOptions {
   readonly timeoutMs?: number;
@@ -16,6 +17,7 @@ export function addClusterCommands(program: Command, context: Context): void {
   addMembershipCommands(program, context);
   addMaintenanceCommands(program, context);
   addOverrideCommands(program, context);
+  addReplaceState(program, context);
 }
 
 function addQueryCommands(program: Command, context: Context): void {
@@ -144,6 +146,26 @@ function addOverrideCommands(program: Command, context: Context): void {
     );
 }
 
+function addReplaceState(program: Command, context: Context): void {
+  clusterCommand(program, 'replace-state')
+    .summary('give nodes the state of another node, after saving their own')
+    .description(
+      'For nodes that report STATE_DIVERGED or STATES_DIFFER; their messages say which nodes agree. First let all nodes run the same release. Works with any node, also if none is ready.\n\nEach node in --to saves its state as a backup in its data directory; unless all succeed, nothing is replaced. The node --from may be a follower or fenced itself, and serves again afterwards. If the command is interrupted, repeat it.',
+    )
+    .requiredOption('--from <id>', 'the ID of the node whose state is correct', parsePositive)
+    .option('--to <ids>', 'the IDs of the nodes that receive it, separated by commas (default: none)', parseIds)
+    .option('--timeout-ms <ms>', 'the time to wait for the result (default: 600000)', parsePositive)
+    .action(async ({ from, to = [], ...options }: ClusterOptions & { from: number; to?: number[] }) => {
+      const client = await ClusterClient.open(options, context.signal);
+      // Safe: the node serializes this type.
+      const result = (await client.runAction('replaceState', { from, to }, options.timeoutMs)) as ReplaceStateResult;
+      const lines = result.backups.map(
+        ({ nodeId, location }) => `node ${nodeId} has the state of node ${from}; its own is saved as ${location}`,
+      );
+      context.finish(result, () => lines.join('\n') || `the state of node ${from} counts as correct`);
+    });
+}
+
 function clusterCommand(program: Command, name: string, options?: { isUrlRequired: boolean }): Command {
   return addConnectionOptions(program.command(name).usage('[options] --url <url>'), options);
 }
@@ -202,9 +224,19 @@ function formatStatus(status: ClusterStatus): string {
   return [
     `${clusterName}: ${leader === null ? 'no leader' : `node ${leader.id} is the leader`}, term ${term}${formatFaultTolerance(status)}`,
     ...health.reasons.map(({ code, message }) => `node ${nodeId} reports ${code}: ${message}`),
+    ...formatVerdicts(status),
     '',
     formatMembers(status),
   ].join('\n');
+}
+
+/** The other members that are fenced. All members report a split, so the node's own reasons include that. */
+function formatVerdicts({ members, nodeId }: ClusterStatus): string[] {
+  return members.flatMap(({ id, details }) =>
+    (details?.reasons ?? [])
+      .filter(({ code }) => id !== nodeId && code === 'STATE_DIVERGED')
+      .map(({ code, message }) => `node ${id} reports ${code}: ${message}`),
+  );
 }
 
 function formatFaultTolerance({ faultTolerance }: ClusterStatus): string {

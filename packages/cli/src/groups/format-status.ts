@@ -21,7 +21,7 @@ export function formatName({ kind, key }: GroupName): string {
   return `${kind}/${/^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key) && !key.includes('"') ? key : escapeControls(JSON.stringify(key))}`;
 }
 
-function escapeControls(text: string): string {
+export function escapeControls(text: string): string {
   return text.replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) => `\\u{${found.codePointAt(0)?.toString(16)}}`);
 }
 
@@ -80,15 +80,25 @@ function formatState({ address, isReachable, hasSpace, isDraining, replicaCount,
   return states.filter((state) => state !== false).join(', ') || 'ok';
 }
 
-function formatGroups({ unhealthy, largest, busiest }: NotableGroups): string[] {
+function formatGroups({ diverged = [], unhealthy, largest, busiest }: NotableGroups): string[] {
   const section = (title: string, rows: readonly Row[]): string =>
     rows.length === 0 ? '' : `${title}\n${formatTable(rows)}`;
-  const problems = unhealthy.map(({ reason, host, message, ...name }) => [
-    formatName(name),
-    reason,
-    escapeControls(message ?? (host === null ? '' : `host ${host}`)),
-  ]);
+  const differing = diverged.map(({ message, ...name }) => [formatName(name), message]);
+  const remedy =
+    diverged.length === 0 ? '' : '\nRun zlayer-consensus groups replace-state with KIND KEY or --all, and --from HOST.';
+  const problems = unhealthy
+    .filter(({ reason }) => reason !== 'diverged')
+    .map(({ reason, host, message, ...name }) => [
+      formatName(name),
+      reason,
+      escapeControls(message ?? (host === null ? '' : `host ${host}`)),
+    ]);
   const sizes = largest.map((group) => [formatName(group), formatSize(group.bytes)]);
   const rates = busiest.map((group) => [formatName(group), `${group.callsPerSecond.toFixed(1)} calls/s`]);
-  return [section('Unhealthy groups', problems), section('Largest groups', sizes), section('Busiest groups', rates)];
+  return [
+    section('Groups whose states differ', differing) + remedy,
+    section('Unhealthy groups', problems),
+    section('Largest groups', sizes),
+    section('Busiest groups', rates),
+  ];
 }

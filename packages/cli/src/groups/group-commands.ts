@@ -1,12 +1,12 @@
-/** The commands that upgrade, find and delete groups. */
+/** The commands that upgrade, find and delete groups, and that replace their states. */
 
 import type { Command } from 'commander';
 import type { GroupName, ListedGroup } from 'zlayer-groups';
-import type { Context } from '../context.ts';
+import { type Context, EXIT_CODES } from '../context.ts';
 import { formatCount, formatTable } from '../format.ts';
-import { parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
+import { parseIds, parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
 import { type GroupsOptions, groupsCommand, loadGroups, withClient } from './connection.ts';
-import { formatName } from './format-status.ts';
+import { escapeControls, formatName } from './format-status.ts';
 
 interface ListOptions extends GroupsOptions {
   readonly kind?: string;
@@ -17,6 +17,12 @@ interface ListOptions extends GroupsOptions {
 interface DeleteOptions extends GroupsOptions {
   readonly yes?: boolean;
   readonly force?: boolean;
+}
+
+interface ReplaceOptions extends GroupsOptions {
+  readonly all?: boolean;
+  readonly from?: number;
+  readonly to?: number[];
 }
 
 /** The largest page that a host serves. */
@@ -54,6 +60,44 @@ export function addGroupCommands(program: Command, context: Context): void {
     .option('--yes', 'do not ask for confirmation')
     .option('--force', 'delete a group without a quorum, and its last replica; needs the role admin')
     .action((kind: string, key: string, options: DeleteOptions) => deleteGroup(context, { kind, key }, options));
+  groupsCommand(program, 'replace-state', '600000 for each group')
+    .summary('give the replicas that differ the state of another, after saving their own')
+    .description(
+      'For the groups that the status lists as diverged. First let all hosts run the same release. Each replica that is replaced first saves its state as a backup in the data directory of its host. If the command is interrupted, repeat it.',
+    )
+    .argument('[kind]', 'the kind of the group')
+    .argument('[key]', 'the key of the group')
+    .option('--all', 'handle all groups whose states differ')
+    .option('--from <id>', "the host whose state is correct (default: the majority's, if there is one)", parsePositive)
+    .option('--to <ids>', 'the hosts that receive it, separated by commas (default: those that differ)', parseIds)
+    .action((kind: string | undefined, key: string | undefined, options: ReplaceOptions) =>
+      replaceState(context, kind, key, options),
+    );
+}
+
+async function replaceState(
+  context: Context,
+  kind: string | undefined,
+  key: string | undefined,
+  options: ReplaceOptions,
+): Promise<void> {
+  const { all = false, from, to } = options;
+  const group = kind === undefined || key === undefined ? null : { kind, key };
+  if (all ? kind !== undefined : group === null) {
+    throw new UsageError('pass either a kind and a key, or --all');
+  }
+  const report = await withClient(context, options, (client, limit) =>
+    client.replaceState({ ...limit, group: group ?? 'all', from, to }),
+  );
+  const lines = [
+    ...report.replaced.flatMap(({ from, backups, ...name }) => [
+      `${formatName(name)} has the state of host ${from}`,
+      ...backups.map(({ host, location }) => `  host ${host} has saved its own as ${location}`),
+    ]),
+    ...report.failed.map(({ message, ...name }) => `${formatName(name)} failed: ${escapeControls(message)}`),
+  ];
+  const exitCode = report.failed.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
+  context.finish(report, () => lines.join('\n') || 'no states differ', exitCode);
 }
 
 function withName(command: Command): Command {

@@ -3,92 +3,122 @@
  * `apply` that depends on more than its arguments, a Node.js release that computes differently, and corrupt memory.
  *
  * All nodes compute checksums at the same positions (`checksum-scheduler.ts`) and include them in their `NodeReport`.
- * The leader responds with the checksum on which a majority agrees. A node that disagrees with the majority answers no
- * reads or writes, sends no snapshots, gives up leadership (see `electionPriority`), and has its state replaced by the
- * leader's. If it diverges again, the cause is its code and another repair would not last, so it waits for a restart.
- * It still votes and stores entries. Without a majority it is unknown which state is correct, so all nodes only report
- * a warning.
+ * The leader responds with the checksum on which a majority agrees. What a node concludes is its `StateVerdict`, which it
+ * stores:
  *
- * A leader sends its state only if that is known to match the majority's. Otherwise it transfers leadership to a voter
- * that was part of the majority (see `findRepairingVoter`).
+ * - It is *fenced* if it disagrees with the majority: it serves no calls, sends no snapshots and gives up leadership (see
+ *   `electionPriority`), but still votes, stores and applies entries. A majority is no proof, so as in etcd and
+ *   CockroachDB, only an operator ends that (`state-replacement.ts`).
+ * - It is part of a *split* if the states differ and no majority agrees. It keeps serving and reports a warning, until
+ *   an operator decides or a majority forms.
+ * - It is a *copy* from the installation of a leader's snapshot until it agrees with a majority. While any states differ,
+ *   a copy is no second opinion on its original, and does not count toward a majority.
  */
 
 import { callAll } from '../base/call-all.ts';
 import type { Environment } from '../base/environment.ts';
+import type { SnapshotHeader, SnapshotStore, StateVerdict } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
 import { type NodeReport, RETAINED_CHECKSUMS, type ReportResponse } from '../codec/rpc/node-report.ts';
 import { compareLogIds, isSameLogId, type LogId, type LogIndex, NO_LOG_ID, type NodeId } from '../core/ids.ts';
 import type { Membership } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
 import type { ChecksumScheduler } from '../engine/apply/checksum-scheduler.ts';
+import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
 import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
-import type { SnapshotSender } from '../engine/snapshot/snapshot-sender.ts';
+import type { Snapshots } from '../engine/snapshot/snapshots.ts';
 import type { ClusterView } from './cluster-view.ts';
 
 const ADVICE =
   'Check that apply depends only on its arguments, and that no release has changed it without a new version: see ' +
   'docs/guide/deploying.md';
 
+const NO_VERDICT: StateVerdict = Object.freeze({
+  divergedFrom: null,
+  splitAt: null,
+  agreeing: [],
+  isCopy: false,
+  backup: null,
+  source: null,
+});
+
 export interface StateCheckDeps {
   readonly group: Group;
   readonly health: Health;
   readonly checksums: ChecksumScheduler;
-  /** The number of repairs after which a node that diverges again waits for a restart. */
-  readonly repairsMax: number;
+  readonly stateMachine: Pick<ReplicatedState, 'checksum'>;
+  readonly snapshotStore: Pick<SnapshotStore, 'saveVerdict'>;
+  /** The command line for `replaceState`, without its options. */
+  readonly command: string;
 }
 
-/** Sends this leader's state to a member whose own has diverged. */
-export type StateSender = Pick<SnapshotSender, 'sendState'>;
-
-type Verdict = Pick<ReportResponse, 'majority' | 'isSplit'>;
+type Finding = Pick<ReportResponse, 'majority' | 'isSplit' | 'agreeing'>;
 
 export class StateCheck {
   readonly #env: Environment;
   readonly #deps: StateCheckDeps;
   readonly #listeners: (() => void)[] = [];
+  #snapshots: Pick<Snapshots, 'isReplacing' | 'buildCurrent'> | null = null;
+  #verdict: StateVerdict;
+  #fencedIndex: LogIndex = 0;
   /** This node's latest checksums, oldest first. */
   #checksums: readonly StateChecksum[] = [];
   /** The latest position at which this node agreed with the majority, since its state was last replaced. */
   #agreedAt: LogId = NO_LOG_ID;
-  #divergedFrom: StateChecksum | null = null;
-  /** For a member that reported before a majority existed, and whose next report is about a later position. */
-  #lastMajority: StateChecksum | null = null;
+  /** After an operator's decision, the leader may hold reports about the replaced states until this time. */
+  #outdatedUntilMs = Number.NEGATIVE_INFINITY;
   /** The position and node count of the last `states-differ` event. */
   #lastEvent: { readonly index: LogIndex; readonly nodeCount: number } = { index: 0, nodeCount: 0 };
   /** On the leader: since when the states have differed without a majority; `null` if they do not. */
   #splitSinceMs: number | null = null;
-  #repairs = 0;
   #hasLoggedDifference = false;
 
-  constructor(env: Environment, deps: StateCheckDeps) {
+  constructor(env: Environment, deps: StateCheckDeps, stored: StateVerdict | 'unreadable' | null) {
     this.#env = env;
     this.#deps = deps;
+    this.#verdict = NO_VERDICT;
+    this.#adopt(stored === 'unreadable' ? { ...NO_VERDICT, divergedFrom: this.#noChecksum() } : (stored ?? NO_VERDICT));
     deps.checksums.onChecksum = (checksum) => this.onChecksum(checksum);
+  }
+
+  /** Call it before anything is applied. The snapshots depend on the verdict, so they are constructed later. */
+  attach(snapshots: Pick<Snapshots, 'isReplacing' | 'buildCurrent'>): void {
+    this.#snapshots = snapshots;
+  }
+
+  /** Reports the verdict that the node has started with. */
+  start(): void {
+    if (this.#verdict !== NO_VERDICT) {
+      this.#reportHealth();
+      callAll(this.#listeners);
+    }
+  }
+
+  get verdict(): StateVerdict {
+    return this.#verdict;
+  }
+
+  /** See `SnapshotsDeps.stateCheck`. */
+  get fencedIndex(): LogIndex {
+    return this.#fencedIndex;
   }
 
   /** See `NodeReport.checksums`. */
   get checksums(): readonly StateChecksum[] {
-    return this.#divergedFrom === null ? this.#checksums : [];
+    return this.#verdict.divergedFrom === null ? this.#checksums : [];
   }
 
-  /** See `NodeReport.divergedFrom`. */
-  get divergedFrom(): StateChecksum | null {
-    return this.#divergedFrom;
-  }
-
-  /** See `NodeReport.needsRestart`. */
-  get needsRestart(): boolean {
-    return this.#divergedFrom !== null && this.#repairs >= this.#deps.repairsMax;
-  }
-
-  /** True while this node's latest checksum has not been confirmed by a majority, or its state has diverged. */
+  /** True while this node has a verdict, or its latest checksum has not been confirmed by a majority. */
   get isUndecided(): boolean {
+    const { divergedFrom, splitAt, isCopy } = this.#verdict;
     const latest = this.#checksums.at(-1);
-    return this.#divergedFrom !== null || (latest !== undefined && compareLogIds(latest.at, this.#agreedAt) > 0);
+    const hasVerdict =
+      divergedFrom !== null || splitAt !== null || (isCopy && this.#deps.stateMachine.checksum !== undefined);
+    return hasVerdict || (latest !== undefined && compareLogIds(latest.at, this.#agreedAt) > 0);
   }
 
-  /** Calls `listener` whenever `checksums` or `divergedFrom` has changed. */
+  /** Calls `listener` whenever `checksums` or `verdict` has changed. */
   onChange(listener: () => void): void {
     this.#listeners.push(listener);
   }
@@ -98,22 +128,34 @@ export class StateCheck {
     callAll(this.#listeners);
   }
 
-  /** Called after a leader's snapshot has replaced this node's state. That leader may have diverged unnoticed. */
-  onReplaced(): void {
-    const { nodeId } = this.#env;
-    const { group, health, checksums } = this.#deps;
-    this.#checksums = [];
-    this.#agreedAt = NO_LOG_ID;
-    if (this.#divergedFrom !== null && !this.needsRestart) {
-      const cause = `it differed from the majority's after entry ${format(this.#divergedFrom.at)}`;
-      this.#divergedFrom = null;
-      this.#repairs += 1;
-      group.applyQueue.isStateWrong = false;
-      health.withdraw('STATE_DIVERGED');
-      health.state('STATE_REPAIRED', `the state of node ${nodeId} was replaced, because ${cause}. ${ADVICE}`);
-    }
-    checksums.discard();
-    callAll(this.#listeners);
+  /** Called before another node's snapshot replaces this state. A fence and a split outlast that. */
+  async beforeReplace(purpose: SnapshotHeader['purpose']): Promise<void> {
+    await Promise.all([
+      this.#forgetChecksums(),
+      purpose === 'install' && this.#save({ ...this.#verdict, isCopy: true }),
+    ]);
+  }
+
+  /** Records where the state for which this node is fenced has been saved. */
+  onSaved(backup: string): Promise<void> {
+    // A copy must not hide the backup of the node's own state.
+    return this.#save({ ...this.#verdict, backup: (this.#verdict.isCopy && this.#verdict.backup) || backup });
+  }
+
+  /** Fences this node for an operator, and lets `source` replace its state once that is in a backup. */
+  fenceFor(source: NodeId, currentBackup: string | null): Promise<void> {
+    const fenced = { ...NO_VERDICT, divergedFrom: this.#noChecksum(), backup: currentBackup };
+    return this.#save({ ...(this.#verdict.divergedFrom === null ? fenced : this.#verdict), source });
+  }
+
+  /** Clears the verdict, because an operator has chosen the state that this node now has. */
+  async accept(): Promise<void> {
+    const { clock, config } = this.#env;
+    const { snapshotStore } = this.#deps;
+    // The node serves again only once no restart can bring the fence back.
+    await Promise.all([this.#forgetChecksums(), snapshotStore.saveVerdict?.(null)]).catch(this.#failAndThrow);
+    this.#outdatedUntilMs = clock.nowMs() + config.electionTimeoutMinMs + config.electionTimeoutMaxMs;
+    await this.#save(NO_VERDICT);
   }
 
   /** See `Commands.reportDifference`. Whether this node is the one that is wrong is left to the comparison. */
@@ -129,23 +171,26 @@ export class StateCheck {
   }
 
   /** Acts on the leader's comparison. */
-  onComparison({ majority, isSplit }: Verdict): void {
-    const { nodeId } = this.#env;
-    const { health } = this.#deps;
-    if (isSplit) {
-      const problem = 'the nodes have different states and no majority agrees';
-      health.state('STATES_DIFFER', `${problem}, so node ${nodeId} keeps serving a state that may be wrong. ${ADVICE}`);
-    } else {
-      health.withdraw('STATES_DIFFER');
-    }
-    const own = majority === null ? undefined : this.#comparableTo(majority);
-    if (majority === null || own === undefined || this.#divergedFrom !== null) {
+  onComparison({ majority, isSplit, agreeing = [] }: Finding): void {
+    const { divergedFrom, splitAt, isCopy } = this.#verdict;
+    if (divergedFrom !== null || this.#snapshots?.isReplacing === true) {
       return;
     }
-    if (own.value === majority.value) {
-      this.#noteAgreement(own.at);
-    } else {
-      this.#onDiverged(own, majority);
+    const isCurrent = this.#env.clock.nowMs() >= this.#outdatedUntilMs;
+    const own = this.#checksums.findLast(
+      ({ at, method }) => at.index === majority?.at.index && method === majority.method,
+    );
+    const agrees = own !== undefined && own.value === majority?.value;
+    if (agrees && compareLogIds(own.at, this.#agreedAt) > 0) {
+      this.#agreedAt = own.at;
+    }
+    if (own !== undefined && !agrees && isCurrent) {
+      this.#conclude({ ...NO_VERDICT, divergedFrom: majority, agreeing: isSplit ? [] : agreeing });
+    } else if (isSplit && isCurrent && (splitAt === null || isNews(agreeing, this.#verdict.agreeing))) {
+      const at = splitAt ?? this.#checksums.at(-1)?.at ?? this.#deps.group.applyQueue.applied;
+      this.#conclude({ ...this.#verdict, splitAt: at, agreeing });
+    } else if (agrees && !isSplit && (splitAt === null ? isCopy : own.at.index >= splitAt.index)) {
+      this.#conclude(NO_VERDICT);
     }
   }
 
@@ -154,95 +199,125 @@ export class StateCheck {
     this.onComparison(this.#compare(this.checksums, view));
   }
 
-  /** On the leader: repairs a diverged member, and returns the majority's checksum for the sender to compare with. */
-  handleReport(
-    from: NodeId,
-    { checksums, divergedFrom, needsRestart }: NodeReport,
-    view: ClusterView,
-    sender: StateSender,
-  ): Verdict {
-    const { majority, isSplit } = this.#compare(checksums, view);
-    this.onComparison({ majority, isSplit });
-    if (
-      divergedFrom !== null &&
-      !needsRestart &&
-      this.#divergedFrom === null &&
-      this.mayRepair(from, divergedFrom, view)
-    ) {
-      sender.sendState(from, this.#deps.group.status.term, divergedFrom.at.index);
-    }
-    return { majority: majority ?? this.#lastMajority, isSplit };
+  /** On the leader: returns the majority's checksum for the sender of a report to compare with. */
+  handleReport({ checksums }: NodeReport, view: ClusterView): Finding {
+    this.compareOwn(view);
+    return this.#compare(checksums, view);
   }
 
-  /** Returns true if this leader's state may replace that of a member which disagreed with `majority`. */
-  mayRepair(diverged: NodeId, majority: StateChecksum, view: ClusterView): boolean {
-    const own = this.#comparableTo(majority);
-    if (own?.value === majority.value) {
-      // Also vouches for this leader towards members that diverged earlier; that majority may never report again.
-      this.#noteAgreement(majority.at);
+  #conclude(verdict: StateVerdict): void {
+    const isNew = verdict.divergedFrom !== null || (verdict.splitAt !== null && this.#verdict.splitAt === null);
+    // A failure of the store stops the node.
+    this.#save(verdict).catch(() => undefined);
+    if (isNew) {
+      // With the state on disk, no restart computes it again with other code. A failure is reported as an event.
+      this.#snapshots?.buildCurrent().catch(() => undefined);
     }
-    if (compareLogIds(this.#agreedAt, majority.at) >= 0) {
-      return true;
-    }
-    return own === undefined && mayRepairUnverified(view, diverged, majority.at);
   }
 
-  #onDiverged(own: StateChecksum, majority: StateChecksum): void {
-    const { nodeId } = this.#env;
-    const { group, health, checksums } = this.#deps;
-    this.#divergedFrom = majority;
-    group.applyQueue.isStateWrong = true;
-    const history =
-      this.#agreedAt.index === 0 ? 'was never compared before' : `last matched after ${format(this.#agreedAt)}`;
-    const remedy = this.needsRestart
-      ? 'It has been repaired once already, so the node serves nothing until it is restarted'
-      : "The leader's state will replace it";
-    health.state(
-      'STATE_DIVERGED',
-      `the state of node ${nodeId} after entry ${format(own.at)} differs from the majority's (checksum ${own.value} ` +
-        `instead of ${majority.value}); it ${history}. ${remedy}. ${ADVICE}`,
-    );
-    checksums.discard();
+  /** The verdict takes effect at once, and appears in the node's health once it is durable. */
+  async #save(verdict: StateVerdict): Promise<void> {
+    const saving = this.#deps.snapshotStore.saveVerdict?.(verdict === NO_VERDICT ? null : verdict);
+    this.#adopt(verdict);
     callAll(this.#listeners);
-  }
-
-  #comparableTo({ at, method }: StateChecksum): StateChecksum | undefined {
-    return this.#checksums.findLast((own) => isSameLogId(own.at, at) && own.method === method);
-  }
-
-  #noteAgreement(at: LogId): void {
-    if (compareLogIds(at, this.#agreedAt) > 0) {
-      this.#agreedAt = at;
+    await saving?.catch(this.#failAndThrow);
+    if (verdict === this.#verdict) {
+      this.#reportHealth();
     }
+  }
+
+  readonly #failAndThrow = (error: unknown): never => {
+    this.#env.fail(error);
+    throw error;
+  };
+
+  #adopt(verdict: StateVerdict): void {
+    const { applyQueue } = this.#deps.group;
+    this.#fencedIndex = applyQueue.isStateWrong ? this.#fencedIndex : applyQueue.applied.index;
+    this.#verdict = verdict;
+    applyQueue.isStateWrong = verdict.divergedFrom !== null;
+  }
+
+  #forgetChecksums(): Promise<void> {
+    this.#checksums = [];
+    this.#agreedAt = NO_LOG_ID;
+    return this.#deps.checksums.discard();
+  }
+
+  /** Takes the place of the majority's checksum for a node that is fenced without a comparison. */
+  #noChecksum(): StateChecksum {
+    return { at: this.#deps.group.applyQueue.applied, method: 'none', value: '' };
+  }
+
+  #reportHealth(): void {
+    const { health } = this.#deps;
+    const { divergedFrom, splitAt } = this.#verdict;
+    if (divergedFrom === null) {
+      health.withdraw('STATE_DIVERGED');
+    } else {
+      health.state('STATE_DIVERGED', this.#fencedMessage(divergedFrom));
+    }
+    if (splitAt === null) {
+      health.withdraw('STATES_DIFFER');
+    } else {
+      health.state('STATES_DIFFER', this.#splitMessage());
+    }
+  }
+
+  #command(from: NodeId | string, to: string): string {
+    return `${this.#deps.command} --url URL --from ${from}${to === '' ? '' : ` --to ${to}`}`;
+  }
+
+  #fencedMessage({ at, method }: StateChecksum): string {
+    const { nodeId } = this.#env;
+    const { agreeing, source, backup, isCopy } = this.#verdict;
+    const [majority = []] = agreeing;
+    const give = `\`${this.#command(source ?? majority[0] ?? 'NODE', String(nodeId))}\``;
+    if (source !== null) {
+      return `node ${nodeId} serves nothing until it has the state of node ${source}: if that call has ended, run ${give}`;
+    }
+    const others = majority.length === 0 ? "the majority's" : `that of nodes ${majority.join(', ')}, which agree`;
+    const cause =
+      method === 'none'
+        ? `the stored verdict on the state of node ${nodeId} is unreadable`
+        : `the state of node ${nodeId} after entry ${format(at)} differs from ${others}`;
+    const otherwise = isCopy
+      ? `It has caught up with a leader's snapshot since, and its own state is saved as ${backup}`
+      : `If its own is correct, run \`${this.#command(nodeId, majority.join() || 'NODES')}\``;
+    return `${cause}. It serves nothing until an operator decides. To give it their state, run ${give}. ${otherwise}. ${ADVICE}`;
+  }
+
+  #splitMessage(): string {
+    const members = [...this.#deps.group.status.membership.membership.nodes.keys()];
+    const choices = this.#verdict.agreeing.map((ids) => {
+      const command = this.#command(ids[0] ?? 'NODE', members.filter((id) => !ids.includes(id)).join());
+      return `To keep the state of ${ids.length > 1 ? 'nodes' : 'node'} ${ids.join(', ')}, run \`${command}\``;
+    });
+    const remedy = choices.join('. ') || `Choose a state, and run \`${this.#command('NODE', 'NODES')}\``;
+    const problem = 'the nodes have different states and no majority agrees';
+    return `${problem}, so node ${this.#env.nodeId} keeps serving a state that may be wrong. ${remedy}. ${ADVICE}`;
   }
 
   /**
    * Finds the majority at the latest of the `given` positions that has one. The states are split if the latest position
-   * that shows either a majority or a difference has no majority.
+   * that shows either a majority or a difference has no majority, or if no majority has ended this node's split.
    */
-  #compare(given: readonly StateChecksum[], { members, membership }: ClusterView): Verdict {
-    const byIndex = new Map<LogIndex, Map<NodeId, StateChecksum>>();
-    for (const { id, report } of members) {
-      for (const checksum of report?.checksums ?? []) {
-        byIndex.set(checksum.at.index, (byIndex.get(checksum.at.index) ?? new Map()).set(id, checksum));
-      }
-    }
-    let isSplit: boolean | null = null;
-    for (const [index, checksums] of [...byIndex].sort(([a], [b]) => b - a)) {
-      const [{ at } = { at: NO_LOG_ID }] = checksums.values();
-      const { majority, differing } = findMajority(checksums, at, membership.membership);
+  #compare(given: readonly StateChecksum[], view: ClusterView): Finding {
+    const { splitAt } = this.#verdict;
+    const comparisons = compareReports(view, splitAt !== null);
+    const latest = comparisons.find(({ majority, differing }) => majority !== null || differing.size > 0);
+    const found = comparisons.find(
+      ({ majority, at }) => majority !== null && given.some((each) => isSameLogId(each.at, at)),
+    );
+    for (const { at, differing } of comparisons) {
       this.#emitIfNew(at, differing);
-      if (majority !== null || differing.size > 0) {
-        isSplit ??= majority === null;
-      }
-      if (majority !== null && index > (this.#lastMajority?.at.index ?? 0)) {
-        this.#lastMajority = majority;
-      }
-      if (majority !== null && given.some((each) => each.at.index === index)) {
-        return { majority, isSplit: this.#isLasting(isSplit === true) };
-      }
     }
-    return { majority: null, isSplit: this.#isLasting(isSplit === true) };
+    const isOpen = splitAt !== null && !(latest?.majority && latest.at.index >= splitAt.index);
+    const isSplit = this.#isLasting(latest?.majority === null) || isOpen;
+    const shown = isSplit ? latest : found;
+    const agreeing =
+      shown !== undefined && shown.differing.size > 0 ? shown.agreeing : isSplit && this.#verdict.agreeing;
+    return { majority: found?.majority ?? null, isSplit, ...(agreeing && { agreeing }) };
   }
 
   /** Two reports that differ have no majority until a third one arrives, which is not worth a warning. */
@@ -262,49 +337,69 @@ export class StateCheck {
 }
 
 export interface Comparison {
-  /** The checksum shared by a quorum of voters, by more than half of the compared nodes, and by at least two. */
+  readonly at: LogId;
+  /** The checksum shared by a quorum of voters, by more than half of the counted nodes, and by at least two. */
   readonly majority: StateChecksum | null;
   /** The nodes' checksum values if they are not all equal; otherwise empty. */
   readonly differing: ReadonlyMap<NodeId, string>;
+  /** The counted nodes by checksum, the largest set first. */
+  readonly agreeing: StateVerdict['agreeing'];
 }
 
-/** Compares only checksums that were computed by the same method, which may change during a rolling upgrade. */
+/** Compares the members at each position that one has reported, the latest first. */
+function compareReports({ members, membership }: ClusterView, isSplitKnown: boolean): Comparison[] {
+  const byIndex = new Map<LogIndex, Map<NodeId, StateChecksum>>();
+  for (const { id, report } of members) {
+    for (const checksum of report?.checksums ?? []) {
+      byIndex.set(checksum.at.index, (byIndex.get(checksum.at.index) ?? new Map()).set(id, checksum));
+    }
+  }
+  const compareWithout = (uncounted: readonly NodeId[]): Comparison[] =>
+    [...byIndex]
+      .sort(([a], [b]) => b - a)
+      .map(([, checksums]) => {
+        const [{ at } = { at: NO_LOG_ID }] = checksums.values();
+        return findMajority(checksums, at, membership.membership, uncounted);
+      });
+  const ofAll = compareWithout([]);
+  const copies = members.filter(({ report }) => report?.needsRestart === true).map(({ id }) => id);
+  const isDisputed =
+    isSplitKnown ||
+    ofAll.some(({ differing }) => differing.size > 0) ||
+    members.some(({ report }) => report?.details?.reasons.some(({ code }) => code === 'STATES_DIFFER'));
+  return isDisputed && copies.length > 0 ? compareWithout(copies) : ofAll;
+}
+
+/**
+ * Compares only checksums that were computed by the same method, which may change during a rolling upgrade.
+ * @param uncounted These nodes may differ, but are no part of a majority.
+ */
 export function findMajority(
   checksums: ReadonlyMap<NodeId, StateChecksum>,
   at: LogId,
   { configs, nodes }: Membership,
+  uncounted: readonly NodeId[] = [],
 ): Comparison {
   const compared = [...checksums].filter(([id, checksum]) => nodes.has(id) && isSameLogId(checksum.at, at));
-  let majority: StateChecksum | null = null;
+  const counted = compared.filter(([id]) => !uncounted.includes(id));
   const differing = new Map<NodeId, string>();
-  for (const [id, checksum] of compared) {
-    const comparable = compared.filter(([, other]) => other.method === checksum.method);
-    const agreeing = comparable.filter(([, other]) => other.value === checksum.value).map(([agreed]) => agreed);
-    if (agreeing.length < comparable.length) {
-      differing.set(id, checksum.value);
-    }
-    if (isMajority(agreeing, configs) && 2 * agreeing.length > compared.length) {
-      majority = checksum;
+  for (const [id, { method, value }] of compared) {
+    if (compared.some(([, other]) => other.method === method && other.value !== value)) {
+      differing.set(id, value);
     }
   }
-  return { majority, differing };
+  const agreeing = [...Map.groupBy(counted, ([, { method, value }]) => `${method} ${value}`).values()]
+    .map((same) => same.map(([id]) => id))
+    .sort((a, b) => b.length - a.length);
+  const [largest = []] = agreeing;
+  const isMajority =
+    largest.length >= 2 && 2 * largest.length > counted.length && isQuorum(configs, (id) => largest.includes(id));
+  return { at, majority: (isMajority && checksums.get(largest[0] ?? 0)) || null, differing, agreeing };
 }
 
-/**
- * Decides on a repair by a leader that has no checksum at `at`, for example after a restart. The leader is correct if
- * no majority could have formed without it, which is always so with three voters. And if too few members remain for any
- * future majority, a state that may be correct is better than one that is known to be wrong.
- */
-function mayRepairUnverified({ leaderId, members, membership }: ClusterView, diverged: NodeId, at: LogId): boolean {
-  const { configs } = membership.membership;
-  const others = members.map(({ id }) => id).filter((id) => id !== leaderId && id !== diverged);
-  const wasInMajority = membership.logId.index <= at.index && !isMajority(others, configs);
-  const notDiverged = members.filter(({ report }) => !report?.divergedFrom).map(({ id }) => id);
-  return wasInMajority || !isMajority(notDiverged, configs);
-}
-
-function isMajority(agreeing: readonly NodeId[], configs: Membership['configs']): boolean {
-  return agreeing.length >= 2 && isQuorum(configs, (id) => agreeing.includes(id));
+/** True if the sets are others than the known ones, and name no fewer nodes: members report a position one by one. */
+function isNews(agreeing: StateVerdict['agreeing'], known: StateVerdict['agreeing']): boolean {
+  return agreeing.flat().length >= known.flat().length && JSON.stringify(agreeing) !== JSON.stringify(known);
 }
 
 function format({ term, index }: LogId): string {

@@ -27,6 +27,7 @@ export const CHECKSUMMED_FORMATS = {
   introduction: { number: 13, version: 1 },
   'client sessions': { number: 14, version: 1 },
   'state checksum': { number: 15, version: 1 },
+  'state verdict': { number: 16, version: 1 },
 } as const;
 
 export type ChecksummedKind = keyof typeof CHECKSUMMED_FORMATS;
@@ -69,7 +70,7 @@ export function openChecksummed(
     throw makeError(`wrong kind ${foundNumber}, expected ${number}`);
   }
   // The other kinds are parts of a message or a snapshot, whose reader chooses the error.
-  if (kind === 'applied state' || kind === 'state checksum') {
+  if (kind === 'applied state' || kind === 'state checksum' || kind === 'state verdict') {
     rejectNewerFormat(`the ${kind}`, foundVersion, version);
   }
   if (foundVersion !== version) {

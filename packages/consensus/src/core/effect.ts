@@ -85,8 +85,14 @@ export type Effect =
   | { readonly type: 'membership-rejected'; readonly id: number; readonly rejection: MembershipRejection }
   | { readonly type: 'transfer-done'; readonly id: number }
   | { readonly type: 'transfer-rejected'; readonly id: number; readonly rejection: TransferRejection }
-  /** Stream the latest snapshot to this peer. */
-  | { readonly type: 'send-snapshot'; readonly to: NodeId; readonly term: Term; readonly epoch: number }
+  /** Stream the latest snapshot to this peer. One that `lacksData` needs a snapshot of the current state. */
+  | {
+      readonly type: 'send-snapshot';
+      readonly to: NodeId;
+      readonly term: Term;
+      readonly epoch: number;
+      readonly lacksData: boolean;
+    }
   | { readonly type: 'snapshot-decision'; readonly replyId: number; readonly decision: SnapshotDecision }
   /** The log entries up to and including `upTo` can be deleted. */
   | { readonly type: 'purge'; readonly upTo: LogId }

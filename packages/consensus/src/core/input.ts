@@ -52,6 +52,8 @@ export type Input =
   | { readonly type: 'persisted'; readonly seq: number }
   /** The state machine has applied all entries up to `logId`. */
   | { readonly type: 'applied'; readonly logId: LogId }
+  /** The state reflects at least one request. From now on, a peer without data receives it in a snapshot. */
+  | { readonly type: 'requests-applied' }
   /** A snapshot of the local state machine has been stored. `sizeBytes` defaults to 0. */
   | { readonly type: 'snapshot-built'; readonly meta: SnapshotMeta; readonly sizeBytes?: number }
   /** A peer offers to stream a snapshot. Produces one `snapshot-decision` in the same step. */

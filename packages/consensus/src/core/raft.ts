@@ -320,6 +320,9 @@ export class RaftCore {
           core.state.applied = input.logId;
         }
         break;
+      case 'requests-applied':
+        core.state.hasAppliedRequests = true;
+        break;
       case 'snapshot-built':
         handleSnapshotBuilt(core, input.meta, input.sizeBytes ?? 0);
         break;

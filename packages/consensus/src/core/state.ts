@@ -64,6 +64,8 @@ export interface CoreState {
   commitIndex: LogIndex;
   /** Never decreases (I4); at most `commitIndex` (I5). */
   applied: LogId;
+  /** True from the input `requests-applied` on. */
+  hasAppliedRequests: boolean;
   /** The newest snapshot. Neither it nor the purged index exceeds `applied` (I5). */
   snapshot: LogId;
   /** The snapshot that is being installed, until the write `seq` is durable. */
@@ -169,6 +171,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     durableIndex: init.last.index,
     commitIndex,
     applied: init.applied,
+    hasAppliedRequests: false,
     snapshot: init.snapshot,
     installing: null,
     verifiedIndex: commitIndex,

@@ -65,7 +65,7 @@ export class EffectRouter implements StepOutput {
         persister.enqueue(effect);
         break;
       case 'send-snapshot':
-        snapshots.sender.send(effect.to, effect.term, effect.epoch);
+        snapshots.sender.send(effect.to, effect.term, effect.epoch, effect.lacksData);
         break;
       case 'purge':
         this.#purge(effect.upTo);

@@ -52,9 +52,7 @@ export class Hibernation {
   }
 
   get isAllowed(): boolean {
-    const { group, hooks } = this.#deps;
-    // A restart would forget that the state has diverged.
-    return !this.isBusy && !group.applyQueue.isStateWrong && hooks.canHibernate?.() !== false;
+    return !this.isBusy && this.#deps.hooks.canHibernate?.() !== false;
   }
 
   /** The group has no leader any longer, so a replica that must stay awake starts an election at once. */

@@ -136,6 +136,7 @@ export function planAutopilot(
     ({ id, health, healthAgeMs, isDrained, matchIndex, report }) =>
       !isVoter(membership, id) &&
       report?.autoPromote === true &&
+      report.divergedFrom === null &&
       health === 'healthy' &&
       healthAgeMs >= stableMs &&
       !isDrained &&

@@ -25,6 +25,7 @@ export interface ClusterNode<Metrics extends RaftMetrics = RaftMetrics>
     | 'transferLeadership'
     | 'acceptLogLoss'
     | 'acceptClockJump'
+    | 'replaceState'
     | 'canStop'
     | 'drain'
   > {

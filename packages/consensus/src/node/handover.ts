@@ -62,10 +62,7 @@ async function saveState(runtime: Runtime): Promise<void> {
   runtime.switches.set('elect', false);
   try {
     if (!(await withStorageTimeout(runtime.env, 'build a snapshot', runtime.snapshots.buildLast()))) {
-      logger.warn(
-        { nodeId },
-        `stopping without a snapshot, because the state has diverged or is being replaced; ${effect}`,
-      );
+      logger.warn({ nodeId }, `stopping without a snapshot, because the state is being replaced; ${effect}`);
     }
   } catch (error) {
     logger.warn(

@@ -188,6 +188,7 @@ export class Raft<Request, Response> {
     const deadline = this.#readDeadline(options);
     const { readLogId, leaseUntilMs } = await reads.position(options.policy ?? 'read-index', deadline.rest);
     await reads.whenReadable(readLogId.index, deadline.rest);
+    group.assertNotFenced();
     if (leaseUntilMs !== null && env.clock.nowMs() >= leaseUntilMs) {
       throw new LeaseExpiredError('the read lease expired before the read position was applied; retry');
     }

@@ -177,6 +177,7 @@ export class Reader {
   #run<T>(query: Query<T>): T {
     const { stateMachine } = this.#runtime;
     this.#runtime.assertRunning();
+    this.#runtime.group.assertNotFenced();
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
     return copyOfResult(result);
   }

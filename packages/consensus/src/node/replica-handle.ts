@@ -1,14 +1,16 @@
 /** Starts a replica: a node that shares its process with many others, and can hibernate. `zlayer-groups` hosts them. */
 
+import type { Deadline } from '../base/deadline.ts';
 import type { InboundHandler } from '../base/ports/network.ts';
-import type { SnapshotReader } from '../base/ports/snapshot-store.ts';
+import type { SnapshotReader, StateVerdict } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
 import type { FailureMemory } from '../cluster/migration-trial.ts';
 import { encodeRecord } from '../codec/record.ts';
 import { canFollow, lastLogIdOf } from '../core/entry.ts';
-import type { LogId, LogIndex } from '../core/ids.ts';
+import type { LogId, LogIndex, NodeId } from '../core/ids.ts';
 import type { HibernationHooks } from '../engine/hibernation.ts';
 import { ConsensusNode } from './consensus-node.ts';
+import { prepareSnapshotFor } from './membership/members.ts';
 import { NodeHandle } from './node-handle.ts';
 import { Raft } from './raft.ts';
 import { readAcceptedReplays } from './raft-options.ts';
@@ -118,15 +120,28 @@ export class ReplicaHandle extends NodeHandle {
 
   /**
    * Computes and saves the checksum of the current state. Resolves with `null` if the state is changing or has diverged.
-   * @param isReported - Also reports it to the leader, which repairs a replica that differs from the majority.
+   * @param isReported - Also reports it to the leader, which fences a replica that differs from the majority.
    */
   checksum(isReported: boolean): Promise<StateChecksum | null> {
     return this.#runtime.checksum(isReported);
   }
 
+  /** What the comparisons have found out about this replica's state. */
+  get verdict(): StateVerdict {
+    return this.#runtime.stateCheck.verdict;
+  }
+
   /** Builds a snapshot, unless one has failed recently. A failure is also reported as an event. */
   async buildSnapshot(): Promise<void> {
     await this.#runtime.snapshots.builder.buildWithBackoff();
+  }
+
+  /**
+   * On the leader, builds the snapshot from which a new replica will start, for at most half of the remaining time.
+   * @throws SnapshotError with the reason if none can be built
+   */
+  prepareSnapshotFor(nodeId: NodeId, deadline: Deadline): Promise<void> {
+    return prepareSnapshotFor(this.#runtime, nodeId, deadline);
   }
 
   /** Builds a snapshot, even if the newest one is up to date. */

@@ -3,120 +3,111 @@
  */
 
 import assert from 'node:assert/strict';
-import { describe, type TestContext, test } from 'node:test';
-import { SeededRandom } from '../../../testing/src/seeded-random.ts';
-import { MemFileSystem } from '../../../testing/src/simulated/disk/mem-file-system.ts';
-import { MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
-import { FileSnapshotStore } from '../../src/adapters/storage/snapshots/file-snapshot-store.ts';
-import { FileLogStore } from '../../src/adapters/storage/wal/file-log-store.ts';
+import { describe, test } from 'node:test';
 import { DEFAULT_CONFIG } from '../../src/base/config.ts';
-import type { StateMachine } from '../../src/base/ports/state-machine.ts';
-import type { NodeId } from '../../src/core/ids.ts';
-import type { ConsensusNode } from '../../src/node/consensus-node.ts';
-import { addressOf, NodeCluster } from '../support/cluster.ts';
-import { RecordingLogger } from '../support/fake-ports.ts';
-import { FakeTime } from '../support/fake-time.ts';
+import { Bank, type Machine } from '../support/bank.ts';
+import { addressOf } from '../support/cluster.ts';
+import type { FakeTime } from '../support/fake-time.ts';
 import { override } from '../support/override.ts';
 
-interface Account {
-  balance: number;
-  note?: unknown;
-}
-
-type Machine = StateMachine<string, void, Account>;
-
-/** Nodes with the default timeouts, whose `apply` returns nothing. */
-class Bank extends NodeCluster<{ readonly node: ConsensusNode<string, void, Account> }> {
-  readonly time: FakeTime;
-  readonly logger: RecordingLogger;
-  readonly #disks = new Map<NodeId, MemFileSystem>();
-
-  constructor(test: TestContext) {
-    const [time, logger] = [new FakeTime(), new RecordingLogger()];
-    const ports = { clock: time, timers: time, random: new SeededRandom(1) };
-    super({ ports, steppedTime: time, logger, test, config: { ...DEFAULT_CONFIG, minFreeDiskBytes: 0 } });
-    this.time = time;
-    this.logger = logger;
-  }
-
-  /** Node 1 leads. */
-  async form(fees: readonly number[], adapt?: (machine: Machine) => Partial<Machine>): Promise<this> {
-    for (const [at, fee] of fees.entries()) {
-      await this.start(at + 1, fee, adapt);
+describe('a node without data', () => {
+  test('applies no acknowledged request with a later release', async (t) => {
+    const bank = await new Bank(t).form([1]);
+    await bank.pay();
+    await bank.deploy(1, 5);
+    await bank.pay();
+    for (const id of [2, 3]) {
+      await bank.start(id, 100);
+      await bank.run(bank.node(1)[id === 2 ? 'addLearner' : 'addVoter'](id, addressOf(id)));
     }
-    await this.run(this.node(1).raft.initialize(new Map(this.ids.map((id) => [id, { addr: addressOf(id) }]))));
-    await this.time.until(() => this.ids.every((id) => this.node(id).health().ready));
-    return this;
-  }
+    assert.deepEqual(await bank.balances(), [994, 994, 994]);
+  });
 
-  async start(id: NodeId, fee: number, adapt: (machine: Machine) => Partial<Machine> = () => ({})): Promise<void> {
-    const fileSystem = this.#disks.get(id) ?? new MemFileSystem();
-    this.#disks.set(id, fileSystem);
-    const machine: Machine = new MemStateMachine<Account, string, void>({
-      initialState: () => ({ balance: 1000 }),
-      apply(account, request) {
-        account.balance -= fee;
-        account.note = request === 'link' ? new URL('http://a') : request;
-      },
-      clock: this.time,
-      timers: this.time,
+  test('receives a snapshot if it is a first voter that was away, but not when the cluster is formed', async (t) => {
+    const bank = new Bank(t);
+    await Promise.all([bank.start(1, 1), bank.start(2, 1), bank.start(3, 100)]);
+    const forming = bank.node(1).raft.initialize(new Map(bank.ids.map((id) => [id, { addr: addressOf(id) }])));
+    const stopListening = bank.node(1).raft.runtime.env.events.listen(() => bank.isolate(3));
+    await bank.run(forming);
+    stopListening();
+    await bank.expect(2, '');
+    await bank.pay();
+    assert.deepEqual([bank.node(1).metrics().snapshot.index, bank.node(2).metrics().snapshot.index], [0, 0]);
+    bank.heal();
+    await bank.expect(3, '');
+    assert.equal(await bank.balance(3), 999);
+  });
+
+  test('is not added if no snapshot can be built, and the error says why', async (t) => {
+    const bank = await new Bank(t).form([1]);
+    await bank.run(bank.node(1).propose('link'));
+    await bank.start(2, 1);
+    await assert.rejects(bank.run(bank.node(1).addVoter(2, addressOf(2))), {
+      code: 'SNAPSHOT',
+      message: /node 2 must start from a snapshot.*URL/,
     });
-    const storage = {
-      logStore: new FileLogStore({ directory: '/log', segmentBytes: 65_536, fileSystem, timers: this.time }),
-      snapshotStore: new FileSnapshotStore({ directory: '/snapshots', fileSystem }),
-    };
-    this.register({ node: await this.build(id, { storage, stateMachine: override(machine, adapt(machine)) }) });
-  }
-
-  node(id: NodeId): ConsensusNode<string, void, Account> {
-    return this.member(id).node;
-  }
-
-  pay(id: NodeId = 1): Promise<void> {
-    return this.run(this.node(id).propose('pay'));
-  }
-
-  balance(id: NodeId): Promise<number> {
-    return this.run(this.node(id).read(({ balance }) => balance));
-  }
-
-  codes(id: NodeId): string {
-    return this.node(id)
-      .health()
-      .reasons.map(({ code }) => code)
-      .join();
-  }
-
-  /** Fails unless the node has exactly these health reasons within 15 s. */
-  async expect(id: NodeId, codes: string): Promise<void> {
-    const endMs = this.time.nowMs() + 15_000;
-    await this.time.until(() => this.codes(id) === codes || this.time.nowMs() > endMs);
-    assert.equal(this.codes(id), codes);
-  }
-}
+    assert.deepEqual(bank.node(1).allMemberIds(), [1]);
+  });
+});
 
 describe('a replica that differs', () => {
-  test('is repaired once, and then serves nothing until it restarts, but still votes and stores', async (t) => {
+  test('rejects calls at once, also after restarts, but still votes and stores', async (t) => {
     const bank = await new Bank(t).form([1, 1, 5]);
     await bank.pay();
-    await bank.expect(3, 'STATE_REPAIRED');
-    assert.deepEqual([await bank.balance(3), bank.node(3).health().ready], [999, true]);
-
-    await bank.pay();
-    await bank.expect(3, 'STATE_REPAIRED,STATE_DIVERGED');
+    await bank.expect(3, 'STATE_DIVERGED');
+    assert.match(
+      bank.node(3).health().reasons[0]?.message ?? '',
+      /nodes 1, 2, which agree.*replace-state .*--from 1 --to 3/,
+    );
+    await bank.deploy(3, 1);
+    await bank.stop(3);
+    await bank.start(3, 1);
+    assert.match(bank.codes(3), /STATE_DIVERGED/);
+    const fenced = { code: 'NOT_LEADER', retry: 'safe', message: /STATE_DIVERGED/ };
     for (const consistency of ['linearizable', 'stale'] as const) {
-      await assert.rejects(bank.run(bank.node(3).read(() => 0, { consistency })), { code: 'TIMEOUT' });
+      await assert.rejects(
+        bank.node(3).read(() => 0, { consistency }),
+        fenced,
+      );
     }
-    await assert.rejects(bank.pay(3), { retry: 'safe' });
+    await assert.rejects(bank.node(3).propose('pay'), fenced);
     await bank.stop(1);
     await bank.elected([2]);
     await bank.pay(2);
-    assert.deepEqual([await bank.balance(2), bank.node(3).health().ready], [997, false]);
+    assert.deepEqual([await bank.balance(2), bank.node(3).health().ready], [998, false]);
+  });
 
-    await bank.stop(3);
+  test('is fenced if its stored verdict is unreadable', async (t) => {
+    const bank = await new Bank(t).form([1, 1, 5]);
+    await bank.pay();
+    await bank.expect(3, 'STATE_DIVERGED');
+    await bank.run(bank.node(3).shutdown());
+    await (await bank.disk(3).openForWriting('/snapshots/state-verdict')).truncate(9);
     await bank.start(3, 1);
-    await bank.expect(3, '');
-    assert.equal(await bank.balance(3), 997);
+    await bank.expect(3, 'STATE_DIVERGED');
+  });
+
+  test('keeps compacting its log', async (t) => {
+    const bank = await new Bank(t, { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 }).form([1, 1, 5]);
+    await bank.pay();
+    await bank.expect(3, 'STATE_DIVERGED');
+    for (let count = 0; count < 30; count += 1) {
+      await bank.pay();
+    }
+    await bank.time.until(() => bank.node(3).metrics().purged.index >= 30);
+  });
+
+  test('wins an election only to hand over', async (t) => {
+    const bank = await new Bank(t).form([1, 1, 5]);
+    await bank.pay();
+    await bank.expect(3, 'STATE_DIVERGED');
+    bank.isolate(2);
+    await bank.pay();
+    await bank.stop(1);
+    bank.heal();
+    await bank.elected([3]);
+    await bank.elected([2]);
+    assert.equal(await bank.balance(2), 998);
   });
 
   test('is found if only the last write of a burst differs', async (t) => {
@@ -125,7 +116,7 @@ describe('a replica that differs', () => {
     await bank.run(bank.node(3).shutdown());
     await bank.start(3, 5);
     await bank.pay();
-    await bank.expect(3, 'STATE_REPAIRED');
+    await bank.expect(3, 'STATE_DIVERGED');
   });
 
   test('is found under continuous writes, also if the nodes have different periods', async (t) => {
@@ -140,7 +131,7 @@ describe('a replica that differs', () => {
       await bank.pay();
       await bank.time.advance(100);
     }
-    assert.match(bank.codes(3), /STATE_(DIVERGED|REPAIRED)/);
+    assert.equal(bank.codes(3), 'STATE_DIVERGED');
   });
 
   test('gives no caller the result of a write that was in flight', async (t) => {

@@ -6,7 +6,6 @@ import {
   canStop,
   faultTolerance,
   findFasterVoter,
-  findRepairingVoter,
   planTransfer,
   planVersion,
   rankSuccessors,
@@ -87,20 +86,10 @@ const FULL: Member = { hasDiskSpace: false };
 const SILENT: Member = { hasReport: false };
 const MAJORITY = { at: logId(1, 10), method: 'crc32', value: 'x' };
 const DIVERGED: Member = { divergedFrom: MAJORITY };
-const AGREED: Member = { checksums: [MAJORITY, { ...MAJORITY, at: logId(1, 20), value: 'y' }] };
-
-table('findRepairingVoter', (view) => findRepairingVoter(view, (id) => id === 4), [
-  ["chooses a voter that has the majority's checksum", { 2: DIVERGED, 3: AGREED }, 3],
-  ['ignores another checksum', { 2: DIVERGED, 3: { checksums: [{ ...MAJORITY, value: 'y' }] } }, null],
-  ['ignores a diverged member that is unreachable', { 2: { ...DIVERGED, ...UNREACHABLE }, 3: AGREED }, null],
-  ['ignores a voter that would transfer leadership back', { 2: DIVERGED, 3: { ...AGREED, leaderPriority: 0 } }, null],
-  ['waits while the leader can repair a member', { learners: [4], 2: DIVERGED, 3: AGREED, 4: DIVERGED }, null],
-  ['waits during a membership change', { isChanging: true, 2: DIVERGED, 3: AGREED }, null],
-]);
 
 table('planTransfer while a state has diverged', (view) => planTransfer(view, 1000), [
-  ['delays a transfer to a preferred voter', { 2: DIVERGED, 3: { leaderPriority: 2 } }, null],
-  ['does not delay an urgent transfer', { 1: { leaderPriority: 0 }, 2: DIVERGED }, 3],
+  ['transfers to a preferred voter', { 2: DIVERGED, 3: { leaderPriority: 2 } }, 3],
+  ['skips the fenced voter', { 1: { leaderPriority: 0 }, 2: DIVERGED }, 3],
 ]);
 
 table('faultTolerance', faultTolerance, [

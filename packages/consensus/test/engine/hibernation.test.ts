@@ -57,15 +57,13 @@ describe('hibernation', () => {
     assert.deepEqual([leader.isIdle, leader.hibernate()], [true, false]);
   });
 
-  test('does not start with a diverged state, or while a caller waits for a condition', async () => {
+  test('does not start while a caller waits for a condition, but does on a fenced replica', async () => {
     const group = await idleGroup();
     const leader = group.runtime(1);
     const waited = leader.waiters.until(() => false, 10);
     assert.equal(leader.hibernate(), false);
     await group.time.run(waited);
     leader.group.applyQueue.isStateWrong = true;
-    assert.equal(leader.hibernate(), false);
-    leader.group.applyQueue.isStateWrong = false;
     assert.equal(leader.hibernate(), true);
   });
 

@@ -27,13 +27,13 @@ describe('a replica', () => {
     assert.equal(tick.mock.callCount(), 3);
   });
 
-  test('detects that its state has diverged, and has it replaced', async () => {
+  test('detects that its state has diverged, and is fenced', async () => {
     const group = await new ReplicaGroup([1, 2, 3], { snapshotLogsSinceLast: 4 }).found();
     group.parts(3).stateMachine.state.push('wrong');
     await drive(group.time, group.propose(1, 'a'));
     await drive(group.time, group.propose(1, 'b'));
     await group.time.advance(2 * group.config.electionTimeoutMaxMs);
-    assert.deepEqual(group.parts(3).stateMachine.state, ['a', 'b']);
+    await assert.rejects(drive(group.time, group.propose(3, 'c')), { code: 'NOT_LEADER', message: /STATE_DIVERGED/ });
   });
 
   test('rejects writes while the hosts of a quorum have no disk space', async () => {

@@ -161,6 +161,10 @@ export class FakeSnapshotStore implements SnapshotStore {
     });
   }
 
+  async saveBackup(snapshot: SnapshotReader, source: StoreIdentity): Promise<string> {
+    return (await this.inner.saveBackup?.(snapshot, source)) ?? '';
+  }
+
   async close(): Promise<void> {
     await this.gate.enter('close');
     await this.inner.close();

@@ -22,11 +22,20 @@ export interface LogFields {
   readonly waitingFor?: unknown;
 }
 
-/** Replaces the IDs of known members with their names, and appends the remedy in etcd's terms if there is one. */
+/**
+ * Replaces the IDs of known members with their names, except in a quoted command, and appends the remedy in etcd's terms
+ * if there is one.
+ */
 export function formatForOperator(message: string, fields: LogFields, options: EtcdOptions): string {
   const { name: ownName = 'default', initialCluster = {} } = options;
   const names = [ownName, ...Object.keys(initialCluster)];
-  const named = names.reduce((text, name) => text.replaceAll(`${memberIdOf(name)}`, () => name), message);
+  const named = names.reduce(
+    (text, name) =>
+      text.replaceAll(new RegExp(`\`.*?\`|${memberIdOf(name)}`, 'g'), (found) =>
+        found.startsWith('`') ? found : name,
+      ),
+    message,
+  );
   const hint = hintFor(fields);
   return hint === null ? named : `${named} (hint: ${hint})`;
 }

@@ -7,6 +7,7 @@ import type { GroupPage, ListQuery } from '../catalogue/listing.ts';
 import type { GroupName } from '../catalogue/names.ts';
 import { peerRequest } from '../routing/router.ts';
 import type { GroupsStatus } from '../status/status.ts';
+import type { DivergedGroup, ReplacedGroup, ReplaceRequest } from '../upkeep/diverged-groups.ts';
 import type { BackupOperations } from './protocol.ts';
 
 /** The remote method that wraps a `propose` or `query` call for a group. Its response is that of the wrapped call. */
@@ -47,6 +48,8 @@ export interface Operations extends BackupOperations {
   'list-upgrades': [{ readonly after: number }, readonly number[]];
   /** Wakes a group, if it exists. */
   upgrade: [{ readonly id: number }, null];
+  'list-diverged': [{ readonly after: number }, readonly DivergedGroup[]];
+  'replace-state': [ReplaceRequest, ReplacedGroup];
   /** Names the ID, so that a repeated call cannot delete a later group. */
   delete: [GroupName & { readonly id: number; readonly force: boolean }, null];
 }

@@ -3,10 +3,10 @@
 import { ConsensusError, CorruptionError, type NodeId } from 'zlayer-consensus';
 import type { OpenFile } from 'zlayer-consensus/ports';
 import { checkOptions, crcOf } from 'zlayer-consensus/toolkit';
+import type { ManifestEntry } from '../backup/backup-files.ts';
 import { PART_BYTES, type ResultOf, type SnapshotCursor, type SnapshotInfo } from '../backup/protocol.ts';
 import { type GroupName, nameText } from '../catalogue/names.ts';
 import { NoGroupError } from '../replicas/errors.ts';
-import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';
 
 /** The result of `GroupClient.backup`. */

@@ -15,9 +15,9 @@ import {
   STRING,
   SYNC_FUNCTION,
 } from 'zlayer-consensus/toolkit';
+import { BackupFiles } from '../backup/backup-files.ts';
 import type { Operations } from '../backup/client-protocol.ts';
 import { checkKey, type GroupName, labelOf } from '../catalogue/names.ts';
-import { BackupFiles } from './backup-files.ts';
 
 /** The options of `GroupClient.backup`. */
 export interface BackupOptions {

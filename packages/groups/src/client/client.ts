@@ -41,6 +41,7 @@ import type { Kinds } from '../routing/kinds.ts';
 import type { GroupsStatus } from '../status/status.ts';
 import { type BackupReport, backupGroups } from './backup-groups.ts';
 import type { BackupOptions, BatchDeps } from './batch.ts';
+import { type ReplaceStateOptions, type ReplaceStateReport, replaceStates } from './replace-state.ts';
 import { type RestoreOptions, type RestoreReport, restoreGroups } from './restore-groups.ts';
 import { type UpgradeOptions, type UpgradeReport, upgradeGroups } from './upgrade-groups.ts';
 
@@ -190,6 +191,16 @@ export class GroupClient<Of extends Kinds = Kinds> {
    */
   upgrade(options: UpgradeOptions = {}): Promise<UpgradeReport> {
     return upgradeGroups({ ...this.#batchDeps, timers: this.#deps.timers }, options);
+  }
+
+  /**
+   * Gives the replicas of a group whose states differ the state of one host, like `ConsensusNode.replaceState`. Each first
+   * saves its own as a backup in `groups/replaced` of its host's data directory. After a failure or an interruption,
+   * repeat the call with `from`. Needs the role `admin`.
+   * @throws for one group: `NO_GROUP`; `MEMBERSHIP` if `from` is needed or has no replica; `SNAPSHOT` if a step fails
+   */
+  replaceState(options: ReplaceStateOptions): Promise<ReplaceStateReport> {
+    return replaceStates(this.#batchDeps, options);
   }
 
   /** Closes all connections and rejects the pending calls. Idempotent. The client's sessions expire in their groups. */

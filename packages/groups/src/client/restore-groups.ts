@@ -2,9 +2,9 @@
 
 import { ConsensusError, CorruptionError, IndeterminateError } from 'zlayer-consensus';
 import { BOOLEAN, checkOptions, isError, type OptionRules, STRING } from 'zlayer-consensus/toolkit';
+import type { ManifestEntry } from '../backup/backup-files.ts';
 import { checkKey, labelOf } from '../catalogue/names.ts';
 import { NoGroupError } from '../replicas/errors.ts';
-import type { ManifestEntry } from './backup-files.ts';
 import { BACKUP_OPTIONS, type BackupOptions, Batch, type BatchDeps, transfer } from './batch.ts';
 
 /** The options of `GroupClient.restore`. */

@@ -4,18 +4,21 @@ import { rm } from 'node:fs/promises';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { ApplyGuard, describeValue } from 'zlayer-consensus/toolkit';
+import { saveReplacedState } from '../backup/replaced-state.ts';
 import { Restores } from '../backup/restores.ts';
 import { READ_SNAPSHOT, SnapshotSource } from '../backup/snapshot-source.ts';
 import { Catalogue } from '../catalogue/catalogue.ts';
 import type { CatalogueRequest, CatalogueResponse, CatalogueState } from '../catalogue/catalogue-state.ts';
 import { checkKey, type GroupName, labelOf } from '../catalogue/names.ts';
 import type { SharedLog } from '../log/shared-log.ts';
+import { NoGroupError } from '../replicas/errors.ts';
 import { type ReplicaDirectory, Replicas } from '../replicas/replicas.ts';
 import { type Kind, type Kinds, versionsOf } from '../routing/kinds.ts';
 import { directoryOf, type LocalReplicaDeps, replicaContext } from '../routing/local-replica.ts';
 import { Router } from '../routing/router.ts';
 import { Monitor } from '../status/monitor.ts';
 import { Deletion, SEAL, seal } from '../upkeep/deletion.ts';
+import { DivergedGroups, REPLACE_STATE, replaceState } from '../upkeep/diverged-groups.ts';
 import { LogLoss } from '../upkeep/log-loss.ts';
 import { MOVE, moveReplicas, WAKE, wake } from '../upkeep/maintenance.ts';
 import { Mover } from '../upkeep/mover.ts';
@@ -60,6 +63,7 @@ export interface HostParts extends HostDeps {
   readonly replicas: Replicas;
   readonly router: Router;
   readonly deletion: Deletion;
+  readonly diverged: DivergedGroups;
   readonly mover: Mover;
   readonly snapshotSource: SnapshotSource;
   readonly restores: Restores;
@@ -105,6 +109,7 @@ export function createHostParts(deps: HostDeps): HostParts {
     [SEAL, seal],
     [WAKE, wake],
     [MOVE, moveReplicas],
+    [REPLACE_STATE, replaceState],
   ]);
   const router: Router = new Router({ node: handle, catalogue, replicas, maintenance });
   const mover = new Mover({ node: handle, catalogue, router });
@@ -114,12 +119,13 @@ export function createHostParts(deps: HostDeps): HostParts {
   const logLoss = new LogLoss({ node: handle, log, catalogue, replicas, repair });
   const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
   const releases = new Releases({ node: handle, log, catalogue, replicas, versions });
-  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases });
+  const diverged = new DivergedGroups({ node: handle, log, catalogue, replicas, router });
+  const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases, diverged });
   const readiness = new Readiness({ ...deps, node: handle, catalogue, replicas, repair, mover });
   const checkName = (name: GroupName): void => checkNameOn(deps, name);
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
-  const background = { deletion, mover, repair, readiness, logLoss, scrub, snapshotSource, restores };
+  const background = { deletion, diverged, mover, repair, readiness, logLoss, scrub, snapshotSource, restores };
   return { ...deps, ...background, catalogue, replicas, router, monitor, releases, checkName, checkClientName };
 }
 
@@ -141,7 +147,7 @@ function checkDeclaredVersions(kind: Kind, stateMachine: Pick<Kind, 'versions'>)
 
 function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
   const { node, log, settings } = deps;
-  const { nodeId, clock, logger } = handleOf(node).env;
+  const { nodeId, clock, random, logger } = handleOf(node).env;
   const guard = new ApplyGuard({
     mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
     clock,
@@ -179,6 +185,14 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
           return instance;
         },
       };
+    },
+    exists: (id) => catalogue.state.groups.has(id),
+    async saveBackup(id, reader, tail) {
+      const record = catalogue.state.groups.get(id);
+      if (record === undefined) {
+        throw new NoGroupError('the group was deleted');
+      }
+      return await saveReplacedState(log, record, random.uniqueId(), { reader, tail });
     },
     async eraseState(id) {
       const directory = directoryOf(deps, id);

@@ -55,6 +55,7 @@ export class Host<Of extends Kinds = Kinds> {
       { action: 'repair hibernating groups', run: () => repair.run() },
       { action: 'save a replica with a new version', run: () => replicas.saveVersions() },
       { action: 'check whether this host is ready', run: () => parts.readiness.update() },
+      { action: 'report the replicas that differ', run: async () => parts.diverged.updateHealth() },
       { action: 'verify a replica', run: () => scrub.run() },
     ].map((task) => this.#starterOf(task));
     let tasksDueMs = clock.nowMs();

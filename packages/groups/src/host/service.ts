@@ -30,6 +30,7 @@ import { REPLICA_MESSAGES, REPLICA_REQUEST } from '../replicas/shared-network.ts
 import { accessOf } from '../routing/group.ts';
 import { GROUP_RELAY } from '../routing/router.ts';
 import { HOST_REPORT, hostReport } from '../status/host-report.ts';
+import { REPLICA_DISPUTES } from '../upkeep/diverged-groups.ts';
 import { AND_UPGRADE, WAKE } from '../upkeep/maintenance.ts';
 import { REBUILDS, rebuilds } from '../upkeep/mover.ts';
 import { PENDING_UPGRADES } from '../upkeep/releases.ts';
@@ -100,6 +101,12 @@ const OPERATIONS: { readonly [Name in keyof Operations]: Operation<Operations[Na
       return null;
     },
   },
+  'list-diverged': { role: 'admin', run: ({ diverged }, { after }, deadline) => diverged.list(after, deadline) },
+  'replace-state': {
+    role: 'admin',
+    isForGroup: true,
+    run: ({ diverged }, { kind, key, from, to }, deadline) => diverged.replace({ kind, key, from, to }, deadline),
+  },
   delete: {
     role: 'write',
     isForGroup: true,
@@ -121,6 +128,7 @@ const PEER_METHODS: ReadonlySet<string> = new Set([
   HOST_REPORT,
   PENDING_UPGRADES,
   REPLICA_POSITIONS,
+  REPLICA_DISPUTES,
   REBUILDS,
 ]);
 
@@ -181,6 +189,9 @@ export class HostService {
     }
     if (method === REBUILDS) {
       return is.encodeBody(rebuilds, await this.#parts.mover.rebuildsFor(from));
+    }
+    if (method === REPLICA_DISPUTES) {
+      return this.#parts.diverged.handle(request.body);
     }
     if (method === REPLICA_POSITIONS) {
       return this.#parts.repair.handle(request.body);

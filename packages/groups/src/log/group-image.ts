@@ -3,7 +3,7 @@
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { CorruptionError } from 'zlayer-consensus';
 import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
-import type { Entry, HardState, StateChecksum } from 'zlayer-consensus/ports';
+import type { Entry, HardState, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
 import { EntryList, entryBytes } from 'zlayer-consensus/toolkit';
 
 /** Identifies a Raft group. A non-negative safe integer that is never reused. */
@@ -53,6 +53,7 @@ export interface GroupHead {
   saved: SavedState;
   /** The latest checksum of the state. */
   checksum: StateChecksum | null;
+  verdict?: StateVerdict | undefined;
   snapshot: SnapshotLocation | null;
   /** In the order of their indexes, without gaps. `lastPurged` may lie within the first. */
   extents: readonly Extent[];
@@ -70,7 +71,7 @@ export type GroupChange =
   | { readonly type: 'snapshot'; readonly snapshot: SnapshotLocation }
   | { readonly type: 'wake-time'; readonly wakeAtMs: number | null }
   | { readonly type: 'saved'; readonly saved: SavedState }
-  | { readonly type: 'checksum'; readonly checksum: StateChecksum | null }
+  | ({ readonly type: 'checksum' } & Readonly<Pick<GroupHead, 'checksum' | 'verdict'>>)
   /** The archive now has these entries. The extent replaces those that it covers. */
   | { readonly type: 'extent'; readonly extent: Extent }
   /** A block has a new position in the archive. */
@@ -169,6 +170,7 @@ export class GroupImage {
         return;
       case 'checksum':
         head.checksum = change.checksum;
+        head.verdict = change.verdict;
         return;
       case 'extent':
         this.#addExtent(change.extent);
@@ -231,6 +233,11 @@ export class GroupImage {
       head.snapshot = { ...head.snapshot, position };
     }
   }
+}
+
+/** True if the replica is fenced or part of a split, so that its state must be saved before it is removed. */
+export function isDisputed(verdict: StateVerdict | undefined): boolean {
+  return verdict !== undefined && (verdict.divergedFrom !== null || verdict.splitAt !== null);
 }
 
 /** True if the indexes from `first` to `last` come next after `previous`, which with `mayOverlap` may be among them. */

@@ -9,6 +9,7 @@ import type {
   SnapshotStore,
   SnapshotWriter,
   StateChecksum,
+  StateVerdict,
   StoredSnapshot,
   StoreIdentity,
   StoreOptions,
@@ -48,6 +49,7 @@ interface Unfinished {
 
 export class GroupSnapshotStore implements SnapshotStore {
   readonly isDurable: boolean;
+  readonly saveBackup?: NonNullable<SnapshotStore['saveBackup']>;
   readonly #groupOf: () => OpenGroup | null;
   #group: OpenGroup | null = null;
   #options: StoreOptions = {};
@@ -62,9 +64,12 @@ export class GroupSnapshotStore implements SnapshotStore {
   #queue: Promise<unknown> = Promise.resolve();
 
   /** @param groupOf Returns the group while its log store is open. */
-  constructor(isDurable: boolean, groupOf: () => OpenGroup | null) {
+  constructor(isDurable: boolean, groupOf: () => OpenGroup | null, saveBackup?: SnapshotStore['saveBackup']) {
     this.isDurable = isDurable;
     this.#groupOf = groupOf;
+    if (saveBackup !== undefined) {
+      this.saveBackup = saveBackup;
+    }
   }
 
   /** @throws CorruptionError if the latest snapshot is missing or corrupt */
@@ -119,13 +124,24 @@ export class GroupSnapshotStore implements SnapshotStore {
     const group = this.#opened('saveChecksum');
     group.checkWritable('saveChecksum');
     if (checksum !== group.image.head.checksum) {
-      group.change({ type: 'checksum', checksum });
+      group.change({ type: 'checksum', checksum, verdict: group.image.head.verdict });
     }
     await group.journal.acknowledge();
   }
 
   async loadChecksum(): Promise<StateChecksum | null> {
     return this.#opened('loadChecksum').image.replayChecksum;
+  }
+
+  async saveVerdict(verdict: StateVerdict | null): Promise<void> {
+    const group = this.#opened('saveVerdict');
+    group.checkWritable('saveVerdict');
+    group.change({ type: 'checksum', checksum: group.image.head.checksum, verdict: verdict ?? undefined });
+    await group.journal.acknowledge();
+  }
+
+  async loadVerdict(): Promise<StateVerdict | null> {
+    return this.#opened('loadVerdict').image.head.verdict ?? null;
   }
 
   /** Removes the large store if the latest snapshot is not in it. */

@@ -1,7 +1,7 @@
 /** The index of the shared log: the current state of every group, kept equal to what a replay of the journal gives. */
 import { CorruptionError } from 'zlayer-consensus';
 import { positionCountOf } from './archive.ts';
-import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
+import { type GroupChange, type GroupHead, type GroupId, GroupImage, isDisputed } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
@@ -18,6 +18,7 @@ export class GroupTable {
   readonly #open = new Set<GroupId>();
   /** During the replay: the groups with records whose head has not come yet. */
   readonly #headless = new Set<GroupId>();
+  readonly #disputed = new Set<GroupId>();
   #neededPositionCount = 0;
   #largeSnapshotBytes = 0;
 
@@ -41,6 +42,11 @@ export class GroupTable {
   /** The groups that are open or not completely archived. */
   get unpacked(): ReadonlyMap<GroupId, GroupImage> {
     return this.#unpacked;
+  }
+
+  /** The groups whose verdict `isDisputed`. */
+  get disputed(): ReadonlySet<GroupId> {
+    return this.#disputed;
   }
 
   ids(): IterableIterator<GroupId> {
@@ -111,7 +117,7 @@ export class GroupTable {
     if (record.type === 'head') {
       const image = new GroupImage(decodeHead(record.bytes));
       this.#remove(group);
-      this.#count(image, 1);
+      this.#count(group, image, 1);
       this.#groups.set(group, image.isArchived ? pack(record.bytes) : image);
       if (!image.isArchived) {
         this.#unpacked.set(group, image);
@@ -143,17 +149,20 @@ export class GroupTable {
       image.apply(change);
       return;
     }
-    this.#count(image, -1);
+    this.#count(group, image, -1);
     try {
       image.apply(change);
     } finally {
-      this.#count(image, 1);
+      this.#count(group, image, 1);
     }
   }
 
   /** Adds a group to the totals, or subtracts it. */
-  #count(image: GroupImage, sign: 1 | -1): void {
-    const { snapshot } = image.head;
+  #count(group: GroupId, image: GroupImage, sign: 1 | -1): void {
+    const { snapshot, verdict } = image.head;
+    if (isDisputed(verdict)) {
+      this.#disputed[sign === 1 ? 'add' : 'delete'](group);
+    }
     this.#largeSnapshotBytes += snapshot?.type === 'large' ? sign * snapshot.sizeBytes : 0;
     for (const { sizeBytes } of image.blocks()) {
       this.#neededPositionCount += sign * positionCountOf(sizeBytes);
@@ -163,7 +172,7 @@ export class GroupTable {
   #remove(group: GroupId): void {
     const image = this.get(group);
     if (image !== undefined) {
-      this.#count(image, -1);
+      this.#count(group, image, -1);
     }
     this.#headless.delete(group);
     this.#groups.delete(group);

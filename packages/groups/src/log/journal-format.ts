@@ -11,12 +11,14 @@
  */
 
 import type { Term } from 'zlayer-consensus';
+import { NO_LOG_ID } from 'zlayer-consensus/core';
 import {
   allocatePayload,
   ByteReader,
   ByteWriter,
   corruptionErrorIn,
   decodeRecord,
+  parseVerdict,
   putCounter,
   putU32,
   readHardState,
@@ -93,6 +95,11 @@ const SNAPSHOT_TYPES: readonly SnapshotLocation['type'][] = ['journal', 'archive
 
 const EXTENT_BYTES = 36;
 
+type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict'>;
+
+/** JSON has no raw line feed. */
+const VERDICT_SEPARATOR = '\nverdict:';
+
 const corruption = corruptionErrorIn('record of the shared log');
 
 /** @throws RangeError if a value does not fit its field */
@@ -145,7 +152,7 @@ export function encodeHead(head: GroupHead): Uint8Array {
   writer.logId(head.lastPurged);
   writer.optional(head.wakeAtMs, (atMs) => writer.duration(atMs));
   writeSaved(writer, head.saved);
-  writeChecksum(writer, head.checksum);
+  writeChecksum(writer, head);
   writer.optional(head.snapshot, (snapshot) => writeSnapshotLocation(writer, snapshot));
   writer.u32(head.extents.length);
   for (const extent of head.extents) {
@@ -166,7 +173,7 @@ export function decodeHead(bytes: Uint8Array): GroupHead {
     lastPurged: reader.logId(),
     wakeAtMs: reader.optional(() => reader.duration()),
     saved: readSaved(reader),
-    checksum: readChecksum(reader),
+    ...readChecksum(reader),
     snapshot: reader.optional(() => readSnapshotLocation(reader)),
     extents: Array.from({ length: reader.count(EXTENT_BYTES) }, () => readExtent(reader)),
   };
@@ -215,7 +222,7 @@ function contentOf(record: JournalRecord): Uint8Array {
       writeSaved(writer, record.saved);
       break;
     case 'checksum':
-      writeChecksum(writer, record.checksum);
+      writeChecksum(writer, record);
       break;
     case 'extent':
       writeExtent(writer, record.extent);
@@ -266,7 +273,7 @@ function readRecord(typeNumber: number, reader: ByteReader): JournalRecord {
     case 'saved':
       return { type, saved: readSaved(reader) };
     case 'checksum':
-      return { type, checksum: readChecksum(reader) };
+      return { type, ...readChecksum(reader) };
     case 'extent':
       return { type, extent: readExtent(reader) };
     case 'move':
@@ -291,16 +298,26 @@ function readSaved(reader: ByteReader): SavedState {
   return { version: reader.u32(), index: reader.counter() };
 }
 
-function writeChecksum(writer: ByteWriter, checksum: GroupHead['checksum']): void {
-  writer.optional(checksum, ({ at, method, value }) => {
+/**
+ * The verdict shares the field of the checksum, as JSON after the name of its method. Release 0.1.0 can therefore read
+ * the journal: it ignores a checksum whose method it does not know.
+ */
+function writeChecksum(writer: ByteWriter, { checksum, verdict }: ChecksumFields): void {
+  const stored = checksum ?? (verdict === undefined ? null : { at: NO_LOG_ID, method: '', value: '' });
+  writer.optional(stored, ({ at, method, value }) => {
     writer.logId(at);
-    writer.string(method);
+    writer.string(verdict === undefined ? method : `${method}${VERDICT_SEPARATOR}${JSON.stringify(verdict)}`);
     writer.string(value);
   });
 }
 
-function readChecksum(reader: ByteReader): GroupHead['checksum'] {
-  return reader.optional(() => ({ at: reader.logId(), method: reader.string(), value: reader.string() }));
+function readChecksum(reader: ByteReader): ChecksumFields {
+  const stored = reader.optional(() => ({ at: reader.logId(), method: reader.string(), value: reader.string() }));
+  const [method = '', json] = stored?.method.split(VERDICT_SEPARATOR) ?? [];
+  if (stored === null || json === undefined) {
+    return { checksum: stored };
+  }
+  return { checksum: stored.at.index === 0 ? null : { ...stored, method }, verdict: parseVerdict(json) };
 }
 
 function writeExtent(writer: ByteWriter, { position, sizeBytes, firstIndex, last }: Extent): void {

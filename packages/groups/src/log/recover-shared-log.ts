@@ -2,7 +2,7 @@
 
 import type { NodeId } from 'zlayer-consensus';
 import { CorruptionError, IdentityError } from 'zlayer-consensus';
-import type { Clock, LogStore, LogStoreState, StoreOptions, Timers } from 'zlayer-consensus/ports';
+import type { Clock, FileSystem, LogStore, LogStoreState, StoreOptions, Timers } from 'zlayer-consensus/ports';
 import { CORRUPTION_HINT } from 'zlayer-consensus/toolkit';
 import { Archive } from './archive.ts';
 import { LOST } from './group-image.ts';
@@ -18,6 +18,8 @@ export interface SharedLogStores {
   /** Holds entries and small snapshots, sorted by group, once the journal no longer does. */
   readonly archive: LogStore;
   readonly largeSnapshots: LargeSnapshots;
+  /** Where the states of replicas are saved before they are replaced. Absent on a host without a data directory. */
+  readonly backups?: { readonly fileSystem: FileSystem; readonly directory: string };
 }
 
 /** The options of a shared log, other than where it is stored. */

@@ -1,5 +1,5 @@
 /** The storage that all groups on a host share. `docs/internals/groups.md` describes how it works. */
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
 import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
@@ -10,11 +10,19 @@ import type {
   LogStoreOpenOptions,
   NodeStorage,
   StateChecksum,
+  StateVerdict,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
 import { FileLogStore } from 'zlayer-consensus/storage/files';
 import { MemLogStore } from 'zlayer-consensus/storage/memory';
-import { checkOwner, isCounter, recordOf } from 'zlayer-consensus/toolkit';
+import {
+  checkedFileSystem,
+  checkOwner,
+  isCounter,
+  recordOf,
+  retryTransient,
+  systemFileSystemWith,
+} from 'zlayer-consensus/toolkit';
 import { Compactor } from './compactor.ts';
 import {
   type GroupChange,
@@ -75,6 +83,7 @@ export interface GroupSummary {
   readonly version: number;
   /** The latest checksum of the state. */
   readonly checksum: StateChecksum | null;
+  readonly verdict: StateVerdict | undefined;
   /** True if the group has applied requests since it last saved its state, as far as its checksum shows. */
   readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
@@ -159,11 +168,17 @@ export class SharedLog {
    * snapshot store too. Opening it rejects with a `CorruptionError` if the group is corrupt.
    * @param initial Used if the group has no record. It becomes durable with the next write, or at `close`.
    * @param beforeAppend Called for each append. What it writes to this log precedes the entries.
+   * @param saveBackup See `SnapshotStore.saveBackup`.
    */
-  storage(group: GroupId, initial: InitialGroup, beforeAppend?: () => void): NodeStorage {
+  storage(
+    group: GroupId,
+    initial: InitialGroup,
+    beforeAppend?: () => void,
+    saveBackup?: GroupSnapshotStore['saveBackup'],
+  ): NodeStorage {
     checkGroupId(group);
     const { isDurable, freeBytes } = this.#options.log;
-    const snapshotStore = new GroupSnapshotStore(isDurable, () => logStore.group);
+    const snapshotStore = new GroupSnapshotStore(isDurable, () => logStore.group, saveBackup);
     const logStore: GroupLogStore = new GroupLogStore({
       isDurable,
       open: (options) => this.#openGroup(group, initial, options),
@@ -180,7 +195,7 @@ export class SharedLog {
     if (image === undefined) {
       return null;
     }
-    const { instanceId, hardState, wakeAtMs, saved, checksum } = image.head;
+    const { instanceId, hardState, wakeAtMs, saved, checksum, verdict } = image.head;
     return {
       instanceId,
       term: hardState.term,
@@ -190,11 +205,22 @@ export class SharedLog {
       wakeAtMs,
       version: saved.version,
       checksum,
+      verdict,
       needsReplay: image.replayChecksum !== null,
       isSuspect: this.#parts.loss.isSuspect(group, image.head),
       hasLossMark: hardState.lostUpTo !== null,
       isCorrupt: this.#isCorrupt(group, image),
     };
+  }
+
+  /** The groups whose replica is fenced or part of a split. */
+  get disputed(): ReadonlySet<GroupId> {
+    return this.#parts.table.disputed;
+  }
+
+  /** See `SharedLogStores.backups`. */
+  get backups(): SharedLogStores['backups'] {
+    return this.#options.backups;
   }
 
   /** The groups that have a record. */
@@ -518,7 +544,7 @@ export interface FileSharedLogOptions extends SharedLogOptions {
 }
 
 /**
- * Opens or creates a shared log in the subdirectories `journal`, `archive` and `snapshots` of a directory.
+ * Opens or creates a shared log in the subdirectories `journal`, `archive`, `snapshots` and `replaced` of a directory.
  * @throws See `SharedLog.open`
  */
 export async function openSharedLog(options: FileSharedLogOptions): Promise<SharedLog> {
@@ -533,6 +559,10 @@ export async function openSharedLog(options: FileSharedLogOptions): Promise<Shar
       segmentBytes: Math.min(segmentBytes, ARCHIVE_SEGMENT_BYTES_MAX),
     }),
     largeSnapshots: new FileLargeSnapshots(join(directory, 'snapshots'), fileSystem),
+    backups: {
+      fileSystem: checkedFileSystem(fileSystem ?? systemFileSystemWith((call) => retryTransient(call))),
+      directory: resolve(directory, 'replaced'),
+    },
   });
 }
 

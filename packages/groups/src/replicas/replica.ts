@@ -90,6 +90,11 @@ export class Replica implements ReplicaId {
     return isVotingStore(membership.membership, nodeId, String(this.generation));
   }
 
+  /** True if its state has differed from the majority's, so that it serves no calls. */
+  get isFenced(): boolean {
+    return this.handle.verdict.divergedFrom !== null;
+  }
+
   /** True if the log contains the group's seal, which may not be committed yet. */
   get isSealed(): boolean {
     for (const { metadata } of this.handle.status.membership.membership.nodes.values()) {
@@ -200,7 +205,11 @@ export class Replica implements ReplicaId {
     const attempt = (): Promise<Uint8Array> =>
       handle.handleCall(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
     if (request.method === 'propose') {
-      return await handle.retryOnLeader(deadline, attempt, (error) => error instanceof NotLeaderError && this.isVoter);
+      return await handle.retryOnLeader(
+        deadline,
+        attempt,
+        (error) => error instanceof NotLeaderError && this.isVoter && !this.isFenced,
+      );
     }
     const response = await attempt();
     this.assertNotSealed();

@@ -4,7 +4,7 @@
  */
 
 import type { Logger, LogIndex, NodeId } from 'zlayer-consensus';
-import { BusyError, msgpackCodec, NotLeaderError, StoppedError } from 'zlayer-consensus';
+import { BusyError, CorruptionError, msgpackCodec, NotLeaderError, StoppedError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import {
   type FailureMemory,
@@ -21,6 +21,7 @@ import type {
   Observer,
   PeerRequest,
   Random,
+  SnapshotReader,
   TimerHandle,
   Timers,
 } from 'zlayer-consensus/ports';
@@ -30,6 +31,7 @@ import {
   gracePeriodMs,
   isError,
   type NodeConfig,
+  recordOf,
   type TimeLimit,
   withTimeout,
 } from 'zlayer-consensus/toolkit';
@@ -67,6 +69,10 @@ export interface ReplicaDirectory {
   describe(id: ReplicaId, isBeingRestored?: boolean): ReplicaSpec | null;
   /** Removes the files that a replica's state machine has stored. Idempotent. */
   eraseState(group: GroupId): Promise<void>;
+  /** True unless the group has been deleted. */
+  exists(group: GroupId): boolean;
+  /** Writes a backup of a group from a snapshot and the encoded entries after it, and returns its location. */
+  saveBackup(group: GroupId, reader: SnapshotReader | null, tail: Uint8Array): Promise<string>;
 }
 
 export interface ReplicasDeps {
@@ -97,6 +103,8 @@ const WAKING_MESSAGES: ReadonlySet<Message['type']> = new Set([
 
 /** The calls between replicas that no caller has caused, and that do not count as a use of the group. */
 const BACKGROUND_METHODS: ReadonlySet<string> = new Set(['report', 'tryMigration', 'canTakeOver']);
+
+const WAKING_METHODS: ReadonlySet<string> = new Set(['snapshot', 'tryMigration', 'replacementStep']);
 
 /** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
 const HIBERNATED_ENTRIES_MAX = 64;
@@ -410,7 +418,7 @@ export class Replicas {
     // Two replicas that each need the other in order to start must not wait for each other.
     const isCalling = (): boolean => [...this.#calls].some(({ group }) => group === to.group);
     // The other methods are for a leader, which a replica that has just started is not.
-    const wakes = ['snapshot', 'tryMigration'].includes(request.method) || (request.method === 'call' && !isCalling());
+    const wakes = WAKING_METHODS.has(request.method) || (request.method === 'call' && !isCalling());
     const replica = wakes ? await this.wake(to, true) : this.get(to);
     if (replica === null) {
       throw this.#absentError();
@@ -418,7 +426,7 @@ export class Replicas {
     if (request.method === STATE_CHECKSUM) {
       return await replica.comparison.handle(request, signal);
     }
-    if (request.method === 'call') {
+    if (request.method === 'call' || request.method === 'replacementStep') {
       // The handler may begin something that later calls continue, such as a copy of the replica's files.
       replica.retain();
       try {
@@ -490,6 +498,7 @@ export class Replicas {
         firstEntry: founders === undefined ? null : firstEntry(new Map(founders)),
       },
       beforeAppend,
+      (reader) => this.#deps.directory.saveBackup(group, reader, new Uint8Array(0)),
     );
   }
 
@@ -551,10 +560,11 @@ export class Replicas {
     const storing = this.#deps.log.setWakeTime(id.group, replica.wakeAtMs);
     const isLong = last.index - snapshot.index > HIBERNATED_ENTRIES_MAX;
     const isLarge = (this.#deps.log.summary(id.group)?.logBytes ?? 0) > HIBERNATED_LOG_BYTES_MAX;
-    await Promise.all([storing, (isLong || isLarge || handle.hasUnsavedRequests) && trySnapshot(handle)]);
-    // A replica that is away or new then receives the state, and applies no old request with new code. If the states
-    // have differed, it must compute its own, or a wrong one could become the majority.
-    if (isLarge || (handle.hasChecksum && !replica.comparison.hasDiffered)) {
+    const isDisputed = this.#deps.log.disputed.has(id.group);
+    await Promise.all([storing, (isLong || isLarge || isDisputed || handle.hasUnsavedRequests) && trySnapshot(handle)]);
+    // A replica that is away then receives the state, and applies no old request with new code. During a split it must
+    // compute its own, because a copy cannot complete a majority.
+    if (isLarge || (handle.hasChecksum && handle.verdict.splitAt === null)) {
       handle.purgeLog();
     }
     await this.#saveVersion(replica);
@@ -604,13 +614,56 @@ export class Replicas {
 
   async #erase(group: GroupId): Promise<void> {
     const { log, directory } = this.#deps;
-    await this.#awake.get(group)?.handle.stop();
+    const awake = this.#awake.get(group)?.handle;
+    // With a current snapshot, a restore of the backup applies no request again.
+    await (awake !== undefined && log.disputed.has(group) && trySnapshot(awake));
+    await awake?.stop();
+    await this.#saveIfDisputed(group);
     // The record goes last, so that an interrupted erasure is repeated.
     await directory.eraseState(group);
     await log.erase(group);
     this.#failedMigrations.delete(group);
     this.#failures.delete(group);
     this.#wakeTimes.set(group, null);
+  }
+
+  /** A state that is fenced or part of a split may be the only correct one, so a move must not destroy it. */
+  async #saveIfDisputed(group: GroupId): Promise<void> {
+    const { node, log, directory } = this.#deps;
+    const { nodeId, config, logger } = node.env;
+    const { instanceId = '', verdict } = log.summary(group) ?? {};
+    if (!log.disputed.has(group) || verdict?.backup !== null || !directory.exists(group)) {
+      return;
+    }
+    const { logStore, snapshotStore } = log.storage(group, { instanceId, clusterId: null, firstEntry: null });
+    let reader: SnapshotReader | null = null;
+    try {
+      const stored = await logStore.open({ nodeId, clusterName: config.clusterName, newInstanceId: instanceId });
+      await snapshotStore.open(stored.identity);
+      reader = await snapshotStore.latest();
+      const tail: Uint8Array[] = [];
+      for (let index = (reader?.snapshot.meta.lastLogId.index ?? 0) + 1; index <= stored.lastLogId.index; ) {
+        const entries = await logStore.read(index, stored.lastLogId.index + 1, Number.MAX_SAFE_INTEGER);
+        if (entries[0]?.logId.index !== index) {
+          throw new CorruptionError(`the log of group ${group} does not continue from its snapshot`);
+        }
+        tail.push(Buffer.concat(entries.map((entry) => recordOf(entry))));
+        index += entries.reduce((sum, { count }) => sum + count, 0);
+      }
+      const location = await directory.saveBackup(group, reader, Buffer.concat(tail));
+      logger.warn({ nodeId, location }, `saved the state of group ${group} as ${location} before erasing its replica`);
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) {
+        throw error;
+      }
+      logger.error(
+        { nodeId, error },
+        `erasing the replica of group ${group}, whose state is corrupt and cannot be saved`,
+      );
+    } finally {
+      await reader?.close();
+      await logStore.close();
+    }
   }
 
   #scheduleIdleCheck(): void {
@@ -634,11 +687,12 @@ export class Replicas {
     for (const replica of replicas) {
       const { handle, isInUse, isOnlyMaintained, lastUsedMs, lastContactMs } = replica;
       // A replica that is stopped before its hibernation ends keeps its promise not to vote, which delays the next wake.
-      if (isInUse || handle.isHibernating || handle.stopped !== null) {
+      if (handle.isHibernating || handle.stopped !== null) {
         continue;
       }
       if (handle.isLeader) {
-        const isIdle = nowMs - lastUsedMs >= (isOnlyMaintained ? quietMs : idleMs);
+        replica.comparison.checkWhileAwake(nowMs);
+        const isIdle = !isInUse && nowMs - lastUsedMs >= (isOnlyMaintained ? quietMs : idleMs);
         const maySleep = isIdle && (wakeTimeOf(handle) ?? Infinity) > clock.wallMs() + this.#wakeLeadMs;
         if (maySleep && replica.comparison.check(() => this.#stopIdle([replica]))) {
           handle.hibernate();
@@ -650,7 +704,7 @@ export class Replicas {
         lastContactMs === null
           ? nowMs - lastUsedMs >= quietMs
           : nowMs - Math.max(lastUsedMs, lastContactMs) >= gracePeriodMs(config);
-      if (isAbandoned && handle.isIdle) {
+      if (isAbandoned && !isInUse && handle.isIdle) {
         saveOrStop(replica);
       }
     }

@@ -1,10 +1,10 @@
 /**
- * Compares the states of a group's replicas before it hibernates. Most groups sleep long before they reach a snapshot
- * that all replicas build, so their states would otherwise never be compared.
+ * Compares the states of a group's replicas before it hibernates, and periodically while it stays awake. Most groups
+ * never reach a snapshot that all replicas build, so their states would otherwise not be compared.
  *
  * The leader asks for the checksum after its last entry. If all are equal, the group hibernates. Otherwise it asks
  * again, and the replicas then also put their checksums into their reports. The library finds the majority from those,
- * and repairs the others.
+ * and fences the others.
  */
 
 import type { LogIndex, NodeId } from 'zlayer-consensus';
@@ -17,10 +17,17 @@ export const STATE_CHECKSUM = 'state-checksum';
 
 interface ChecksumRequest {
   readonly index: LogIndex;
+  /** True if the replica must also put its checksum into its report. */
   readonly hasDiffered: boolean;
 }
 
 const checksumRequest = is.object<ChecksumRequest>({ index: is.counter, hasDiffered: is.boolean });
+
+/** The time between two comparisons of a group that stays awake and has new entries. */
+const AWAKE_INTERVAL_MS = 10_000;
+
+/** That time is at least this many times as long as the last comparison took, as for the checksums of a node. */
+const COST_FACTOR = 50;
 
 export const optionalChecksum: Schema<StateChecksum | null> = is.nullable(
   is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string }),
@@ -33,14 +40,17 @@ export function areDifferent(a: StateChecksum | null, b: StateChecksum | null): 
 
 export class StateComparison {
   /** True if a comparison has found a difference since this replica woke. */
-  hasDiffered = false;
+  #hasDiffered = false;
   readonly #handle: ReplicaHandle;
   /** The comparison of one position between one set of replicas, which `key` names. */
   #round: { readonly key: string; readonly beganMs: number; state: 'due' | 'running' | 'ended' } | null = null;
+  /** The last comparison by `checkWhileAwake` in which all replicas had the same position, and when the next is due. */
+  readonly #awake: { key: string; dueMs: number };
   #lastError: unknown;
 
   constructor(handle: ReplicaHandle) {
     this.#handle = handle;
+    this.#awake = { key: '', dueMs: handle.env.clock.nowMs() + AWAKE_INTERVAL_MS };
   }
 
   /**
@@ -51,15 +61,15 @@ export class StateComparison {
     const handle = this.#handle;
     const { nodeId, clock, config, logger, fail } = handle.env;
     const { index } = handle.status.last;
-    const peers = handle.hasChecksum ? this.#peersAt(index) : [];
+    const peers = this.#peersAt(index);
     const key = `${index}:${peers.join()}`;
     if (this.#round?.key !== key) {
       this.#round = { key, beganMs: clock.nowMs(), state: peers.length === 0 ? 'ended' : 'due' };
     }
     const round = this.#round;
     if (round.state === 'due' && clock.nowMs() - round.beganMs >= gracePeriodMs(config)) {
-      const problem = this.hasDiffered ? 'differ, and have not been repaired' : 'could not be compared';
-      logger[this.hasDiffered ? 'error' : 'warn'](
+      const problem = this.#hasDiffered ? 'differ, and no majority agrees' : 'could not be compared';
+      logger[this.#hasDiffered ? 'error' : 'warn'](
         { nodeId, error: this.#lastError },
         `the states of the replicas ${problem}`,
       );
@@ -67,42 +77,95 @@ export class StateComparison {
     }
     if (round.state === 'due' && handle.isIdle) {
       round.state = 'running';
-      this.#compare(index, peers)
-        .then((areEqual) => {
-          round.state = areEqual ? 'ended' : 'due';
-          return areEqual && onEqual();
+      this.#compare(index, peers, this.#hasDiffered || this.#awaitsMajority(peers))
+        .then((result) => {
+          round.state = result === 'equal' && !this.#awaitsMajority(peers) ? 'ended' : 'due';
+          return round.state === 'ended' && onEqual();
         })
         .catch(fail);
     }
     return round.state === 'ended';
   }
 
+  /**
+   * On the leader: starts a comparison if one is due. Writes may move the replicas to different positions, and the next
+   * one then tries again. A group whose writes never pause is compared at its snapshots.
+   */
+  checkWhileAwake(nowMs: number): void {
+    const handle = this.#handle;
+    const awake = this.#awake;
+    if (nowMs < awake.dueMs || handle.appliedLogId.index !== handle.status.last.index) {
+      return;
+    }
+    const { clock, fail } = handle.env;
+    const { index } = handle.appliedLogId;
+    const peers = this.#peersAt(index);
+    const key = `${index}:${peers.join()}`;
+    if (key === awake.key || peers.length === 0) {
+      awake.dueMs = key === awake.key || !handle.hasChecksum ? nowMs + AWAKE_INTERVAL_MS : nowMs;
+      return;
+    }
+    awake.dueMs = Number.POSITIVE_INFINITY;
+    this.#compare(index, peers, true)
+      .then((result) => {
+        awake.key = result === 'equal' ? key : '';
+        awake.dueMs =
+          clock.nowMs() +
+          Math.max(AWAKE_INTERVAL_MS, result === 'incomplete' ? 0 : COST_FACTOR * (clock.nowMs() - nowMs));
+      })
+      .catch(fail);
+  }
+
   /** Handles `STATE_CHECKSUM`. */
   async handle({ body, timeoutMs }: PeerRequest, signal: AbortSignal): Promise<Uint8Array> {
     const handle = this.#handle;
     const { index, hasDiffered } = is.decodeBody(checksumRequest, body);
-    this.hasDiffered ||= hasDiffered;
     await handle.waitUntil(() => handle.appliedLogId.index >= index, { signal, timeoutMs });
     return is.encodeBody(optionalChecksum, await handle.checksum(hasDiffered));
   }
 
-  /** Returns the reachable peers that have the whole log. While a reachable one lacks entries, no group hibernates. */
+  /**
+   * Returns the reachable peers that have the whole log and are not fenced. While a reachable one lacks entries, no group
+   * hibernates.
+   */
   #peersAt(index: LogIndex): NodeId[] {
-    const { env, status } = this.#handle;
-    const sinceMs = env.clock.nowMs() - env.config.electionTimeoutMinMs;
-    return [...status.membership.membership.nodes.keys()].filter((id) => {
-      const peer = this.#handle.progressOf(id);
-      return peer?.matchIndex === index && peer.contactMs > sinceMs;
+    const handle = this.#handle;
+    const { nodeId, clock, config } = handle.env;
+    const members = handle.hasChecksum && handle.verdict.divergedFrom === null ? (handle.view()?.members ?? []) : [];
+    const sinceMs = clock.nowMs() - config.electionTimeoutMinMs;
+    return members.flatMap(({ id, report }) => {
+      const peer = id === nodeId || report?.divergedFrom ? null : handle.progressOf(id);
+      return peer?.matchIndex === index && peer.contactMs > sinceMs ? id : [];
     });
   }
 
-  async #compare(index: LogIndex, peers: readonly NodeId[]): Promise<boolean> {
-    const { hasDiffered } = this;
-    const body = is.encodeBody(checksumRequest, { index, hasDiffered });
-    const all = await Promise.all([this.#handle.checksum(hasDiffered), ...peers.map((peer) => this.#ask(peer, body))]);
-    const differ = all.some((a) => all.some((b) => areDifferent(a, b)));
-    this.hasDiffered ||= differ;
-    return !differ && all.every((checksum) => checksum?.at.index === index);
+  /** True if one of the replicas is a copy or part of a split, which only a majority in the reports ends. */
+  #awaitsMajority(peers: readonly NodeId[]): boolean {
+    const { isCopy, splitAt } = this.#handle.verdict;
+    const reports = (this.#handle.view()?.members ?? []).flatMap(
+      ({ id, report }) => (peers.includes(id) && report) || [],
+    );
+    return (
+      isCopy ||
+      splitAt !== null ||
+      reports.some(
+        ({ needsRestart, details }) => needsRestart || details?.reasons.some(({ code }) => code === 'STATES_DIFFER'),
+      )
+    );
+  }
+
+  async #compare(
+    index: LogIndex,
+    peers: readonly NodeId[],
+    isReported: boolean,
+  ): Promise<'equal' | 'different' | 'incomplete'> {
+    const body = is.encodeBody(checksumRequest, { index, hasDiffered: isReported });
+    const all = await Promise.all([this.#handle.checksum(isReported), ...peers.map((peer) => this.#ask(peer, body))]);
+    if (all.some((a) => all.some((b) => areDifferent(a, b)))) {
+      this.#hasDiffered = true;
+      return 'different';
+    }
+    return all.every((checksum) => checksum?.at.index === index) ? 'equal' : 'incomplete';
   }
 
   /** Resolves with `null` if the peer has no checksum now, or does not respond. `check` logs it if that lasts. */

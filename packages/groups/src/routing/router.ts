@@ -342,6 +342,9 @@ export class Router {
     if (!replica.isVoter && call.access !== 'salvage') {
       throw new NotLeaderError(nodeId, null, null, 'its replica is being moved');
     }
+    if (replica.isFenced && !isMaintenance(call.access)) {
+      throw this.#fencedError(id.group);
+    }
     replica.retain();
     try {
       if (call.access !== 'stale-read' && call.access !== 'salvage') {
@@ -357,6 +360,15 @@ export class Router {
     } finally {
       replica.release(isMaintenance(call.access));
     }
+  }
+
+  #fencedError(group: number): NoReplicaError {
+    const { node, catalogue } = this.#deps;
+    const { nodeId } = node.env;
+    const record = catalogue.state.groups.get(group);
+    const others = record && catalogue.addressesOf(record).filter((address) => address !== node.addressOf(nodeId));
+    const replica = `the replica of ${record === undefined ? 'the group' : labelOf(record)} on host ${nodeId}`;
+    return new NoReplicaError(`${replica} serves no calls, because its state differs from the majority's`, others);
   }
 
   /**

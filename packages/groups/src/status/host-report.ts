@@ -8,6 +8,7 @@ import type { Catalogue } from '../catalogue/catalogue.ts';
 import { CachedScan, inSteps, top } from '../catalogue/scan.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import type { Replicas } from '../replicas/replicas.ts';
+import type { DivergedGroups } from '../upkeep/diverged-groups.ts';
 import type { Outdated, Releases } from '../upkeep/releases.ts';
 import type { Repair } from '../upkeep/repair.ts';
 import type { GroupMetrics } from './metrics.ts';
@@ -24,6 +25,7 @@ export interface MonitorDeps {
   readonly replicas: Replicas;
   readonly repair: Repair;
   readonly releases: Releases;
+  readonly diverged: DivergedGroups;
   readonly stateDirectory: string | undefined;
 }
 
@@ -153,7 +155,8 @@ export class HostReporter {
     const up = [...catalogue.state.hosts.values()].filter(({ isDown }) => !isDown);
     const hosts = new Map(up.map(({ id }) => [id, new Map<number, string>()]));
     hosts.set(node.env.nodeId, replicas.failureMessages());
-    const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map() };
+    const diverged = new Map([...this.#deps.log.disputed].map((id) => [id, '']));
+    const findings = { hosts, unrepaired: new Set(repair.unrepaired()), incomplete: new Map(), diverged };
     return (await findUnhealthyGroups(catalogue, findings, node.env.timers, () => false)).underReplicatedCount;
   }
 

@@ -8,10 +8,12 @@ import {
   includesRole,
   schema as is,
   isError,
+  type TimeLimit,
   withTimeout,
 } from 'zlayer-consensus/toolkit';
 import { mayView } from '../catalogue/listing.ts';
 import { NOTABLE_MAX, top } from '../catalogue/scan.ts';
+import type { Dispute, DivergedGroup } from '../upkeep/diverged-groups.ts';
 import {
   HOST_REPORT,
   type HostReport,
@@ -28,7 +30,9 @@ import { type Findings, findUnhealthyGroups } from './unhealthy-groups.ts';
 const REPORT_TIMEOUT_MS = 3000;
 
 /** The reports of the hosts that have responded. */
-type Reports = ReadonlyMap<NodeId, HostReport>;
+type Reports = ReadonlyMap<NodeId, Report>;
+
+type Report = HostReport & { readonly disputes: readonly Dispute[] };
 
 export class Monitor {
   readonly reporter: HostReporter;
@@ -53,13 +57,14 @@ export class Monitor {
   async status(deadline: Deadline, caller?: Caller): Promise<GroupsStatus> {
     const { node, catalogue } = this.#deps;
     node.assertRunning();
-    const reports = new Map<NodeId, HostReport>();
+    const reports = new Map<NodeId, Report>();
     const hosts = await Promise.all(this.#hostIds().map((id) => this.#hostStatus(id, reports, deadline)));
     deadline.signal?.throwIfAborted();
+    const diverged = this.#deps.diverged.combine(new Map([...reports].map(([host, { disputes }]) => [host, disputes])));
     const maySeeKeys = caller === undefined || includesRole(caller.identity.role, 'read');
     const { unavailableCount, examples, ...found } = await findUnhealthyGroups(
       catalogue,
-      findingsOf(reports),
+      findingsOf(reports, diverged),
       node.env.timers,
       (group) => maySeeKeys && mayView(caller, 'status', group),
     );
@@ -82,7 +87,13 @@ export class Monitor {
       outdatedCount: outdatedCountOf(reports),
       moveCount: catalogue.state.moves.size,
       hosts,
-      groups: maySeeKeys ? { ...(await this.#rankGroups(reports, caller)), unhealthy: examples } : null,
+      groups: maySeeKeys
+        ? {
+            ...(await this.#rankGroups(reports, caller)),
+            unhealthy: examples,
+            diverged: await visible(diverged, caller),
+          }
+        : null,
     };
   }
 
@@ -104,10 +115,17 @@ export class Monitor {
   }
 
   /** Adds the host's report to `reports`, if it responds. */
-  async #hostStatus(id: NodeId, reports: Map<NodeId, HostReport>, deadline: Deadline): Promise<HostStatus> {
+  async #hostStatus(id: NodeId, reports: Map<NodeId, Report>, deadline: Deadline): Promise<HostStatus> {
     let error: string | null = null;
     try {
-      reports.set(id, await this.#fetchReport(id, deadline));
+      // The other half of the time is left for the response to a client.
+      const timeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, Math.floor(deadline.remainingMs / 2)));
+      const limit = { signal: deadline.signal, timeoutMs };
+      const [report, disputes] = await Promise.all([
+        this.#fetchReport(id, limit),
+        this.#deps.diverged.fetch(id, 0, limit),
+      ]);
+      reports.set(id, { ...report, disputes });
     } catch (cause) {
       error = isError(cause) ? cause.message : String(cause);
     }
@@ -127,13 +145,11 @@ export class Monitor {
     };
   }
 
-  async #fetchReport(host: NodeId, { signal, remainingMs }: Deadline): Promise<HostReport> {
+  async #fetchReport(host: NodeId, { signal, timeoutMs }: TimeLimit): Promise<HostReport> {
     const { nodeId, timers } = this.#deps.node.env;
     if (host === nodeId) {
       return await this.reporter.report();
     }
-    // The other half of the time is left for the response to a client.
-    const timeoutMs = Math.max(1, Math.min(REPORT_TIMEOUT_MS, Math.floor(remainingMs / 2)));
     const request = { method: HOST_REPORT, body: new Uint8Array(0), timeoutMs, isUrgent: true };
     const response = await withTimeout(timers, { signal, timeoutMs }, (limited) =>
       this.#deps.replicas.network.call(host, request, limited),
@@ -144,7 +160,10 @@ export class Monitor {
     return is.decodeBody(hostReport, response.body);
   }
 
-  async #rankGroups(reports: Reports, caller: Caller | undefined): Promise<Omit<NotableGroups, 'unhealthy'>> {
+  async #rankGroups(
+    reports: Reports,
+    caller: Caller | undefined,
+  ): Promise<Omit<NotableGroups, 'unhealthy' | 'diverged'>> {
     const { groups } = this.#deps.catalogue.state;
     const all = [...reports.values()];
     const ranked = async (measured: readonly Measured[], combine: (a: number, b: number) => number) => {
@@ -182,12 +201,18 @@ function outdatedCountOf(reports: Reports): number {
   return Math.max(Math.round(shares), ...all.map(({ replicaCount }) => replicaCount));
 }
 
-function findingsOf(reports: Reports): Findings {
+async function visible(groups: readonly DivergedGroup[], caller: Caller | undefined): Promise<DivergedGroup[]> {
+  const isVisible = await Promise.all(groups.map((group) => mayView(caller, 'status', group)));
+  return groups.filter((_, index) => isVisible[index]);
+}
+
+function findingsOf(reports: Reports, diverged: readonly DivergedGroup[]): Findings {
   const messagesOf = ({ failed }: HostReport): Map<number, string> =>
     new Map(failed.map(({ id, message }) => [id, message]));
   return {
     hosts: new Map([...reports].map(([host, report]) => [host, messagesOf(report)])),
     unrepaired: new Set([...reports.values()].flatMap(({ unrepaired }) => unrepaired.ids)),
     incomplete: new Map([...reports].map(([host, { incomplete }]) => [host, new Set(incomplete)])),
+    diverged: new Map(diverged.map(({ id, message }) => [id, `${message}; run zlayer-consensus groups replace-state`])),
   };
 }

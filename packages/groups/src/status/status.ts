@@ -3,6 +3,7 @@
 import type { NodeId } from 'zlayer-consensus';
 import type { RequestVersions } from 'zlayer-consensus/ports';
 import type { GroupName } from '../catalogue/names.ts';
+import type { DivergedGroup } from '../upkeep/diverged-groups.ts';
 
 /** The load that a host has reported. */
 export interface HostLoad {
@@ -44,31 +45,41 @@ export interface HostStatus {
 /**
  * - `no-quorum`: at most half of the group's replicas work, so its calls fail. A replica that may have lost writes
  *   counts only if all others work.
+ * - `diverged`: the states of the replicas differ. See `NotableGroups.diverged`.
  * - `failed`: a replica has stopped with an error, or could not start.
  * - `unreachable`: the host of a replica does not respond.
  * - `lost`: the host of a replica was removed, or has lost its data.
  * - `corrupt`: the stored data of a replica is corrupt.
  * - `too-few`: the group has fewer replicas than the `replicationFactor`.
- * - `behind`: the group hibernates, and a replica that was away has not been compared or repaired yet, or the states
- *   of the replicas differ.
+ * - `behind`: the group hibernates, and a replica that was away has not been compared or repaired yet.
  */
-export type UnhealthyReason = 'no-quorum' | 'failed' | 'unreachable' | 'lost' | 'corrupt' | 'too-few' | 'behind';
+export type UnhealthyReason =
+  | 'no-quorum'
+  | 'diverged'
+  | 'failed'
+  | 'unreachable'
+  | 'lost'
+  | 'corrupt'
+  | 'too-few'
+  | 'behind';
 
 /** A group that does not have all its replicas. */
 export interface UnhealthyGroup extends GroupName {
   readonly reason: UnhealthyReason;
   /** The host of a replica that has the problem, if the reason is about one. */
   readonly host: NodeId | null;
-  /** The error, for the reason `failed`. For `no-quorum`, the error or the loss of writes that causes it, if any. */
+  /** The error, for the reason `failed`; which hosts agree, for `diverged`. For `no-quorum`, the error or the loss of writes that causes it, if any. */
   readonly message: string | null;
 }
 
-/** Up to ten groups each, the most notable first. They have only groups that the caller may see. */
+/** Up to ten groups each, except for `diverged`, the most notable first. They have only groups that the caller may see. */
 export interface NotableGroups {
   /** By the size of the largest replica. */
   readonly largest: readonly (GroupName & { readonly bytes: number })[];
   readonly busiest: readonly (GroupName & { readonly callsPerSecond: number })[];
   readonly unhealthy: readonly UnhealthyGroup[];
+  /** The first 1,000 groups whose states differ, by ID. They wait for `GroupClient.replaceState`. */
+  readonly diverged: readonly DivergedGroup[];
 }
 
 /** The result of `status`. It is the view of one host, so a host that this one cannot reach counts as failed. */

@@ -15,6 +15,8 @@ export interface Findings {
   readonly unrepaired: ReadonlySet<number>;
   /** See `HostReport.incomplete`. */
   readonly incomplete: ReadonlyMap<NodeId, ReadonlySet<number>>;
+  /** The `DivergedGroup.message` of each group whose states differ. */
+  readonly diverged: ReadonlyMap<number, string>;
 }
 
 export interface UnhealthyGroups {
@@ -33,6 +35,7 @@ const BY_SEVERITY: readonly UnhealthyReason[] = [
   'lost',
   'corrupt',
   'failed',
+  'diverged',
   'no-quorum',
 ];
 
@@ -91,6 +94,10 @@ function examine(catalogue: Catalogue, findings: Findings, record: GroupRecord):
   if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {
     const { host } = marked[0];
     return { kind, key, reason: 'no-quorum', host, message: `the replica on host ${host} may have lost writes` };
+  }
+  const difference = findings.diverged.get(id);
+  if (difference !== undefined) {
+    return { kind, key, reason: 'diverged', host: null, message: difference };
   }
   if (voters.length - problems.length < catalogue.replicationFactor) {
     return worst;

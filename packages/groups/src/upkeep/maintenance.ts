@@ -56,7 +56,8 @@ export const wake: Maintenance = async (leader, body, limit) => {
   }
   const { blankIndex, committed } = handle.status;
   if (blankIndex === null || committed.index >= blankIndex) {
-    await leader.node.ensureLinearizable(limit);
+    // A fenced leader confirms no read. It leads only until it can hand over, or if all replicas are fenced.
+    await (leader.isFenced || leader.node.ensureLinearizable(limit));
     return body;
   }
   // The commit of a new leader's first entry is proof enough, and needs no further round of heartbeats.
@@ -73,10 +74,9 @@ export const moveReplicas: Maintenance = async (leader, body, { signal, timeoutM
   const { nodeId, clock } = handle.env;
   const instruction = is.decodeBody(moveInstruction, body);
   const deadline = new Deadline(clock, { signal }, timeoutMs);
-  // After a graceful stop, the log still has the requests of the previous release. If a new replica applied them
-  // differently and then replaced the only other one, no comparison would notice. It must receive the snapshot.
-  if (instruction.before.length === 1 && handle.hasChecksum) {
-    handle.purgeLog();
+  const newcomer = instruction.after.find((replica) => !includesReplica(instruction.before, replica));
+  if (newcomer !== undefined && lastMoveIndex(handle.status.membership.membership) < instruction.index) {
+    await handle.prepareSnapshotFor(newcomer.host, deadline);
   }
   let hasCaughtUp = false;
   for (;;) {

@@ -314,7 +314,9 @@ export class Repair {
     const summary = log.summary(group);
     const isActive = replicas.isActive(group);
     if (summary?.instanceId === String(generation)) {
-      return { term: summary.term, last: summary.lastLogId, checksum: summary.checksum, isActive };
+      // A difference that is already reported needs an operator, not another wake.
+      const checksum = log.disputed.has(group) ? null : summary.checksum;
+      return { term: summary.term, last: summary.lastLogId, checksum, isActive };
     }
     const record = catalogue.state.groups.get(group);
     const isListed = catalogue.isRegistered && record && catalogue.ownReplica(record)?.generation === generation;

@@ -54,13 +54,7 @@ function rulesOf(release: object): object {
 }
 
 /** The health reasons that fail an upgrade. */
-const UPGRADE_PROBLEMS: ReadonlySet<string> = new Set([
-  'FATAL',
-  'STATE_DIVERGED',
-  'STATE_REPAIRED',
-  'STATES_DIFFER',
-  'HANDLER_MISSING',
-]);
+const UPGRADE_PROBLEMS: ReadonlySet<string> = new Set(['FATAL', 'STATE_DIVERGED', 'STATES_DIFFER', 'HANDLER_MISSING']);
 
 /** Limit on each wait, in virtual time. With the default configuration, it exceeds the election and call timeouts. */
 const WAIT_TIMEOUT_MS = 60_000;

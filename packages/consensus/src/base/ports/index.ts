@@ -38,6 +38,7 @@ export type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
+  StateVerdict,
   StoredSnapshot,
 } from './snapshot-store.ts';
 export type {

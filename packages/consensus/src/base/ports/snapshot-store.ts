@@ -1,4 +1,5 @@
 /** The interface for storing snapshots. A snapshot becomes visible only when it is complete. */
+import type { LogId, NodeId } from '../../core/ids.ts';
 import type { SnapshotMeta, SnapshotOffer } from '../../core/message.ts';
 import type { StoreIdentity, StoreOptions } from './log-store.ts';
 import type { StateChecksum } from './state-machine.ts';
@@ -47,6 +48,22 @@ export interface CorruptSnapshot {
   readonly problem: string;
 }
 
+/** What the comparison between the replicas has found out about a node's state. It is plain JSON data. */
+export interface StateVerdict {
+  /** Set while the node is fenced: the checksum of the majority that its state differed from. */
+  readonly divergedFrom: StateChecksum | null;
+  /** Set while the node is part of a split without a majority: its position when it learned of that. */
+  readonly splitAt: LogId | null;
+  /** The sets of nodes that had equal states, the largest first; empty if unknown. */
+  readonly agreeing: readonly (readonly NodeId[])[];
+  /** True if the state came in a leader's snapshot, and has not agreed with a majority since. */
+  readonly isCopy: boolean;
+  /** Where the node has saved the state for which it was fenced; `null` until it has. */
+  readonly backup: string | null;
+  /** The node whose state an operator has told this one to take. */
+  readonly source: NodeId | null;
+}
+
 /** Stores a node's latest snapshot, and the one that is being built or received (§7). */
 export interface SnapshotStore {
   /**
@@ -75,6 +92,21 @@ export interface SnapshotStore {
   saveChecksum?(checksum: StateChecksum | null): Promise<void>;
   /** Returns the last checksum that was saved or an earlier one; `null` if there is none. */
   loadChecksum?(): Promise<StateChecksum | null>;
+  /**
+   * Durably and atomically replaces the verdict on the state; `null` removes it. Calls take effect in order. Without this
+   * method and `loadVerdict`, a restart forgets that the state has diverged.
+   */
+  saveVerdict?(verdict: StateVerdict | null): Promise<void>;
+  /**
+   * Returns the last verdict that was saved; `null` if there is none.
+   * @throws CorruptionError if it is unreadable, which fences the node
+   */
+  loadVerdict?(): Promise<StateVerdict | null>;
+  /**
+   * Durably copies one of this store's snapshots to a new backup of the node `source`, which the store never removes.
+   * Resolves with its location, such as a file path. Without this method, a state that differs cannot be replaced.
+   */
+  saveBackup?(snapshot: SnapshotReader, source: StoreIdentity): Promise<string>;
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /** See `LogStore.freeBytes`. */
@@ -85,11 +117,11 @@ export interface SnapshotStore {
   close(): Promise<void>;
 }
 
-/** Describes a snapshot that a leader sends to a follower. */
+/** Describes a snapshot that one node sends to another. */
 export interface SnapshotHeader {
   /**
    * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
-   * - `repair`: the receiver's state has diverged. It replaces its state and keeps its log.
+   * - `repair`: an operator has called `replaceState`. The receiver replaces its state and keeps its log.
    */
   readonly purpose: 'install' | 'repair';
   readonly offer: SnapshotOffer;

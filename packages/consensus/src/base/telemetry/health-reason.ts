@@ -18,7 +18,6 @@ export const HEALTH_CODES = [
   'COPIED_STORE',
   'COPY_RUNNING',
   'STATE_DIVERGED',
-  'STATE_REPAIRED',
   'STATES_DIFFER',
   'CHECKSUMS_FAIL',
   'SNAPSHOT_REFUSED',
@@ -40,7 +39,6 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
  */
 export const HEALTH_WARNINGS: ReadonlySet<string> = new Set<HealthCode>([
   'COPY_RUNNING',
-  'STATE_REPAIRED',
   'STATES_DIFFER',
   'CHECKSUMS_FAIL',
   'SNAPSHOTS_FAIL',

@@ -78,6 +78,32 @@ export interface MembershipResult {
   readonly memberIds: readonly NodeId[];
 }
 
+/** The nodes that take part in `replaceState`. */
+export interface ReplaceStateRequest {
+  /** The node whose state is correct. */
+  readonly from: NodeId;
+  /** The nodes that receive it. */
+  readonly to: readonly NodeId[];
+}
+
+/** The result of `replaceState`. */
+export interface ReplaceStateResult {
+  /** Where each receiving node has saved its previous state: a file on its own disk, for `restoreBackup`. */
+  readonly backups: readonly { readonly nodeId: NodeId; readonly location: string }[];
+}
+
+/** The default timeout of `replaceState`, which writes and transfers whole states. */
+export const REPLACE_STATE_TIMEOUT_MS = 600_000;
+
+/** One step of `replaceState` on one member. See `state-replacement.ts`. */
+export interface ReplacementStep {
+  readonly step: 'reach' | 'save' | 'build' | 'fence' | 'accept' | 'send';
+  /** The source, for `fence`; the receiver, for `send`. */
+  readonly peer: NodeId;
+  /** The member first waits until it has applied this entry. */
+  readonly index: LogIndex;
+}
+
 type Empty = Readonly<Record<never, never>>;
 
 interface Payload {
@@ -110,6 +136,8 @@ interface Signatures {
     canTakeOver: [Empty, boolean];
     /** Tries the migrations for an activation with this context, and returns their error. See `migration-trial.ts`. */
     tryMigration: [ApplyContext, { readonly error: string | null }];
+    /** Responds with the index of the member's newest snapshot, and the location of its backup if it has made one. */
+    replacementStep: [ReplacementStep, { readonly snapshotIndex: LogIndex; readonly backup: string | null }];
   };
   write: {
     /** Commits and applies one request of a client, and returns the encoded result. */
@@ -144,6 +172,7 @@ interface Signatures {
     acceptClockJump: [Forwarded, Empty];
     acceptLogLoss: [Empty, Empty];
     drain: [Empty, Empty];
+    replaceState: [ReplaceStateRequest, ReplaceStateResult];
     /** With `linearizable`, a quorum first confirms that the node has applied every acknowledged write. */
     buildSnapshot: [{ readonly linearizable?: boolean | undefined }, Empty];
   };
@@ -303,6 +332,15 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     request: is.object({ logId: is.logId, timeMs: is.number, version: is.counter, nonce: is.number }),
     response: is.object({ error: is.nullable(is.string) }),
   },
+  replacementStep: {
+    ...PEER_CONTROL,
+    request: is.object({
+      step: is.oneOf('reach', 'save', 'build', 'fence', 'accept', 'send'),
+      peer: is.nodeId,
+      index: is.counter,
+    }),
+    response: is.object({ snapshotIndex: is.counter, backup: is.nullable(is.string) }),
+  },
   propose: {
     access: 'write',
     idempotent: false,
@@ -353,6 +391,11 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
   acceptClockJump: { ...CLUSTER_ADMIN, request: is.object(forwarded), response: empty },
   acceptLogLoss: { ...NODE_ADMIN, request: empty, response: empty },
   drain: { ...NODE_ADMIN, request: empty, response: empty },
+  replaceState: {
+    ...NODE_ADMIN,
+    request: is.object({ from: is.nodeId, to: is.array(is.nodeId) }),
+    response: is.object({ backups: is.array(is.object({ nodeId: is.nodeId, location: is.string })) }),
+  },
   buildSnapshot: { ...NODE_ADMIN, request: is.object({ linearizable: flag }), response: empty },
 };
 

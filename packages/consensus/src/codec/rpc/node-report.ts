@@ -3,7 +3,7 @@
 import type { MigrationFailure } from '../../base/migrations.ts';
 import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
-import type { LogIndex, Term } from '../../core/ids.ts';
+import type { LogIndex, NodeId, Term } from '../../core/ids.ts';
 import * as is from './schema.ts';
 
 /** The version of this library. A test compares it with package.json, which a bundled program does not have. */
@@ -38,13 +38,16 @@ export interface NodeReport {
   readonly autoPromote: boolean;
   readonly drain: DrainState;
   /**
-   * The latest checksums of the node's state, oldest first. Empty if its state has diverged. Those from
+   * The latest checksums of the node's state, oldest first. Empty if it is fenced. Those from
    * before the state was last replaced are omitted.
    */
   readonly checksums: readonly StateChecksum[];
   /** The majority's checksum that showed this node's state to have diverged. */
   readonly divergedFrom: StateChecksum | null;
-  /** True if the state has diverged again after a repair. Otherwise a diverged node needs a snapshot. */
+  /**
+   * True if the node's state does not count toward a majority: it is fenced, or a copy (see `StateVerdict.isCopy`). The
+   * field has its name from release 0.1.0, whose leader sends no automatic repair to a node that sets it.
+   */
   readonly needsRestart: boolean;
   /** The node's `PROTOCOL_MAX`. Absent if the node or its leader has version 1, like all later fields: see `reportFor`. */
   readonly protocolVersion?: number | undefined;
@@ -73,10 +76,12 @@ export interface ReportResponse {
   readonly isDrainGranted: boolean;
   /** True if the sender is a learner that the leader is not going to promote. */
   readonly isStandby: boolean;
-  /** The majority's checksum at the latest reported position that has one, or else the latest of any. */
+  /** The majority's checksum at the latest reported position that has one. */
   readonly majority: StateChecksum | null;
   /** True if the members' states differ, and no majority agrees. */
   readonly isSplit: boolean;
+  /** While states differ: see `StateVerdict.agreeing`. */
+  readonly agreeing?: readonly (readonly NodeId[])[] | undefined;
 }
 
 /** Under load, a node may have computed further checksums by the time the slower nodes report theirs. */
@@ -118,6 +123,7 @@ export const reportResponseSchema: is.Schema<ReportResponse> = is.object({
   isStandby: is.boolean,
   majority: is.nullable(checksum),
   isSplit: is.boolean,
+  agreeing: is.optional(is.array(is.array(is.nodeId))),
 });
 
 /** The fields of protocol version 1, whose nodes reject any other. All later fields must be optional. */

@@ -206,7 +206,7 @@ export function handleSnapshotSendFailed(core: Core, leader: Leader, to: NodeId,
  * rounds of ReadIndex would otherwise trigger retries in a tight loop.
  */
 function pauseSnapshots({ options, time }: Core, progress: Progress): void {
-  progress.becomeProbe(progress.matchIndex + 1);
+  progress.becomeProbe(progress.nextIndex);
   progress.isPaused = true;
   progress.retryMs = time.nowMs + options.heartbeatIntervalMs;
 }

@@ -21,7 +21,7 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
   const { log } = core.state;
   const endIndex =
     (progress.removedAt === null ? log.lastIndex : Math.min(log.lastIndex, progress.removedAt.index)) + 1;
-  if (progress.nextIndex - 1 < log.purged.index) {
+  if (progress.nextIndex - 1 < log.purged.index || lacksData(core, progress)) {
     if (!progress.isPaused) {
       startSnapshot(core, leader, progress);
     }
@@ -104,9 +104,20 @@ function knownEnd(progress: Progress): LogIndex {
     : progress.matchIndex;
 }
 
+/**
+ * True if the peer has at most the entry that formed the cluster, although requests were applied since.
+ *
+ * Divergence: such a peer receives a snapshot even if the log still begins at entry 1. It would otherwise apply old
+ * requests with today's code, which may compute something other than what was acknowledged.
+ */
+function lacksData({ state }: Core, { nextIndex }: Progress): boolean {
+  return nextIndex <= 2 && state.hasAppliedRequests;
+}
+
 function startSnapshot(core: Core, leader: Leader, progress: Progress): void {
+  const { peer: to, epoch } = progress;
   progress.becomeSnapshot(core.state.snapshot.index, core.state.sizes.totalBytes);
-  core.out.add({ type: 'send-snapshot', to: progress.peer, term: leader.term, epoch: progress.epoch });
+  core.out.add({ type: 'send-snapshot', to, term: leader.term, epoch, lacksData: lacksData(core, progress) });
 }
 
 /** Appends of this size are never deferred. Peers that receive the same entries together also share their encoding. */

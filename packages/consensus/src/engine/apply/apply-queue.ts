@@ -15,13 +15,13 @@ export interface ApplyQueueDeps {
 }
 
 export class ApplyQueue {
-  /** The last applied entry. It moves backwards only when a diverged state is repaired. */
+  /** The last applied entry. It moves backwards only when an operator replaces the state. */
   applied: LogId;
   /** Never decreases. */
   committedIndex: LogIndex;
   /** The monotonic time at which the current `apply` call started; `null` between calls. */
   startedMs: number | null = null;
-  /** True from the detection of a divergence from the majority's state until the state is replaced. */
+  /** True while the node is fenced: its state has differed from the majority's, and no operator has decided yet. */
   isStateWrong = false;
   readonly #deps: ApplyQueueDeps;
 
@@ -47,11 +47,8 @@ export class ApplyQueue {
     return Math.min(this.applied.index, this.#deps.log.durableIndex);
   }
 
-  /** The applied index that reads may observe; `null` during a call of `apply`, and for a diverged state. */
+  /** The applied index that reads may observe; `null` during a call of `apply`. */
   get readableIndex(): LogIndex | null {
-    if (this.startedMs !== null) {
-      return null;
-    }
-    return this.isStateWrong ? null : this.applied.index;
+    return this.startedMs === null ? this.applied.index : null;
   }
 }

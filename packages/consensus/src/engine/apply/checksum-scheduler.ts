@@ -146,14 +146,14 @@ export class ChecksumScheduler {
     return this.#latest?.at.index === this.#deps.group.applyQueue.applied.index ? this.#latest : null;
   }
 
-  /** Drops the saved checksum and the one in progress, because the state was found to be wrong or was replaced. */
-  discard(): void {
+  /** Drops the saved checksum and the one in progress, because the state is about to be replaced. */
+  async discard(): Promise<void> {
     this.#generation += 1;
     this.#checkedIndex = 0;
     this.#unsaved = null;
     this.#latest = null;
     if (this.#deps.stateMachine.checksum !== undefined) {
-      this.#deps.snapshotStore.saveChecksum?.(null).catch(this.#env.fail);
+      await this.#deps.snapshotStore.saveChecksum?.(null);
     }
   }
 

@@ -69,6 +69,8 @@ export class ReplicatedState {
   readonly #table: SessionTable;
   readonly #cursorDeps: CursorDeps;
   #applied: AppliedState = NOTHING_APPLIED;
+  /** The position at which the state was opened or last restored. */
+  #loadedIndex: LogIndex = 0;
 
   constructor(machine: AnyStateMachine, codec: CheckedCodec, requiredVersion?: () => number) {
     this.requiredVersion = requiredVersion;
@@ -126,6 +128,11 @@ export class ReplicatedState {
   get recordedFailure(): RecordedFailure | null {
     const failure = this.#table.migrationFailure.value;
     return failure !== null && failure.version <= this.versions.max ? failure : null;
+  }
+
+  /** No later entry than this one was a request; 0 if it is certain that none was applied. */
+  get changedIndex(): LogIndex {
+    return Math.max(this.#loadedIndex, this.lastRequestIndex);
   }
 
   /** True until `requiredVersion` is active. */
@@ -254,6 +261,7 @@ export class ReplicatedState {
 
   /** Loads the session table from the state machine's own records or, if it stores none, from `given`. */
   #load(given: readonly StateRecord[]): void {
+    this.#loadedIndex = this.#applied.lastApplied.index;
     const records = [...(this.#machine.records?.() ?? given)];
     this.#table.load(sessionsIn(this.#codec, records), records);
     this.#requireNotTooNew();

@@ -37,7 +37,7 @@ import type { CheckedCodec } from '../apply/checked-codec.ts';
 import type { PayloadResultMapper, ResultCodec } from '../apply/result-codec.ts';
 import { Batch, type BatchTracker } from './batch-tracker.ts';
 import { Call, type CallKind, type Calls } from './calls.ts';
-import { rejectionError } from './rejection-error.ts';
+import { fencedError, rejectionError } from './rejection-error.ts';
 
 /** Converts a copy of the state machine's response into the caller's result. If it throws, the call is rejected. */
 export type ResultMapper<T> = (logId: LogId, response: unknown) => T;
@@ -202,7 +202,7 @@ export interface ProposalsDeps {
   readonly responses: Pick<ResultCodec, 'copy' | 'encode'>;
   /** Returns the error that refers a caller to the leader. */
   readonly notLeader: () => NotLeaderError;
-  /** While this is true, proposals wait as if there were no leader. See `ApplyQueue.isStateWrong`. */
+  /** While this is true, proposals fail. See `ApplyQueue.isStateWrong`. */
   readonly isStateWrong: () => boolean;
   /** Throws for a request that must not be appended. Returns the decoded request if the applier may use it. */
   readonly check: (bytes: Uint8Array, start: number, end: number) => unknown;
@@ -374,6 +374,9 @@ export class Proposals {
 
   /** Drops the proposals that have ended, and tries a paused leader again. Call once per heartbeat interval. */
   tick(): void {
+    for (const { id } of this.#deps.isStateWrong() ? this.#queue : []) {
+      this.#deps.calls.reject(id, this.#obstacle());
+    }
     this.#queue = this.#queue.filter(({ isWaiting }) => isWaiting);
     this.#pause = null;
     this.#deps.batches.prune();
@@ -478,7 +481,7 @@ export class Proposals {
     const { nodeId } = this.#env;
     const { core, notLeader, isStateWrong } = this.#deps;
     if (isStateWrong()) {
-      return new NotLeaderError(nodeId, null, null, "its state differs from the majority's; use another node");
+      return fencedError(nodeId);
     }
     const to = core.transferTarget;
     return core.isLeader && to !== null ? rejectionError({ code: 'transfer-in-progress', to }, nodeId) : notLeader();
@@ -496,7 +499,7 @@ export class Proposals {
       const obstacle = this.#obstacle();
       for (const proposal of added) {
         proposal.lastError = this.#pause?.term === core.term ? this.#pause.error : obstacle;
-        if (!proposal.route.mayForward) {
+        if (!proposal.route.mayForward || this.#deps.isStateWrong()) {
           calls.reject(proposal.id, obstacle);
         }
       }

@@ -82,7 +82,7 @@ export class Reads {
     }
   }
 
-  /** True unless a call of `apply` is in progress, or the state has diverged. */
+  /** True unless a call of `apply` is in progress. */
   get isConsistent(): boolean {
     return this.#deps.readableIndex() !== null;
   }

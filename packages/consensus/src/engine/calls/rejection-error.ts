@@ -55,6 +55,12 @@ export function explainNonMember<Failure>(node: LeaderView, error: Failure): Fai
 
 type Rejection = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
 
+/** The error of every call to a node whose state has diverged. Its code sends a client to another node. */
+export function fencedError(nodeId: NodeId): NotLeaderError {
+  const message = `node ${nodeId} serves no calls, because its state differs from the majority's (STATE_DIVERGED); use another node`;
+  return Object.assign(new NotLeaderError(nodeId, null, null), { message });
+}
+
 export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusError {
   switch (rejection.code) {
     case 'not-leader':

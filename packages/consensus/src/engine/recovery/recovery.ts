@@ -2,7 +2,7 @@
 
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
-import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { StateVerdict, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
 import { Slices } from '../../base/slices.ts';
 import { discardLogTo } from '../../base/storage/discard-log.ts';
@@ -36,6 +36,8 @@ export type StartState = InitialState & FoundSnapshot;
 export interface OpenedStores {
   readonly identity: StoreIdentity;
   readonly initial: StartState;
+  /** `unreadable` if the stored verdict is corrupt. */
+  readonly verdict: StateVerdict | 'unreadable' | null;
   /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
   readonly onLateFailure: (listener: (error: unknown) => void) => void;
 }
@@ -70,7 +72,13 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
     throw isLibraryError(error) ? error : fatalError(nodeId, error);
   });
-  return { identity, initial, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
+  const verdict = await Promise.resolve(snapshotStore.loadVerdict?.() ?? null).catch((error: unknown) => {
+    if (corruptionIn(error) === null) {
+      throw error;
+    }
+    return 'unreadable' as const;
+  });
+  return { identity, initial, verdict, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
 }
 
 /**

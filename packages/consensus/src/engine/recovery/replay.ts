@@ -203,7 +203,7 @@ function createBuilder(deps: ReplayDeps, onStoreFailure: (error: unknown) => voi
       whenAtEntryEnd: () => null,
       whenDurable: async () => undefined,
       lock: new StoreLock(),
-      isStateWrong: () => false,
+      isSuspended: () => false,
       onBuilt: () => undefined,
       onFailed: () => undefined,
     },

@@ -24,8 +24,8 @@ export interface SnapshotBuilderDeps {
   readonly whenAtEntryEnd: () => Promise<void> | null;
   /** Resolves when all entries up to `index` are applied and durable in this node's log. */
   readonly whenDurable: (index: LogIndex) => Promise<void>;
-  /** True if this node's state has diverged from the majority's. No snapshot of it is published. */
-  readonly isStateWrong: () => boolean;
+  /** While this is true, no build starts by itself, because it would preempt the state that an operator has sent. */
+  readonly isSuspended: () => boolean;
   /**
    * Called when a build starts at the end of an interval, where other nodes build one too. Nothing is being applied.
    */
@@ -62,6 +62,8 @@ export class SnapshotBuilder {
   #backoff: { readonly error: unknown; readonly untilMs: number } | null = null;
   #building: Promise<StoredSnapshot | null> | null = null;
   #barrier: Promise<void> | null = null;
+  /** Counts the replacements of the state, so that a view from before one is not stored. */
+  #installCount = 0;
   #isStopped = false;
 
   /** `lastBytes` is 0 if the log starts at `lastSnapshot` without a stored snapshot. */
@@ -84,8 +86,8 @@ export class SnapshotBuilder {
    * nodes capture the same state.
    */
   get nextIndex(): LogIndex {
-    const { policy, isStateWrong } = this.#deps;
-    if (policy.logsSinceLast === 0 || this.#building !== null || isStateWrong()) {
+    const { policy, isSuspended } = this.#deps;
+    if (policy.logsSinceLast === 0 || this.#building !== null || isSuspended()) {
       return Number.POSITIVE_INFINITY;
     }
     const index = Math.max(this.#snapshotIndex, this.#intervalIndex);
@@ -108,11 +110,11 @@ export class SnapshotBuilder {
 
   /** Starts a snapshot if one is due after the entry from `firstIndex` to `appliedIndex`. */
   onApplied(appliedIndex: LogIndex, firstIndex: LogIndex = appliedIndex): void {
-    const { policy, logBytes, isStateWrong } = this.#deps;
+    const { policy, logBytes, isSuspended } = this.#deps;
     if (appliedIndex % policy.logsSinceLast <= appliedIndex - firstIndex) {
       this.#commonIndex = appliedIndex;
     }
-    if (this.#building !== null || isStateWrong()) {
+    if (this.#building !== null || isSuspended()) {
       return;
     }
     const isTriggered = shouldSnapshot(policy, {
@@ -130,8 +132,9 @@ export class SnapshotBuilder {
     }
   }
 
-  /** A snapshot from the leader has replaced the state. */
+  /** A snapshot from another node has replaced the state. */
   onInstalled(index: LogIndex, sizeBytes: number): void {
+    this.#installCount += 1;
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);
     this.#snapshotBytes = sizeBytes;
     this.#dueIndex = Math.max(this.#dueIndex, index);
@@ -229,10 +232,12 @@ export class SnapshotBuilder {
     if (isCommon) {
       this.#deps.onCommonIndex?.();
     }
+    const installCount = this.#installCount;
     const view = await this.#capture();
     try {
       const { index } = view.applied.lastApplied;
-      return this.#isStopped || index <= this.#snapshotIndex ? null : await this.#store(view, isCommon);
+      const isObsolete = index <= this.#snapshotIndex || installCount !== this.#installCount;
+      return this.#isStopped || isObsolete ? null : await this.#store(view, isCommon);
     } finally {
       await view.close();
     }
@@ -278,7 +283,7 @@ export class SnapshotBuilder {
     isCommon: boolean,
   ): Promise<StoredSnapshot | null> {
     const { timers } = this.#env;
-    const { stateMachine, whenDurable, isStateWrong, onBuilt } = this.#deps;
+    const { stateMachine, whenDurable, onBuilt } = this.#deps;
     const { index } = meta.lastLogId;
     for await (const chunk of view.chunks()) {
       await writer.write(chunk);
@@ -291,7 +296,7 @@ export class SnapshotBuilder {
     // The snapshot is about to replace the log, so the stored bytes must be readable.
     await stateMachine.verify?.(meta, view.codecId, writer.chunks());
     await whenDurable(index);
-    if (this.#isStopped || isStateWrong()) {
+    if (this.#isStopped) {
       return null;
     }
     const snapshot = await writer.publish();

@@ -37,9 +37,15 @@ export interface SnapshotReceiverDeps {
   /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
   readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
   readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
-  /** True if this node's state has diverged and its log continues from `lastLogId`. */
-  readonly mayRepair: (lastLogId: LogId) => boolean;
-  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => void;
+  /** True unless the state is fenced or part of a split, and has not been saved. */
+  readonly mayOverwrite: () => boolean;
+  /** Saves such a state as a backup. */
+  readonly saveState: () => Promise<unknown>;
+  /** Awaited once nothing is being applied, before the state changes. */
+  readonly beforeReplace: (purpose: SnapshotHeader['purpose']) => Promise<void>;
+  /** Returns why this node cannot take the state of `from` as of `lastLogId` and keep its log; `null` if it can. */
+  readonly repairProblem: (from: NodeId, lastLogId: LogId) => string | null;
+  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => Promise<void>;
 }
 
 /** A transfer that this node has accepted. */
@@ -91,7 +97,7 @@ export class SnapshotReceiver {
   async receive(from: NodeId, header: SnapshotHeader): Promise<SnapshotReception> {
     const { purpose, offer } = header;
     if (purpose === 'repair') {
-      this.#requireRepairable(offer.meta.lastLogId);
+      this.#requireRepairable(from, offer.meta.lastLogId);
       return { accept: true, sink: await this.#begin(from, header, (transfer) => this.#repair(transfer)) };
     }
     const decision = await this.#callCore<SnapshotDecision>((replyId) => ({
@@ -136,10 +142,16 @@ export class SnapshotReceiver {
     header: SnapshotHeader,
     finish: (transfer: Transfer) => Promise<Message>,
   ): Promise<SnapshotSink> {
+    this.#requireReadable(header);
+    if (!this.#deps.mayOverwrite()) {
+      await this.#deps.saveState().catch((cause: unknown) => {
+        const problem = `this node's state differs from that of others, and cannot be saved first: ${String(cause)}`;
+        throw this.#reject(header, problem, cause);
+      });
+    }
     if (this.#isStopped) {
       throw new SnapshotError('this node is stopping');
     }
-    this.#requireReadable(header);
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {
       throw new SnapshotError('another snapshot is being installed; retry later');
@@ -161,6 +173,10 @@ export class SnapshotReceiver {
       from,
       header: { offer },
     } = transfer;
+    if (!this.#deps.mayOverwrite()) {
+      await discard(transfer);
+      throw new SnapshotError("this node's state was found to differ during the transfer, and must be saved first");
+    }
     this.#received = transfer;
     const response = await this.#callCore<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
     // The core responded without installing the snapshot, so it no longer needs it.
@@ -177,7 +193,7 @@ export class SnapshotReceiver {
     const { term, epoch, meta } = transfer.header.offer;
     const { applier, onRepaired } = this.#deps;
     try {
-      this.#requireRepairable(meta.lastLogId);
+      this.#requireRepairable(transfer.from, meta.lastLogId);
     } catch (error) {
       await discard(transfer);
       throw error;
@@ -188,7 +204,7 @@ export class SnapshotReceiver {
     try {
       const snapshot = await this.#restoreAndPublish(transfer);
       applied = meta.lastLogId;
-      onRepaired(snapshot, transfer.from);
+      await onRepaired(snapshot, transfer.from);
     } finally {
       transfer.lease.unpin();
       applier.resume(applied);
@@ -204,6 +220,7 @@ export class SnapshotReceiver {
   async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
     const { stateMachine } = this.#deps;
     const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
+    await this.#deps.beforeReplace(header.purpose);
     if (!stateMachine.isDurable) {
       await restoreWithTimeout({ ...this.#env, stateMachine: this.#deps.stateMachine }, source, writer.chunks());
     }
@@ -221,11 +238,10 @@ export class SnapshotReceiver {
     return calls.wait<T>(DECISION, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
   }
 
-  #requireRepairable(lastLogId: LogId): void {
-    if (!this.#deps.mayRepair(lastLogId)) {
-      throw new SnapshotError(
-        `this node cannot use a state as of entry ${lastLogId.term}:${lastLogId.index} for a repair`,
-      );
+  #requireRepairable(from: NodeId, lastLogId: LogId): void {
+    const problem = this.#deps.repairProblem(from, lastLogId);
+    if (problem !== null) {
+      throw new SnapshotError(`node ${this.#env.nodeId} does not take the state of node ${from}: ${problem}`);
     }
   }
 

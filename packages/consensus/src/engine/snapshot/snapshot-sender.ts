@@ -1,10 +1,12 @@
-/** Sends the newest snapshot to peers that need entries which this node has already purged (§7). */
+/** Sends a snapshot to peers that need entries which this node has already purged (§7), or that have no data. */
 
+import { whenAborted } from '../../base/abort.ts';
 import type { Environment } from '../../base/environment.ts';
 import { ConsensusError, SnapshotError } from '../../base/errors.ts';
 import type { TimerHandle } from '../../base/ports/clock.ts';
 import type { PeerConnection } from '../../base/ports/network.ts';
 import type { SnapshotHeader, SnapshotReader, SnapshotStore } from '../../base/ports/snapshot-store.ts';
+import { isError } from '../../base/realm.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
 import { callPeer } from '../../codec/rpc/methods.ts';
 import type { LogIndex, NodeId, Term } from '../../core/ids.ts';
@@ -22,6 +24,8 @@ export interface SnapshotSenderDeps {
    * it.
    */
   readonly purgedIndex: () => LogIndex;
+  /** See `ReplicatedState.changedIndex`. */
+  readonly changedIndex: () => LogIndex;
   /** True if this node's state has diverged from the majority's. Its snapshots must not be sent. */
   readonly isStateWrong: () => boolean;
   readonly post: (input: Input) => void;
@@ -34,7 +38,7 @@ interface Transfer {
   readonly epoch: number;
   readonly purpose: SnapshotHeader['purpose'];
   /** The snapshot must cover this index. */
-  readonly minIndex?: LogIndex;
+  readonly minIndex: LogIndex;
   readonly controller: AbortController;
 }
 
@@ -42,8 +46,13 @@ export class SnapshotSender {
   readonly #env: Environment;
   readonly #deps: SnapshotSenderDeps;
   readonly #transfers = new Map<NodeId, AbortController>();
-  /** The ID of a snapshot that a peer rejected for a repair, usually because the peer's log starts after it. */
-  #rejectedRepairId: string | null = null;
+  /**
+   * The index that the snapshot for each peer without data must cover. It does not follow the writes, so that a retry
+   * can resume the transfer.
+   */
+  readonly #firstIndexes = new Map<NodeId, LogIndex>();
+  /** The transfers of `sendState`, which do not depend on leadership. */
+  readonly #repairs = new Set<AbortController>();
 
   constructor(env: Environment, deps: SnapshotSenderDeps) {
     this.#env = env;
@@ -51,46 +60,81 @@ export class SnapshotSender {
   }
 
   get isSending(): boolean {
-    return this.#transfers.size > 0;
-  }
-
-  /** Sends the snapshot that the core requested, and reports the outcome to the core. */
-  send(to: NodeId, term: Term, epoch: number): void {
-    this.abort(to, 'a newer transfer replaces it');
-    this.#start({ to, term, epoch, purpose: 'install', controller: new AbortController() });
+    return this.#transfers.size + this.#repairs.size > 0;
   }
 
   /**
-   * Replaces the diverged state of a peer whose log is intact. The core is not involved, so the epoch is unused.
-   * @param minIndex The snapshot must cover this entry, or the peer would apply the entries again that made it diverge.
+   * Builds the snapshot from which a new member will start, unless it needs none.
+   * @throws SnapshotError with the reason if none can be built
    */
-  sendState(to: NodeId, term: Term, minIndex: LogIndex): void {
-    if (!this.#transfers.has(to)) {
-      this.#start({ to, term, epoch: 0, purpose: 'repair', minIndex, controller: new AbortController() });
+  async prepareFor(peer: NodeId): Promise<void> {
+    const minIndex = this.#deps.changedIndex();
+    this.#firstIndexes.delete(peer);
+    if (minIndex === 0) {
+      return;
+    }
+    this.#firstIndexes.set(peer, minIndex);
+    try {
+      await (await this.#latest(minIndex)).close();
+    } catch (cause) {
+      this.#firstIndexes.delete(peer);
+      const reason = isError(cause) ? cause.message : String(cause);
+      throw new SnapshotError(
+        `node ${peer} must start from a snapshot, which the leader cannot build: ${reason}`,
+        cause,
+      );
+    }
+  }
+
+  /** Sends the snapshot that the core requested, and reports the outcome to the core. */
+  send(to: NodeId, term: Term, epoch: number, lacksData: boolean = false): void {
+    if (lacksData && !this.#firstIndexes.has(to)) {
+      this.#firstIndexes.set(to, this.#deps.changedIndex());
+    }
+    const minIndex = this.#firstIndexes.get(to) ?? 0;
+    this.abort(to, 'a newer transfer replaces it');
+    this.#start({ to, term, epoch, purpose: 'install', minIndex, controller: new AbortController() });
+  }
+
+  /**
+   * Sends the newest snapshot to a peer that an operator has told to take it, and resolves once it has. The core is not
+   * involved, so the epoch is unused.
+   */
+  async sendState(to: NodeId, term: Term, signal: AbortSignal): Promise<void> {
+    const controller = new AbortController();
+    const stopListening = whenAborted(signal, () => controller.abort(signal.reason));
+    this.#repairs.add(controller);
+    try {
+      await this.#transfer({ to, term, epoch: 0, purpose: 'repair', minIndex: 0, controller });
+    } finally {
+      stopListening();
+      this.#repairs.delete(controller);
     }
   }
 
   abort(to: NodeId, reason: string): void {
-    this.#transfers.get(to)?.abort(new SnapshotError(`the snapshot transfer to node ${to} was stopped: ${reason}`));
+    this.#transfers.get(to)?.abort(stoppedError(to, reason));
   }
 
   abortAll(reason: string): void {
+    this.#firstIndexes.clear();
     for (const to of this.#transfers.keys()) {
       this.abort(to, reason);
     }
   }
 
   #start(transfer: Transfer): void {
-    const { to, epoch, purpose, controller } = transfer;
+    const { to, epoch, controller } = transfer;
     this.#transfers.set(to, controller);
     this.#transfer(transfer)
+      .then((message) => {
+        this.#firstIndexes.delete(to);
+        this.#deps.post({ type: 'message', from: to, message, replyId: 0 });
+      })
       .catch((error: unknown) => {
         // The failure of a transfer that was replaced says nothing about the current one.
-        if (this.#transfers.get(to) !== controller) {
-          return;
-        }
-        this.#deps.onFailed(to, error);
-        if (purpose === 'install') {
+        if (this.#transfers.get(to) === controller) {
+          this.#deps.onFailed(to, error);
           this.#deps.post({ type: 'snapshot-send-failed', to, epoch });
         }
       })
@@ -101,28 +145,23 @@ export class SnapshotSender {
       });
   }
 
-  async #transfer(transfer: Transfer): Promise<void> {
-    const { to, purpose } = transfer;
+  async #transfer(transfer: Transfer): Promise<Message> {
+    const { to, minIndex } = transfer;
     if (this.#deps.connection(to) === null) {
       throw new SnapshotError(`there is no connection to node ${to}`);
     }
-    if (this.#deps.isStateWrong()) {
-      throw new SnapshotError('the state of this node has diverged, so it cannot be sent to a peer');
-    }
-    const reader = await this.#latest(transfer);
+    this.#assertNotFenced();
+    const reader = await this.#latest(minIndex);
     try {
-      const message = await this.#stream(transfer, reader);
-      if (purpose === 'install') {
-        this.#deps.post({ type: 'message', from: to, message, replyId: 0 });
-      }
-    } catch (error) {
-      const isRejectedRepair = purpose === 'repair' && ConsensusError.is(error) && error.code === 'SNAPSHOT';
-      if (isRejectedRepair) {
-        this.#rejectedRepairId = reader.snapshot.meta.id;
-      }
-      throw error;
+      return await this.#stream(transfer, reader);
     } finally {
       await reader.close();
+    }
+  }
+
+  #assertNotFenced(): void {
+    if (this.#deps.isStateWrong()) {
+      throw new SnapshotError('the state of this node has diverged, so it cannot be sent to a peer');
     }
   }
 
@@ -131,9 +170,10 @@ export class SnapshotSender {
     const { signal } = controller;
     const { snapshot } = reader;
     const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
-    const progress = this.#watchProgress(to);
+    const progress = this.#watchProgress(to, controller);
     let arrivedBytes = 0;
     const send = async (chunk: SnapshotChunk): Promise<SnapshotResponse> => {
+      this.#assertNotFenced();
       const response = await this.#sendChunk(to, chunk, signal);
       progress.note();
       if (response.type === 'snapshot-arrived') {
@@ -187,32 +227,26 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(transfer: Transfer): Promise<SnapshotReader> {
-    const stored = await this.#usable(transfer);
-    if (stored !== null) {
-      return stored;
+  async #latest(minIndex: LogIndex): Promise<SnapshotReader> {
+    let reader = await this.#usable(minIndex);
+    // The first call may join a build that has captured an earlier state.
+    for (let builds = 0; reader === null && builds < 2; builds += 1) {
+      await this.#deps.rebuild();
+      reader = await this.#usable(minIndex);
     }
-    await this.#deps.rebuild();
-    const built = await this.#usable(transfer);
-    if (built === null) {
-      throw new SnapshotError('no snapshot covers the purged entries, and none could be built');
+    if (reader === null) {
+      throw new SnapshotError('no snapshot covers the entries that the peer lacks, and none could be built');
     }
-    return built;
+    return reader;
   }
 
   /**
-   * Returns `null` if the stored snapshot is missing or corrupt, ends before the purged index, or is too old for a
-   * repair.
+   * Returns `null` if the stored snapshot is missing or corrupt, or ends before the purged index or `minIndex`.
    */
-  async #usable({ purpose, minIndex = 0 }: Transfer): Promise<SnapshotReader | null> {
+  async #usable(minIndex: LogIndex): Promise<SnapshotReader | null> {
     const { snapshotStore, purgedIndex } = this.#deps;
     const reader = await snapshotStore.latest();
-    if (reader === null) {
-      return null;
-    }
-    const { id, lastLogId } = reader.snapshot.meta;
-    const isRejected = purpose === 'repair' && id === this.#rejectedRepairId;
-    if (!isRejected && lastLogId.index >= Math.max(purgedIndex(), minIndex)) {
+    if (reader === null || reader.snapshot.meta.lastLogId.index >= Math.max(purgedIndex(), minIndex)) {
       return reader;
     }
     await reader.close();
@@ -223,7 +257,7 @@ export class SnapshotSender {
    * The timeout applies to each response, not to the whole transfer, so that a large snapshot can take as long as it
    * needs.
    */
-  #watchProgress(to: NodeId): { note: () => void; stop: () => void } {
+  #watchProgress(to: NodeId, controller: AbortController): { note: () => void; stop: () => void } {
     const { clock, timers, config } = this.#env;
     const timeoutMs = config.snapshotTimeoutMs;
     let lastMs = clock.nowMs();
@@ -231,7 +265,7 @@ export class SnapshotSender {
     const check = (): void => {
       const leftMs = lastMs + timeoutMs - clock.nowMs();
       if (leftMs <= 0) {
-        this.abort(to, `no progress for ${timeoutMs} ms`);
+        controller.abort(stoppedError(to, `no progress for ${timeoutMs} ms`));
       } else {
         timer = timers.setTimer(leftMs, check);
       }
@@ -244,6 +278,10 @@ export class SnapshotSender {
       stop: () => timer?.cancel(),
     };
   }
+}
+
+function stoppedError(to: NodeId, reason: string): SnapshotError {
+  return new SnapshotError(`the snapshot transfer to node ${to} was stopped: ${reason}`);
 }
 
 /** True if the connection failed, as opposed to the sender or the receiver. */

@@ -1,10 +1,10 @@
 /** Connects the snapshot builder, sender and receiver to the group, and reports their outcomes as events and health. */
 
 import type { Environment } from '../../base/environment.ts';
-import type { SnapshotError } from '../../base/errors.ts';
+import { SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
-import type { SnapshotHeader, SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
-import type { ContentChecksum, StateChecksum } from '../../base/ports/state-machine.ts';
+import type { SnapshotHeader, SnapshotStore, StateVerdict, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import { type ContentChecksum, IN_PLACE_FORMAT, type StateChecksum } from '../../base/ports/state-machine.ts';
 import { isError } from '../../base/realm.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { InitialState } from '../../core/state.ts';
@@ -13,6 +13,7 @@ import type { ChecksumScheduler } from '../apply/checksum-scheduler.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Group } from '../group.ts';
 import type { Health } from '../health.ts';
+import type { Identity } from '../identity.ts';
 import type { LogCache } from '../replication/log-cache.ts';
 import type { Peers } from '../replication/peers.ts';
 import { SnapshotBuilder } from './snapshot-builder.ts';
@@ -30,11 +31,17 @@ export interface SnapshotsDeps {
   readonly applier: Applier;
   readonly peers: Peers;
   readonly checksums: ChecksumScheduler;
+  readonly identity: Pick<Identity, 'local'>;
   readonly stateCheck: {
+    readonly verdict: StateVerdict;
     /** Receives the `StateSnapshot.checksum` at an index at which all nodes build a snapshot. */
     onChecksum(checksum: StateChecksum): void;
-    /** Called after a leader's snapshot has replaced this node's state. */
-    onReplaced(): void;
+    /** The applied index when the node was fenced, or started fenced. It has served nothing later. */
+    readonly fencedIndex: LogIndex;
+    onSaved(backup: string): Promise<void>;
+    beforeReplace(purpose: SnapshotHeader['purpose']): Promise<void>;
+    /** Called after the state that an operator has chosen has replaced this node's. */
+    accept(): Promise<void>;
   };
 }
 
@@ -52,13 +59,17 @@ export class Snapshots implements SnapshotBarrier {
   readonly receiver: SnapshotReceiver;
   readonly #env: Environment;
   readonly #deps: SnapshotsDeps;
+  readonly #lock = new StoreLock();
+  /** The last backup of this state, and its last entry. */
+  #saved: { readonly location: string; readonly index: LogIndex } | null = null;
+  #suspendedUntilMs: number | null = null;
   /** The number of consecutive failed builds. */
   #failures = 0;
   /** The last index of a snapshot that this node needs but had to reject. */
   #rejectedIndex: LogIndex = Number.POSITIVE_INFINITY;
 
   constructor(env: Environment, deps: SnapshotsDeps, found: FoundSnapshot) {
-    const lock = new StoreLock();
+    const lock = this.#lock;
     this.#env = env;
     this.#deps = deps;
     this.builder = this.#createBuilder(lock, found);
@@ -69,6 +80,23 @@ export class Snapshots implements SnapshotBarrier {
   /** True while a snapshot is being built, sent or received. */
   get isBusy(): boolean {
     return this.builder.isBuilding || this.sender.isSending || this.receiver.isBusy;
+  }
+
+  /** True while a complete snapshot from another node is being verified or installed. */
+  get isReplacing(): boolean {
+    return this.#lock.isPinned;
+  }
+
+  /** The last index of the newest snapshot, which the core may not know of yet. */
+  get snapshotIndex(): LogIndex {
+    return Math.max(this.builder.snapshotIndex, this.#deps.group.status.snapshot.index);
+  }
+
+  /** The location of a backup that has every request that this state has applied; `null` if there is none. */
+  get currentBackup(): string | null {
+    return this.#saved !== null && this.#saved.index >= this.#deps.stateMachine.changedIndex
+      ? this.#saved.location
+      : null;
   }
 
   get nextIndex(): LogIndex {
@@ -87,7 +115,7 @@ export class Snapshots implements SnapshotBarrier {
 
   /**
    * Stops applying entries and receiving snapshots, and builds a snapshot of all that was applied. Resolves with false
-   * if there is none, because the state has diverged or is being replaced.
+   * if there is none, because the state is being replaced.
    * @throws the errors of `SnapshotBuilder.build`
    */
   async buildLast(): Promise<boolean> {
@@ -99,10 +127,56 @@ export class Snapshots implements SnapshotBarrier {
     if (this.builder.isBuilding) {
       await Promise.allSettled([this.builder.build()]);
     }
-    if (!group.applyQueue.isStateWrong) {
-      await this.builder.build();
-    }
+    await this.builder.build();
     return this.builder.snapshotIndex >= group.applyQueue.applied.index;
+  }
+
+  /**
+   * Builds a snapshot of the state as it is now, even if one exists at its index: a state can change without a request.
+   * @throws SnapshotError, and the errors of `SnapshotBuilder.build`
+   */
+  async buildCurrent(): Promise<void> {
+    while (this.builder.isBuilding) {
+      await Promise.allSettled([this.builder.build()]);
+    }
+    if (this.isReplacing || (await this.builder.rebuild()) === null) {
+      throw new SnapshotError(`node ${this.#env.nodeId} has no state yet, or is receiving another one`);
+    }
+  }
+
+  /** Saves the current state as a backup, and resolves with its location. A failure does not stop the node. */
+  async saveState(): Promise<string> {
+    const { nodeId, logger } = this.#env;
+    const { snapshotStore, identity, stateCheck } = this.#deps;
+    await this.buildCurrent();
+    const reader = await snapshotStore.latest();
+    try {
+      if (
+        reader === null ||
+        snapshotStore.saveBackup === undefined ||
+        reader.snapshot.codecId.endsWith(IN_PLACE_FORMAT)
+      ) {
+        throw new SnapshotError(`the snapshot store of node ${nodeId} cannot write a backup of this state`);
+      }
+      const { sizeBytes, meta } = reader.snapshot;
+      if (sizeBytes > (await this.#availableBytes())) {
+        throw new SnapshotError(`node ${nodeId} lacks the disk space for a backup of ${sizeBytes} bytes`);
+      }
+      const location = await snapshotStore.saveBackup(reader, identity.local);
+      this.#saved = { location, index: meta.lastLogId.index };
+      logger.warn({ nodeId, location }, `saved the state as ${location}, because another is about to replace it`);
+      if (stateCheck.verdict.divergedFrom !== null && this.#saved.index >= stateCheck.fencedIndex) {
+        await stateCheck.onSaved(location);
+      }
+      return location;
+    } finally {
+      await reader?.close();
+    }
+  }
+
+  /** Starts no automatic build for this long, or until an operator's call has replaced the state. */
+  suspendBuilds(ms: number): void {
+    this.#suspendedUntilMs = this.#env.clock.nowMs() + ms;
   }
 
   async stop(): Promise<void> {
@@ -130,7 +204,7 @@ export class Snapshots implements SnapshotBarrier {
           (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
         whenAtEntryEnd: () => this.#deps.applier.whenAtEntryEnd(),
         whenDurable: (index) => group.whenDurable(index),
-        isStateWrong: () => group.applyQueue.isStateWrong,
+        isSuspended: () => this.#suspendedUntilMs !== null && this.#env.clock.nowMs() < this.#suspendedUntilMs,
         onCommonIndex: () => this.#deps.checksums.onCommonSnapshot(),
         onBuilt: (built, checksum) => this.#onBuilt(built, checksum),
         onPausing: (reason) => this.#env.events.emit({ type: 'snapshot-pauses-writes', reason }),
@@ -149,6 +223,7 @@ export class Snapshots implements SnapshotBarrier {
       post: (input) => group.post(input),
       rebuild: () => this.builder.rebuild(),
       purgedIndex: () => group.status.purged.index,
+      changedIndex: () => this.#deps.stateMachine.changedIndex,
       isStateWrong: () => group.applyQueue.isStateWrong,
       onFailed: (peer, error) => this.#emitFailure(peer, error),
     });
@@ -156,7 +231,7 @@ export class Snapshots implements SnapshotBarrier {
 
   #createReceiver(lock: StoreLock): SnapshotReceiver {
     const { fail } = this.#env;
-    const { group, stateMachine, snapshotStore, logStore, cache, applier } = this.#deps;
+    const { group, stateMachine, snapshotStore, logStore, cache, applier, stateCheck } = this.#deps;
     return new SnapshotReceiver(this.#env, {
       stateMachine,
       lock,
@@ -169,11 +244,19 @@ export class Snapshots implements SnapshotBarrier {
       availableBytes: () => this.#availableBytes(),
       onRejected: (header, error) => this.#onRejected(header, error),
       onInstalled: (snapshot, from) => this.#onReplaced(snapshot, from),
-      mayRepair: (lastLogId) => this.#mayRepair(lastLogId),
-      onRepaired: (snapshot, from) => {
+      mayOverwrite: () => {
+        const { divergedFrom, splitAt, backup } = stateCheck.verdict;
+        return divergedFrom === null ? splitAt === null || this.currentBackup !== null : backup !== null;
+      },
+      saveState: () => this.saveState(),
+      beforeReplace: (purpose) => stateCheck.beforeReplace(purpose),
+      repairProblem: (from, lastLogId) => this.#repairProblem(from, lastLogId),
+      onRepaired: async (snapshot, from) => {
         // The log is unchanged, so the core treats the snapshot as one that was built locally.
         group.post({ type: 'snapshot-built', meta: snapshot.meta, sizeBytes: snapshot.sizeBytes });
         this.#onReplaced(snapshot, from);
+        this.#suspendedUntilMs = null;
+        await stateCheck.accept();
       },
     });
   }
@@ -197,17 +280,22 @@ export class Snapshots implements SnapshotBarrier {
   }
 
   /** The log must contain the entries after `lastLogId`, even once it is purged up to the newest snapshot. */
-  #mayRepair(lastLogId: LogId): boolean {
-    const { group } = this.#deps;
-    const isWithin =
-      lastLogId.index >= group.status.snapshot.index && lastLogId.index <= group.applyQueue.applied.index;
-    return group.applyQueue.isStateWrong && isWithin && group.core.hasEntry(lastLogId);
+  #repairProblem(from: NodeId, lastLogId: LogId): string | null {
+    const { group, stateCheck } = this.#deps;
+    const { source, backup } = stateCheck.verdict;
+    // Among others, this refuses the automatic repair by a leader of release 0.1.0.
+    if (source !== from || backup === null) {
+      return 'no operator has asked for that';
+    }
+    const { index } = lastLogId;
+    const isWithin = index >= this.snapshotIndex && index <= group.applyQueue.applied.index;
+    return isWithin && group.core.hasEntry(lastLogId) ? null : `its log does not continue from entry ${index}`;
   }
 
   #onReplaced({ meta, sizeBytes }: StoredSnapshot, from: NodeId): void {
     this.builder.onInstalled(meta.lastLogId.index, sizeBytes);
     this.#clearRejection(meta.lastLogId.index);
-    this.#deps.stateCheck.onReplaced();
+    this.#saved = null;
     this.#clearFailures();
     this.#env.events.emit({ type: 'snapshot-installed', lastLogId: meta.lastLogId, from });
   }

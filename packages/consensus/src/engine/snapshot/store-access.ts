@@ -23,9 +23,14 @@ export interface StoreLease {
 export class StoreLock {
   #holder: { isPinned: boolean } | null = null;
 
+  /** True while a received snapshot is being verified or installed. */
+  get isPinned(): boolean {
+    return this.#holder?.isPinned === true;
+  }
+
   /** Revokes the current lease and returns a new one, or returns `null` if the current lease is pinned. */
   tryAcquire(): StoreLease | null {
-    if (this.#holder?.isPinned === true) {
+    if (this.isPinned) {
       return null;
     }
     const holder = { isPinned: false };

@@ -8,6 +8,9 @@ import {
   type AdminMethod,
   type AdminOptions,
   adminRequest,
+  REPLACE_STATE_TIMEOUT_MS,
+  type ReplaceStateRequest,
+  type ReplaceStateResult,
   type Reply,
   type RequestOf,
 } from '../../codec/rpc/methods.ts';
@@ -199,6 +202,13 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   /** Transfers leadership. See `ConsensusNode.transferLeadership` for parameters and errors. */
   async transferLeadership(to: NodeId | null = null, options: CallOptions = NO_OPTIONS): Promise<void> {
     await this.#admin('transferLeadership', { id: to ?? undefined }, options);
+  }
+
+  /** Gives some nodes the state of another. See `ConsensusNode.replaceState` for parameters, result and errors. */
+  async replaceState(nodes: ReplaceStateRequest, options: CallOptions = NO_OPTIONS): Promise<ReplaceStateResult> {
+    this.#assertOpen();
+    const deadline = new Deadline(this.#deps.clock, options, REPLACE_STATE_TIMEOUT_MS);
+    return (await this.#failover.call({ method: 'replaceState', request: nodes }, deadline)).result;
   }
 
   /**

@@ -84,8 +84,8 @@ async function serveAction(
     throw permissionDenied(caller.identity, name, message);
   }
   try {
-    await act(node, caller, name, request);
-    respond(response, 200, JSON_TYPE, '{}');
+    const result = await act(node, caller, name, request);
+    respond(response, 200, JSON_TYPE, JSON.stringify(name === 'replaceState' ? result : {}));
   } catch (error) {
     if (ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
       throw error;
@@ -102,7 +102,7 @@ async function act<Name extends AdminMethod>(
   caller: Caller,
   method: Name,
   from: IncomingMessage,
-): Promise<void> {
+): Promise<object> {
   const { timeoutMs, ...fields } = await readJsonObject(from);
   const request = is.validate(METHODS[method].request, fields);
   const disconnected = new AbortController();
@@ -113,7 +113,7 @@ async function act<Name extends AdminMethod>(
   const abort = (): void => disconnected.abort();
   from.socket.once('close', abort);
   try {
-    await node.raft.runtime.server.handleAction(caller, method, request, options);
+    return await node.raft.runtime.server.handleAction(caller, method, request, options);
   } finally {
     from.socket.off('close', abort);
   }

@@ -1,9 +1,10 @@
 /** Adds and removes members: verifies new nodes, submits the change, and waits for learners to catch up. */
 
+import { abortable } from '../../base/abort.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, MembershipError, TimeoutError } from '../../base/errors.ts';
 import { addressProblem, basicNode, checkedMetadata, checkNode, type NodeInfo } from '../../base/node-info.ts';
-import { retry } from '../../base/retry.ts';
+import { retry, sleep } from '../../base/retry.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import { BOOLEAN, checkNodeId, checkNodeIds, type OptionRules } from '../../base/validation.ts';
 import { faultTolerance } from '../../cluster/policies.ts';
@@ -90,6 +91,30 @@ function catchUpInterruptedError(runtime: Runtime, { replication }: RaftMetrics,
   return new IndeterminateError(reason, { leaderId, leaderNode });
 }
 
+/**
+ * On the leader, builds the snapshot from which a node without data will start. A build that takes more than half of the
+ * remaining time continues in the background, so that a large state cannot keep the node from being added.
+ * @throws SnapshotError with the reason if none can be built
+ */
+export async function prepareSnapshotFor(runtime: Runtime, nodeId: NodeId, deadline: Deadline): Promise<void> {
+  const { env, group, snapshots, stateMachine } = runtime;
+  const peer = group.core.peers().get(nodeId);
+  const isLearner = peer !== undefined && !isVoter(group.status.membership.membership, nodeId);
+  // A learner may still be empty after an earlier call.
+  const isEmpty = peer === undefined || (isLearner && peer.matchIndex === 0 && peer.state !== 'snapshot');
+  if (!isEmpty || nodeId === env.nodeId || !isCoreLeader(runtime) || stateMachine.changedIndex === 0) {
+    return;
+  }
+  const waiting = new AbortController();
+  const halfTime = sleep(env.timers, deadline.remainingMs / 2, waiting.signal);
+  try {
+    await abortable(Promise.race([snapshots.sender.prepareFor(nodeId), halfTime]), deadline.signal);
+  } finally {
+    waiting.abort();
+    runtime.assertRunning();
+  }
+}
+
 /** The options of `addVoter`. */
 export interface AddMemberOptions extends CallOptions {
   /** The application's own data about the node, stored in the membership. Default: its current metadata, or `null`. */
@@ -174,6 +199,7 @@ export class Members {
     checkedMetadata(metadata ?? null);
     this.#requireLeader();
     const { instanceId } = await verifyCandidate(runtime, { nodeId, address }, deadline);
+    await prepareSnapshotFor(runtime, nodeId, deadline);
     const stored = await this.#change(deadline, () => {
       const known = runtime.status.membership.membership.nodes.get(nodeId);
       const node = basicNode({ addr: address, metadata: metadata ?? known?.metadata }, instanceId);
@@ -293,6 +319,7 @@ export async function resolveNodes(
       nodeId === runtime.env.nodeId
         ? runtime.identity.local
         : (known(nodeId, info) ?? (await verifyCandidate(runtime, { nodeId, address: info.addr, from }, deadline)));
+    await prepareSnapshotFor(runtime, nodeId, deadline);
     return [nodeId, basicNode(info, instanceId)];
   });
   return new Map(await Promise.all(named));

@@ -73,7 +73,7 @@ export interface Service {
     args: RequestOf<Name>,
     options: AdminOptions,
     onBehalfOf?: Identity,
-  ): Promise<void>;
+  ): Promise<ResponseOf<Name>>;
 }
 
 export interface RpcServerDeps {
@@ -143,12 +143,12 @@ export class RpcServer {
     method: Name,
     request: RequestOf<Name>,
     options: CallOptions,
-  ): Promise<void> {
+  ): Promise<ResponseOf<Name>> {
     const { identity } = caller;
     const { args } = splitForwarded(request);
     await requestAccess(caller, [{ method, role: METHODS[method].access, argument: args }]);
     const service = this.#requireService();
-    await this.#audit.run({ identity, via: null, action: method, args }, () =>
+    return await this.#audit.run({ identity, via: null, action: method, args }, () =>
       service.admin(method, args, options, identity),
     );
   }
@@ -233,6 +233,9 @@ export class RpcServer {
     }
     if (isClient || !(method in handlers)) {
       this.#requireService().assertAvailable();
+    }
+    if (access === 'write' || access === 'read') {
+      group.assertNotFenced();
     }
     if (!leaderOnly) {
       return this.#run(method, request, context);

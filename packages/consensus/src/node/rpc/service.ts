@@ -22,6 +22,7 @@ import {
   isNewMemberError,
   METHODS,
   type MembershipResult,
+  REPLACE_STATE_TIMEOUT_MS,
   type RequestOf,
   type ResponseOf,
   withForwarded,
@@ -160,29 +161,31 @@ export class NodeService implements Service {
     args: RequestOf<Name>,
     options: AdminOptions,
     onBehalfOf?: Identity,
-  ): Promise<void> {
+  ): Promise<ResponseOf<Name>> {
     const runtime = this.#runtime;
     const { clock, config } = runtime.env;
     // A node that has lost its log may not know its cluster any longer.
     if (method !== 'acceptLogLoss') {
       this.assertAvailable();
     }
-    const deadline = new Deadline(clock, options, config.proposeTimeoutMs, ADMIN_OPTIONS);
+    const defaultMs = method === 'replaceState' ? REPLACE_STATE_TIMEOUT_MS : config.proposeTimeoutMs;
+    const deadline = new Deadline(clock, options, defaultMs, ADMIN_OPTIONS);
     const request = adminRequest<Name>(args, options);
     const handler = this.#admin[method];
     if (!METHODS[method].leaderOnly || isCoreLeader(runtime)) {
-      await handler(request, deadline);
-      return;
+      return await handler(request, deadline);
     }
-    const attempt = async (): Promise<ResponseOf<AdminMethod>> =>
+    const attempt = async (): Promise<ResponseOf<Name>> =>
       await (isCoreLeader(runtime)
         ? handler(request, deadline.rest)
         : runtime.forwarder.call(method, withForwarded(request, onBehalfOf), deadline.rest));
     const shouldRetry = (error: unknown): boolean => isLeaderChange(error) && !isNewMemberError(request, error);
     const result = await retryOnLeader(runtime, deadline, attempt, shouldRetry);
-    if ('memberIds' in result) {
-      await this.#waitForMembership(result, deadline);
+    const response: ResponseOf<AdminMethod> = result;
+    if ('memberIds' in response) {
+      await this.#waitForMembership(response, deadline);
     }
+    return result;
   }
 
   async #waitForMembership({ index, memberIds }: MembershipResult, deadline: Deadline): Promise<void> {
@@ -255,6 +258,11 @@ function adminHandlers(
     acceptLogLoss: (rest, call) => done(acceptLogLoss(runtime, { ...rest, ...limits(call) })),
     drain: (rest, call) =>
       done(drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs))),
+    replaceState: ({ from, to, ...rest }, call) =>
+      runtime.stateReplacement.run(
+        { from, to },
+        new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs),
+      ),
     buildSnapshot: async ({ linearizable }, call) => {
       if (linearizable === true) {
         await ensureLinearizable(limits(call));

@@ -29,7 +29,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     routineReportIntervalMs: 0,
     reportSilenceMs: () => 0,
     idleCheckIntervalMs: deps.config.heartbeatIntervalMs,
-    repairsMax: 1,
+    replaceCommand: 'zlayer-consensus replace-state',
     applyTimeMs: () => registry.durations.get('apply.ms')?.sumMs ?? 0,
     monitor(env, components) {
       const { group, health, watchdog, healthChecks, copiedStore, logStore, snapshotStore, stateMachine } = components;

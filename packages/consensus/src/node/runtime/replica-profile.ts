@@ -109,8 +109,7 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     checksumBudget: shared.checksumBudget,
     clusterVersion: shared.clusterVersion,
     idleCheckIntervalMs: idleIntervalMs(config),
-    // A replica has no process of its own that an operator could restart.
-    repairsMax: Number.POSITIVE_INFINITY,
+    replaceCommand: 'zlayer-consensus groups replace-state KIND KEY',
     // The durations in the registry are those of all replicas.
     applyTimeMs: () => 0,
     monitor: (env, components) => monitor(env, components, shared),

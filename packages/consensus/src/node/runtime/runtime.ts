@@ -18,6 +18,8 @@ import type { DiskStatus } from '../../cluster/disk-space.ts';
 import type { LeaderWork } from '../../cluster/leader-work.ts';
 import type { MovedMembers } from '../../cluster/moved-members.ts';
 import type { Reporter } from '../../cluster/reporter.ts';
+import type { StateCheck } from '../../cluster/state-check.ts';
+import type { StateReplacement } from '../../cluster/state-replacement.ts';
 import type { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import type { LogId, NodeId } from '../../core/ids.ts';
 import type { Status } from '../../core/status.ts';
@@ -73,6 +75,8 @@ export class Runtime {
   readonly reporter: Reporter;
   readonly coordinator: Coordinator;
   readonly versionUpgrade: VersionUpgrade;
+  readonly stateCheck: StateCheck;
+  readonly stateReplacement: StateReplacement;
   readonly activity: Activity;
   readonly diskSpace: DiskStatus;
   readonly leaderWork: LeaderWork;
@@ -151,6 +155,8 @@ export class Runtime {
     this.reporter = components.reporter;
     this.coordinator = components.coordinator;
     this.versionUpgrade = components.versionUpgrade;
+    this.stateCheck = components.stateCheck;
+    this.stateReplacement = components.stateReplacement;
     this.activity = components.activity;
     this.diskSpace = components.diskSpace;
     this.leaderWork = components.leaderWork;
@@ -260,6 +266,7 @@ export class Runtime {
     const { applier, peers, ticker, watchdog } = this.#components;
     const { index } = this.status.committed;
     peers.sync();
+    this.stateCheck.start();
     applier.commit(index);
     await this.group.reads.whenApplied(index, { timeoutMs: Number.MAX_SAFE_INTEGER });
     this.assertRunning();

@@ -13,7 +13,8 @@
  *
  * Two pairs depend on each other, and are connected once both exist: the group requests steps from the scheduler, which
  * runs them (`scheduler.start`), and snapshots pause the applier, which reports its progress to them
- * (`applier.attach`). The state check also registers callbacks with the state machine and the checksum scheduler.
+ * (`applier.attach`). The state check is attached to the snapshots in the same way, and registers callbacks with the
+ * state machine and the checksum scheduler.
  */
 
 import type { ByteBudget } from '../../base/byte-budget.ts';
@@ -28,6 +29,7 @@ import { type FailureMemory, MigrationTrial } from '../../cluster/migration-tria
 import { MovedMembers } from '../../cluster/moved-members.ts';
 import { Reporter } from '../../cluster/reporter.ts';
 import { StateCheck } from '../../cluster/state-check.ts';
+import { StateReplacement } from '../../cluster/state-replacement.ts';
 import { UnreachableLeader } from '../../cluster/unreachable-leader.ts';
 import { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import { responseFor } from '../../codec/rpc/node-report.ts';
@@ -74,8 +76,8 @@ export interface WiringOptions {
   readonly idleCheckIntervalMs: number;
   /** The total time that this node has spent applying entries. */
   readonly applyTimeMs: () => number;
-  /** See `StateCheckDeps.repairsMax`. */
-  readonly repairsMax: number;
+  /** See `StateCheckDeps.command`. */
+  readonly replaceCommand: string;
   readonly cache?: Omit<LogCacheOptions, 'mayReuse'>;
   readonly checksumBudget?: ChecksumBudget;
   readonly proposalBudget?: ByteBudget;
@@ -126,6 +128,7 @@ interface ClusterParts extends IoParts {
   readonly versionUpgrade: VersionUpgrade;
   readonly unreachableLeader: UnreachableLeader;
   readonly coordinator: Coordinator;
+  readonly stateReplacement: StateReplacement;
   readonly activity: Activity;
   readonly watchdog: Watchdog;
 }
@@ -201,7 +204,12 @@ function createGroup(env: Environment, ports: Ports, stores: OpenedStores, optio
   return { ...given, scheduler, addresses, extensions, responses, group, identity, health, switches, waiters, cache };
 }
 
-function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, options: WiringOptions): IoParts {
+function addIo(
+  env: Environment,
+  parts: GroupParts,
+  { initial, verdict }: OpenedStores,
+  options: WiringOptions,
+): IoParts {
   const { network, logStore, snapshotStore, stateMachine, codec, addresses, group, health, waiters, cache } = parts;
   const onGone = (peer: NodeId): void => {
     group.post({ type: 'peer-gone', peer });
@@ -230,11 +238,13 @@ function addIo(env: Environment, parts: GroupParts, { initial }: OpenedStores, o
     },
     group.applyQueue,
   );
-  const stateCheck = new StateCheck(env, { group, health, checksums, repairsMax: options.repairsMax });
+  const command = options.replaceCommand;
+  const stateCheck = new StateCheck(env, { group, health, checksums, stateMachine, snapshotStore, command }, verdict);
   stateMachine.onDifference = (at, description) => stateCheck.onReportedDifference(at, description);
-  const stores = { stateMachine, snapshotStore, logStore, cache };
+  const stores = { stateMachine, snapshotStore, logStore, cache, identity: parts.identity };
   const snapshots = new Snapshots(env, { ...stores, group, health, peers, applier, checksums, stateCheck }, initial);
   applier.attach(snapshots);
+  stateCheck.attach(snapshots);
   const persister = new Persister(env, {
     logStore,
     install: (effect) => snapshots.receiver.install(effect),
@@ -288,10 +298,10 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
     versionUpgrade,
     unreachableLeader,
     stateCheck,
-    sender: snapshots.sender,
     reporter,
     leaderWork,
   });
+  const stateReplacement = new StateReplacement(env, { group, peers, snapshots, stateCheck });
   const activity = new Activity(env, { group, latencyCounts });
   const nextIntervalMs = (): number => {
     const isIdle = group.calls.size === 0 && !waiters.hasWaits && persister.oldestWriteMs === null;
@@ -308,6 +318,7 @@ function addCluster(env: Environment, parts: IoParts, options: WiringOptions): C
     versionUpgrade,
     unreachableLeader,
     coordinator,
+    stateReplacement,
     activity,
   };
 }
@@ -325,6 +336,7 @@ function createServer(env: Environment, parts: ClusterParts): Pick<Components, '
       snapshot: (chunk, { from, timeoutMs }) => snapshots.receiver.take(from, chunk, timeoutMs),
       canTakeOver: (_request, { from }) => parts.unreachableLeader.canTakeOver(from),
       tryMigration: (context, call) => parts.migrationTrial.handle(context, call),
+      replacementStep: (step, context) => parts.stateReplacement.handle(step, context),
       report: async (report, { from }) => {
         activity.addLatencies(from, report.details?.latencyCounts ?? []);
         return responseFor(report, await coordinator.handleReport(from, report));

@@ -42,6 +42,10 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
   ],
   canTakeOver: [{}, true],
   tryMigration: [{ logId: { term: 2, index: 9 }, timeMs: 1000, version: 2, nonce: 7 }, { error: 'a bad row' }],
+  replacementStep: [
+    { step: 'fence', peer: 3, index: 9 },
+    { snapshotIndex: 9, backup: '/data/backup' },
+  ],
   readIndex: [{}, logId],
   snapshot: [
     { header, offsetBytes: 6, bytes: payload },
@@ -91,6 +95,7 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
   transferLeadership: [{ id: 2 }, {}],
   acceptClockJump: [{}, {}],
   acceptLogLoss: [{}, {}],
+  replaceState: [{ from: 3, to: [1] }, { backups: [{ nodeId: 1, location: '/data/backup' }] }],
   drain: [{}, {}],
   buildSnapshot: [{}, {}],
 };

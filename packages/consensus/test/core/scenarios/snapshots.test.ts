@@ -353,7 +353,9 @@ describe('the next message to a follower', () => {
     test(`is the snapshot if it has entries up to ${last}`, () => {
       const node = leader();
       const effects = reject(node, last);
-      assert.deepEqual(effectsOf(effects, 'send-snapshot'), [{ type: 'send-snapshot', to: 2, term: 2, epoch: 1 }]);
+      assert.deepEqual(effectsOf(effects, 'send-snapshot'), [
+        { type: 'send-snapshot', to: 2, term: 2, epoch: 1, lacksData: false },
+      ]);
       assert.deepEqual(appendsTo(effects, 2), []);
       assert.equal(node.progressOf(2).snapshotIndex, 10);
     });

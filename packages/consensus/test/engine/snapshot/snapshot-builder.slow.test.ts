@@ -42,7 +42,7 @@ async function makeKit(options: KitOptions = {}) {
       logBytes: (after, index) => 10 * (index - after),
       whenAtEntryEnd: () => null,
       whenDurable: async () => undefined,
-      isStateWrong: () => false,
+      isSuspended: () => false,
       onBuilt: (snapshot) => kit.built.push(snapshot),
       onFailed: (error) => kit.failures.push(error),
     },

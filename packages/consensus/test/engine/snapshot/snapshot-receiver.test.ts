@@ -60,7 +60,10 @@ async function makeKit(inner?: SnapshotStore) {
     onRejected: (_header, error) => refused.push(error.message),
     availableBytes: async () => room.bytes,
     onInstalled: ({ meta }) => installed.push(meta.lastLogId.index),
-    mayRepair: () => repair.isNeeded,
+    mayOverwrite: () => true,
+    saveState: () => assert.fail('unexpected backup'),
+    beforeReplace: async () => undefined,
+    repairProblem: () => (repair.isNeeded ? null : 'no operator has asked for that'),
     onRepaired: () => assert.fail('unexpected repair'),
   });
   return {

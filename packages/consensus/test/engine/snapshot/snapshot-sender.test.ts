@@ -42,6 +42,7 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
     failures: [] as unknown[],
     builds: 0,
     purgedIndex: 0,
+    changedIndex: 0,
   };
   const sender = new SnapshotSender(
     fakeEnvironment(time, { config: { snapshotTimeoutMs: 1000, snapshotChunkBytes: 3, heartbeatIntervalMs: 50 } }),
@@ -49,6 +50,7 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
       snapshotStore: snapshots,
       connection: (peer) => (peer === 2 ? connection : null),
       purgedIndex: () => kit.purgedIndex,
+      changedIndex: () => kit.changedIndex,
       isStateWrong: () => false,
       rebuild: async () => {
         kit.builds += 1;
@@ -118,36 +120,19 @@ test('builds a new snapshot when the stored one ends before the purged index', a
   assert.equal(kit.snapshots.openReaders, 0);
 });
 
-test('builds a new snapshot for the next repair when the peer rejects the stored one', async () => {
+test('builds a snapshot of the current state for a peer without data, and sends the same one in a retry', async () => {
   const kit = await makeKit();
   const sent: string[] = [];
   kit.connection.onSnapshot = async ({ header }) => {
     sent.push(header.offer.meta.id);
-    if (header.offer.meta.id === 's20') {
-      return { type: 'failed', error: toRemoteFailure(new SnapshotError('a state as of entry 2:20 is of no use')) };
-    }
-    return SETTLED;
+    return sent.length === 1 ? { type: 'failed', error: toRemoteFailure(new SnapshotError('not now')) } : SETTLED;
   };
-  for (let i = 0; i < 2; i++) {
-    kit.sender.sendState(2, 3, 20);
+  for (const changedIndex of [25, 35]) {
+    kit.changedIndex = changedIndex;
+    kit.sender.send(2, 3, 9, true);
     await kit.time.runTurns();
   }
-  assert.deepEqual([sent, kit.builds], [['s20', 's30'], 1]);
-  kit.sender.send(2, 3, 9);
-  await kit.time.runTurns();
-  assert.deepEqual([sent.length, kit.builds], [3, 1]);
-});
-
-test('builds a new snapshot for a repair if the stored one is from before the divergence', async () => {
-  const kit = await makeKit();
-  const sent: string[] = [];
-  kit.connection.onSnapshot = async ({ header }) => {
-    sent.push(header.offer.meta.id);
-    return SETTLED;
-  };
-  kit.sender.sendState(2, 3, 21);
-  await kit.time.runTurns();
-  assert.deepEqual(sent, ['s30']);
+  assert.deepEqual([sent, kit.builds], [['s30', 's30'], 1]);
 });
 
 test('lets a transfer exceed the timeout as long as the peer responds', async () => {

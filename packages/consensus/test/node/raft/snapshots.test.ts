@@ -151,7 +151,7 @@ describe('building snapshots', () => {
 });
 
 describe('sending snapshots', () => {
-  test('sends a snapshot, and then entries, to a follower that needs purged entries', async (t) => {
+  test('sends a snapshot, and then entries, to a new node', async (t) => {
     const cluster = await startCluster(t, {
       ids: [1],
       spares: [2],
@@ -159,11 +159,11 @@ describe('sending snapshots', () => {
     });
     const { raft } = cluster.node(1);
     await writeMany(cluster.node(1), 20);
-    const { snapshot } = await raft.wait().metrics((m) => m.purged.index >= 20, 'the log to be purged');
+    await raft.wait().metrics((m) => m.purged.index >= 20, 'the log to be purged');
     await writeMany(cluster.node(1), 9, 'later');
     await raft.addLearner(2, { addr: addressOf(2) });
-    const { lastLogIndex } = raft.metrics();
-    assert.equal(lastLogIndex, 32);
+    const { lastLogIndex, snapshot } = raft.metrics();
+    assert.deepEqual([lastLogIndex, snapshot.index], [32, 31]);
     await cluster.applied(lastLogIndex);
     assert.deepEqual(cluster.node(2).metrics().snapshot, snapshot);
     assert.deepEqual(stateOf(cluster, 2), stateOf(cluster, 1));

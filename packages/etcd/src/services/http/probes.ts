@@ -25,7 +25,8 @@ const dataCorruption: Check = ({ node }) =>
 const nonLearner: Check = ({ isLearner }) => (isLearner ? 'not supported for learner' : null);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  ['/livez/serializable_read', serializableRead],
+  // A restart does not end a fence, and would interrupt the call that does.
+  ['/livez/serializable_read', (member) => (dataCorruption(member) === null ? serializableRead(member) : null)],
   ['/readyz/data_corruption', dataCorruption],
   ['/readyz/serializable_read', serializableRead],
   ['/readyz/linearizable_read', linearizableRead],

@@ -62,6 +62,7 @@ export function nodeHandlers(node: ClusterNode, moreMetrics: () => object = () =
     transferLeadership: (signal, to, options) => node.transferLeadership(to, { ...options, signal }),
     acceptLogLoss: (signal, options) => node.acceptLogLoss({ ...options, signal }),
     acceptClockJump: (signal, options) => node.acceptClockJump({ ...options, signal }),
+    replaceState: (signal, nodes, options) => node.replaceState(nodes, { ...options, signal }),
     drain: (signal, options) => node.drain({ ...options, signal }),
   };
 }
@@ -163,13 +164,13 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
   /** Returns the object that the application gets. */
   connect({ call, callSync }: Caller<NodeCalls>): ClusterNode<Metrics> {
     const final = (): NodeState | null => (this.signal.aborted ? this.#saved : null);
-    const change = async <Options extends CallOptions>(
+    const change = async <Options extends CallOptions, Result>(
       name: string,
       given: Options | undefined,
-      send: (options: Options, settings: { signal: AbortSignal | undefined; isWrite: true }) => Promise<void>,
-    ): Promise<void> => {
+      send: (options: Options, settings: { signal: AbortSignal | undefined; isWrite: true }) => Promise<Result>,
+    ): Promise<Result> => {
       const [options, signal] = withoutSignal(name, given);
-      await send(options, { signal, isWrite: true });
+      return await send(options, { signal, isWrite: true });
     };
     return {
       nodeId: this.#options.id,
@@ -193,6 +194,8 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
         change('transferLeadership', given, (sent, how) => call('transferLeadership', [to, sent], how)),
       acceptLogLoss: (given) => change('acceptLogLoss', given, (sent, how) => call('acceptLogLoss', [sent], how)),
       acceptClockJump: (given) => change('acceptClockJump', given, (sent, how) => call('acceptClockJump', [sent], how)),
+      replaceState: (nodes, given) =>
+        change('replaceState', given, (sent, how) => call('replaceState', [nodes, sent], how)),
       drain: (given) => change('drain', given, (sent, how) => call('drain', [sent], how)),
     };
   }

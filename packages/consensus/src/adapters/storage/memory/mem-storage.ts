@@ -8,6 +8,7 @@ import type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
+  StateVerdict,
   StoredSnapshot,
 } from '../../../base/ports/snapshot-store.ts';
 import { checkAdoption, checkOwner } from '../../../base/storage/store-identity.ts';
@@ -209,6 +210,10 @@ interface Complete {
  */
 export class MemSnapshotStore implements SnapshotStore {
   readonly isDurable = false;
+  /** The states that were saved before they were replaced, by location. They stay until the application deletes them. */
+  readonly backups: Map<string, SnapshotReader> = new Map();
+  #backupCount = 0;
+  #verdict: StateVerdict | null = null;
   #isOpen = false;
   #latest: Complete | null = null;
   #unfinished: Unfinished | null = null;
@@ -247,6 +252,27 @@ export class MemSnapshotStore implements SnapshotStore {
   async latest(): Promise<SnapshotReader | null> {
     this.#checkOpen('latest');
     return this.#latest === null ? null : new MemSnapshotReader(this.#latest);
+  }
+
+  async saveVerdict(verdict: StateVerdict | null): Promise<void> {
+    this.#checkOpen('saveVerdict');
+    this.#verdict = verdict;
+  }
+
+  async loadVerdict(): Promise<StateVerdict | null> {
+    return this.#verdict;
+  }
+
+  /** Adds the snapshot to `backups`, which is no more durable than the rest of this store. */
+  async saveBackup(reader: SnapshotReader): Promise<string> {
+    const bytes = new SnapshotBytes();
+    for await (const chunk of reader.chunks(0)) {
+      bytes.push(chunk);
+    }
+    this.#backupCount += 1;
+    const location = `memory:${this.#backupCount}`;
+    this.backups.set(location, new MemSnapshotReader({ snapshot: reader.snapshot, bytes }));
+    return location;
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,6 @@
 /** The `SnapshotStore` that stores each snapshot in a file. */
 
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { CorruptionError, describeValue, StorageError } from '../../../base/errors.ts';
 import type { FileSystem } from '../../../base/ports/file-system.ts';
 import type { StoreIdentity, StoreOptions } from '../../../base/ports/log-store.ts';
@@ -9,6 +9,7 @@ import type {
   SnapshotReader,
   SnapshotStore,
   SnapshotWriter,
+  StateVerdict,
   StoredSnapshot,
 } from '../../../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../../../base/ports/state-machine.ts';
@@ -20,8 +21,9 @@ import { retryTransient, systemFileSystemWith } from '../../system/system-file-s
 import { type ChecksumFile, readChecksum, writeChecksum } from './checksum-file.ts';
 import { FileSnapshotWriter, UnfinishedSnapshot } from './file-snapshot-writer.ts';
 import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
-import { fileName, readDirectory } from './snapshot-directory.ts';
+import { fileName, readDirectory, verifySnapshotFile } from './snapshot-directory.ts';
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
+import { readVerdict, writeVerdict } from './verdict-file.ts';
 
 /** Options for `FileSnapshotStore`. */
 export interface FileSnapshotStoreOptions {
@@ -169,6 +171,43 @@ export class FileSnapshotStore implements SnapshotStore {
     return this.#exclusive(() => readChecksum(this.#checksumFile('loadChecksum')));
   }
 
+  saveVerdict(verdict: StateVerdict | null): Promise<void> {
+    return this.#exclusive(() => writeVerdict(this.#checksumFile('saveVerdict'), verdict));
+  }
+
+  loadVerdict(): Promise<StateVerdict | null> {
+    return this.#exclusive(() => readVerdict(this.#checksumFile('loadVerdict')));
+  }
+
+  /** Writes `replaced-INDEX-NUMBER.backup` into the store's directory. It appears once it is synced and read back. */
+  async saveBackup(reader: SnapshotReader, source: StoreIdentity): Promise<string> {
+    const fileSystem = this.#fileSystem;
+    const { snapshot } = reader;
+    const { meta, codecId } = snapshot;
+    const header = encodeHeader({ meta, codecId, owner: this.#owner, source, blockBytes: this.#blockBytes });
+    const { sequence, path } = await this.#exclusive(() => this.#nameBackup(meta));
+    // The next start removes an unfinished file.
+    const partial = join(this.#directory, fileName('unfinished', sequence));
+    const copy = await UnfinishedSnapshot.create(fileSystem, { path: partial, sequence, header });
+    try {
+      for await (const chunk of reader.chunks(0)) {
+        await copy.append(chunk);
+      }
+      await copy.finish();
+      await copy.file.close();
+      const { problem, snapshot: written } = await verifySnapshotFile(partial, fileSystem);
+      if (problem !== null || written?.checksum !== snapshot.checksum) {
+        throw new CorruptionError(`the backup does not match its snapshot: ${problem ?? 'the checksums differ'}`);
+      }
+      await fileSystem.rename(partial, path);
+      await fileSystem.syncDirectory(this.#directory);
+      return resolve(path);
+    } catch (error) {
+      await copy.discard();
+      throw error;
+    }
+  }
+
   listCorrupt(): readonly CorruptSnapshot[] {
     return this.#retained.corrupt;
   }
@@ -207,6 +246,17 @@ export class FileSnapshotStore implements SnapshotStore {
     this.#lastSequence += 1;
     const path = join(this.#directory, fileName('unfinished', this.#lastSequence));
     return await UnfinishedSnapshot.create(this.#fileSystem, { path, sequence: this.#lastSequence, header });
+  }
+
+  /** Reserves a sequence number. After a restart it may be that of an earlier backup, which must not be overwritten. */
+  async #nameBackup({ lastLogId }: SnapshotMeta): Promise<{ sequence: number; path: string }> {
+    this.#checkOpen('saveBackup');
+    const names = await this.#fileSystem.list(this.#directory);
+    const name = (): string => `replaced-${lastLogId.index}-${this.#lastSequence}.backup`;
+    do {
+      this.#lastSequence += 1;
+    } while (names.includes(name()));
+    return { sequence: this.#lastSequence, path: join(this.#directory, name()) };
   }
 
   async #discardUnfinished(): Promise<void> {

@@ -38,6 +38,7 @@ const ALLOWED: Readonly<Record<string, readonly Role[]>> = {
   readIndex: [],
   canTakeOver: [],
   tryMigration: [],
+  replacementStep: [],
   snapshot: [],
   report: [],
   propose: WRITERS,
@@ -54,6 +55,7 @@ const ALLOWED: Readonly<Record<string, readonly Role[]>> = {
   transferLeadership: ADMINS,
   acceptClockJump: ADMINS,
   acceptLogLoss: ADMINS,
+  replaceState: ADMINS,
   drain: ADMINS,
   buildSnapshot: ADMINS,
 };

@@ -80,6 +80,7 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
       snapshotStore: snapshots,
       connection: () => connection,
       purgedIndex: () => 0,
+      changedIndex: () => 0,
       isStateWrong: () => false,
       rebuild: async () => assert.fail('there is one'),
       post: (input) => posted.push(input),

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
 import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
 import { crcOf, schema as is, isMissing, rejectNewerFormat } from 'zlayer-consensus/toolkit';
-import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from '../backup/protocol.ts';
 import type { GroupName } from '../catalogue/names.ts';
+import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from './protocol.ts';
 
 export interface ManifestEntry extends GroupName {
   /** The number in the name of the file. */

@@ -1,0 +1,189 @@
+/**
+ * `ConsensusNode.replaceState`: gives some nodes the state of another, on an operator's word. The node that takes the
+ * call directs the others, so it needs no leader. Each step is complete on all nodes before the next begins:
+ *
+ * ```text
+ *   reach    all        respond, and run a release that has this call
+ *   save     receivers  write a backup of their state
+ *   build    source     builds a snapshot that is at least as recent        up to here, a failure changes nothing
+ *   fence    receivers  stop serving, and save again if they have served a later request
+ *   accept   source     clears its verdict
+ *   send     source     streams its snapshot; the receiver keeps its log, and applies the later entries again
+ * ```
+ *
+ * All receivers are fenced before the first is replaced, because the rest could otherwise still be a majority against it.
+ * Every step can be repeated.
+ */
+
+import { abortable } from '../base/abort.ts';
+import { type Deadline, withTimeout } from '../base/deadline.ts';
+import type { Environment } from '../base/environment.ts';
+import { ConsensusError, MembershipError, SnapshotError } from '../base/errors.ts';
+import { isError } from '../base/realm.ts';
+import { checkNodeId } from '../base/validation.ts';
+import {
+  type CallContext,
+  callPeer,
+  type ReplacementStep,
+  type ReplaceStateRequest,
+  type ReplaceStateResult,
+  type ResponseOf,
+} from '../codec/rpc/methods.ts';
+import type { LogIndex, NodeId } from '../core/ids.ts';
+import type { Group } from '../engine/group.ts';
+import type { Peers } from '../engine/replication/peers.ts';
+import type { Snapshots } from '../engine/snapshot/snapshots.ts';
+import type { StateCheck } from './state-check.ts';
+
+export interface StateReplacementDeps {
+  readonly group: Group;
+  readonly peers: Pick<Peers, 'connection'>;
+  readonly snapshots: Snapshots;
+  readonly stateCheck: StateCheck;
+}
+
+type StepResult = ResponseOf<'replacementStep'>;
+type Ask = (id: NodeId, step: ReplacementStep['step'], index?: LogIndex, peer?: NodeId) => Promise<StepResult>;
+
+/** Completes "node 3 failed to ...". */
+const STEP_NAMES: Readonly<Record<ReplacementStep['step'], string>> = {
+  reach: 'respond or to catch up',
+  save: 'save its state',
+  build: 'build a snapshot',
+  fence: 'stop serving and save its state',
+  accept: 'clear its verdict',
+  send: 'send its state',
+};
+
+/** Under load, either node may get a newer snapshot between two steps, and the receiver then rejects the one sent. */
+const SEND_ATTEMPTS = 3;
+
+export class StateReplacement {
+  readonly #env: Environment;
+  readonly #deps: StateReplacementDeps;
+
+  constructor(env: Environment, deps: StateReplacementDeps) {
+    this.#env = env;
+    this.#deps = deps;
+  }
+
+  async run(request: ReplaceStateRequest, deadline: Deadline): Promise<ReplaceStateResult> {
+    const { from, to } = this.#checked(request);
+    const ask: Ask = (id, step, index = 0, peer = from) => this.#ask(id, { step, peer, index }, deadline);
+    let outcome = 'no state was replaced';
+    try {
+      await all([from, ...to], (id) => ask(id, 'reach'));
+      const saved = await all(to, (id) => ask(id, 'save'));
+      const savedIndex = Math.max(0, ...saved.map(({ snapshotIndex }) => snapshotIndex));
+      const built = to.length === 0 ? null : await ask(from, 'build', savedIndex);
+      outcome = `no state was replaced, but nodes ${to.join(', ')} may serve nothing until the call is repeated`;
+      const backups = await all(to, async (nodeId) => ({
+        nodeId,
+        location: (await ask(nodeId, 'fence')).backup ?? '',
+      }));
+      const files = backups.map(({ nodeId, location }) => `; node ${nodeId} has saved its state as ${location}`);
+      outcome = `repeat the call${files.join('')}`;
+      await ask(from, 'accept');
+      await all(to, (id) => sendState(ask, from, id, built?.snapshotIndex ?? 0));
+      return { backups };
+    } catch (cause) {
+      this.#env.stopSignal.throwIfAborted();
+      deadline.signal?.throwIfAborted();
+      throw new SnapshotError(`${isError(cause) ? cause.message : String(cause)}; ${outcome}`, cause);
+    }
+  }
+
+  /** Runs one step on this node. */
+  async handle({ step, peer, index }: ReplacementStep, limit: Omit<CallContext, 'from'>): Promise<StepResult> {
+    const { nodeId, stopSignal } = this.#env;
+    const { group, snapshots, stateCheck } = this.#deps;
+    const signal = AbortSignal.any([limit.signal, stopSignal]);
+    let backup: string | null = null;
+    await group.reads.whenApplied(index, limit);
+    signal.throwIfAborted();
+    if (step === 'save') {
+      backup = await snapshots.saveState();
+    } else if (step === 'build') {
+      const { divergedFrom, isCopy, backup: own } = stateCheck.verdict;
+      if (divergedFrom !== null && isCopy) {
+        const remedy = `to use that copy, first make the call with node ${nodeId} and no receivers`;
+        throw new SnapshotError(`it has caught up with a leader's snapshot, and its own state is in ${own}; ${remedy}`);
+      }
+      await snapshots.buildCurrent();
+    } else if (step === 'fence') {
+      snapshots.suspendBuilds(limit.timeoutMs);
+      await stateCheck.fenceFor(peer, snapshots.currentBackup);
+      backup = stateCheck.verdict.backup ?? (await snapshots.saveState());
+    } else if (step === 'accept') {
+      await stateCheck.accept();
+    } else if (step === 'send') {
+      await snapshots.sender.sendState(peer, group.status.term, signal);
+    }
+    return { snapshotIndex: snapshots.snapshotIndex, backup };
+  }
+
+  #checked({ from, to }: ReplaceStateRequest): ReplaceStateRequest {
+    const { nodes } = this.#deps.group.status.membership.membership;
+    if (!Array.isArray(to)) {
+      throw new TypeError('`to` must be an array of node IDs');
+    }
+    for (const id of [from, ...to]) {
+      checkNodeId(id);
+      if (!nodes.has(id)) {
+        throw new MembershipError(`node ${id} is not a member; the members are ${[...nodes.keys()].join(', ')}`);
+      }
+    }
+    if (to.includes(from)) {
+      throw new MembershipError(`node ${from} cannot receive its own state`);
+    }
+    return { from, to: [...new Set(to)] };
+  }
+
+  async #ask(id: NodeId, request: ReplacementStep, deadline: Deadline): Promise<StepResult> {
+    const { nodeId, timers } = this.#env;
+    const { timeoutMs } = deadline.rest;
+    try {
+      return await withTimeout(timers, deadline.rest, (signal) => {
+        const connection = this.#deps.peers.connection(id);
+        if (id === nodeId) {
+          return abortable(this.handle(request, { signal, timeoutMs }), signal);
+        }
+        if (connection === null) {
+          throw new MembershipError('it is no longer a member');
+        }
+        return callPeer(connection, 'replacementStep', request, { signal, timeoutMs, peerAddr: `node ${id}` });
+      });
+    } catch (cause) {
+      const reason = isError(cause) ? cause.message : String(cause);
+      throw new SnapshotError(`node ${id} failed to ${STEP_NAMES[request.step]}: ${reason}`, cause);
+    }
+  }
+}
+
+/** The source's snapshot must lie between the receiver's own snapshot and its applied index. */
+async function sendState(ask: Ask, from: NodeId, to: NodeId, builtIndex: LogIndex): Promise<void> {
+  let index = builtIndex;
+  for (let attempt = 1; ; attempt += 1) {
+    const { snapshotIndex } = await ask(to, 'reach', index);
+    if (snapshotIndex > index) {
+      await ask(to, 'reach', (await ask(from, 'build', snapshotIndex)).snapshotIndex);
+    }
+    try {
+      await ask(from, 'send', 0, to);
+      return;
+    } catch (error) {
+      const { cause } = Object(error);
+      if (attempt === SEND_ATTEMPTS || !ConsensusError.is(cause) || cause.code !== 'SNAPSHOT') {
+        throw error;
+      }
+    }
+    index = (await ask(from, 'reach')).snapshotIndex;
+  }
+}
+
+/** Like `Promise.all`, but leaves no step running when it rejects. */
+async function all<T>(ids: readonly NodeId[], run: (id: NodeId) => Promise<T>): Promise<T[]> {
+  const steps = ids.map(run);
+  await Promise.allSettled(steps);
+  return await Promise.all(steps);
+}

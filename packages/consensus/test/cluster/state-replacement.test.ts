@@ -1,0 +1,163 @@
+/** A state that differs is replaced only by `replaceState`, and is saved before anything overwrites it. */
+
+import assert from 'node:assert/strict';
+import { describe, type TestContext, test } from 'node:test';
+import { verifySnapshotFile } from '../../src/adapters/storage/snapshots/snapshot-directory.ts';
+import type { NodeId } from '../../src/core/ids.ts';
+import { Bank } from '../support/bank.ts';
+import { addressOf } from '../support/cluster.ts';
+
+/** Node 3 has charged 5 and is fenced, and the others have charged 1. All nodes now charge 1. */
+async function withFencedNode(t: TestContext, bank: Bank = new Bank(t)): Promise<Bank> {
+  await bank.form([1, 1, 5]);
+  await bank.pay();
+  await bank.expect(3, 'STATE_DIVERGED');
+  await bank.deploy(3, 1);
+  await bank.expect(3, 'STATE_DIVERGED');
+  return bank;
+}
+
+async function backupsOf(bank: Bank, id: NodeId): Promise<string[]> {
+  return (await bank.disk(id).list('/snapshots')).filter((name) => name.endsWith('.backup'));
+}
+
+/** Fails unless all nodes serve this balance, also after more comparisons and a restart. */
+async function assertSettled(bank: Bank, balance: number): Promise<void> {
+  for (const id of bank.ids) {
+    await bank.expect(id, '');
+  }
+  await bank.pay();
+  await bank.time.advance(6000);
+  await bank.pay();
+  await bank.time.advance(2000);
+  for (const id of bank.ids) {
+    await bank.deploy(id, 1);
+    await bank.expect(id, '');
+  }
+  assert.deepEqual(new Set(await bank.balances()), new Set([balance - 2]));
+}
+
+describe('replaceState', () => {
+  test("gives a fenced node a follower's state, and names an intact backup of its own", async (t) => {
+    const bank = await withFencedNode(t);
+    const { backups } = await bank.run(bank.node(3).replaceState({ from: 2, to: [3] }));
+    assert.deepEqual(
+      backups.map(({ nodeId }) => nodeId),
+      [3],
+    );
+    assert.equal((await verifySnapshotFile(backups[0]?.location ?? '', bank.disk(3))).problem, null);
+    await assertSettled(bank, 999);
+  });
+
+  test('gives the majority the state of a fenced node', async (t) => {
+    const bank = await withFencedNode(t);
+    await bank.run(bank.node(2).replaceState({ from: 3, to: [1, 2] }));
+    await assertSettled(bank, 995);
+  });
+
+  test('ends a split', async (t) => {
+    const bank = await new Bank(t).form([2, 1, 3]);
+    await bank.pay();
+    for (const id of bank.ids) {
+      await bank.expect(id, 'STATES_DIFFER');
+      await bank.deploy(id, 1);
+      await bank.expect(id, 'STATES_DIFFER');
+    }
+    await bank.run(bank.node(1).replaceState({ from: 2, to: [1, 3] }));
+    await assertSettled(bank, 999);
+  });
+
+  test('can be repeated after an interruption that has left no node ready', async (t) => {
+    const bank = await withFencedNode(t);
+    const { stateCheck } = bank.node(3).raft.runtime;
+    t.mock.method(stateCheck, 'accept', () => Promise.reject(new Error('the process has ended')));
+    const call = (): Promise<unknown> => bank.run(bank.node(1).replaceState({ from: 3, to: [1, 2] }));
+    await assert.rejects(call(), { code: 'SNAPSHOT', message: /repeat the call; node 1 has saved its state as/ });
+    for (const id of bank.ids) {
+      await bank.stop(id);
+      await bank.start(id, 1);
+    }
+    await bank.time.advance(10_000);
+    assert.ok(bank.ids.every((id) => /STATE_DIVERGED/.test(bank.codes(id))));
+    await call();
+    await assertSettled(bank, 995);
+  });
+
+  test('changes nothing if a state cannot be saved, or a node is down', async (t) => {
+    const bank = await withFencedNode(t);
+    const rename = bank.disk(2).rename.bind(bank.disk(2));
+    t.mock.method(bank.disk(2), 'rename', (from: string, to: string) =>
+      to.endsWith('.backup') ? Promise.reject(new Error('the disk is full')) : rename(from, to),
+    );
+    await assert.rejects(bank.run(bank.node(1).replaceState({ from: 3, to: [1, 2] })), {
+      code: 'SNAPSHOT',
+      message: /node 2 failed to save its state: .*the disk is full.*no state was replaced$/,
+    });
+    await bank.stop(3);
+    await assert.rejects(
+      bank.run(bank.node(1).replaceState({ from: 3, to: [1] }, { timeoutMs: 5000 })),
+      /node 3 failed/,
+    );
+    assert.deepEqual([await bank.balances([1, 2]), bank.codes(1), bank.codes(2)], [[999, 999], '', '']);
+  });
+
+  test('rejects a node that is no member, or is on both sides', async (t) => {
+    const bank = await new Bank(t).form([1, 1]);
+    for (const to of [[3], [1, 2]]) {
+      await assert.rejects(bank.run(bank.node(1).replaceState({ from: 1, to })), { code: 'MEMBERSHIP' });
+    }
+  });
+});
+
+describe('without an operator', () => {
+  test('a fenced node refuses the repair that a leader of release 0.1.0 sends', async (t) => {
+    const bank = await withFencedNode(t);
+    const { snapshots, status } = bank.node(1).raft.runtime;
+    await bank.run(snapshots.buildCurrent());
+    await assert.rejects(bank.run(snapshots.sender.sendState(3, status.term, t.signal)), /no operator has asked/);
+    assert.equal(bank.codes(3), 'STATE_DIVERGED');
+  });
+
+  test('a fenced node saves its state before it catches up with a snapshot, and stays fenced', async (t) => {
+    const bank = await withFencedNode(t, new Bank(t, { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 }));
+    await bank.stop(3);
+    await bank.time.advance(10_000);
+    for (let count = 0; count < 20; count += 1) {
+      await bank.pay();
+    }
+    await bank.time.until(() => bank.node(1).metrics().purged.index >= 20);
+    await bank.start(3, 1);
+    await bank.applied(23);
+    await bank.time.advance(5000);
+    assert.deepEqual([bank.codes(3), (await backupsOf(bank, 3)).length], ['STATE_DIVERGED', 1]);
+    await assert.rejects(bank.run(bank.node(1).replaceState({ from: 3, to: [1, 2] })), /its own state is in .*backup/);
+  });
+
+  test('a node that is filled during a split neither ends it nor fences another', async (t) => {
+    const bank = await new Bank(t).form([5, 1]);
+    await bank.pay();
+    for (const id of bank.ids) {
+      await bank.expect(id, 'STATES_DIFFER');
+    }
+    await bank.deploy(1, 1);
+    await bank.start(3, 1);
+    await bank.run(bank.node(1).addVoter(3, addressOf(3)));
+    for (const id of [3, 2, 1]) {
+      await bank.deploy(id, 1);
+      await bank.pay();
+      await bank.time.advance(6000);
+      assert.deepEqual([bank.codes(1), bank.codes(2)], ['STATES_DIFFER', 'STATES_DIFFER']);
+    }
+    assert.deepEqual(await bank.balances([1, 2]), [992, 996]);
+  });
+
+  test('a member that has computed its own state ends a split', async (t) => {
+    const bank = await new Bank(t).form([1, 5, 1]);
+    await bank.stop(3);
+    await bank.pay();
+    await bank.expect(1, 'STATES_DIFFER');
+    await bank.start(3, 1);
+    await bank.expect(2, 'STATE_DIVERGED');
+    await bank.expect(1, '');
+  });
+});

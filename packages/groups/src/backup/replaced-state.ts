@@ -1,0 +1,54 @@
+/** Saves the state of a replica that is about to be replaced or erased, as a backup that `GroupClient.restore` reads. */
+
+import { join } from 'node:path';
+import { CorruptionError, SnapshotError } from 'zlayer-consensus';
+import { NO_LOG_ID } from 'zlayer-consensus/core';
+import type { SnapshotReader } from 'zlayer-consensus/ports';
+import { crcOf } from 'zlayer-consensus/toolkit';
+import type { GroupRecord } from '../catalogue/catalogue-state.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import { BackupFiles } from './backup-files.ts';
+
+/**
+ * Resolves with the backup's directory, once it is durable and has been read back.
+ * @param id - Unique to this backup.
+ * @param tail - The encoded entries that follow the snapshot, or the whole log if there is none.
+ */
+export async function saveReplacedState(
+  { backups }: Pick<SharedLog, 'backups'>,
+  { id: group, kind, key }: GroupRecord,
+  id: string,
+  { reader, tail }: { readonly reader: SnapshotReader | null; readonly tail: Uint8Array },
+): Promise<string> {
+  if (backups === undefined) {
+    throw new SnapshotError('this host has no data directory in which to save the state of a replica');
+  }
+  const { fileSystem } = backups;
+  const { lastLogId, lastTimeMs } = reader?.snapshot.meta ?? { lastLogId: NO_LOG_ID, lastTimeMs: 0 };
+  const directory = join(backups.directory, `${group}-${lastLogId.index}-${id}`);
+  const files = new BackupFiles(fileSystem, directory);
+  await files.create();
+  try {
+    const written = await files.writeSnapshot(1, async (file) => {
+      let [sizeBytes, checksum] = [0, 0];
+      for await (const chunk of reader?.chunks(0) ?? []) {
+        await file.write(sizeBytes, chunk);
+        [sizeBytes, checksum] = [sizeBytes + chunk.byteLength, crcOf([chunk], checksum)];
+      }
+      if (checksum !== (reader?.snapshot.checksum ?? 0)) {
+        throw new CorruptionError(`the snapshot of group ${group} does not match its checksum`);
+      }
+      await file.write(sizeBytes, tail);
+      return { sizeBytes: sizeBytes + tail.byteLength, checksum: crcOf([tail], checksum), tailBytes: tail.byteLength };
+    });
+    const snapshot = { id, codecId: reader?.snapshot.codecId ?? 'none', lastLogId, lastTimeMs, ...written };
+    for await (const _part of files.readSnapshot(1, snapshot)) {
+      // Reading verifies the file.
+    }
+    await files.writeManifest([{ kind, key, number: 1, snapshot }]);
+    return directory;
+  } catch (error) {
+    await Promise.allSettled([fileSystem.remove(directory)]);
+    throw error;
+  }
+}

@@ -1,0 +1,77 @@
+/** `GroupClient.replaceState`: ends the differences between the replicas of one group, or of all. */
+
+import type { CallOptions, NodeId } from 'zlayer-consensus';
+import {
+  CALL_OPTIONS,
+  checkOptions,
+  Deadline,
+  REPLACE_STATE_TIMEOUT_MS,
+  required,
+  rule,
+  thrownOf,
+} from 'zlayer-consensus/toolkit';
+import type { GroupName } from '../catalogue/names.ts';
+import type { ReplacedGroup } from '../upkeep/diverged-groups.ts';
+import type { BatchDeps } from './batch.ts';
+
+/** The options of `GroupClient.replaceState`. `timeoutMs` applies to each group, and defaults to 600,000. */
+export interface ReplaceStateOptions extends CallOptions {
+  /** One group, or all whose states differ. */
+  readonly group: GroupName | 'all';
+  /** The host whose state is correct. Default: one of the majority, so a group without a majority fails. */
+  readonly from?: NodeId | undefined;
+  /**
+   * The hosts that receive that state. Default: those whose replica is fenced or part of a split, and all others if the
+   * replica on `from` is.
+   */
+  readonly to?: readonly NodeId[] | undefined;
+}
+
+/** The result of `GroupClient.replaceState`. */
+export interface ReplaceStateReport {
+  readonly replaced: readonly ReplacedGroup[];
+  /** With `all`: the groups for which the call failed. They do not hold up the others. */
+  readonly failed: readonly (GroupName & { readonly message: string })[];
+}
+
+const isHostId = (value: unknown): boolean => Number.isSafeInteger(value) && Number(value) > 0;
+const isName = ({ kind, key }: Partial<GroupName>): boolean => typeof kind === 'string' && typeof key === 'string';
+
+const OPTIONS = {
+  ...CALL_OPTIONS,
+  group: required(rule("{ kind, key } or 'all'", (value) => value === 'all' || isName(Object(value)))),
+  from: rule('a host ID', isHostId),
+  to: rule('an array of host IDs', (value) => Array.isArray(value) && value.every(isHostId)),
+};
+
+/** @internal */
+export async function replaceStates(
+  { clock, operate }: BatchDeps,
+  options: ReplaceStateOptions,
+): Promise<ReplaceStateReport> {
+  checkOptions('replaceState', options, OPTIONS);
+  const { group, from = null, to = null, signal, timeoutMs = REPLACE_STATE_TIMEOUT_MS } = options;
+  const newDeadline = (): Deadline => new Deadline(clock, { signal }, timeoutMs);
+  const replace = ({ kind, key }: GroupName): Promise<ReplacedGroup> =>
+    operate('replace-state', { kind, key, from, to }, newDeadline());
+  if (group !== 'all') {
+    return { replaced: [await replace(group)], failed: [] };
+  }
+  const replaced: ReplacedGroup[] = [];
+  const failed: ReplaceStateReport['failed'][number][] = [];
+  for (let after = 0; ; ) {
+    const page = await operate('list-diverged', { after }, newDeadline());
+    if (page.length === 0) {
+      return { replaced, failed };
+    }
+    for (const { id, kind, key } of page) {
+      after = id;
+      try {
+        replaced.push(await replace({ kind, key }));
+      } catch (error) {
+        signal?.throwIfAborted();
+        failed.push({ kind, key, message: thrownOf(error).message });
+      }
+    }
+  }
+}

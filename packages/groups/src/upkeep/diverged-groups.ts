@@ -1,0 +1,255 @@
+/** Finds the groups whose replicas have different states, and replaces those states for an operator. */
+
+import { MembershipError, type NodeId, type ReplaceStateResult, SnapshotError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import {
+  type Deadline,
+  fromRemoteFailure,
+  schema as is,
+  isError,
+  type TimeLimit,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import type { GroupRecord } from '../catalogue/catalogue-state.ts';
+import { type GroupName, labelOf, noGroupError } from '../catalogue/names.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { Maintenance, Router } from '../routing/router.ts';
+import { WAKE } from './maintenance.ts';
+
+export interface DivergedGroupsDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+}
+
+/** A group whose replicas have different states. */
+export interface DivergedGroup extends GroupName {
+  readonly id: number;
+  /** The hosts whose replica differs from the majority, and serves no calls. */
+  readonly fenced: readonly NodeId[];
+  /** The hosts whose replica is part of a split without a majority, and keeps serving. */
+  readonly split: readonly NodeId[];
+  /** The sets of hosts whose states were equal, the largest first. It omits replicas that were filled meanwhile. */
+  readonly agreeing: readonly (readonly NodeId[])[];
+  /** The same, in words. */
+  readonly message: string;
+}
+
+/** The outcome of `GroupClient.replaceState` for one group. */
+export interface ReplacedGroup extends GroupName {
+  /** The host whose state was kept. */
+  readonly from: NodeId;
+  /** Where each other host has saved its previous state: a directory on its own disk, for `GroupClient.restore`. */
+  readonly backups: readonly { readonly host: NodeId; readonly location: string }[];
+}
+
+/** The arguments of the operation `replace-state`. `null` selects the default; see `ReplaceStateOptions`. */
+export interface ReplaceRequest extends GroupName {
+  readonly from: NodeId | null;
+  readonly to: readonly NodeId[] | null;
+}
+
+/** The remote method that returns a host's first `DISPUTES_MAX` disputes above a group ID. */
+export const REPLICA_DISPUTES = 'replica-disputes';
+export const REPLACE_STATE = 'replace-state';
+
+/** The health warning of a host that has such a replica. */
+export const GROUPS_DIVERGED = 'GROUPS_DIVERGED';
+
+const DISPUTES_MAX = 1000;
+
+/** A replica that is fenced or part of a split. */
+export interface Dispute {
+  readonly id: number;
+  readonly isFenced: boolean;
+  readonly agreeing: DivergedGroup['agreeing'];
+}
+
+type Disputes = ReadonlyMap<NodeId, readonly Dispute[]>;
+
+const nodeIds = is.array(is.nodeId);
+const disputeList = is.array(is.object<Dispute>({ id: is.counter, isFenced: is.boolean, agreeing: is.array(nodeIds) }));
+const replaceChoice = is.object<Omit<ReplaceRequest, keyof GroupName>>({
+  from: is.nullable(is.nodeId),
+  to: is.nullable(nodeIds),
+});
+
+/** A failure is part of the result, because the router would repeat the call, and each attempt writes backups. */
+const replaceOutcome = is.object<ReplaceStateResult & { readonly error: string | null }>({
+  backups: is.array(is.object({ nodeId: is.nodeId, location: is.string })),
+  error: is.nullable(is.string),
+});
+
+/** The maintenance method `REPLACE_STATE`, which runs on the replica whose state is kept. */
+export const replaceState: Maintenance = async ({ node }, body, limit) => {
+  const outcome = await node.replaceState({ from: node.nodeId, to: is.decodeBody(nodeIds, body) }, limit).then(
+    ({ backups }) => ({ backups, error: null }),
+    (error: unknown) => ({ backups: [], error: isError(error) ? error.message : String(error) }),
+  );
+  return is.encodeBody(replaceOutcome, outcome);
+};
+
+export class DivergedGroups {
+  readonly #deps: DivergedGroupsDeps;
+
+  constructor(deps: DivergedGroupsDeps) {
+    this.#deps = deps;
+    // One tenant must not take a host out of service for all others.
+    deps.node.extend({ healthWarnings: [GROUPS_DIVERGED] });
+  }
+
+  updateHealth(): void {
+    const { health, env } = this.#deps.node;
+    if (this.#own(0).length === 0) {
+      health.withdraw(GROUPS_DIVERGED);
+    } else {
+      const remedy = 'stop any rollout, and run `zlayer-consensus groups status` and `groups replace-state`';
+      health.state(GROUPS_DIVERGED, `replicas on host ${env.nodeId} differ from those on other hosts: ${remedy}`);
+    }
+  }
+
+  /** Handles `REPLICA_DISPUTES` from a host that the caller has authenticated. */
+  handle(body: Uint8Array): Uint8Array {
+    return is.encodeBody(disputeList, this.#own(is.decodeBody(is.counter, body)));
+  }
+
+  /** @throws the error of the call if the host does not respond */
+  async fetch(host: NodeId, after: number, limit: TimeLimit): Promise<readonly Dispute[]> {
+    const { node, replicas } = this.#deps;
+    if (host === node.env.nodeId) {
+      return this.#own(after);
+    }
+    const body = is.encodeBody(is.counter, after);
+    const request = { method: REPLICA_DISPUTES, body, timeoutMs: limit.timeoutMs, isUrgent: false };
+    const response = await withTimeout(node.env.timers, limit, (signal) =>
+      replicas.network.call(host, request, signal),
+    );
+    if (response.type !== 'failed') {
+      return is.decodeBody(disputeList, response.body);
+    }
+    // A host of release 0.1.0 has neither this method nor verdicts.
+    if (response.error.code === 'PROTOCOL') {
+      return [];
+    }
+    throw fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+  }
+
+  /** Combines the hosts' disputes, and returns the first `DISPUTES_MAX` groups by ID. */
+  combine(disputes: Disputes): DivergedGroup[] {
+    const { groups } = this.#deps.catalogue.state;
+    const all = [...disputes].flatMap(([host, list]) => list.map((dispute) => ({ ...dispute, host })));
+    return [...Map.groupBy(all, ({ id }) => id)]
+      .sort(([a], [b]) => a - b)
+      .slice(0, DISPUTES_MAX)
+      .flatMap(([id, found]) => {
+        const record = groups.get(id);
+        return record === undefined
+          ? []
+          : describe(
+              record,
+              found.sort((a, b) => a.host - b.host),
+            );
+      });
+  }
+
+  /** Returns the next groups above the ID `after`, according to the hosts that are up. */
+  async list(after: number, deadline: Deadline): Promise<DivergedGroup[]> {
+    const { catalogue } = this.#deps;
+    const { hosts } = catalogue.state;
+    const up = [...hosts.values()].filter(({ id, isDown }) => !isDown && catalogue.isMember(id));
+    const lists = up.map(async ({ id }) => [id, await this.fetch(id, after, deadline.rest)] as const);
+    return this.combine(new Map(await Promise.all(lists)));
+  }
+
+  /** @throws `NO_GROUP`; `MEMBERSHIP` if the source is unclear or has no replica; `SNAPSHOT` if a step fails */
+  async replace({ kind, key, ...choice }: ReplaceRequest, deadline: Deadline): Promise<ReplacedGroup> {
+    const { catalogue, router } = this.#deps;
+    const record = catalogue.find({ kind, key });
+    if (record === undefined) {
+      throw noGroupError({ kind, key });
+    }
+    const [first] = await this.list(record.id - 1, deadline);
+    const { from, to } = chooseHosts(
+      record,
+      first?.id === record.id ? first : null,
+      is.validate(replaceChoice, choice),
+    );
+    // A leader keeps all replicas awake between the steps.
+    await router.maintain(record, WAKE, new Uint8Array(0), deadline);
+    const response = await router.maintain(
+      { ...record, host: from },
+      REPLACE_STATE,
+      is.encodeBody(nodeIds, to),
+      deadline,
+    );
+    const { backups, error } = is.decodeBody(replaceOutcome, response);
+    if (error !== null) {
+      throw new SnapshotError(`${labelOf(record)}: ${error}`);
+    }
+    return { kind, key, from, backups: backups.map(({ nodeId: host, location }) => ({ host, location })) };
+  }
+
+  #own(after: number): Dispute[] {
+    const { log, catalogue } = this.#deps;
+    const isListed = (id: number): boolean => {
+      const record = catalogue.state.groups.get(id);
+      return record !== undefined && catalogue.ownReplica(record) !== undefined;
+    };
+    const ids = [...log.disputed].filter((id) => id > after && isListed(id)).sort((a, b) => a - b);
+    return ids.slice(0, DISPUTES_MAX).map((id) => {
+      const verdict = log.summary(id)?.verdict;
+      return { id, isFenced: verdict?.divergedFrom !== null, agreeing: verdict?.agreeing ?? [] };
+    });
+  }
+}
+
+function describe(
+  { id, kind, key }: GroupRecord,
+  found: readonly (Dispute & { readonly host: NodeId })[],
+): DivergedGroup {
+  const fenced = found.filter(({ isFenced }) => isFenced).map(({ host }) => host);
+  const inSplit = found.filter(({ isFenced }) => !isFenced);
+  // A split is more recent than any fence.
+  const agreeing = [...inSplit, ...found].find((each) => each.agreeing.length > 0)?.agreeing ?? [];
+  const message = [
+    fenced.length > 0 && `fenced on hosts ${fenced.join(', ')}`,
+    inSplit.length > 0 && 'no majority agrees',
+    agreeing.length > 0 && `hosts by state: ${agreeing.map((hosts) => hosts.join(', ')).join(' | ')}`,
+  ];
+  return {
+    id,
+    kind,
+    key,
+    fenced,
+    split: inSplit.map(({ host }) => host),
+    agreeing,
+    message: message.filter(Boolean).join('; '),
+  };
+}
+
+/** Applies the defaults of `ReplaceStateOptions`. */
+function chooseHosts(
+  record: GroupRecord,
+  diverged: DivergedGroup | null,
+  choice: Omit<ReplaceRequest, keyof GroupName>,
+): { from: NodeId; to: readonly NodeId[] } {
+  const hosts = record.replicas.map(({ host }) => host);
+  const differing = [...(diverged?.fenced ?? []), ...(diverged?.split ?? [])];
+  const unfenced = hosts.filter((host) => !differing.includes(host));
+  const majority = diverged?.split.length === 0 ? diverged.agreeing[0] : undefined;
+  const from = choice.from ?? unfenced.find((host) => majority?.includes(host));
+  if (from === undefined) {
+    const problem = diverged === null ? 'no difference between its states is known' : diverged.message;
+    throw new MembershipError(`${labelOf(record)}: ${problem}; name the host whose state is correct`);
+  }
+  if (!hosts.includes(from)) {
+    throw new MembershipError(`host ${from} has no replica of ${labelOf(record)}; its hosts are ${hosts.join(', ')}`);
+  }
+  // After an interrupted call, the source has no verdict any longer, and those that still need its state are fenced.
+  const to = choice.to ?? (differing.includes(from) ? hosts : differing).filter((host) => host !== from);
+  return { from, to };
+}

@@ -1,0 +1,123 @@
+/** Replicas whose states differ are fenced, listed, and replaced only by an operator. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { restoreGroups } from '../src/client/restore-groups.ts';
+import { release, type Shops, start } from './support/releases.ts';
+
+/** Writes `x` to each group while some hosts append a suffix to it, and then rolls those back. */
+async function diverge(suffixes: Readonly<Record<number, string>>, keys: readonly string[] = ['a']): Promise<Shops> {
+  const cluster = await start();
+  for (const [id, suffix] of Object.entries(suffixes)) {
+    await cluster.deploy(release(1, 1, suffix), [Number(id)]);
+  }
+  for (const key of keys) {
+    await cluster.write('x', key);
+  }
+  await cluster.asleep();
+  await cluster.deploy(release(1, 1), [1, 2, 3], 'kill');
+  return cluster;
+}
+
+async function listed({ status }: Shops): Promise<unknown[]> {
+  return ((await status()).groups?.diverged ?? []).map(({ key, fenced, split }) => ({ key, fenced, split }));
+}
+
+async function addHost({ hosts }: Shops, id: number, next = release(1, 1)): Promise<void> {
+  const launching = hosts.launch(id, next, [1, 2, 3, id]);
+  await hosts.until(() => hosts.network.isListening(id), `host ${id} to listen`);
+  await hosts.run(Promise.all([launching, hosts.host(1).node.addLearner(id, hosts.addressOf(id))]));
+}
+
+/** Restores a backup from the disk of a host, in place of the group `a`. */
+async function restore({ hosts }: Shops, id: number, directory: string): Promise<void> {
+  const { fileSystem } = hosts.host(id).parts.log.backups ?? assert.fail();
+  const deps = { ...hosts.connectForBackups(), fileSystem };
+  await hosts.run(restoreGroups(deps, { directory, kind: 'shop', key: 'a', replace: true }));
+}
+
+for (const [role, id] of [
+  ['leader', 1],
+  ['follower', 2],
+] as const) {
+  test(`a ${role} whose state differs hibernates, stays fenced after a restart, and passes its calls on`, async () => {
+    const cluster = await diverge({ [id]: '!' });
+    assert.deepEqual(await cluster.readAll(), Array(3).fill('x1'));
+    await cluster.write('y');
+    await cluster.asleep();
+    assert.deepEqual(await listed(cluster), [{ key: 'a', fenced: [id], split: [] }]);
+    assert.equal((await cluster.status()).health, 'degraded');
+    assert.ok(
+      cluster.hosts
+        .host(id)
+        .node.health()
+        .reasons.some(({ code }) => code === 'GROUPS_DIVERGED'),
+    );
+  });
+}
+
+test("one call gives all fenced replicas the majority's state, and a backup restores a replaced one", async () => {
+  const cluster = await diverge({ 2: '!' }, ['a', 'b']);
+  const { hosts, read, status, asleep } = cluster;
+  const { replaced, failed } = await hosts.run(hosts.connect().client.replaceState({ group: 'all' }));
+  assert.deepEqual([replaced.map(({ key }) => key), failed], [['a', 'b'], []]);
+  await asleep();
+  assert.deepEqual([await listed(cluster), (await status()).health, await read(2)], [[], 'healthy', 'x1']);
+  await restore(cluster, 2, replaced[0]?.backups[0]?.location ?? '');
+  assert.equal(await read(1), 'x1!');
+});
+
+test('the majority can be given the state of a fenced replica', async () => {
+  const cluster = await diverge({ 1: '!', 2: '!' });
+  await cluster.hosts.run(cluster.hosts.connect().client.replaceState({ group: { kind: 'shop', key: 'a' }, from: 3 }));
+  await cluster.asleep();
+  assert.deepEqual([await cluster.readAll(), await listed(cluster)], [Array(3).fill('x1'), []]);
+});
+
+test('a split outlasts a restart and a move, until an operator names the correct state', async () => {
+  const cluster = await diverge({ 2: '!', 3: '?' });
+  const { hosts, write, read, asleep } = cluster;
+  assert.deepEqual(await listed(cluster), [{ key: 'a', fenced: [], split: [1, 2, 3] }]);
+  await addHost(cluster, 4);
+  await hosts.run(hosts.host(1).drain(3));
+  await write('y');
+  await asleep();
+  assert.deepEqual([await read(1), await read(2)], ['x1,y1', 'x1!,y1']);
+  const { client } = hosts.connect();
+  const { failed } = await hosts.run(client.replaceState({ group: 'all' }));
+  assert.match(failed[0]?.message ?? '', /no majority agrees.*name the host/);
+  await hosts.run(client.replaceState({ group: 'all', from: 2 }));
+  await asleep();
+  assert.deepEqual([await read(1), await read(4), await listed(cluster)], ['x1!,y1', 'x1!,y1', []]);
+});
+
+test('a move saves a fenced replica before it erases it', async () => {
+  const cluster = await diverge({ 3: '!' });
+  const { hosts, read } = cluster;
+  await addHost(cluster, 4);
+  await hosts.run(hosts.host(1).drain(3));
+  await hosts.until(() => [...hosts.host(3).parts.log.groups()].length === 0, 'the erasure');
+  await restore(cluster, 3, /saved the state of group \d+ as (\S+)/.exec(hosts.logLines.join('\n'))?.[1] ?? '');
+  assert.equal(await read(1), 'x1!');
+});
+
+test('a group that never hibernates is compared', async () => {
+  const cluster = await start();
+  await cluster.deploy(release(1, 1, '!'), [3]);
+  for (let count = 0; count < 15; count += 1) {
+    await cluster.write('x');
+    await cluster.hosts.advance(1000);
+  }
+  assert.deepEqual(await listed(cluster), [{ key: 'a', fenced: [3], split: [] }]);
+});
+
+test('a new replica of a group that is awake applies no old request with new code', async () => {
+  const cluster = await start();
+  const { hosts, write, read } = cluster;
+  await addHost(cluster, 4, release(1, 1, '!'));
+  await hosts.run(hosts.host(1).drain(4));
+  await write('x');
+  await hosts.run(hosts.host(1).undrain(4));
+  await hosts.run(hosts.host(1).drain(3));
+  assert.equal(await read(4), 'x1');
+});
