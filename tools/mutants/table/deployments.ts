@@ -62,6 +62,61 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
     pinned: [1],
   },
   {
+    name: 'new-node-replays-history',
+    bug: 'A node without data receives the log from its first entry, and applies old requests with new code.',
+    origin: 'release 0.1.0, in which two new nodes outvoted the acknowledged state',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/leader/replication.ts',
+        search: 'nextIndex <= 2 && state.hasAppliedRequests',
+        replace: 'nextIndex < 0 && state.hasAppliedRequests',
+      },
+    ],
+    options,
+    pinned: [1],
+  },
+  {
+    name: 'restart-clears-fence',
+    bug: 'A node starts without its stored verdict, and serves a state that is known to differ.',
+    origin: "release 0.1.0; etcd's CORRUPT alarm outlasts a restart",
+    patches: [
+      {
+        file: 'packages/consensus/src/cluster/state-check.ts',
+        search: '(stored ?? NO_VERDICT)',
+        replace: 'NO_VERDICT',
+      },
+    ],
+    options,
+    pinned: [1],
+  },
+  {
+    name: 'catch-up-overwrites-fenced-state',
+    bug: "A fenced node installs the leader's snapshot without saving its own state, which may be the only correct one.",
+    origin: 'CockroachDB keeps a checkpoint of every replica that fails its consistency check',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/snapshot/snapshots.ts',
+        search: 'this.currentBackup !== null : backup !== null;',
+        replace: "this.currentBackup !== null : backup !== '';",
+      },
+    ],
+    test: 'packages/consensus/test/cluster/state-replacement.test.ts',
+  },
+  {
+    name: 'copy-counts-as-opinion',
+    bug: "A node that has received the leader's state counts toward a majority, so a wrong leader outvotes a correct node.",
+    origin: 'release 0.1.0, which then overwrote the correct state',
+    patches: [
+      {
+        file: 'packages/consensus/src/cluster/state-check.ts',
+        search: 'isDisputed && copies.length > 0',
+        replace: 'isDisputed && copies.length < 0',
+      },
+    ],
+    options,
+    pinned: [1],
+  },
+  {
     name: 'migration-activated-despite-failure',
     bug: 'The leader activates a version although the trial of its migration has failed, which stops all nodes.',
     origin: 'release 0.1.0, which committed the activation before any node had run the migration',

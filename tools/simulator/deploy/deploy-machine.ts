@@ -2,6 +2,7 @@
 
 import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
 import { ACCEPT_REPLAY_VARIABLE, ReplayDiffersError } from '../../../packages/consensus/src/base/errors.ts';
+import type { NodeStorage } from '../../../packages/consensus/src/base/ports/node-storage.ts';
 import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/events.ts';
 import type { HealthCode } from '../../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
@@ -13,7 +14,9 @@ import { SimDisk } from '../../../packages/testing/src/simulated/disk/sim-disk.t
 import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
 import { addressOf, type VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { Billing } from './releases.ts';
 import { billing, type Ledger, type Release } from './releases.ts';
+import { VerdictOracle } from './verdict-oracle.ts';
 
 export interface DeployMachineDeps {
   readonly network: VirtualNetwork;
@@ -23,6 +26,7 @@ export interface DeployMachineDeps {
   /** Called after each callback of the process. */
   readonly onSettled: () => void;
   readonly onEvent: (id: NodeId, event: NodeEvent) => void;
+  readonly onViolation: (property: string, message: string) => void;
 }
 
 /** A payment as one process has charged it. */
@@ -43,16 +47,19 @@ export interface Running {
 
 export class DeployMachine {
   readonly id: NodeId;
+  readonly oracle: VerdictOracle;
   release: Release;
   running: Running | null = null;
   readonly #deps: DeployMachineDeps;
   readonly #disk: SimDisk;
   #starts = 0;
+  #hasCrashed = false;
   #kill: (() => void) | null = null;
 
   constructor(id: NodeId, release: Release, deps: DeployMachineDeps) {
     this.id = id;
     this.release = release;
+    this.oracle = new VerdictOracle(id, deps.onViolation);
     this.#deps = deps;
     this.#disk = new SimDisk({ random: deps.random.fork('disk'), syncMaxMs: 2 });
   }
@@ -63,10 +70,10 @@ export class DeployMachine {
 
   /** Starts `release`. Resolves with the error if the start is refused. */
   async start(override: string = ''): Promise<ReplayDiffersError | null> {
-    const { network, random, config, isApp, onSettled, onEvent } = this.#deps;
+    const { network, random, config, isApp, onEvent } = this.#deps;
     const { timeline } = network;
     const addr = addressOf(this.id);
-    const own = new SimProcess({ timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
+    const own = new SimProcess({ timeline, onSettled: () => this.#onSettled(), startMs: 0, rate: 1, wallOffsetMs: 0 });
     const transport = new SimTransport({ network, process: own, nodeId: this.id, addr, maxInFlight: 1000 });
     const charges = new Map<number, Charge>();
     const { stateMachine, attach } = billing(this.release, isApp, own, (id, fee, index) =>
@@ -83,14 +90,20 @@ export class DeployMachine {
       const node = await new ConsensusNodeBuilder(this.id, addr)
         .withConfig(withTuning(config))
         .withPorts({ clock: own, timers: own, random: random.fork(`life-${this.#starts}`) })
-        .buildWith(this.#disk.openStores(own), stateMachine, transport);
+        .buildWith(this.#watch(this.#disk.openStores(own), stateMachine), stateMachine, transport);
       node.raft.runtime.env.events.listen((event) => {
         if (event.type === 'snapshot-installed' || this.has('STATE_DIVERGED')) {
           charges.clear();
         }
+        this.oracle.event(event);
         onEvent(this.id, event);
       });
-      const ledger = (): Ledger => stateMachine.read?.((state) => state) ?? { payments: new Map() };
+      const ledger = (): Ledger => ledgerOf(stateMachine);
+      this.oracle.started(
+        node.health().reasons.map(({ code }) => code),
+        ledger(),
+        this.#hasCrashed,
+      );
       this.running = { node, pay: attach(node), ledger, charges };
       return null;
     } catch (error) {
@@ -106,9 +119,46 @@ export class DeployMachine {
 
   /** Ends the process. A power cut may lose writes that were not synced. */
   end(mayCutPower: boolean): void {
+    this.#hasCrashed = this.running?.node.signal.aborted !== true;
     this.#kill?.();
     this.#kill = null;
     this.running = null;
     this.#disk.crash(mayCutPower);
   }
+
+  #onSettled(): void {
+    const { running } = this;
+    if (running !== null) {
+      this.oracle.settled(running.node.raft.runtime.group.applyQueue.isStateWrong, running.ledger);
+    }
+    this.#deps.onSettled();
+  }
+
+  /** Shows the oracle each snapshot, each backup, and each replacement of the running state. */
+  #watch(storage: NodeStorage, stateMachine: Billing['stateMachine']): NodeStorage {
+    const { oracle } = this;
+    const { snapshotStore } = storage;
+    const [snapshot, restore] = [stateMachine.snapshot.bind(stateMachine), stateMachine.restore.bind(stateMachine)];
+    const saveBackup = snapshotStore.saveBackup?.bind(snapshotStore);
+    stateMachine.snapshot = (applied) => {
+      oracle.viewed(applied.lastApplied.index, ledgerOf(stateMachine));
+      return snapshot(applied);
+    };
+    stateMachine.restore = (...args) => {
+      if (this.running !== null) {
+        oracle.replacing(ledgerOf(stateMachine));
+      }
+      return restore(...args);
+    };
+    snapshotStore.saveBackup = async (reader, source) => {
+      const location = await saveBackup?.(reader, source);
+      oracle.saved(reader.snapshot.meta.lastLogId.index);
+      return location ?? '';
+    };
+    return storage;
+  }
+}
+
+function ledgerOf(stateMachine: Billing['stateMachine']): Ledger {
+  return stateMachine.read?.((state) => state) ?? { payments: new Map() };
 }

@@ -1,6 +1,7 @@
 /**
  * Runs one seed of the workload `deploy`: releases are deployed under load, node by node or to all nodes at once, with
  * graceful stops, kills and power cuts, and some are rolled back. All are compatible, except the last in some seeds.
+ * Others end with a leader whose state is damaged. An operator then replaces the states that differ.
  */
 
 import { isDeepStrictEqual } from 'node:util';
@@ -18,6 +19,7 @@ import {
 import { drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { type Charge, DeployMachine } from './deploy-machine.ts';
+import { changeMembers, type DivergenceDeps, damageLeader, haveEqualStates, replaceStates } from './divergence.ts';
 import { closeLeaderPort, failMigration, type IncidentDeps } from './incidents.ts';
 import type { Release } from './releases.ts';
 
@@ -62,15 +64,18 @@ class DeployRun {
   readonly #time = new VirtualTime();
   readonly #trace: Trace;
   readonly #network: VirtualNetwork;
-  readonly #machines: readonly DeployMachine[];
+  readonly #machines: DeployMachine[];
+  readonly #newMachine: (id: number) => DeployMachine;
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
   readonly #events: Record<string, number> = {};
   /** The fee of each acknowledged payment. */
   readonly #acknowledged = new Map<number, number>();
   #release: Release;
   #lastId = 0;
+  #lastNodeId: number;
   /** False once an incompatible release has been started in a way that may change the history. */
   #isCompatible = true;
+  #hasRunBadRelease = false;
   #alarm: Violation | null = null;
 
   constructor(options: SimOptions) {
@@ -90,12 +95,14 @@ class DeployRun {
       isApp: random.chance(0.5),
       onSettled: () => this.#time.checkWaits(),
       onEvent: (id: number, event: NodeEvent) => this.#onEvent(id, event),
+      onViolation: (property: string, message: string) => {
+        this.#alarm ??= new Violation('safety', property, message);
+      },
     };
     this.#network = deps.network;
-    this.#machines = Array.from(
-      { length: this.#settings.nodes },
-      (_, at) => new DeployMachine(at + 1, this.#release, { ...deps, random: random.fork(`node-${at + 1}`) }),
-    );
+    this.#newMachine = (id) => new DeployMachine(id, this.#release, { ...deps, random: random.fork(`node-${id}`) });
+    this.#machines = Array.from({ length: this.#settings.nodes }, (_, at) => this.#newMachine(at + 1));
+    this.#lastNodeId = this.#machines.length;
   }
 
   async run(): Promise<SimResult> {
@@ -128,6 +135,12 @@ class DeployRun {
     await this.#checkHistory();
     if (random.chance(0.3)) {
       await this.#deployIncompatible({ ...this.#release, fee: 100 });
+    } else if (random.chance(0.2)) {
+      await this.#deployWithoutLoad({ ...this.#release, fee: 100 });
+    } else if (random.chance(0.4)) {
+      this.#isCompatible = false;
+      await damageLeader(this.#divergence);
+      await this.#replaceStates();
     }
   }
 
@@ -187,14 +200,72 @@ class DeployRun {
   async #deployIncompatible(release: Release): Promise<void> {
     this.#count('incompatible releases');
     if (this.#random.chance(0.25)) {
-      // If all nodes stop gracefully and without load, even this release changes nothing that has happened.
-      await this.#replace(this.#machines, release, 'graceful', { hasLoad: false });
-      await this.#load(300);
-      await this.#checkHistory();
+      await this.#deployWithoutLoad(release);
       return;
     }
     this.#isCompatible = false;
+    this.#hasRunBadRelease = true;
     await this.#deploy(release);
+    await this.#rollOut(
+      this.#machines.filter((machine) => machine.release !== this.#release),
+      this.#release,
+    );
+    await this.#replaceStates();
+  }
+
+  /**
+   * If all nodes stop gracefully and without load, even an incompatible release changes nothing that has happened, also
+   * on the nodes that join later.
+   */
+  async #deployWithoutLoad(release: Release): Promise<void> {
+    await this.#replace(this.#machines, release, 'graceful', { hasLoad: false });
+    this.#release = release;
+    await this.#load(this.#random.pick([0, 300]));
+    await changeMembers(this.#divergence);
+    await this.#checkHistory();
+  }
+
+  /** After the operator's call, the cluster must behave as if the states had never differed. */
+  async #replaceStates(): Promise<void> {
+    await replaceStates(this.#divergence);
+    if (this.#hasRunBadRelease) {
+      // It has acknowledged fees that only the replaced states had, also in responses that are still in flight.
+      await this.#time.wait(WAIT_MS / 4, () => false);
+      this.#acknowledged.clear();
+    }
+    this.#isCompatible = true;
+    for (const { oracle } of this.#machines) {
+      oracle.mayClear = false;
+    }
+    await this.#load(300);
+    // Nodes ignore comparisons for this long after the call.
+    await this.#time.wait(2 * (this.#settings.config.electionTimeoutMaxMs ?? 0), () => false);
+    await this.#checkHistory();
+    if (!haveEqualStates(this.#machines)) {
+      throw new Violation('safety', 'replaced states are equal', this.#describe());
+    }
+  }
+
+  get #divergence(): DivergenceDeps {
+    return {
+      random: this.#random,
+      machines: this.#machines,
+      newMachine: async () => {
+        this.#lastNodeId += 1;
+        const machine = this.#newMachine(this.#lastNodeId);
+        await this.#wait(machine.start());
+        return machine;
+      },
+      restart: (machine) => this.#replace([machine], machine.release, this.#random.pick(STOPS)),
+      load: (forMs) => this.#load(forMs),
+      wait: (work) => this.#wait(work),
+      pause: async (ms) => void (await this.#time.wait(ms, () => false)),
+      checkDetection: () => this.#checkDetection(),
+      count: (name) => this.#count(name),
+      fail: (outcome, property, message) => {
+        throw new Violation(outcome, property, `${message}\n${this.#describe()}`);
+      },
+    };
   }
 
   /** Stops the machines at the same time, and starts them with a release. */
@@ -284,8 +355,14 @@ class DeployRun {
       const agreeing = Math.max(
         ...ledgers.map((one) => ledgers.filter((other) => isDeepStrictEqual(one, other)).length),
       );
-      const hasMajority = agreeing >= 2 && 2 * agreeing > this.#machines.length;
-      return agreeing === serving.length || (!hasMajority && serving.every((machine) => machine.has('STATES_DIFFER')));
+      // A copy does not count, so its side may lack a majority.
+      const hasCopy = serving.some(({ running }) => running?.node.raft.runtime.stateCheck.verdict.isCopy);
+      const hasMajority = agreeing >= 2 && 2 * agreeing > this.#machines.length && !hasCopy;
+      return (
+        serving.length === 0 ||
+        agreeing === serving.length ||
+        (!hasMajority && serving.every((machine) => machine.has('STATES_DIFFER')))
+      );
     };
     const startedMs = this.#time.timeline.nowMs;
     do {
