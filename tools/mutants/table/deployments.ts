@@ -35,7 +35,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/apply/checksum-scheduler.ts',
-        search: 'this.#paidMs) && isAtRest',
+        search: 'this.paidMs) && isAtRest',
         replace: 'Number.POSITIVE_INFINITY) && isAtRest',
       },
     ],

@@ -79,7 +79,6 @@ export class StateCheck {
     this.#deps = deps;
     this.#verdict = NO_VERDICT;
     this.#adopt(stored === 'unreadable' ? { ...NO_VERDICT, divergedFrom: this.#noChecksum() } : (stored ?? NO_VERDICT));
-    deps.checksums.onChecksum = (checksum) => this.onChecksum(checksum);
   }
 
   /** Call it before anything is applied. The snapshots depend on the verdict, so they are constructed later. */

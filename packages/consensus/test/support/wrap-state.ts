@@ -23,9 +23,10 @@ export async function openState(machine: StateMachine<unknown, unknown>): Promis
 }
 
 /** The callbacks of an applier that nothing observes. */
-export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'endsCall' | 'onRequestFailed' | 'onApplied'> = {
+export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'endsCall' | 'onRequestFailed' | 'onDifference' | 'onApplied'> = {
   claim: () => null,
   endsCall: () => false,
   onRequestFailed: () => undefined,
+  onDifference: () => undefined,
   onApplied: () => undefined,
 };

@@ -11,7 +11,7 @@ import { type Entry, lastIndexOf } from '../../core/entry.ts';
 import { type LogId, type LogIndex, logId } from '../../core/ids.ts';
 import type { LogCache } from '../replication/log-cache.ts';
 import type { ApplyQueue } from './apply-queue.ts';
-import type { Capture, EntryPart } from './command-cursor.ts';
+import type { Capture, EntryPart, OnDifference } from './command-cursor.ts';
 import type { ReplicatedState } from './replicated-state.ts';
 import { captureResponse } from './result-codec.ts';
 
@@ -45,6 +45,7 @@ export interface ApplierDeps {
   readonly endsCall: (entry: Entry) => boolean;
   /** Called for each request for which the application threw. */
   readonly onRequestFailed: (logId: LogId, failed: FailedRequest) => void;
+  readonly onDifference: OnDifference;
   /** Called after each call of `apply` with the last applied index, which may be within an entry. */
   readonly onApplied: (logId: LogId) => void;
 }
@@ -272,7 +273,7 @@ export class Applier {
       requests += to - from;
       needsResponses ||= receiver?.needsResponses === true;
     }
-    const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null);
+    const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null, this.#deps.onDifference);
     this.#nowMs = this.#env.clock.nowMs();
     // Only the synchronous part is measured, because the event loop is free while a promise is pending.
     this.#size.record(requests, this.#nowMs - startedMs);

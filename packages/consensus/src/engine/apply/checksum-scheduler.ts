@@ -21,6 +21,7 @@
  * compares one before they hibernate.
  */
 
+import type { Clock } from '../../base/ports/clock.ts';
 import type { Environment } from '../../base/environment.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../../base/ports/state-machine.ts';
@@ -50,26 +51,16 @@ export interface ChecksumSchedulerDeps {
   readonly group: Pick<Group, 'applyQueue' | 'whenDurable'>;
   readonly stateMachine: Pick<ReplicatedState, 'checksum' | 'lastRequestIndex'>;
   readonly snapshotStore: Pick<SnapshotStore, 'saveChecksum'>;
-  /** Set for a replica. */
-  readonly budget: ChecksumBudget | undefined;
+  /** Receives each checksum that the nodes compare. */
+  readonly onChecksum: (checksum: StateChecksum) => void;
 }
 
-export class ChecksumScheduler {
-  /** Receives each checksum that the nodes compare. */
-  onChecksum: (checksum: StateChecksum) => void = () => undefined;
+/** Computes and saves the checksums, and measures their cost. The node's profile chooses the subclass that times them. */
+export abstract class ChecksumScheduler {
   readonly #env: Environment;
   readonly #deps: ChecksumSchedulerDeps;
-  readonly #hasCommonPeriods: boolean;
   #periodMs = PERIOD_MIN_MS;
-  /** Each checksum moves this time ahead by `COST_FACTOR` times its duration. Further ones wait for it. */
   #paidMs = Number.NEGATIVE_INFINITY;
-  /** The timestamp of the last entry with requests. */
-  #lastTimeMs = Number.NEGATIVE_INFINITY;
-  /** True while the applier is applying the first such entry of a period. */
-  #isDue = false;
-  /** The applied index at the last tick, and the time at which a tick first saw it. */
-  #idle: { readonly index: LogIndex; readonly sinceMs: number } | null = null;
-  /** The position of the last checksum that was started. */
   #checkedIndex: LogIndex = 0;
   #isComputing = false;
   /** Resolves when the last checksum that was started has ended. */
@@ -84,63 +75,37 @@ export class ChecksumScheduler {
   constructor(env: Environment, deps: ChecksumSchedulerDeps) {
     this.#env = env;
     this.#deps = deps;
-    this.#hasCommonPeriods = deps.stateMachine.checksum !== undefined && deps.budget === undefined;
   }
 
   /** See `ApplierDeps.endsCall`. */
-  isDueAfter({ kind, timeMs }: Entry): boolean {
-    if (!this.#hasCommonPeriods || kind !== 'normal') {
-      return false;
-    }
-    this.#isDue = Math.floor(timeMs / this.#periodMs) > Math.floor(this.#lastTimeMs / this.#periodMs);
-    this.#lastTimeMs = timeMs;
-    return this.#isDue;
-  }
-
+  abstract isDueAfter(entry: Entry): boolean;
   /** Call when a call of `apply` has completed an entry. */
-  onEntryEnd(): void {
-    // A node that catches up passes many periods of log time per second, and must skip most of them.
-    if (this.#isDue && this.#paidMs - this.#env.clock.nowMs() <= this.#periodMs) {
-      this.#start();
-    }
-    this.#isDue = false;
-  }
-
+  abstract onEntryEnd(): void;
   /** Call once per heartbeat interval, with `Applier.isAtRest`. */
-  tick(isAtRest: boolean): void {
-    const { index } = this.#deps.group.applyQueue.applied;
-    const nowMs = this.#env.clock.nowMs();
-    const { budget, stateMachine } = this.#deps;
-    if (budget !== undefined) {
-      const isAffordable = nowMs >= this.#paidMs && budget.paidMs - nowMs <= PERIOD_MIN_MS;
-      if (stateMachine.lastRequestIndex > this.#checkedIndex && isAffordable && isAtRest) {
-        this.#start(false);
-        // A small state is hashed within that call. For a larger one, the replica's own `#paidMs` covers the rest.
-        const chargeMs = Math.min(COST_FACTOR * (this.#env.clock.nowMs() - nowMs), SMALL_STATE.periodMaxMs);
-        budget.paidMs = Math.max(budget.paidMs, nowMs) + chargeMs;
-      }
-      return;
-    }
-    if (this.#idle?.index !== index) {
-      this.#idle = { index, sinceMs: nowMs };
-    }
-    if (nowMs >= Math.max(this.#idle.sinceMs + this.#periodMs, this.#paidMs) && isAtRest) {
-      this.#start();
-    }
+  abstract tick(isAtRest: boolean): void;
+  /** See `SnapshotBuilderDeps.onCommonIndex`. */
+  abstract onCommonSnapshot(): void;
+
+  /** The period that the cost of the last checksum allows. */
+  protected get periodMs(): number {
+    return this.#periodMs;
   }
 
-  /** See `SnapshotBuilderDeps.onCommonIndex`. */
-  onCommonSnapshot(): void {
-    if (!this.#hasCommonPeriods) {
-      this.#start();
-    }
+  /** Each checksum moves this time ahead by `COST_FACTOR` times its duration. Further ones wait for it. */
+  protected get paidMs(): number {
+    return this.#paidMs;
+  }
+
+  /** The position of the last checksum that was started. */
+  protected get checkedIndex(): LogIndex {
+    return this.#checkedIndex;
   }
 
   /** Computes and saves the checksum of the current state. Resolves with `null` if that is not possible now. */
   async current(applier: { readonly isAtRest: boolean }): Promise<StateChecksum | null> {
     await this.#computed;
     if (applier.isAtRest) {
-      this.#start(false);
+      this.start(false);
       await this.#computed;
     }
     return this.#latest?.at.index === this.#deps.group.applyQueue.applied.index ? this.#latest : null;
@@ -158,7 +123,7 @@ export class ChecksumScheduler {
   }
 
   /** Starts a checksum of the current state, unless one is in progress. Must be called between two entries. */
-  #start(isCompared = true): void {
+  protected start(isCompared = true): void {
     const { group, stateMachine } = this.#deps;
     const { applied, isStateWrong } = group.applyQueue;
     const { checksum } = stateMachine;
@@ -187,7 +152,7 @@ export class ChecksumScheduler {
     this.#deps.health.withdraw('CHECKSUMS_FAIL');
     this.#latest = result.checksum;
     if (isCompared) {
-      this.onChecksum(result.checksum);
+      this.#deps.onChecksum(result.checksum);
     }
     this.#save(result.checksum).catch(this.#env.fail);
   }
@@ -234,5 +199,93 @@ export class ChecksumScheduler {
       }
     }
     this.#isSaving = false;
+  }
+}
+
+/** For a node with its own process: checksums at the positions that all nodes have in common. */
+export class PeriodicChecksums extends ChecksumScheduler {
+  readonly #clock: Clock;
+  readonly #deps: ChecksumSchedulerDeps;
+  /** The timestamp of the last entry with requests. */
+  #lastTimeMs = Number.NEGATIVE_INFINITY;
+  /** True while the applier is applying the first such entry of a period. */
+  #isDue = false;
+  /** The applied index at the last tick, and the time at which a tick first saw it. */
+  #idle: { readonly index: LogIndex; readonly sinceMs: number } | null = null;
+
+  constructor(env: Environment, deps: ChecksumSchedulerDeps) {
+    super(env, deps);
+    this.#clock = env.clock;
+    this.#deps = deps;
+  }
+
+  isDueAfter({ kind, timeMs }: Entry): boolean {
+    if (this.#deps.stateMachine.checksum === undefined || kind !== 'normal') {
+      return false;
+    }
+    this.#isDue = Math.floor(timeMs / this.periodMs) > Math.floor(this.#lastTimeMs / this.periodMs);
+    this.#lastTimeMs = timeMs;
+    return this.#isDue;
+  }
+
+  onEntryEnd(): void {
+    // A node that catches up passes many periods of log time per second, and must skip most of them.
+    if (this.#isDue && this.paidMs - this.#clock.nowMs() <= this.periodMs) {
+      this.start();
+    }
+    this.#isDue = false;
+  }
+
+  tick(isAtRest: boolean): void {
+    const { index } = this.#deps.group.applyQueue.applied;
+    const nowMs = this.#clock.nowMs();
+    if (this.#idle?.index !== index) {
+      this.#idle = { index, sinceMs: nowMs };
+    }
+    if (nowMs >= Math.max(this.#idle.sinceMs + this.periodMs, this.paidMs) && isAtRest) {
+      this.start();
+    }
+  }
+
+  onCommonSnapshot(): void {
+    // The periods supply the common positions.
+  }
+}
+
+/** For a replica: checksums whenever the budget of its host allows them, and at common snapshots. */
+export class BudgetedChecksums extends ChecksumScheduler {
+  readonly #clock: Clock;
+  readonly #deps: ChecksumSchedulerDeps;
+  readonly #budget: ChecksumBudget;
+
+  constructor(env: Environment, deps: ChecksumSchedulerDeps, budget: ChecksumBudget) {
+    super(env, deps);
+    this.#clock = env.clock;
+    this.#deps = deps;
+    this.#budget = budget;
+  }
+
+  isDueAfter(): boolean {
+    return false;
+  }
+
+  onEntryEnd(): void {
+    // No entry is due.
+  }
+
+  tick(isAtRest: boolean): void {
+    const budget = this.#budget;
+    const nowMs = this.#clock.nowMs();
+    const isAffordable = nowMs >= this.paidMs && budget.paidMs - nowMs <= PERIOD_MIN_MS;
+    if (this.#deps.stateMachine.lastRequestIndex > this.checkedIndex && isAffordable && isAtRest) {
+      this.start(false);
+      // A small state is hashed within that call. For a larger one, the replica's own `paidMs` covers the rest.
+      const chargeMs = Math.min(COST_FACTOR * (this.#clock.nowMs() - nowMs), SMALL_STATE.periodMaxMs);
+      budget.paidMs = Math.max(budget.paidMs, nowMs) + chargeMs;
+    }
+  }
+
+  onCommonSnapshot(): void {
+    this.start();
   }
 }

@@ -54,6 +54,9 @@ export interface EntryPart {
 /** Detaches a response from the state, so that later commands cannot modify the response. */
 export type Capture = (response: unknown) => unknown;
 
+/** Receives the calls of `Commands.reportDifference`. It must not throw. */
+export type OnDifference = (at: LogId, description: string) => void;
+
 export interface CursorDeps {
   readonly machine: Pick<StateMachine<unknown, unknown>, 'recoveryRequest' | 'activationRequest'>;
   readonly codec: CheckedCodec;
@@ -64,8 +67,13 @@ export interface CursorDeps {
   readonly requireVersion: () => void;
   /** Throws if this release does not know the version that has just been activated. */
   readonly onActivated: () => void;
-  /** See `Commands.reportDifference`. */
-  readonly onDifference: (at: LogId, description: string) => void;
+}
+
+/** The caller's part in one call of `ReplicatedState.apply`. */
+export interface ApplyCaller {
+  /** `null` if the responses are not needed. */
+  readonly capture: Capture | null;
+  readonly onDifference: OnDifference;
 }
 
 export class CommandCursor implements Commands<unknown, unknown> {
@@ -77,6 +85,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   readonly #deps: CursorDeps;
   readonly #parts: readonly EntryPart[];
   readonly #capture: Capture | null;
+  readonly #onDifference: OnDifference;
   readonly #firstIndex: LogIndex;
   /** The next request: its part, its position in the entry, and the offset of its length prefix (0 if unknown). */
   #partNumber = 0;
@@ -99,10 +108,11 @@ export class CommandCursor implements Commands<unknown, unknown> {
   #number = 0;
 
   /** `parts` are consecutive and follow `applied`. */
-  constructor(deps: CursorDeps, applied: AppliedState, parts: readonly EntryPart[], capture: Capture | null) {
+  constructor(deps: CursorDeps, applied: AppliedState, parts: readonly EntryPart[], { capture, onDifference }: ApplyCaller) {
     this.#deps = deps;
     this.#parts = parts;
     this.#capture = capture;
+    this.#onDifference = onDifference;
     this.#firstIndex = applied.lastApplied.index + 1;
     this.#term = applied.lastApplied.term;
     this.#index = applied.lastApplied.index;
@@ -163,7 +173,7 @@ export class CommandCursor implements Commands<unknown, unknown> {
   }
 
   reportDifference(description: string): void {
-    this.#deps.onDifference(logId(this.#term, this.#index), description);
+    this.#onDifference(logId(this.#term, this.#index), description);
   }
 
   #context(): ApplyContext {

@@ -17,11 +17,11 @@ import {
 } from '../../base/ports/state-machine.ts';
 import { rejectNewerFormat } from '../../codec/format-version.ts';
 import { isVersionChange } from '../../codec/session-bytes.ts';
-import { type LogId, type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
+import { type LogIndex, NO_LOG_ID } from '../../core/ids.ts';
 import { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { CheckedCodec } from './checked-codec.ts';
-import { type Capture, CommandCursor, type CursorDeps, type EntryPart } from './command-cursor.ts';
+import { type Capture, CommandCursor, type CursorDeps, type EntryPart, type OnDifference } from './command-cursor.ts';
 import {
   AppliedSnapshot,
   checksumOfSessions,
@@ -60,8 +60,6 @@ export class ReplicatedState {
   readonly requiredVersion: (() => number) | undefined;
   /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
   readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
-  /** Receives the calls of `reportDifference`, during `apply` and `restore`. It must not throw. */
-  onDifference: (at: LogId, description: string) => void = () => undefined;
   /** The index of the last request that was passed to `apply` since the state was opened or restored; otherwise 0. */
   lastRequestIndex: LogIndex = 0;
   readonly #machine: AnyStateMachine;
@@ -87,7 +85,6 @@ export class ReplicatedState {
       isTableStored: this.supportsSessions,
       requireVersion: () => this.#requireNotTooOld(),
       onActivated: () => this.#requireNotTooNew(),
-      onDifference: (at, description) => this.onDifference(at, description),
     };
     if (machine.read !== undefined) {
       this.read = (query) => machine.read?.(query) as ReturnType<typeof query>;
@@ -162,14 +159,15 @@ export class ReplicatedState {
   /**
    * Applies consecutive requests. It is synchronous if the state machine is. Calls must not overlap.
    * @param capture `null` if the responses are not needed.
+   * @param onDifference Only a caller that passes no requests, or compares no releases, may omit it.
    */
-  apply(parts: readonly EntryPart[], capture: Capture | null): Results | Promise<Results> {
+  apply(parts: readonly EntryPart[], capture: Capture | null, onDifference: OnDifference = () => undefined): Results | Promise<Results> {
     for (const { entry, to } of parts) {
       if (entry.kind === 'normal') {
         this.lastRequestIndex = entry.logId.index + to - 1;
       }
     }
-    return this.#drain(new CommandCursor(this.#cursorDeps, this.#applied, parts, capture));
+    return this.#drain(new CommandCursor(this.#cursorDeps, this.#applied, parts, { capture, onDifference }));
   }
 
   /** Nothing may be applied until this resolves. */
@@ -181,11 +179,11 @@ export class ReplicatedState {
     return new AppliedSnapshot(applied, await this.#machine.snapshot(applied), { sessions, others }, this.#codec);
   }
 
-  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>, reportDifference?: (description: string) => void): Promise<void> {
     const { records, format, rest } = await openSnapshot(codecId, chunks);
     // Validate the sessions before the current state is replaced.
     sessionsIn(this.#codec, records);
-    await this.#machine.restore(meta, format, rest, (description) => this.onDifference(meta.lastLogId, description));
+    await this.#machine.restore(meta, format, rest, reportDifference);
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
     this.lastRequestIndex = 0;
     this.#load(records);

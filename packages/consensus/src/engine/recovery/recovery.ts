@@ -1,5 +1,6 @@
 /** Opens the stores of a node and executes the recovery plan (`recovery-plan.ts`), before the network opens. */
 
+import type { OnDifference } from '../apply/command-cursor.ts';
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
 import type { StateVerdict, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
@@ -91,12 +92,12 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
   const differences: [at: LogId, description: string][] = [];
-  stateMachine.onDifference = (at, description) =>
+  const onDifference: OnDifference = (at, description) =>
     deps.onRestoreDifference === undefined
       ? differences.push([at, description])
       : deps.onRestoreDifference(description);
   if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
-    await restore(deps, deps.snapshot, reporter);
+    await restore(deps, deps.snapshot, reporter, onDifference);
   }
   const plan = await createPlan(deps);
   throwIfProblem(deps, plan);
@@ -139,7 +140,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   };
 }
 
-async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: StartProgressReporter): Promise<void> {
+async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: StartProgressReporter, onDifference: OnDifference): Promise<void> {
   const reader = await deps.snapshotStore.latest();
   if (reader === null) {
     throw new CorruptionError(`snapshot ${snapshot.meta.id} was found at startup, but cannot be opened`);
@@ -153,7 +154,7 @@ async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: S
     }
   }
   try {
-    await restoreWithTimeout(deps, snapshot, withProgress(reader.chunks(0)));
+    await restoreWithTimeout(deps, snapshot, withProgress(reader.chunks(0)), onDifference);
   } catch (error) {
     const corruption = corruptionIn(error);
     throw corruption === null ? error : new CorruptionError(`${corruption.message}: ${CORRUPTION_HINT}`, error);

@@ -94,7 +94,6 @@ async function applyAll(deps: ReplayDeps, check: ReplayCheck, reporter: StartPro
     applier.hold();
   };
   const checkpoints = new Checkpoints(deps, halt);
-  stateMachine.onDifference = (at, description) => check.onDifference(at, description, halt);
   const read: LogStore['read'] = async (fromIndex, toIndex, maxBytes) => {
     const entries = await logStore.read(fromIndex, toIndex, maxBytes);
     logBytes += entries.reduce((sum, entry) => sum + entryBytes(entry), 0);
@@ -110,6 +109,7 @@ async function applyAll(deps: ReplayDeps, check: ReplayCheck, reporter: StartPro
       claim: () => null,
       endsCall: () => false,
       onRequestFailed: () => undefined,
+      onDifference: (at, description) => check.onDifference(at, description, halt),
       onApplied: ({ index }) =>
         reporter.report({ step: 'replay', done: index - first.index, total: upTo.index - first.index }),
     },

@@ -3,6 +3,7 @@
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
 
+import type { OnDifference } from '../apply/command-cursor.ts';
 import type { Environment } from '../../base/environment.ts';
 import { SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
@@ -24,6 +25,7 @@ import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snap
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 export interface SnapshotReceiverDeps {
+  readonly onDifference: OnDifference;
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
@@ -218,15 +220,16 @@ export class SnapshotReceiver {
    * a state that is older than the snapshot and restores it again.
    */
   async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
-    const { stateMachine } = this.#deps;
+    const { stateMachine, onDifference } = this.#deps;
     const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
+    const restore = (): Promise<void> => restoreWithTimeout({ ...this.#env, stateMachine }, source, writer.chunks(), onDifference);
     await this.#deps.beforeReplace(header.purpose);
     if (!stateMachine.isDurable) {
-      await restoreWithTimeout({ ...this.#env, stateMachine: this.#deps.stateMachine }, source, writer.chunks());
+      await restore();
     }
     const snapshot = await writer.publish();
     if (stateMachine.isDurable) {
-      await restoreWithTimeout({ ...this.#env, stateMachine: this.#deps.stateMachine }, source, writer.chunks());
+      await restore();
     }
     await writer.close({ keep: false });
     return snapshot;

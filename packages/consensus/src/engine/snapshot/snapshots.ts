@@ -36,6 +36,7 @@ export interface SnapshotsDeps {
     readonly verdict: StateVerdict;
     /** Receives the `StateSnapshot.checksum` at an index at which all nodes build a snapshot. */
     onChecksum(checksum: StateChecksum): void;
+    onReportedDifference(at: LogId, description: string): void;
     /** The applied index when the node was fenced, or started fenced. It has served nothing later. */
     readonly fencedIndex: LogIndex;
     onSaved(backup: string): Promise<void>;
@@ -249,6 +250,7 @@ export class Snapshots implements SnapshotBarrier {
         return divergedFrom === null ? splitAt === null || this.currentBackup !== null : backup !== null;
       },
       saveState: () => this.saveState(),
+      onDifference: (at, description) => this.#deps.stateCheck.onReportedDifference(at, description),
       beforeReplace: (purpose) => stateCheck.beforeReplace(purpose),
       repairProblem: (from, lastLogId) => this.#repairProblem(from, lastLogId),
       onRepaired: async (snapshot, from) => {

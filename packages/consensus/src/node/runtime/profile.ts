@@ -2,6 +2,7 @@
  * What differs between a node that has its process to itself and a replica, which shares one with thousands of others.
  */
 
+import { PeriodicChecksums } from '../../engine/apply/checksum-scheduler.ts';
 import { BackgroundTask } from '../../base/background-task.ts';
 import { callAll } from '../../base/call-all.ts';
 import type { Environment } from '../../base/environment.ts';
@@ -26,6 +27,7 @@ export function standaloneProfile(deps: RuntimeDeps, observer: Observer): Profil
     registry,
     diskSpace,
     turn: deps.timers,
+    createChecksums: (env, parts) => new PeriodicChecksums(env, parts),
     routineReportIntervalMs: 0,
     reportSilenceMs: () => 0,
     idleCheckIntervalMs: deps.config.heartbeatIntervalMs,

@@ -13,7 +13,7 @@ import type { NodeEvent } from '../../base/telemetry/events.ts';
 import type { HealthCode } from '../../base/telemetry/health-reason.ts';
 import type { DiskStatus } from '../../cluster/disk-space.ts';
 import { idleIntervalMs } from '../../core/leader/heartbeat-round.ts';
-import type { ChecksumBudget } from '../../engine/apply/checksum-scheduler.ts';
+import { BudgetedChecksums, type ChecksumBudget } from '../../engine/apply/checksum-scheduler.ts';
 import type { ClusterVersion } from '../../engine/cluster-version.ts';
 import type { HibernationHooks } from '../../engine/hibernation.ts';
 import type { Turn } from '../../engine/step-scheduler.ts';
@@ -106,7 +106,7 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
     hibernation,
     routineReportIntervalMs,
     reportSilenceMs: () => (shared.isCutOff() ? 0 : routineReportIntervalMs),
-    checksumBudget: shared.checksumBudget,
+    createChecksums: (env, parts) => new BudgetedChecksums(env, parts, shared.checksumBudget),
     clusterVersion: shared.clusterVersion,
     idleCheckIntervalMs: idleIntervalMs(config),
     replaceCommand: 'zlayer-consensus groups replace-state KIND KEY',

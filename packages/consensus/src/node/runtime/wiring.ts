@@ -13,10 +13,10 @@
  *
  * Two pairs depend on each other, and are connected once both exist: the group requests steps from the scheduler, which
  * runs them (`scheduler.start`), and snapshots pause the applier, which reports its progress to them
- * (`applier.attach`). The state check is attached to the snapshots in the same way, and registers callbacks with the
- * state machine and the checksum scheduler.
+ * (`applier.attach`). The state check is attached to the snapshots in the same way.
  */
 
+import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import type { Environment } from '../../base/environment.ts';
 import { Activity } from '../../cluster/activity.ts';
@@ -35,7 +35,7 @@ import { VersionUpgrade } from '../../cluster/version-upgrade.ts';
 import { responseFor } from '../../codec/rpc/node-report.ts';
 import type { NodeId } from '../../core/ids.ts';
 import { Applier } from '../../engine/apply/applier.ts';
-import { type ChecksumBudget, ChecksumScheduler } from '../../engine/apply/checksum-scheduler.ts';
+import type { ChecksumScheduler, ChecksumSchedulerDeps } from '../../engine/apply/checksum-scheduler.ts';
 import { ResultCodec } from '../../engine/apply/result-codec.ts';
 import { BatchSender } from '../../engine/calls/forward-batch.ts';
 import { Forwarder } from '../../engine/calls/forwarder.ts';
@@ -79,7 +79,7 @@ export interface WiringOptions {
   /** See `StateCheckDeps.command`. */
   readonly replaceCommand: string;
   readonly cache?: Omit<LogCacheOptions, 'mayReuse'>;
-  readonly checksumBudget?: ChecksumBudget;
+  readonly createChecksums: (env: Environment, deps: ChecksumSchedulerDeps) => ChecksumScheduler;
   readonly proposalBudget?: ByteBudget;
   /** That of the host, for a replica. */
   readonly clusterVersion?: ClusterVersion | undefined;
@@ -217,8 +217,8 @@ function addIo(
   };
   const peers = new Peers(env, { group, addresses, health, network, logStore, cache, onGone });
   const forwarder = new Forwarder(env, { group, peers });
-  const budget = options.checksumBudget;
-  const checksums = new ChecksumScheduler(env, { group, health, stateMachine, snapshotStore, budget });
+  const onChecksum = (checksum: StateChecksum): void => stateCheck.onChecksum(checksum);
+  const checksums = options.createChecksums(env, { group, health, stateMachine, snapshotStore, onChecksum });
   const applier = new Applier(
     env,
     {
@@ -230,6 +230,7 @@ function addIo(
       endsCall: (entry) => checksums.isDueAfter(entry),
       onRequestFailed: (logId, { isUndone, error }) =>
         env.events.emit({ type: 'request-failed', logId, isUndone, error }),
+      onDifference: (at, description) => stateCheck.onReportedDifference(at, description),
       onApplied: () => {
         group.onApplied();
         parts.clusterVersion.onApplied();
@@ -240,7 +241,6 @@ function addIo(
   );
   const command = options.replaceCommand;
   const stateCheck = new StateCheck(env, { group, health, checksums, stateMachine, snapshotStore, command }, verdict);
-  stateMachine.onDifference = (at, description) => stateCheck.onReportedDifference(at, description);
   const stores = { stateMachine, snapshotStore, logStore, cache, identity: parts.identity };
   const snapshots = new Snapshots(env, { ...stores, group, health, peers, applier, checksums, stateCheck }, initial);
   applier.attach(snapshots);

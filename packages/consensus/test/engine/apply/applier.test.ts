@@ -72,6 +72,7 @@ async function kitOf(
         onResult: (_position, id, response) => kit.results.push(`${id.index}=${String(response)}`),
       }),
       endsCall: () => false,
+      onDifference: () => undefined,
       onRequestFailed: () => undefined,
       onApplied: (id) => kit.applied.push(id.index),
       ...overrides,

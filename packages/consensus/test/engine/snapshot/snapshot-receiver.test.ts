@@ -61,6 +61,7 @@ async function makeKit(inner?: SnapshotStore) {
     availableBytes: async () => room.bytes,
     onInstalled: ({ meta }) => installed.push(meta.lastLogId.index),
     mayOverwrite: () => true,
+    onDifference: () => undefined,
     saveState: () => assert.fail('unexpected backup'),
     beforeReplace: async () => undefined,
     repairProblem: () => (repair.isNeeded ? null : 'no operator has asked for that'),
