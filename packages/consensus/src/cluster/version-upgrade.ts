@@ -40,8 +40,6 @@ export class VersionUpgrade {
   readonly #task: BackgroundTask;
   readonly #requestVersion = new PlanConfirmation();
   readonly #clusterVersion = new PlanConfirmation();
-  /** The members whose last report said that their state is wrong. Their trials would say nothing about the others. */
-  readonly #diverged = new Set<NodeId>();
   #isBusy = false;
 
   constructor(env: Environment, deps: VersionUpgradeDeps) {
@@ -78,7 +76,6 @@ export class VersionUpgrade {
     const { clusterVersion, migrationTrial } = this.#deps;
     this.#requestVersion.onReport(from);
     this.#clusterVersion.onReport(from);
-    this.#diverged[report.divergedFrom === null ? 'delete' : 'add'](from);
     clusterVersion.request(report.requestedClusterVersion ?? 1);
     migrationTrial.onReport(from, report.migrationFailure);
   }
@@ -130,7 +127,7 @@ export class VersionUpgrade {
     const { health, stateMachine } = this.#deps;
     let plan = planVersion(view, stateMachine.version);
     // Writes would be held until these members have caught up and tried the migration.
-    const behind = view.members.filter((member) => isBehind(member) && !this.#diverged.has(member.id));
+    const behind = view.members.filter(isBehind);
     if (plan.type === 'activate' && this.#recordFailure(plan.version)) {
       plan = { type: 'none' };
     } else if (plan.type === 'activate' && stateMachine.tryMigration !== undefined && behind.length > 0) {
@@ -203,10 +200,10 @@ export class VersionUpgrade {
     }
   }
 
-  /** The members other than this node whose trials count. */
+  /** A member whose state has diverged counts too: it still applies entries, so a migration that throws would stop it. */
   #others(): NodeId[] {
     const { nodeId, membership } = this.#deps.group.status;
-    return [...membership.membership.nodes.keys()].filter((id) => id !== nodeId && !this.#diverged.has(id));
+    return [...membership.membership.nodes.keys()].filter((id) => id !== nodeId);
   }
 
   async #propose(payload: Uint8Array): Promise<void> {

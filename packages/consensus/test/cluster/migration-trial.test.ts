@@ -155,6 +155,23 @@ test('a corrected leader does not activate the version while a follower still ha
   await cluster.whenMigrated();
 });
 
+test('a member whose state has diverged is not stopped by a migration that throws only there', async (t) => {
+  const cluster = await Releases.start(t, 'a');
+  const machines: StateMachine<string, number, string[]>[] = [];
+  const adapt: Release['adapt'] = (machine) => {
+    machines.push(machine);
+    return machine;
+  };
+  await cluster.deploy({ migration: throwsOnBad, adapt }, [3]);
+  await cluster.states();
+  Object(machines[0]).state.push('bad');
+  await cluster.write('b');
+  await cluster.time.until(() => codesOf(cluster.member(3).node).includes('STATE_DIVERGED'));
+  await cluster.deploy({ migration: throwsOnBad }, [1, 2]);
+  await cluster.whenFailed();
+  assert.equal(cluster.member(3).node.signal.aborted, false);
+});
+
 test('a write during the trial waits, and is applied after the migration', async (t) => {
   const cluster = await Releases.start(t, 'a');
   const writes: Promise<unknown>[] = [];

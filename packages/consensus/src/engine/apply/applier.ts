@@ -273,7 +273,11 @@ export class Applier {
       requests += to - from;
       needsResponses ||= receiver?.needsResponses === true;
     }
-    const results = this.#deps.stateMachine.apply(parts, needsResponses ? this.#capture : null, this.#deps.onDifference);
+    const results = this.#deps.stateMachine.apply(
+      parts,
+      needsResponses ? this.#capture : null,
+      this.#deps.onDifference,
+    );
     this.#nowMs = this.#env.clock.nowMs();
     // Only the synchronous part is measured, because the event loop is free while a promise is pending.
     this.#size.record(requests, this.#nowMs - startedMs);

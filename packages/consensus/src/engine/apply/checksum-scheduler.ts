@@ -21,8 +21,8 @@
  * compares one before they hibernate.
  */
 
-import type { Clock } from '../../base/ports/clock.ts';
 import type { Environment } from '../../base/environment.ts';
+import type { Clock } from '../../base/ports/clock.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import { isError } from '../../base/realm.ts';

@@ -108,7 +108,12 @@ export class CommandCursor implements Commands<unknown, unknown> {
   #number = 0;
 
   /** `parts` are consecutive and follow `applied`. */
-  constructor(deps: CursorDeps, applied: AppliedState, parts: readonly EntryPart[], { capture, onDifference }: ApplyCaller) {
+  constructor(
+    deps: CursorDeps,
+    applied: AppliedState,
+    parts: readonly EntryPart[],
+    { capture, onDifference }: ApplyCaller,
+  ) {
     this.#deps = deps;
     this.#parts = parts;
     this.#capture = capture;

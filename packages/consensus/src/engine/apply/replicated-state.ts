@@ -161,7 +161,11 @@ export class ReplicatedState {
    * @param capture `null` if the responses are not needed.
    * @param onDifference Only a caller that passes no requests, or compares no releases, may omit it.
    */
-  apply(parts: readonly EntryPart[], capture: Capture | null, onDifference: OnDifference = () => undefined): Results | Promise<Results> {
+  apply(
+    parts: readonly EntryPart[],
+    capture: Capture | null,
+    onDifference: OnDifference = () => undefined,
+  ): Results | Promise<Results> {
     for (const { entry, to } of parts) {
       if (entry.kind === 'normal') {
         this.lastRequestIndex = entry.logId.index + to - 1;
@@ -179,7 +183,12 @@ export class ReplicatedState {
     return new AppliedSnapshot(applied, await this.#machine.snapshot(applied), { sessions, others }, this.#codec);
   }
 
-  async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>, reportDifference?: (description: string) => void): Promise<void> {
+  async restore(
+    meta: SnapshotMeta,
+    codecId: string,
+    chunks: AsyncIterable<Uint8Array>,
+    reportDifference?: (description: string) => void,
+  ): Promise<void> {
     const { records, format, rest } = await openSnapshot(codecId, chunks);
     // Validate the sessions before the current state is replaced.
     sessionsIn(this.#codec, records);

@@ -1,6 +1,5 @@
 /** Opens the stores of a node and executes the recovery plan (`recovery-plan.ts`), before the network opens. */
 
-import type { OnDifference } from '../apply/command-cursor.ts';
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
 import type { StateVerdict, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
@@ -14,6 +13,7 @@ import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../../core/ent
 import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
+import type { OnDifference } from '../apply/command-cursor.ts';
 import type { FoundSnapshot } from '../snapshot/snapshots.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
@@ -140,7 +140,12 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   };
 }
 
-async function restore(deps: RecoveryDeps, snapshot: StoredSnapshot, reporter: StartProgressReporter, onDifference: OnDifference): Promise<void> {
+async function restore(
+  deps: RecoveryDeps,
+  snapshot: StoredSnapshot,
+  reporter: StartProgressReporter,
+  onDifference: OnDifference,
+): Promise<void> {
   const reader = await deps.snapshotStore.latest();
   if (reader === null) {
     throw new CorruptionError(`snapshot ${snapshot.meta.id} was found at startup, but cannot be opened`);

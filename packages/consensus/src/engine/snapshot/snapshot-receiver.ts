@@ -3,7 +3,6 @@
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  */
 
-import type { OnDifference } from '../apply/command-cursor.ts';
 import type { Environment } from '../../base/environment.ts';
 import { SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
@@ -17,6 +16,7 @@ import type { Input } from '../../core/input.ts';
 import { checkMembership } from '../../core/membership/plan.ts';
 import type { Message } from '../../core/message.ts';
 import type { Applier } from '../apply/applier.ts';
+import type { OnDifference } from '../apply/command-cursor.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { CallKind, Calls } from '../calls/calls.ts';
 import type { LogCache } from '../replication/log-cache.ts';
@@ -222,7 +222,8 @@ export class SnapshotReceiver {
   async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
     const { stateMachine, onDifference } = this.#deps;
     const source = { meta: header.offer.meta, codecId: header.snapshot.codecId };
-    const restore = (): Promise<void> => restoreWithTimeout({ ...this.#env, stateMachine }, source, writer.chunks(), onDifference);
+    const restore = (): Promise<void> =>
+      restoreWithTimeout({ ...this.#env, stateMachine }, source, writer.chunks(), onDifference);
     await this.#deps.beforeReplace(header.purpose);
     if (!stateMachine.isDurable) {
       await restore();

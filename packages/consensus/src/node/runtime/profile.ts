@@ -2,12 +2,12 @@
  * What differs between a node that has its process to itself and a replica, which shares one with thousands of others.
  */
 
-import { PeriodicChecksums } from '../../engine/apply/checksum-scheduler.ts';
 import { BackgroundTask } from '../../base/background-task.ts';
 import { callAll } from '../../base/call-all.ts';
 import type { Environment } from '../../base/environment.ts';
 import type { Observer } from '../../base/ports/telemetry.ts';
 import { DiskSpace } from '../../cluster/disk-space.ts';
+import { PeriodicChecksums } from '../../engine/apply/checksum-scheduler.ts';
 import { EventLog } from '../telemetry/event-log.ts';
 import { eventSource } from '../telemetry/event-messages.ts';
 import { MetricsRegistry } from '../telemetry/metrics-registry.ts';

@@ -16,9 +16,9 @@
  * (`applier.attach`). The state check is attached to the snapshots in the same way.
  */
 
-import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import type { Environment } from '../../base/environment.ts';
+import type { StateChecksum } from '../../base/ports/state-machine.ts';
 import { Activity } from '../../cluster/activity.ts';
 import { Coordinator } from '../../cluster/coordinator.ts';
 import { CopiedStore } from '../../cluster/copied-store.ts';
