@@ -7,6 +7,7 @@ import type { NodeOptions } from './node/copy/in-place-state.ts';
 import { type Outcomes, standIns } from './node/thread/function-options.ts';
 import { startNodeOver } from './node/thread/node-handlers.ts';
 import type { ProxyCalls } from './node/thread/node-proxy.ts';
+import type { RelayedCalls } from './node/thread/relay.ts';
 import { RemoteFile, type RestoreCalls, type StateCalls } from './node/thread/remote-file.ts';
 import type { OptionCalls, ThreadCalls } from './node/thread/start-thread.ts';
 import { type Handlers, ThreadRpc } from './node/thread/thread-rpc.ts';
@@ -40,7 +41,10 @@ const handlers: Handlers<ThreadCalls & RestoreCalls> = {
   },
   nextChunk: () => file.nextChunk(),
 };
-const calls = new ThreadRpc<OptionCalls & ProxyCalls & StateCalls & HostProxyCalls>(parentPort, handlers);
+const calls = new ThreadRpc<OptionCalls & ProxyCalls & RelayedCalls & StateCalls & HostProxyCalls>(
+  parentPort,
+  handlers,
+);
 const file = new RemoteFile(calls.call);
 
 /** Only the call that is being authorized waits for the application's thread. Calls of peers never reach the hook. */

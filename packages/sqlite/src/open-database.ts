@@ -116,7 +116,8 @@ export async function openWithParts(thread: NodeThread, options: DatabaseOptions
   }
   const { database, closed, started } = await openLocally(thread, local);
   try {
-    const service = config && (await serveRemote(database, { config, node: local, signal: closed }));
+    const service =
+      config && (await serveRemote(database, { config, node: local, relay: started.relay, signal: closed }));
     await started.markOpen();
     return { database, service, markStopping: started.markStopping };
   } catch (error) {

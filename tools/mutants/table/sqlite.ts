@@ -217,11 +217,18 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/sqlite/src/node/thread/node-handlers.ts',
-        search: "method === 'propose'",
+        search: "request.method === 'propose'",
         replace: 'false',
       },
     ],
     test: 'packages/sqlite/test/remote/raw-pages.test.ts',
+  },
+  {
+    name: 'sqlite-relayed-transaction-survives-refusal',
+    bug: 'A transaction can still commit after another node has refused one of its requests.',
+    origin: 'PostgreSQL: a transaction with a failed statement can only be rolled back',
+    patches: [{ file: 'packages/sqlite/src/remote/server.ts', search: 'baton: abortedBaton(baton)', replace: 'baton' }],
+    test: 'packages/sqlite/test/remote/relay.slow.test.ts',
   },
   {
     name: 'sqlite-backup-joins-histories',

@@ -2,7 +2,7 @@
  * Keeps streams between their requests. A baton is a random 128-bit handle to a stream in this node's memory. It is
  * valid for one request, by the caller that received it, so a repeated request cannot run twice in a transaction.
  *
- * A baton also says whether its stream has a transaction. Some clients react to an HTTP error, or to a response without
+ * A baton also says whether its stream has a transaction, and on which node, so that others can relay it. Some clients react to an HTTP error, or to a response without
  * a baton, by opening a new stream, on which the rest of their transaction would be committed statement by statement.
  * So a node that does not have the stream of such a baton continues it as an aborted transaction, which only ROLLBACK or
  * COMMIT can end. That needs no memory, and therefore works on every node, and after a restart.
@@ -11,7 +11,7 @@
  * one. Only a statement that needs its stored SQL or its last row ID fails.
  */
 import type { Socket } from 'node:net';
-import { BusyError } from 'zlayer-consensus';
+import { BusyError, type NodeId } from 'zlayer-consensus';
 import type { Identity } from 'zlayer-consensus/toolkit';
 import { after } from '../sql/system/pause.ts';
 import { randomId } from '../sql/system/random-id.ts';
@@ -24,10 +24,23 @@ const IDLE_STREAM_MS = 300_000;
 /** Prefixes of a baton, which record the state of its stream. */
 const TRANSACTION = 'transaction-';
 const WITHOUT_FOREIGN_KEYS = 'without-foreign-keys-';
+/** The suffix of a transaction's baton. */
+const HOLDER = /-on-(\d{1,16})$/;
 
 /** True if the client that holds `baton` is in a transaction. */
 export function isInTransaction(baton: string | null): boolean {
   return baton?.startsWith(TRANSACTION) === true;
+}
+
+/** The node that has the transaction of `baton`; null if there is none, or an earlier release has begun it. */
+export function holderOf(baton: string | null): NodeId | null {
+  const [, id] = HOLDER.exec(baton ?? '') ?? [];
+  return id === undefined ? null : Number(id);
+}
+
+/** A baton for the same transaction, which every node continues as an aborted one. */
+export function abortedBaton(baton: string): string {
+  return baton.replace(HOLDER, '');
 }
 
 interface Waiting {
@@ -64,7 +77,7 @@ export class Batons {
   }
 
   /** Returns the baton for the stream's next request, or null if the stream has ended. */
-  keep(stream: Stream, owner: Identity, socket: Socket): string | null {
+  keep(stream: Stream, owner: Identity, socket: Socket | null): string | null {
     this.#activeCount -= 1;
     if (stream.isClosed) {
       return null;
@@ -74,7 +87,8 @@ export class Batons {
       session.transaction === null ? '' : TRANSACTION,
       session.enforcesForeignKeys ? '' : WITHOUT_FOREIGN_KEYS,
     ];
-    const baton = words.join('') + randomId(16);
+    const holder = session.transaction === null ? '' : `-on-${this.#backend.database.node.nodeId}`;
+    const baton = words.join('') + randomId(16) + holder;
     // A missing transaction is not kept, since its baton says everything about it.
     if (
       this.#isClosed ||
@@ -82,12 +96,12 @@ export class Batons {
       this.#waiting.size >= this.#backend.config.maxStreams
     ) {
       stream.close();
-      return baton;
+      return abortedBaton(baton);
     }
     const idleMs = session.isAutocommit ? IDLE_STREAM_MS : this.#backend.config.idleLimitMs;
     const startTimer = (): (() => void) => after(idleMs, () => this.#remove(baton)?.close());
     // A migration may compute between its statements. It must not block all writers for long if its process has ended.
-    const isMigrating = !session.isAutocommit && this.#isMigration(owner) && !socket.destroyed;
+    const isMigrating = !session.isAutocommit && this.#isMigration(owner) && socket?.destroyed === false;
     this.#waiting.set(baton, {
       stream,
       owner,

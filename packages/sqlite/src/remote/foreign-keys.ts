@@ -29,7 +29,7 @@ export function rejectCascadingDrop(connection: Connection, text: string): void 
   const hasRow = (table: unknown, conditions: readonly string[] = ['true']): boolean =>
     all(`SELECT 1 FROM ${schema}.${quote(table)} WHERE ${conditions.join(' AND ')} LIMIT 1`).length > 0;
   const objects = all(`SELECT type, tbl_name FROM ${schema}.sqlite_schema`);
-  // A cascade within the table itself runs its triggers, which may write to others.
+  // A cascade within the table runs its triggers, which may write to others: findings/sqlite-drop-table-runs-triggers.sh.
   const hasTriggers = objects.some(({ type, tbl_name: table }) => type === 'trigger' && isDropped(table));
   for (const { type, tbl_name: table } of objects) {
     const isRelevant = type === 'table' && (hasTriggers || !isDropped(table));

@@ -1,7 +1,9 @@
 /** The HTTP server for remote SQL. It runs on the application's thread, where the database's connections are. */
 import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import { BusyError, type CommonNodeOptions, consoleLogger } from 'zlayer-consensus';
+import type { Socket } from 'node:net';
+import { BusyError, type CommonNodeOptions, consoleLogger, IndeterminateError, type NodeId } from 'zlayer-consensus';
+import type { Identity } from 'zlayer-consensus/ports';
 import {
   authenticateCaller,
   checkRole,
@@ -18,8 +20,9 @@ import {
   TlsRotation,
 } from 'zlayer-consensus/toolkit';
 import type { Database } from '../database/database.ts';
+import type { Relay } from '../node/thread/relay.ts';
 import { after, nowMs, pause } from '../sql/system/pause.ts';
-import { Batons, isInTransaction } from './batons.ts';
+import { abortedBaton, Batons, holderOf, isInTransaction } from './batons.ts';
 import type { RemoteConfig } from './options.ts';
 import { BodyOutline, cursorEntries, decodeCursor, decodePipeline, RemoteError } from './protocol.ts';
 import type { Exchange } from './session.ts';
@@ -28,6 +31,13 @@ import { type Stream, toWireError } from './stream.ts';
 import type { Backend } from './transaction.ts';
 
 type Endpoint = 'version' | 'pipeline' | 'cursor';
+
+/** What a node sends to the one that has the transaction. */
+interface Relayed {
+  readonly endpoint: Endpoint;
+  readonly identity: Identity;
+  readonly body: string;
+}
 
 interface Reply {
   readonly baton: string | null;
@@ -56,6 +66,7 @@ const IDLE_POLL_MS = 5;
 export interface ServerOptions {
   readonly config: RemoteConfig;
   readonly node: CommonNodeOptions;
+  readonly relay: Relay;
   /** Stops the server. */
   readonly signal: AbortSignal;
 }
@@ -64,14 +75,17 @@ export interface ServerOptions {
  * Starts the server, and resolves once it is listening.
  * @throws ConfigError if it cannot listen on the address
  */
-export async function serveRemote(database: Database, { config, node, signal }: ServerOptions): Promise<RemoteService> {
+export async function serveRemote(
+  database: Database,
+  { config, node, relay, signal }: ServerOptions,
+): Promise<RemoteService> {
   const logger = guardLogger(node.logger ?? consoleLogger);
   const tls = node.tls === undefined ? null : new TlsRotation({ source: node.tls, needsCa: true, logger });
   const server = createServer(tls);
   server.keepAliveTimeout = KEEP_ALIVE_MS;
   limitConnections(server);
   drainOnSignals(server);
-  const service = new RemoteService({ database, config, turns: new Turns(), isMigration: false }, node, server);
+  const service = new RemoteService({ database, config, turns: new Turns(), isMigration: false }, node, server, relay);
   await listenAt(server, { address: config.address });
   server.on('error', (error) => logger.error({ nodeId: node.id }, `the server for remote SQL failed: ${error}`));
   tls?.start(signal);
@@ -97,6 +111,8 @@ export class RemoteService {
   readonly #config: RemoteConfig;
   readonly #server: Server;
   readonly #batons: Batons;
+  readonly #nodeId: NodeId;
+  readonly #relay: Relay;
   readonly #access: ReturnType<typeof resolveAccess>;
   readonly #rejections: ServiceCounters;
   /** The number of requests whose body is being read or run. */
@@ -104,10 +120,13 @@ export class RemoteService {
   /** The number of those that are being run. */
   #runningCount = 0;
 
-  constructor(backend: Backend, node: CommonNodeOptions, server: Server) {
+  constructor(backend: Backend, node: CommonNodeOptions, server: Server, relay: Relay) {
     const host = parseAddress(backend.config.address)?.host;
     this.#config = backend.config;
     this.#server = server;
+    this.#nodeId = node.id;
+    this.#relay = relay;
+    relay.handler = (request) => this.#serveRelayed(request);
     this.#batons = new Batons(backend);
     this.#access = resolveAccess({
       ...(node.authToken !== undefined && { authToken: node.authToken }),
@@ -146,7 +165,7 @@ export class RemoteService {
         send(response, 200, '{}');
       } else {
         const { baton, body } = await this.#serve(endpoint, request);
-        // `drainOnSignals` asks every client to reconnect, which would take this transaction to another node.
+        // `drainOnSignals` asks every client to reconnect, which would send this transaction through another node.
         if (isInTransaction(baton) && response.shouldKeepAlive && response.hasHeader('connection')) {
           response.setHeader('connection', 'keep-alive');
         }
@@ -161,14 +180,7 @@ export class RemoteService {
   async #serve(endpoint: Endpoint, request: IncomingMessage): Promise<Reply> {
     const caller = limitRole(authenticateCaller(request, this.#access), 'admin');
     checkRole(caller, { method: 'sql', role: 'read' });
-    const { maxStreams, maxRequestBytes, maxResponseBytes } = this.#config;
-    const exchange: Exchange = {
-      caller,
-      socket: request.socket,
-      bytesLeft: maxResponseBytes,
-      errorBytesLeft: maxResponseBytes,
-      hasFailedBegin: false,
-    };
+    const { maxStreams, maxRequestBytes } = this.#config;
     const outline = new BodyOutline();
     const isBusy = this.#requestCount >= maxStreams;
     this.#requestCount += isBusy ? 0 : 1;
@@ -180,7 +192,10 @@ export class RemoteService {
       if (body === null) {
         throw new RemoteError('PAYLOAD_TOO_LARGE', `the request exceeds ${maxRequestBytes} bytes (maxRequestBytes)`);
       }
-      return await this.#respondTo(endpoint, body, exchange);
+      if (!isUtf8(body)) {
+        throw new RemoteError('PROTOCOL', 'the body is not UTF-8');
+      }
+      return await this.#respondTo(endpoint, body.toString(), this.#exchangeFor(caller, request.socket));
     } catch (thrown) {
       const { baton, requestCount } = outline;
       if (baton === null || !isInTransaction(baton)) {
@@ -191,25 +206,68 @@ export class RemoteService {
       this.#batons.discard(baton, caller.identity);
       const failure = { type: 'error', error: toWireError(thrown) };
       const results = new Array(Math.min(Math.max(1, requestCount), REFUSED_RESULTS_MAX)).fill(failure);
-      const head = { baton, base_url: null };
+      const head = { baton: abortedBaton(baton), base_url: null };
       return { baton, body: endpoint === 'pipeline' ? JSON.stringify({ ...head, results }) : toLines([head, failure]) };
     } finally {
       this.#requestCount -= isBusy ? 0 : 1;
     }
   }
 
-  async #respondTo(endpoint: Endpoint, body: Buffer, exchange: Exchange): Promise<Reply> {
-    if (!isUtf8(body)) {
-      throw new RemoteError('PROTOCOL', 'the body is not UTF-8');
+  async #serveRelayed(request: string): Promise<string> {
+    const { endpoint, identity, body }: Relayed = JSON.parse(request);
+    const caller = { identity: Object.freeze(identity), isAnonymous: false, authorize: this.#access.authorize };
+    this.#requestCount += 1;
+    try {
+      return JSON.stringify(await this.#respondTo(endpoint, body, this.#exchangeFor(caller, null)));
+    } finally {
+      this.#requestCount -= 1;
     }
-    if (endpoint === 'pipeline') {
-      const { baton, requests } = decodePipeline(body.toString());
-      const [next, results] = await this.#run(baton, exchange, (stream) => stream.runPipeline(requests, exchange));
+  }
+
+  #exchangeFor(caller: Exchange['caller'], socket: Exchange['socket']): Exchange {
+    const { maxResponseBytes } = this.#config;
+    return { caller, socket, bytesLeft: maxResponseBytes, errorBytesLeft: maxResponseBytes, hasFailedBegin: false };
+  }
+
+  async #respondTo(endpoint: Endpoint, body: string, exchange: Exchange): Promise<Reply> {
+    const decoded = endpoint === 'pipeline' ? decodePipeline(body) : decodeCursor(body);
+    const { baton } = decoded;
+    const holder = holderOf(baton);
+    if (holder !== null && holder !== this.#nodeId && exchange.socket !== null) {
+      const reply = await this.#relayTo(
+        holder,
+        { endpoint, identity: exchange.caller.identity, body },
+        exchange.socket,
+      );
+      // Otherwise the transaction is continued here, as an aborted one.
+      if (reply !== null) {
+        return JSON.parse(reply);
+      }
+    }
+    if ('requests' in decoded) {
+      const [next, results] = await this.#run(baton, exchange, (stream) =>
+        stream.runPipeline(decoded.requests, exchange),
+      );
       return { baton: next, body: JSON.stringify({ baton: next, base_url: null, results }) };
     }
-    const { baton, steps } = decodeCursor(body.toString());
-    const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(steps, exchange));
+    const [next, batch] = await this.#run(baton, exchange, (stream) => stream.runBatch(decoded.steps, exchange));
     return { baton: next, body: toLines([{ baton: next, base_url: null }, ...cursorEntries(batch)]) };
+  }
+
+  async #relayTo(holder: NodeId, request: Relayed, socket: Socket): Promise<string | null> {
+    const abandoned = new AbortController();
+    const abort = (): void => abandoned.abort();
+    socket.once('close', abort);
+    this.#runningCount += 1;
+    try {
+      return await this.#relay.send(holder, JSON.stringify(request), abandoned.signal);
+    } catch (error) {
+      // Even if this node has stopped, the other may have run the request.
+      throw new IndeterminateError(`node ${holder}, which has the transaction, did not respond: ${error}`);
+    } finally {
+      this.#runningCount -= 1;
+      socket.off('close', abort);
+    }
   }
 
   /** Returns the next baton, and the result of `run`, which reports errors in its result and never rejects. */
@@ -223,7 +281,7 @@ export class RemoteService {
     const result = await run(stream);
     this.#runningCount -= 1;
     // The client would never learn the baton.
-    if (!socket.writable) {
+    if (socket?.writable === false) {
       stream.close();
     }
     return [this.#batons.keep(stream, caller.identity, socket), result];

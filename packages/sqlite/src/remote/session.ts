@@ -17,7 +17,8 @@ import { type Backend, RemoteTransaction } from './transaction.ts';
 /** One HTTP request. */
 export interface Exchange {
   readonly caller: Caller;
-  readonly socket: Socket;
+  /** Null if another node has relayed the request. */
+  readonly socket: Socket | null;
   /** The unused part of `maxResponseBytes`. */
   bytesLeft: number;
   /** The same for error messages. They are counted separately, so that they cannot make a later statement fail. */
@@ -145,7 +146,7 @@ export class RemoteSession {
   }
 
   async #parse(text: string, exchange: Exchange): Promise<ParsedStatement> {
-    if (!exchange.socket.writable) {
+    if (exchange.socket?.writable === false) {
       throw new RemoteError('STREAM_EXPIRED', 'the client has closed its connection');
     }
     return await this.#backend.turns.run(() => parseStatement(text));

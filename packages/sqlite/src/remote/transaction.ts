@@ -73,7 +73,7 @@ export class RemoteTransaction {
     } else if (state.type === 'missing') {
       throw abortedError(
         `it was idle for ${this.#backend.config.idleLimitMs} ms (idleLimitMs), one of its requests was refused, or ` +
-          'it began on another node or before a restart',
+          'its node has stopped or cannot be reached',
       );
     }
   }

@@ -124,7 +124,7 @@ async function serveCluster(t: TestContext, count: number, variables: Readonly<R
   const isReady = async (): Promise<boolean> => (await fetch(`http://${OPERATIONS_ADDRESS}/readyz`)).ok;
   await until(isReady);
   await pipeline(url, ['CREATE TABLE item (text)']);
-  return { ...(nodes[0] ?? assert.fail()), url, isReady };
+  return { ...(nodes[0] ?? assert.fail()), url, otherUrl: `http://${addresses[count + 1]}`, isReady };
 }
 
 test('after SIGTERM, the probe fails while SQL is served, until a second signal', async (t) => {
@@ -158,6 +158,14 @@ test('after SIGTERM, a node hands over and stays until its open transaction has 
   }
   assert.deepEqual(codesOf(await pipeline(url, ['COMMIT'], reply)), ['OK']);
   assert.deepEqual(await exited, [null, 'SIGTERM']);
+});
+
+test('a relayed COMMIT whose node does not respond has an unknown outcome', async (t) => {
+  const { url, otherUrl, child } = await serveCluster(t, 3, {});
+  const begun = await pipeline(url, ['BEGIN IMMEDIATE', "INSERT INTO item VALUES ('a')"]);
+  const relayed = await pipeline(otherUrl, ['SELECT 1'], begun);
+  child.kill('SIGSTOP');
+  assert.deepEqual(codesOf(await pipeline(otherUrl, ['COMMIT'], relayed)), ['INDETERMINATE']);
 });
 
 test('a node stops although its drain is refused and its transaction never ends, and is never ready again', async (t) => {

@@ -10,7 +10,7 @@ import {
   resolveConfig,
   startNode,
 } from 'zlayer-consensus';
-import { handleOf } from 'zlayer-consensus/extension';
+import { type Extension, handleOf } from 'zlayer-consensus/extension';
 import { adaptLogger, releaseBuffer } from 'zlayer-consensus/toolkit';
 import type { Point } from '../../backup/format.ts';
 import { type BackupStatus, type Leadership, type LogRead, LogSource } from '../../backup/log-source.ts';
@@ -21,6 +21,7 @@ import { InPlaceState, type NodeOptions } from '../copy/in-place-state.ts';
 import { LeaseRenewer } from './lease-renewer.ts';
 import { DATABASE_WARNINGS, databaseMetrics } from './monitoring.ts';
 import { forwardEvents, type NodeCalls, nodeHandlers, type ProxyCalls } from './node-proxy.ts';
+import { RELAY_METHOD, type RelayedCalls, receiveRelayed, sendRelayed } from './relay.ts';
 import type { RemoteFile } from './remote-file.ts';
 import type { Call, Handlers } from './thread-rpc.ts';
 
@@ -41,13 +42,14 @@ export interface StandaloneCalls extends DatabaseCalls, NodeCalls {
   markOpen(): void;
   /** Makes the node report that it is not ready from now on. A drain that is refused would make it ready again. */
   markStopping(): void;
+  relay(to: NodeId, request: string): string | null;
 }
 
-/** Starts a node on `file` and returns its handlers. `callProxy` calls its `NodeProxy`. */
+/** Starts a node on `file` and returns its handlers. `callProxy` calls its `NodeProxy` and its `Relay`. */
 export async function startNodeOver(
   file: RemoteFile,
   options: NodeOptions,
-  callProxy: Call<ProxyCalls>,
+  callProxy: Call<ProxyCalls & RelayedCalls>,
 ): Promise<Handlers<StandaloneCalls>> {
   const stateMachine = new InPlaceState(file, {
     nodeId: options.id,
@@ -62,7 +64,7 @@ export async function startNodeOver(
     isOpen ? null : `node ${options.id} is opening its database: wait for its import and its migrations`;
   // Unlike code after `startNode`, this runs before the node answers its first probe.
   const attach = <Node extends ConsensusNode<unknown, unknown>>(node: Node): Node => {
-    handleOf(node).extend({ startupProblem, intercept: denyProposals });
+    handleOf(node).extend({ startupProblem, intercept: interceptWith(callProxy) });
     return node;
   };
   try {
@@ -75,6 +77,7 @@ export async function startNodeOver(
     handleOf(node).extend({ metrics: databaseMetrics(lease, backup) });
     return {
       ...handlers,
+      relay: (signal, to, request) => sendRelayed(handleOf(node), to, request, signal),
       markOpen() {
         isOpen = true;
       },
@@ -132,14 +135,15 @@ export function serveNode(
   return { handlers, lease, backup, moreMetrics };
 }
 
-/**
- * A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL. Nodes
- * forward their batches with another method, so this one is denied to every role.
- */
-function denyProposals(_from: NodeId, { method }: { readonly method: string }): Promise<never> | null {
-  return method === 'propose'
-    ? Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: send SQL instead'))
-    : null;
+function interceptWith(call: Call<RelayedCalls>): NonNullable<Extension['intercept']> {
+  return (_from, request, options) => {
+    // A request of this state machine consists of raw pages, with which a client could bypass every check of its SQL.
+    // Nodes forward their batches with another method, so this one is denied to every role.
+    if (request.method === 'propose') {
+      throw new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: send SQL instead');
+    }
+    return request.method === RELAY_METHOD ? receiveRelayed(call, request, options) : null;
+  };
 }
 
 function databaseHandlers(

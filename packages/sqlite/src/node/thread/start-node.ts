@@ -5,10 +5,11 @@ import type { SqliteStateMachine } from '../../replica/state-machine/sqlite-stat
 import type { NodeOptions } from '../copy/in-place-state.ts';
 import { type DatabaseMetrics, DatabaseNode } from './database-node.ts';
 import { type StandaloneCalls, startNodeOver } from './node-handlers.ts';
-import { NodeProxy } from './node-proxy.ts';
+import { NodeProxy, type ProxyCalls } from './node-proxy.ts';
+import type { Relay, RelayedCalls } from './relay.ts';
 import { localFile, type RestoreCalls, stateHandlers } from './remote-file.ts';
 import { startThread, type Thread } from './start-thread.ts';
-import { type Caller, callHere } from './thread-rpc.ts';
+import { type Caller, callHere, type Handlers } from './thread-rpc.ts';
 
 /** The thread that runs the log, the network and elections. */
 export type NodeThread = 'worker' | 'application';
@@ -21,6 +22,7 @@ export interface StartedNode {
   markOpen(): Promise<void>;
   /** See `StandaloneCalls`. */
   markStopping(): Promise<void>;
+  readonly relay: Relay;
 }
 
 export async function startDatabaseNode(
@@ -29,8 +31,14 @@ export async function startDatabaseNode(
   thread: NodeThread,
 ): Promise<StartedNode> {
   const proxy = new NodeProxy<DatabaseMetrics>(options);
-  const caller = await (thread === 'worker' ? startInThread : startHere)(options, state, proxy);
+  const relay: Relay = {
+    send: (to, request, signal) => caller.call('relay', [to, request], { signal }),
+    handler: null,
+  };
+  const relayed: Handlers<RelayedCalls> = { runRelayed: (_signal, request) => relay.handler?.(request) ?? null };
+  const caller = await (thread === 'worker' ? startInThread : startHere)(options, state, proxy, relayed);
   return {
+    relay,
     node: new DatabaseNode(caller.call, state, proxy.signal, resolveConfig(options.config).handoverTimeoutMs),
     publicNode: proxy.connect(caller),
     markOpen: () => caller.call('markOpen', []),
@@ -42,17 +50,20 @@ async function startHere(
   options: NodeOptions,
   state: SqliteStateMachine,
   proxy: NodeProxy,
+  relayed: Handlers<RelayedCalls>,
 ): Promise<Caller<StandaloneCalls>> {
-  return callHere(await startNodeOver(localFile(state), options, callHere(proxy.handlers).call));
+  const { call } = callHere<ProxyCalls & RelayedCalls>({ ...proxy.handlers, ...relayed });
+  return callHere(await startNodeOver(localFile(state), options, call));
 }
 
 async function startInThread(
   options: NodeOptions,
   state: SqliteStateMachine,
   proxy: NodeProxy,
+  relayed: Handlers<RelayedCalls>,
 ): Promise<Caller<StandaloneCalls>> {
   const thread: Thread<StandaloneCalls & RestoreCalls> = startThread('node', options, {
-    handlers: stateHandlers(state, (name, args) => thread.call(name, args)),
+    handlers: { ...stateHandlers(state, (name, args) => thread.call(name, args)), ...relayed },
     proxy,
     close: () => state.close(),
   });
