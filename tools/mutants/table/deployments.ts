@@ -26,7 +26,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [2],
+    pinned: [17],
   },
   {
     name: 'no-checksum-when-idle',
@@ -40,7 +40,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [2],
+    pinned: [34],
   },
   {
     name: 'checksum-depends-on-identity',
