@@ -56,6 +56,7 @@ const COUNTER = {
   initialState: () => ({ count: 0 }),
   apply: (state: { count: number }, by: number) => state.count + by,
 };
+const COUNTERS = memoryKind({ ...COUNTER, query: ({ count }, _query: null) => count });
 const MIGRATIONS = { first: 'CREATE TABLE item (id INTEGER PRIMARY KEY)' };
 const INSERT = sql`INSERT INTO item DEFAULT VALUES`;
 
@@ -86,14 +87,15 @@ async function startTenants(setting: Setting, extra: object) {
 }
 
 async function startCounters(setting: Setting, extra: object) {
-  return await startHost({ ...nodeOptionsOf(setting), kinds: { counter: memoryKind(COUNTER) }, ...extra });
+  return await startHost({ ...nodeOptionsOf(setting), kinds: { counter: COUNTERS }, ...extra });
 }
 
 /** By the name of the function, which a description may follow. */
 export const STARTERS: Readonly<Record<string, Subject<Running>>> = {
   async startNode(setting, extra) {
     const node = await consensus.startNode({ ...nodeOptionsOf(setting), ...COUNTER, ...extra });
-    return { service: node, node, calls: { propose: () => node.propose(1), read: () => node.read(() => 1) } };
+    const calls = { propose: () => node.propose(1), read: () => node.read(() => 1) };
+    return { service: node, node, calls, watches: { watch: (options) => node.watch(() => 1, options) } };
   },
   async createNode(setting, extra) {
     const node = await consensus.createNode({ ...nodeOptionsOf(setting), ...COUNTER, ...extra });
@@ -118,7 +120,8 @@ export const STARTERS: Readonly<Record<string, Subject<Running>>> = {
   async startHost(setting, extra) {
     const host = await startCounters(setting, extra);
     const calls = { propose: () => host.group('counter', 'a').propose(1), list: () => host.list() };
-    return { service: host, node: host.node, calls };
+    const watch = (options: object) => host.group('counter', 'a').watchQuery(null, options);
+    return { service: host, node: host.node, calls, watches: { watch } };
   },
   'startHost, with databases': async (setting, extra) => {
     const host = await startTenants(setting, extra);
@@ -142,17 +145,20 @@ export const CLIENTS: Readonly<Record<string, Subject<Connected>>> = {
   async ConsensusClient(setting, extra) {
     const client = new ConsensusClient<number, number>({ endpoints: [setting.address], ...extra });
     const service = await consensus.startNode({ ...nodeOptionsOf(setting), ...COUNTER });
-    return { client, service, calls: { propose: () => client.propose(1) } };
+    service.onQuery(({ count }) => count);
+    const watch = (options: object) => client.watchQuery(null, options);
+    return { client, service, calls: { propose: () => client.propose(1) }, watches: { watch } };
   },
   async KeysClient(setting, extra) {
     const client = new KeysClient({ endpoints: [setting.address], ...extra });
     return { client, service: await startCoordination(nodeOptionsOf(setting)), ...callsOfKeys(client) };
   },
   async GroupClient(setting, extra) {
-    const kinds = { counter: memoryKind(COUNTER) };
+    const kinds = { counter: COUNTERS };
     const client = new GroupClient<typeof kinds>({ endpoints: [setting.address], ...extra });
     const calls = { propose: () => client.group('counter', 'a').propose(1), list: () => client.list() };
-    return { client, service: await startCounters(setting, {}), calls };
+    const watch = (options: object) => client.group('counter', 'a').watchQuery(null, options);
+    return { client, service: await startCounters(setting, {}), calls, watches: { watch } };
   },
   async open(setting, extra) {
     const service = await startTenants(setting, {});

@@ -44,7 +44,9 @@ describe('docs/reference/limits.md', () => {
   });
 
   test('gives the values of the fixed limits as they are in the code', () => {
-    const code = sourceOf('packages/{consensus/src/**/*,lmdb/src/**/*,groups/src/catalogue/names}.ts');
+    const code = sourceOf(
+      'packages/{consensus/src/**/*,lmdb/src/**/*,groups/src/catalogue/names,groups/src/replicas/progress}.ts',
+    );
     const rows = rowsOf('Fixed');
     assert.ok(rows.length > 0);
     for (const [name, value] of rows) {

@@ -78,6 +78,7 @@ export {
   STRING,
   SYNC_FUNCTION,
 } from './base/validation.ts';
+export { keyOfBytes, type Subscription, type Topic, WatchSet } from './base/watch.ts';
 export {
   ByteReader,
   ByteWriter,
@@ -124,8 +125,11 @@ export { Session } from './engine/calls/session.ts';
 export { remoteCalls } from './features/app/calls.ts';
 export { Failover } from './features/client/failover.ts';
 export { CLIENT_OPTIONS, type ClientDeps, resolveClientOptions } from './features/client/options.ts';
+export { QueryPoller } from './features/client/query-poller.ts';
 export { ApplyGuard } from './features/determinism/apply-guard.ts';
 export { recoveryIndex } from './features/offline/new-cluster.ts';
 export { histogramLines, labelText } from './features/operations/prometheus-text.ts';
 export type { AppInstance } from './node/node-app.ts';
+export { acceptsAnyState, checkReadOptions } from './node/reader.ts';
+export { type PollSource, servePoll } from './node/rpc/query-poll.ts';
 export { schema };

@@ -20,7 +20,7 @@ export type { HostOptions } from './host/start-host.ts';
 export { startHost } from './host/start-host.ts';
 export { NoGroupError, NoReplicaError } from './replicas/errors.ts';
 export type { KindInstance, StateCopy } from './replicas/replica.ts';
-export type { CallsOf, Group, GroupReader } from './routing/group.ts';
+export type { CallsOf, Group, GroupQuery, GroupReader } from './routing/group.ts';
 export type {
   HandleOf,
   Kind,

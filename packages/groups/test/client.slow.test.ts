@@ -137,6 +137,8 @@ test('roles and the authorize hook apply to each group', async () => {
   assert.equal(await alice.group('list', 'alice').propose('x'), 1);
   await assert.rejects(alice.group('list', 'bob').propose('x'), denied);
   await assert.rejects(alice.group('list', 'bob').query(null), denied);
+  await assert.rejects(alice.group('list', 'bob').watchQuery(null).next(), denied);
+  assert.deepEqual((await alice.group('list', 'alice').watchQuery(null).next()).value, ['x']);
   await assert.rejects(alice.group('list', 'carol').propose('x'), denied);
   await assert.rejects(alice.delete('list', 'bob'), denied);
   await assert.rejects(alice.delete('list', 'alice', { force: true }), denied);

@@ -74,6 +74,30 @@ test('the majority can be given the state of a fenced replica', async () => {
   assert.deepEqual([await cluster.readAll(), await listed(cluster)], [Array(3).fill('x1'), []]);
 });
 
+test('watches see the state that an operator has chosen, and a restored one', async () => {
+  const cluster = await diverge({ 1: '!', 2: '!' });
+  const { hosts } = cluster;
+  const watches = hosts.ids.map((id) => hosts.host(id).group('shop', 'a').watchQuery(null));
+  const untilAllSee = (expected: string): Promise<unknown> =>
+    hosts.run(
+      Promise.all(
+        watches.map(async (watch) => {
+          for (let result: unknown; result !== expected; ) {
+            result = (await watch.next()).value;
+          }
+        }),
+      ),
+    );
+  await untilAllSee('x1!');
+  await cluster.asleep();
+  const { replaced } = await hosts.run(hosts.connect().client.replaceState({ group: 'all', from: 3 }));
+  await untilAllSee('x1');
+  await cluster.asleep();
+  const [backup] = replaced[0]?.backups ?? [];
+  await restore(cluster, backup?.host ?? 0, backup?.location ?? '');
+  await untilAllSee('x1!');
+});
+
 test('a split outlasts a restart and a move, until an operator names the correct state', async () => {
   const cluster = await diverge({ 2: '!', 3: '?' });
   const { hosts, write, read, asleep } = cluster;

@@ -43,6 +43,43 @@ test('an application is upgraded with a migration, and a renamed effect is found
   }
 });
 
+test('a watch sees a write, a migration and a snapshot', async (t) => {
+  const folder = temporaryDirectory();
+  const double = (rows: StateTransaction): void => rows.table('totals').put('all', 2 * totalOf(rows));
+  const totalOf = (rows: StateReadTransaction): number => rows.table<string, number>('totals').get('all') ?? 0;
+  const release = (max: number) => ({
+    stateMachine: (name: string) =>
+      new LmdbStateMachine<number, void>({
+        directory: join(folder, name),
+        apply: (rows, total) => rows.table('totals').put('all', total),
+        versions: { min: 1, max },
+        migrations: max === 2 ? { 2: double } : {},
+      }),
+  });
+  const cluster = await startTestCluster({ ...release(1), config: { maxInSnapshotLogToKeep: 0 } });
+  t.after(() => cluster.close());
+  let watched: { readonly id: number; readonly totals: AsyncIterator<number> } | undefined;
+  const next = async (): Promise<unknown> => watched && (await cluster.run(watched.totals.next())).value;
+  await cluster.upgrade(release(2), async (node) => {
+    if (watched === undefined) {
+      watched = { id: node.nodeId, totals: node.watch(totalOf) };
+      assert.equal(await next(), 0);
+      await cluster.run(node.propose(3));
+      assert.equal(await next(), 3);
+    }
+  });
+  assert.equal(await next(), 6);
+
+  const others = [1, 2, 3].filter((id) => id !== watched?.id);
+  cluster.partition(others);
+  const leader = await cluster.leader();
+  await cluster.run(leader.propose(7));
+  await cluster.run(leader.raft.trigger().snapshot());
+  await cluster.run(leader.raft.trigger().purgeLog(leader.metrics().lastApplied.index));
+  cluster.heal();
+  assert.equal(await next(), 7);
+});
+
 test('a pending effect whose handler was removed fails the upgrade', async () => {
   const folder = temporaryDirectory();
   const { command, effect, define } = appBuilder<StateTransaction, StateReadTransaction>();

@@ -24,8 +24,8 @@ export interface Extension {
   ) => Promise<Uint8Array> | null;
   /** Converts the decoded request of a client into the one that is appended, or rejects with a `ConsensusError`. */
   readonly prepareRequest?: (request: unknown) => Promise<unknown>;
-  /** Answers queries, unless the node has an `onQuery` handler. It must check that `options` are `ReadOptions`. */
-  readonly query?: (query: unknown, options: object) => Promise<unknown>;
+  /** Returns the function that answers a query, unless the node has an `onQuery` handler. */
+  readonly resolveQuery?: (query: unknown) => ((view: unknown) => unknown) | Promise<(view: unknown) => unknown>;
   /** Handles `acceptLogLoss` if the node itself has lost nothing. Resolves with false if there was nothing to accept. */
   readonly acceptLogLoss?: (options: CallOptions) => Promise<boolean>;
   /** Called when the process of a member seems to have ended. See `PeerEvents.onGone`. */

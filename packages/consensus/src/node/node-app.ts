@@ -24,6 +24,8 @@ export interface AppHost {
   readonly clock?: Clock | undefined;
   readonly timers?: Timers | undefined;
   readonly guardsQueries?: boolean | undefined;
+  /** The value of `context.group`. A host of groups sets it. */
+  readonly group?: { readonly kind: string; readonly key: string } | undefined;
   /** Set by the test kit and by hosts of groups. @internal */
   readonly guard?: ApplyWrapper | undefined;
 }

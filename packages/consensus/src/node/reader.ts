@@ -1,7 +1,7 @@
 /** Reads the state machine at the consistency level that the caller requests (thesis §6.4). */
 
 import { copyOfResult } from '../base/copy-data.ts';
-import { CALL_OPTIONS, type CallOptions, Deadline } from '../base/deadline.ts';
+import { CALL_OPTIONS, type CallOptions, Deadline, timeLimit } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
 import { isLeaderChange } from '../base/retry.ts';
 import { checkFunction, checkIndex, checkLogId, checkOptions, type OptionRules } from '../base/validation.ts';
@@ -234,6 +234,18 @@ class ReadIndexBatcher {
     this.#isInFlight = false;
     void this.#sendNext();
   }
+}
+
+/** Checks the options of a read that begins later. @throws TypeError, RangeError */
+export function checkReadOptions(owner: string, options: ReadOptions): void {
+  checkOptions(owner, options, READ_OPTIONS);
+  timeLimit(options, 1, READ_OPTIONS);
+  checkConsistency(options);
+}
+
+/** True if a read with these options needs no contact with other nodes. */
+export function acceptsAnyState({ consistency, maxAgeMs }: ReadOptions): boolean {
+  return consistency === 'stale' && maxAgeMs === undefined;
 }
 
 function checkConsistency({ consistency = 'linearizable', maxAgeMs }: ReadOptions): ReadConsistency {

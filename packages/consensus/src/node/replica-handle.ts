@@ -48,11 +48,13 @@ export class ReplicaHandle extends NodeHandle {
   /** Receives the messages and calls of the other replicas. */
   readonly inbound: Pick<InboundHandler, 'receive' | 'request'>;
   readonly #runtime: Runtime;
+  readonly #restoresAtStart: number;
 
   /** @internal */
   constructor(runtime: Runtime) {
     super(runtime);
     this.#runtime = runtime;
+    this.#restoresAtStart = runtime.stateMachine.restoreCount;
     this.node = new ConsensusNode(new Raft(runtime));
     this.inbound = runtime.inbound;
     if (runtime.stateMachine.versions.max > 1) {
@@ -105,6 +107,16 @@ export class ReplicaHandle extends NodeHandle {
   /** The index of the last request that was or is being applied since the state was loaded; otherwise 0. */
   get lastRequestIndex(): LogIndex {
     return this.#runtime.stateMachine.lastRequestIndex;
+  }
+
+  /** No entry after this index has changed the state. */
+  get changedIndex(): LogIndex {
+    return this.#runtime.stateMachine.changedIndex;
+  }
+
+  /** How often a snapshot has replaced the state since the replica has started. */
+  get replacementCount(): number {
+    return this.#runtime.stateMachine.restoreCount - this.#restoresAtStart;
   }
 
   /** True if the next start would apply requests again, because no snapshot covers them. */

@@ -55,6 +55,21 @@ describe('replaceState', () => {
     await assertSettled(bank, 995);
   });
 
+  test('reaches the watches of the replaced state, which report the fence until then', async (t) => {
+    const bank = await new Bank(t).form([1, 1, 5]);
+    const watch = bank.node(3).watch(({ balance }) => balance);
+    const next = async (): Promise<unknown> => (await bank.run(watch.next())).value;
+    assert.equal(await next(), 1000);
+    await bank.pay();
+    assert.equal(await next(), 995);
+    await bank.expect(3, 'STATE_DIVERGED');
+    assert.match(watch.freshness().error?.message ?? '', /differs/);
+    await bank.run(bank.node(3).replaceState({ from: 2, to: [3] }));
+    assert.equal(await next(), 999);
+    await bank.expect(3, '');
+    assert.equal(watch.freshness().error, null);
+  });
+
   test('ends a split', async (t) => {
     const bank = await new Bank(t).form([2, 1, 3]);
     await bank.pay();

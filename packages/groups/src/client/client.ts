@@ -20,6 +20,7 @@ import {
   Failover,
   schema as is,
   type OptionRules,
+  QueryPoller,
   remoteCalls,
   resolveClientOptions,
   Session,
@@ -73,6 +74,7 @@ const DRAIN_OPTIONS: OptionRules<DrainOptions> = { ...CALL_OPTIONS, onProgress: 
 export class GroupClient<Of extends Kinds = Kinds> {
   readonly #deps: ClientDeps;
   readonly #failover: Failover;
+  readonly #poller: QueryPoller;
   /** By `nameText`, the least recently used first. */
   readonly #sessions = new Map<string, GroupSession>();
 
@@ -83,6 +85,7 @@ export class GroupClient<Of extends Kinds = Kinds> {
   constructor(options: Omit<ClientOptions, 'codec'>) {
     this.#deps = resolveClientOptions('GroupClient', options);
     this.#failover = new Failover(this.#deps);
+    this.#poller = new QueryPoller(this.#deps, this.#failover);
   }
 
   /**
@@ -94,6 +97,7 @@ export class GroupClient<Of extends Kinds = Kinds> {
     const calls = {
       propose: (request: unknown, options: CallOptions = {}) => this.#propose({ kind, key }, request, options),
       query: (query: unknown, options: ReadOptions = {}) => this.#query({ kind, key }, query, options),
+      watchQuery: (query: unknown, options: ReadOptions = {}) => this.#poller.watch(query, options, [kind, key]),
     };
     // Safe: these are the calls of every kind, and the replicas check which of them apply.
     return { ...calls, ...remoteCalls(calls) } as never;
@@ -205,6 +209,7 @@ export class GroupClient<Of extends Kinds = Kinds> {
 
   /** Closes all connections and rejects the pending calls. Idempotent. The client's sessions expire in their groups. */
   close(): Promise<void> {
+    this.#poller.close();
     this.#sessions.clear();
     return this.#failover.close();
   }

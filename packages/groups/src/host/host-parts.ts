@@ -12,7 +12,10 @@ import type { CatalogueRequest, CatalogueResponse, CatalogueState } from '../cat
 import { checkKey, type GroupName, labelOf } from '../catalogue/names.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import { NoGroupError } from '../replicas/errors.ts';
+import { ProgressService } from '../replicas/progress.ts';
 import { type ReplicaDirectory, Replicas } from '../replicas/replicas.ts';
+import { GroupHandle } from '../routing/group.ts';
+import { GroupWatches } from '../routing/group-watches.ts';
 import { type Kind, type Kinds, versionsOf } from '../routing/kinds.ts';
 import { directoryOf, type LocalReplicaDeps, replicaContext } from '../routing/local-replica.ts';
 import { Router } from '../routing/router.ts';
@@ -62,6 +65,8 @@ export interface HostParts extends HostDeps {
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
   readonly router: Router;
+  readonly watches: GroupWatches;
+  readonly progress: ProgressService;
   readonly deletion: Deletion;
   readonly diverged: DivergedGroups;
   readonly mover: Mover;
@@ -101,8 +106,13 @@ export function createHostParts(deps: HostDeps): HostParts {
     log,
     directory,
     ...limits,
-    onStopped: (id) => repair.add(id),
+    onStarted: (id) => progress.onReplicaChange(id),
+    onStopped: (id) => {
+      repair.add(id);
+      progress.onReplicaChange(id);
+    },
   });
+  const progress: ProgressService = new ProgressService(handle, log, replicas);
   const snapshotSource = new SnapshotSource(handle.env.clock);
   const maintenance = new Map([
     [READ_SNAPSHOT, snapshotSource.serve],
@@ -112,6 +122,14 @@ export function createHostParts(deps: HostDeps): HostParts {
     [REPLACE_STATE, replaceState],
   ]);
   const router: Router = new Router({ node: handle, catalogue, replicas, maintenance });
+  const watches: GroupWatches = new GroupWatches({
+    node: handle,
+    catalogue,
+    replicas,
+    progress,
+    query: (name, query, options) =>
+      new GroupHandle(name, { node: handle, router, watches, codec: replicas.codec }).query(query, options),
+  });
   const mover = new Mover({ node: handle, catalogue, router });
   const deletion = new Deletion({ node: handle, log, catalogue, replicas, router });
   const restores = new Restores({ node: handle, log, catalogue, replicas, router, deletion });
@@ -126,7 +144,8 @@ export function createHostParts(deps: HostDeps): HostParts {
   const checkClientName = (name: GroupName): void =>
     catalogue.knowsKindOf(name) ? checkKey(name.key) : checkName(name);
   const background = { deletion, diverged, mover, repair, readiness, logLoss, scrub, snapshotSource, restores };
-  return { ...deps, ...background, catalogue, replicas, router, monitor, releases, checkName, checkClientName };
+  const calls = { router, watches, progress, checkName, checkClientName };
+  return { ...deps, ...background, ...calls, catalogue, replicas, monitor, releases };
 }
 
 function checkNameOn({ node, settings: { kinds } }: HostDeps, { kind, key }: GroupName): void {
@@ -178,7 +197,7 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
           }
           const { timers } = parts().replicas;
           const instance = await definition.instantiate(
-            { guard, clock, timers },
+            { guard, clock, timers, group: Object.freeze({ kind, key: record.key }) },
             replicaContext(parts(), record, { group: id, generation }),
           );
           checkDeclaredVersions(definition, instance.stateMachine);

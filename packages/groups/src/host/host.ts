@@ -100,10 +100,10 @@ export class Host<Of extends Kinds = Kinds> {
    * @throws TypeError for an unknown kind, RangeError for an empty or oversized key
    */
   group<Name extends keyof Of & string>(kind: Name, key: string): Group<Of[Name]> {
-    const { router, replicas, checkName } = this.parts;
+    const { router, watches, replicas, checkName } = this.parts;
     checkName({ kind, key });
     // Safe: a handle has the calls of every kind, and the replicas check which of them apply.
-    return new GroupHandle({ kind, key }, { node: this.#handle, router, codec: replicas.codec }) as never;
+    return new GroupHandle({ kind, key }, { node: this.#handle, router, watches, codec: replicas.codec }) as never;
   }
 
   /**

@@ -20,12 +20,14 @@ import {
   isClientId,
   permissionDenied,
   requestAccess,
+  servePoll,
   thrownOf,
   unwrapRequests,
 } from 'zlayer-consensus/toolkit';
 import { GROUP_REQUEST, groupRequest, type Operations } from '../backup/client-protocol.ts';
 import { listGroups } from '../catalogue/listing.ts';
 import type { GroupName } from '../catalogue/names.ts';
+import { progressList, progressQueries, REPLICA_PROGRESS } from '../replicas/progress.ts';
 import { REPLICA_MESSAGES, REPLICA_REQUEST } from '../replicas/shared-network.ts';
 import { accessOf } from '../routing/group.ts';
 import { GROUP_RELAY } from '../routing/router.ts';
@@ -129,6 +131,7 @@ const PEER_METHODS: ReadonlySet<string> = new Set([
   PENDING_UPGRADES,
   REPLICA_POSITIONS,
   REPLICA_DISPUTES,
+  REPLICA_PROGRESS,
   REBUILDS,
 ]);
 
@@ -140,7 +143,13 @@ const TRUSTED: Caller = { identity: { name: 'trusted', role: 'peer', address: 'u
 
 /** True for the methods that a host's node must not handle by itself. */
 export function isHostMethod(method: string): boolean {
-  return PEER_METHODS.has(method) || CATALOGUE_METHODS.has(method) || method === GROUP_REQUEST || method === 'call';
+  return (
+    PEER_METHODS.has(method) ||
+    CATALOGUE_METHODS.has(method) ||
+    method === GROUP_REQUEST ||
+    method === 'call' ||
+    method === 'watchQueries'
+  );
 }
 
 export class HostService {
@@ -171,6 +180,17 @@ export class HostService {
     if (method === GROUP_REQUEST) {
       return await this.#handleGroupRequest(request, caller, signal);
     }
+    if (method === 'watchQueries') {
+      checkRole(caller, { method, role: 'read' });
+      const { watches, checkClientName } = this.#parts;
+      const { queries } = decodeRequest(method, request.body);
+      const result = await servePoll(watches.pollSource(checkClientName), queries, {
+        signal,
+        timeoutMs: request.timeoutMs,
+        caller,
+      });
+      return encodeReply(method, { result, leader: null });
+    }
     if (method === 'call') {
       return await handleOf(node).handleCall(from, request, { signal, caller: withGroupInHook(caller) });
     }
@@ -192,6 +212,10 @@ export class HostService {
     }
     if (method === REPLICA_DISPUTES) {
       return this.#parts.diverged.handle(request.body);
+    }
+    if (method === REPLICA_PROGRESS) {
+      const queries = is.decodeBody(progressQueries, request.body);
+      return is.encodeBody(progressList, await this.#parts.progress.poll(queries, request.timeoutMs / 2, signal));
     }
     if (method === REPLICA_POSITIONS) {
       return this.#parts.repair.handle(request.body);

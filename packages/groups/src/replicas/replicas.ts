@@ -84,6 +84,7 @@ export interface ReplicasDeps {
   readonly maxAwakeGroups: number;
   /** Called when a replica has stopped, or has failed to start. */
   readonly onStopped: (group: GroupId) => void;
+  readonly onStarted: (group: GroupId) => void;
 }
 
 /** Why a replica has stopped or did not start. */
@@ -578,6 +579,7 @@ export class Replicas {
     this.#failures.delete(group);
     this.#wakeTimes.set(group, null);
     this.#scheduleIdleCheck();
+    this.#deps.onStarted(group);
     events.listen((event) => {
       if (event.type !== 'stopped') {
         return;

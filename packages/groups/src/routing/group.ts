@@ -8,6 +8,7 @@ import {
   type JsonValue,
   PayloadTooLargeError,
   type ReadOptions,
+  type Watch,
 } from 'zlayer-consensus';
 import type { OperatorApi } from 'zlayer-consensus/app';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -24,6 +25,7 @@ import {
 } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../catalogue/names.ts';
 import type { Replica } from '../replicas/replica.ts';
+import type { GroupWatches } from './group-watches.ts';
 import type { Kind } from './kinds.ts';
 import type { Access, Router } from './router.ts';
 
@@ -39,7 +41,15 @@ export interface GroupReader<View> extends GroupName {
 }
 
 /** The typed calls of a kind: `propose` and `query` for a `memoryKind`, `commands` and `queries` for an application. */
-export type CallsOf<Of extends Kind> = NonNullable<Of['calls']>;
+export type CallsOf<Of extends Kind> =
+  NonNullable<Of['calls']> extends { readonly commands: infer Commands; readonly queries: infer Queries }
+    ? { readonly commands: Commands; readonly queries: { readonly [Name in keyof Queries]: GroupQuery<Queries[Name]> } }
+    : NonNullable<Of['calls']>;
+
+/** A query of an application in a group. Its watch yields `undefined` while the group does not exist. */
+export type GroupQuery<Query> = Query extends { readonly watch: (...args: infer Arguments) => Watch<infer Result> }
+  ? ((...args: Arguments) => Promise<Result>) & { readonly watch: (...args: Arguments) => Watch<Result | undefined> }
+  : Query;
 
 /**
  * The result of `host.group`. That of an application also has `timers`, `effects` and `deadLetters`. Like `read`, their
@@ -52,6 +62,7 @@ export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? V
 export interface GroupHandleDeps {
   readonly node: NodeHandle;
   readonly router: Router;
+  readonly watches: GroupWatches;
   readonly codec: Codec<unknown, unknown>;
 }
 
@@ -158,6 +169,10 @@ export class GroupHandle implements GroupReader<unknown> {
       },
       deadline,
     );
+  }
+
+  watchQuery(query: unknown, options: ReadOptions = {}): Watch<unknown> {
+    return this.#deps.watches.watch(this, query, options);
   }
 
   async read<T>(query: (view: unknown) => T, options: ReadOptions = {}): Promise<T> {

@@ -1,10 +1,12 @@
 /** Kinds: the state machines that groups run. */
 
-import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions } from 'zlayer-consensus';
+import type { CallOptions, DeepReadonly, MemoryStateOptions, ReadOptions, Watch } from 'zlayer-consensus';
 import type { AppHost } from 'zlayer-consensus/app';
 import type { RequestVersions } from 'zlayer-consensus/ports';
+import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
+import type { GroupName } from '../catalogue/names.ts';
 import type { KindInstance } from '../replicas/replica.ts';
 import type { ReplicaContext } from './local-replica.ts';
 
@@ -59,9 +61,17 @@ export type Kinds = Readonly<Record<string, Kind>>;
 
 /** The options of `memoryKind`. All but `query` are as for `startNode`. */
 export interface MemoryKindOptions<State, Request, Response, Query, Result>
-  extends MemoryStateOptions<State, Request, Response> {
+  extends Omit<MemoryStateOptions<State, Request, Response>, 'apply'> {
+  /** As for `startNode`. `context.group` names the group; after a restore under another key, it has the new key. */
+  readonly apply: (
+    state: State,
+    request: Request,
+    context: ApplyContext & { readonly group: GroupName },
+  ) => Synchronous<Response>;
   /** Answers `group.query`, which works on any host and from clients. It must not modify the state. */
-  readonly query?: ((state: DeepReadonly<State>, query: Query) => Result) | undefined;
+  readonly query?:
+    | ((state: DeepReadonly<State>, query: Query, context: { readonly group: GroupName }) => Result)
+    | undefined;
 }
 
 /** The calls of a group whose kind is from `memoryKind`. */
@@ -77,6 +87,12 @@ export interface MemoryCalls<Request, Response, Query, Result> {
    * @throws `NO_GROUP` if the group does not exist, `INVALID_REQUEST` if the function throws, and the errors of `read`
    */
   query(query: Query, options?: ReadOptions): Promise<Result>;
+  /**
+   * Watches the result of `query`, like `ConsensusNode.watch`, on any host and from clients. It yields `undefined` while the
+   * group does not exist. Only its first read wakes the group, and it does not keep the group awake.
+   * @throws from `next`: `INVALID_REQUEST` if the function throws, and the other errors of `Watch`
+   */
+  watchQuery(query: Query, options?: ReadOptions): Watch<Result | undefined>;
 }
 
 /**
@@ -109,18 +125,26 @@ export function memoryKind<State, Request, Response, Query = never, Result = nev
   const { query = rejectQuery, ...state } = options;
   return {
     versions: options.versions,
-    instantiate: ({ guard, clock, timers }) => ({
-      stateMachine: new MemStateMachine<State, Request, Response>({
-        ...state,
-        ...(clock && timers && { clock, timers }),
-        apply: guard?.wrap(state.apply, { isInMemory: true }) ?? state.apply,
-      }),
-      attach(node) {
-        // Safe: the node runs the state machine above.
-        node.onQuery(query as (state: unknown, query: unknown) => unknown);
-        return node;
-      },
-    }),
+    instantiate({ guard, clock, timers }, { kind, key }) {
+      const group = Object.freeze({ kind, key });
+      const apply = (
+        current: State,
+        request: Request,
+        { logId, timeMs, version, nonce }: ApplyContext,
+      ): Synchronous<Response> => state.apply(current, request, { logId, timeMs, version, nonce, group });
+      return {
+        stateMachine: new MemStateMachine<State, Request, Response>({
+          ...state,
+          ...(clock && timers && { clock, timers }),
+          apply: guard?.wrap(apply, { isInMemory: true }) ?? apply,
+        }),
+        attach(node) {
+          // Safe: the node runs the state machine above.
+          node.onQuery((view, given: Query) => query(view as DeepReadonly<State>, given, { group }));
+          return node;
+        },
+      };
+    },
   };
 }
 

@@ -23,6 +23,7 @@ import { BATCH_REQUESTS_MAX } from '../batch.ts';
 import { decodeMessage, encodeMessage } from '../peer/message-bytes.ts';
 import { decodeSnapshotHeader, encodeSnapshotHeader } from '../peer/peer-bytes.ts';
 import { type NodeReport, nodeReportSchema, type ReportResponse, reportResponseSchema } from './node-report.ts';
+import { type PolledQuery, type PollResponse, pollRequest, pollResponse } from './query-poll-schema.ts';
 import { fromRemoteFailure, remoteFailure } from './remote-error.ts';
 import * as is from './schema.ts';
 
@@ -148,6 +149,8 @@ interface Signatures {
   read: {
     /** Calls the application's `onQuery` handler. The reader validates the two options. */
     query: [Payload & { readonly consistency: JsonValue; readonly maxAgeMs?: JsonValue | undefined }, Payload];
+    /** The long poll of a client's watches. */
+    watchQueries: [{ readonly queries: readonly PolledQuery[] }, PollResponse];
   };
   monitor: {
     /** Returns a `ClusterStatus`. */
@@ -362,6 +365,7 @@ export const METHODS: { readonly [Name in MethodName]: Method<Name> } = {
     request: { ...is.object({ payload, consistency: is.json, maxAgeMs: is.optional(is.json) }), compact: compactQuery },
     response: { ...is.object({ payload }), compact: compactQueryResult },
   },
+  watchQueries: { access: 'read', idempotent: true, leaderOnly: false, request: pollRequest, response: pollResponse },
   status: { access: 'monitor', idempotent: true, leaderOnly: false, request: empty, response: is.json },
   watch: {
     access: 'monitor',

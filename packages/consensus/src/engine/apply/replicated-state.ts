@@ -62,6 +62,8 @@ export class ReplicatedState {
   readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
   /** The index of the last request that was passed to `apply` since the state was opened or restored; otherwise 0. */
   lastRequestIndex: LogIndex = 0;
+  /** How often a snapshot has replaced the state, which may then differ at the same position. */
+  restoreCount = 0;
   readonly #machine: AnyStateMachine;
   readonly #codec: CheckedCodec;
   readonly #table: SessionTable;
@@ -195,6 +197,7 @@ export class ReplicatedState {
     await this.#machine.restore(meta, format, rest, reportDifference);
     this.#applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
     this.lastRequestIndex = 0;
+    this.restoreCount += 1;
     this.#load(records);
   }
 

@@ -8,6 +8,7 @@ import type { Timers } from '../../base/ports/clock.ts';
 import { checkOptions, type OptionRules } from '../../base/validation.ts';
 import type { ResultMapper } from '../../engine/calls/proposals.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
+import type { BoundQuery } from '../../node/query-watches.ts';
 import type { ReadOptions } from '../../node/reader.ts';
 import type { CommandCallOptions } from './calls.ts';
 import { Dispatcher } from './dispatcher.ts';
@@ -43,17 +44,18 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
     metrics: appMetrics(() => replica.status()),
     healthWarnings: APP_WARNINGS,
     prepareRequest: (request) => prepareForClient(node, replica, request),
-    query: (request, options) => {
-      const { query, input } = Object(request);
-      return runQuery(node, replica, { query, input }, options);
-    },
+    resolveQuery: (request) => resolveQuery(replica, Object(request)),
   });
   const order = new CallOrder(handle.env.timers);
   const commands = [...registry.commands.keys()].map((name) => [name, callerOf(node, replica, order, name)]);
-  const queries = [...registry.queries.keys()].map((query) => [
-    query,
-    (input: unknown, options?: ReadOptions) => runQuery(node, replica, { query, input }, options),
-  ]);
+  const queries = [...registry.queries.keys()].map((query) => {
+    const read = async (input: unknown, options?: ReadOptions): Promise<unknown> => {
+      const run = resolveQuery(replica, { query, input });
+      return await node.read(typeof run === 'function' ? run : await run, options);
+    };
+    const watch = (input: unknown, options?: ReadOptions): unknown => node.watchQuery({ query, input }, options);
+    return [query, Object.assign(read, { watch })];
+  });
   return { commands: Object.fromEntries(commands), queries: Object.fromEntries(queries), ...operatorApi(node, store) };
 }
 
@@ -145,15 +147,17 @@ async function prepareForClient(node: AnyNode, replica: Replica, request: unknow
   }
 }
 
-async function runQuery(
-  node: AnyNode,
-  { registry }: Replica,
+function resolveQuery(
+  { registry, executor }: Replica,
   { query, input: given }: { readonly query: string; readonly input: unknown },
-  options: ReadOptions | undefined,
-): Promise<unknown> {
+): BoundQuery | Promise<BoundQuery> {
   const handler = handlerOf('query', registry.queries, query);
-  const read = (input: unknown): Promise<unknown> => node.read((state) => handler.run(state, input), options);
-  return await (handler.input === undefined ? read(given) : parseThen(query, handler.input, given, read));
+  const context = { group: executor.group };
+  const bind =
+    (input: unknown): BoundQuery =>
+    (state) =>
+      handler.run(state, input, context);
+  return handler.input === undefined ? bind(given) : parseThen(query, handler.input, given, bind);
 }
 
 function handlerOf<Handler>(kind: string, handlers: ReadonlyMap<unknown, Handler>, name: unknown): Handler {

@@ -1,6 +1,7 @@
 /** The types with which nodes and clients call an application, and the client's side of those calls. */
 
 import type { CallOptions } from '../../base/deadline.ts';
+import type { Watch } from '../../base/watch.ts';
 import type { ReadOptions } from '../../node/reader.ts';
 import type { Command, Query } from './handlers.ts';
 import { type CommandResult, resultOf } from './result.ts';
@@ -20,6 +21,11 @@ export type CallFunction<Given, Options, Result> = undefined extends Given
   ? (input?: Given, options?: Options) => Promise<Result>
   : (input: Given, options?: Options) => Promise<Result>;
 
+/** Watches a query, like `ConsensusNode.watch`. The input must be plain data, and may be omitted if it may be `undefined`. */
+export type WatchFunction<Given, Result> = undefined extends Given
+  ? (input?: Given, options?: ReadOptions) => Watch<Result>
+  : (input: Given, options?: ReadOptions) => Watch<Result>;
+
 /** A typed function for each command and each query of an application. */
 export interface AppCalls<Commands, Queries> {
   /**
@@ -31,10 +37,13 @@ export interface AppCalls<Commands, Queries> {
       ? CallFunction<Given, CommandCallOptions, CommandResult<Returned>>
       : never;
   };
-  /** Each function runs its query, by default linearizably. It rejects with `INVALID_REQUEST` and the errors of `read`. */
+  /**
+   * Each function runs its query, by default linearizably. It rejects with `INVALID_REQUEST` and the errors of `read`. Its
+   * method `watch` yields the result again whenever that changes.
+   */
   readonly queries: {
     readonly [Name in keyof Queries]: Queries[Name] extends Query<infer _V, infer Given, infer _I, infer Result>
-      ? CallFunction<Given, ReadOptions, Result>
+      ? CallFunction<Given, ReadOptions, Result> & { readonly watch: WatchFunction<Given, Result> }
       : never;
   };
 }
@@ -42,6 +51,7 @@ export interface AppCalls<Commands, Queries> {
 interface RemoteCalls {
   propose(request: unknown, options?: CallOptions): Promise<unknown>;
   query(query: unknown, options?: ReadOptions): Promise<unknown>;
+  watchQuery(query: unknown, options?: ReadOptions): unknown;
 }
 
 /** Returns the calls of an application whose definition is unknown here. The nodes check names and inputs. */
@@ -50,7 +60,11 @@ export function remoteCalls(client: RemoteCalls): object {
     const { idempotencyKey, ...rest } = options;
     return resultOf(await client.propose({ command, input, idempotencyKey }, rest));
   });
-  const queries = byName((query) => (input: unknown, options?: ReadOptions) => client.query({ query, input }, options));
+  const queries = byName((query) =>
+    Object.assign((input: unknown, options?: ReadOptions) => client.query({ query, input }, options), {
+      watch: (input: unknown, options?: ReadOptions) => client.watchQuery({ query, input }, options),
+    }),
+  );
   return { commands, queries };
 }
 

@@ -4,7 +4,7 @@ import { hashOfValue } from '../../adapters/storage/memory/value-hash.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { checkOptions, type OptionRules, POSITIVE, rule } from '../../base/validation.ts';
 import type { LogId } from '../../core/ids.ts';
-import type { CommandContext, CommandTaking, EffectTaking, When } from './handlers.ts';
+import type { CommandContext, CommandTaking, EffectTaking, GroupContext, When } from './handlers.ts';
 import { type DeterministicRandom, seededRandom } from './random.ts';
 import type { Registry } from './registry.ts';
 import {
@@ -44,18 +44,24 @@ export class Context implements CommandContext {
   readonly version: number;
   readonly nonce: number;
   readonly timer: CommandContext['timer'];
+  readonly group: CommandContext['group'];
   readonly #registry: Registry;
   #writes: Write[] | null = null;
   #emitted = 0;
   #random: DeterministicRandom | null = null;
   #isClosed = false;
 
-  constructor(registry: Registry, { logId, timeMs, version, nonce }: ApplyContext, timer: CommandContext['timer']) {
+  constructor(
+    { registry, group }: { readonly registry: Registry } & GroupContext,
+    { logId, timeMs, version, nonce }: ApplyContext,
+    timer: CommandContext['timer'],
+  ) {
     this.logId = logId;
     this.timeMs = timeMs;
     this.version = version;
     this.nonce = nonce;
     this.timer = timer;
+    this.group = group;
     this.#registry = registry;
   }
 

@@ -190,7 +190,8 @@ export class EffectRunner {
       reject(error);
       controller.abort(error);
     });
-    const context = { key: row.key, signal: controller.signal, attempt: row.failures + row.unfinished + 1 };
+    const { group } = this.#replica.executor;
+    const context = { group, key: row.key, signal: controller.signal, attempt: row.failures + row.unfinished + 1 };
     (async () => await effect.run(unpack(row.$packed), context))().then(resolve, reject);
     try {
       return { result: await abortable(promise, stopSignal) };

@@ -26,13 +26,15 @@ export class Executor {
   readonly addsTimers: Set<string> = new Set();
   readonly addsEffects: Set<string> = new Set();
   readonly #registry: Registry;
+  readonly group: CommandContext['group'];
   readonly #run: Run;
   readonly #listeners: (() => void)[] = [];
   /** The argument of the state machine's current `apply`. `null` before the first one on an opened or restored state. */
   #commands: Commands<unknown, unknown> | null = null;
   readonly #outbox = new Outbox((description) => this.#commands?.reportDifference(description));
 
-  constructor(registry: Registry, { guard }: AppHost, isInMemory: boolean) {
+  constructor(registry: Registry, { guard, group }: AppHost, isInMemory: boolean) {
+    this.group = group ?? null;
     this.#registry = registry;
     const run: Run = (state, call, context) => this.#callHandler(state, call, context);
     this.#run = guard?.wrap(run, { isInMemory, isRejected }) ?? run;
@@ -110,7 +112,7 @@ export class Executor {
     at: ApplyContext,
     timer: CommandContext['timer'],
   ): Outcome {
-    const context = new Context(this.#registry, at, timer);
+    const context = new Context({ registry: this.#registry, group: this.group }, at, timer);
     const { state } = transaction;
     let response: AppResponse;
     try {

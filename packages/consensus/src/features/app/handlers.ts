@@ -4,6 +4,15 @@ import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import type { DeterministicRandom } from './random.ts';
 import type { Schema } from './schema.ts';
 
+/** Tells a command, a query or an effect where it runs. It is the third argument of a query's `run`. */
+export interface GroupContext {
+  /**
+   * The kind and the key of the group, on a host of `zlayer-groups`; otherwise `null`. After a restore under another key,
+   * it is the new key, although the state may still contain the old one.
+   */
+  readonly group: { readonly kind: string; readonly key: string } | null;
+}
+
 /** A change of the state. Its callers pass `Given`, and `run` receives `Input`. */
 export interface CommandOptions<State, Given, Input, Returned> {
   /** Parses the input once, on the node that proposes the command. The result must be plain data. */
@@ -42,7 +51,7 @@ export interface QueryOptions<View, Given, Input, Result> {
   /** Parses the input, on the node that answers the query. */
   readonly input?: Schema<Given, Input> | undefined;
   /** Computes the result. It must be synchronous, and must not change the state. */
-  readonly run: (state: View, input: Input) => Result;
+  readonly run: (state: View, input: Input, context: GroupContext) => Result;
 }
 
 /** A query, as `AppBuilder.query` returns it. */
@@ -88,7 +97,7 @@ export interface EffectTaking<Input> {
 }
 
 /** The second argument of an effect's `run`. */
-export interface EffectContext {
+export interface EffectContext extends GroupContext {
   /** Identifies this effect, and is the same in every attempt on every node. Pass it on as an idempotency key. */
   readonly key: string;
   /** Aborts after `timeoutMs`, and when this node loses its leadership or stops. */
@@ -119,7 +128,7 @@ export type When =
  * The third argument of a command's `run`, valid until `run` returns. Timers and effects are stored atomically with the
  * command, and discarded if it rejects or throws. Their inputs are copied at once, and are not parsed by a schema.
  */
-export interface CommandContext extends ApplyContext, DeterministicRandom {
+export interface CommandContext extends ApplyContext, DeterministicRandom, GroupContext {
   /** The timer that fired this command, and the time for which it was scheduled; otherwise `null`. */
   readonly timer: { readonly key: string; readonly atMs: number } | null;
   /**

@@ -7,7 +7,7 @@
 export type { AppHost, AppInstance, AppOptions, NodeApp } from '../../node/node-app.ts';
 export type { App, AppApi, AppBuilder, AppNode } from './builder.ts';
 export { appBuilder } from './builder.ts';
-export type { AppCalls, CallFunction, CommandCallOptions } from './calls.ts';
+export type { AppCalls, CallFunction, CommandCallOptions, WatchFunction } from './calls.ts';
 export type {
   Command,
   CommandContext,
@@ -17,6 +17,7 @@ export type {
   EffectContext,
   EffectOptions,
   EffectTaking,
+  GroupContext,
   Query,
   QueryOptions,
   When,

@@ -3,6 +3,7 @@
 import { CALL_OPTIONS, type CallOptions, Deadline, NO_OPTIONS } from '../../base/deadline.ts';
 import type { Tracing } from '../../base/ports/telemetry.ts';
 import { BOOLEAN, type OptionRules, STRING } from '../../base/validation.ts';
+import type { Freshness, Watch } from '../../base/watch.ts';
 import {
   ADMIN_OPTIONS,
   type AdminMethod,
@@ -23,8 +24,9 @@ import type { ChangeMembershipOptions } from '../../node/raft-calls.ts';
 import type { ReadOptions } from '../../node/reader.ts';
 import type { ClusterStatus } from '../../node/telemetry/cluster-status.ts';
 import { remoteCalls } from '../app/calls.ts';
-import { closedError, Failover, type Freshness } from './failover.ts';
+import { closedError, Failover } from './failover.ts';
 import { type ClientDeps, type ClientOptions, resolveClientOptions } from './options.ts';
+import { QueryPoller } from './query-poller.ts';
 
 /** The options of `ConsensusClient.call`. */
 export interface ClientCallOptions extends CallOptions {
@@ -62,6 +64,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   readonly clusterName: string;
   readonly #deps: ClientDeps;
   readonly #failover: Failover;
+  readonly #poller: QueryPoller;
   /** The session that `propose` uses. */
   readonly #session: Session<Request, Response, CallOptions>;
   #hasProposed = false;
@@ -71,6 +74,7 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     this.#deps = resolveClientOptions('ConsensusClient', options);
     this.clusterName = this.#deps.clusterName;
     this.#failover = new Failover(this.#deps);
+    this.#poller = new QueryPoller(this.#deps, this.#failover);
     this.#session = this.session();
   }
 
@@ -138,6 +142,19 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
     const { result } = await this.#failover.call({ method: 'query', request, provesFreshness }, deadline);
     // The caller states the handler's result type.
     return codec.decodeResponse(result.payload) as Result;
+  }
+
+  /**
+   * Watches the result of a node's `onQuery` handler: see `Watch`. The watch continues on another node if this one fails,
+   * is cut off or is fenced. All watches of a client share one long poll.
+   * @param query - The argument of the handler: at most 16 KiB. A client can watch 1,024 different queries.
+   * @param options - `consistency` and `timeoutMs` apply to the first result. The signal ends the watch.
+   * @returns The results. The iterator also throws `INVALID_REQUEST` if the handler throws, `PERMISSION_DENIED` or
+   * `UNAUTHENTICATED` once the client may no longer make this query, and `PROTOCOL` if the node runs release 0.1.0.
+   * @throws TypeError for an invalid option; `SERIALIZATION`, `PAYLOAD_TOO_LARGE` or `STOPPED`
+   */
+  watchQuery<Result = unknown>(query: unknown, options: ReadOptions = NO_OPTIONS): Watch<Result> {
+    return this.#poller.watch(query, options);
   }
 
   /**
@@ -212,10 +229,11 @@ export class ConsensusClient<Request = unknown, Response = unknown> {
   }
 
   /**
-   * Ends the session that `propose` uses (see `Session.close`), then closes all connections and rejects the pending
+   * Ends all watches and the session that `propose` uses (see `Session.close`), then closes all connections and rejects the pending
    * calls. Idempotent.
    */
   async close(): Promise<void> {
+    this.#poller.close();
     try {
       // Without a session there is nothing to wait for, and the client is closed at once.
       if (this.#hasProposed) {

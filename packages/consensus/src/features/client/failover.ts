@@ -6,6 +6,7 @@ import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError }
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../base/ports/network.ts';
 import { isError } from '../../base/realm.ts';
 import { isIdentityMismatch, isLeaderChange, retry, sleep } from '../../base/retry.ts';
+import type { Freshness } from '../../base/watch.ts';
 import {
   callError,
   encodeRequest,
@@ -34,14 +35,6 @@ export interface ClientCall<Name extends MethodName> {
   readonly provesFreshness?: boolean;
   /** For reads: true for a reply that is accepted only if no other node has a better one. */
   readonly isLastResort?: (reply: Reply<Name>) => boolean;
-}
-
-/** How current a watch is. It retries indefinitely, so an outage does not show as an error. */
-export interface Freshness {
-  /** The time in ms since the last sign that the source was current; `Infinity` before the first. */
-  readonly staleMs: number;
-  /** The failure that is being retried, or `null`. */
-  readonly error: Error | null;
 }
 
 /** The state of one call across its attempts. */

@@ -6,7 +6,7 @@
 import '../../base/system/check-node-version.ts';
 
 export type { CallOptions } from '../../base/deadline.ts';
+export type { Freshness } from '../../base/watch.ts';
 export type { ClientCallOptions } from './consensus-client.ts';
 export { ConsensusClient } from './consensus-client.ts';
-export type { Freshness } from './failover.ts';
 export type { ClientOptions } from './options.ts';

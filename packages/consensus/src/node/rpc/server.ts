@@ -175,7 +175,8 @@ export class RpcServer {
   /** Authorizes a call on the node that receives it. The leader trusts the member that forwards it. */
   #authorize<Name extends MethodName>(caller: Caller, method: Name, request: RequestOf<Name>): Promise<unknown> | null {
     const { access } = METHODS[method];
-    const needsArguments = caller.authorize !== undefined || method === 'call';
+    // A poll authorizes each of its queries, so that a denial ends only one watch.
+    const needsArguments = (caller.authorize !== undefined && method !== 'watchQueries') || method === 'call';
     if (!needsArguments || includesRole(caller.identity.role, 'peer')) {
       checkRole(caller, { method, role: access });
       return null;

@@ -33,10 +33,12 @@ import { drain } from '../handover.ts';
 import { isCoreLeader, retryOnLeader, waitUntil } from '../leadership.ts';
 import { acceptClockJump, acceptLogLoss } from '../membership/accept-risk.ts';
 import { Members } from '../membership/members.ts';
+import type { QueryWatches } from '../query-watches.ts';
 import type { Raft } from '../raft.ts';
 import type { ReadOptions } from '../reader.ts';
 import type { Runtime } from '../runtime/runtime.ts';
 import { clusterStatus, leaderUpdate } from '../telemetry/cluster-status.ts';
+import { servePoll } from './query-poll.ts';
 import { ReadinessGuard } from './readiness-guard.ts';
 import type { Handlers, Service } from './server.ts';
 
@@ -72,6 +74,7 @@ export interface OnCallOptions<Argument = unknown> {
 export interface NodeServiceDeps {
   readonly raft: Raft<unknown, unknown>;
   readonly query: (query: unknown, options: ReadOptions) => Promise<unknown>;
+  readonly watches: () => QueryWatches;
   readonly ensureLinearizable: (options: CallOptions) => Promise<unknown>;
   readonly assertAvailable: () => void;
 }
@@ -92,7 +95,7 @@ export class NodeService implements Service {
     throw new ProtocolError('this node has no call handler; register one with onCall on every node');
   };
 
-  constructor({ raft, query, ensureLinearizable, assertAvailable }: NodeServiceDeps) {
+  constructor({ raft, query, watches, ensureLinearizable, assertAvailable }: NodeServiceDeps) {
     this.assertAvailable = assertAvailable;
     this.#runtime = raft.runtime;
     this.#guard = new ReadinessGuard(raft);
@@ -107,6 +110,12 @@ export class NodeService implements Service {
             query(argument, { consistency, maxAgeMs, signal, timeoutMs } as ReadOptions),
           ),
         ),
+      watchQueries: ({ queries }, { signal, timeoutMs, caller }) => {
+        this.#assertBootstrapped();
+        return this.#guard.run(signal, (signal) =>
+          servePoll(watches().pollSource({ signal, timeoutMs }), queries, { signal, timeoutMs, caller }),
+        );
+      },
       // Safe: a status is plain data.
       status: () => clusterStatus(raft) as unknown as JsonValue,
       // Safe: an update is plain JSON data too.

@@ -40,6 +40,16 @@ export const SAMPLES: { readonly [Name in MethodName]: readonly [RequestOf<Name>
     },
     { type: 'appended', firstIndex: 7, results: [{ payload }, { error }] },
   ],
+  watchQueries: [
+    { queries: [{ payload, target: ['cart', 'a'], tag: 'a:0:1', read: { consistency: 'stale', maxAgeMs: 5 } }] },
+    {
+      updates: [
+        { index: 0, tag: 'a:0:2', payload },
+        { index: 1, failure: error },
+      ],
+      stale: [{ index: 2, staleMs: 5, message: 'no leader' }],
+    },
+  ],
   canTakeOver: [{}, true],
   tryMigration: [{ logId: { term: 2, index: 9 }, timeMs: 1000, version: 2, nonce: 7 }, { error: 'a bad row' }],
   replacementStep: [

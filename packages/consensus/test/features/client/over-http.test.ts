@@ -68,6 +68,30 @@ describe('a client over HTTP', () => {
     assert.equal(new Set(mock.calls.map((call) => call.arguments[2].signal)).size, 1);
   });
 
+  test('ends a watch when the authorize hook denies its query, and all when its token is revoked', async (t) => {
+    let [token, denied] = ['the-token-of-the-app', 9];
+    const { address, node } = await startOne(t, {
+      authToken: 'the-cluster-secret',
+      credentials: { app: { role: 'read', token: () => [token] } },
+      authorize: (_identity, { method, argument }) => method === 'query' && argument !== denied,
+    });
+    const client = new ConsensusClient({ endpoints: [address], authToken: token });
+    t.after(() => client.close());
+    const [all, rest] = [client.watchQuery(0), client.watchQuery(1)];
+    await Promise.all([
+      all.next(),
+      rest.next(),
+      assert.rejects(client.watchQuery(9).next(), { code: 'PERMISSION_DENIED' }),
+    ]);
+    denied = 0;
+    await node.propose('a');
+    await assert.rejects(all.next(), { code: 'PERMISSION_DENIED' });
+    await node.propose('b');
+    assert.deepEqual((await rest.next()).value, ['b']);
+    token = 'the-next-token-of-the-app';
+    await assert.rejects(rest.next(), { code: 'UNAUTHENTICATED' });
+  });
+
   test('authenticates with a certificate, and rejects a node of another cluster', async (t) => {
     const config = { clusterName: 'shop' };
     const { cert, key } = makeCertificate('node', 'zlayer-consensus:/shop/1');

@@ -45,6 +45,7 @@ const ALLOWED: Readonly<Record<string, readonly Role[]>> = {
   // The body is decoded first. The test of `roleOf` covers the roles above `read`.
   call: READERS,
   query: READERS,
+  watchQueries: READERS,
   status: MONITORS,
   metrics: MONITORS,
   watch: MONITORS,

@@ -1,0 +1,416 @@
+/**
+ * Watches of queries, as nodes, clients and hosts of groups share them. Equal queries form one topic, which holds only its
+ * latest result. The owner of a `WatchSet` decides when and how a topic is read, and the set delivers the results.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import { whenAborted } from './abort.ts';
+import { copyOfData } from './copy-data.ts';
+import { BusyError, ConsensusError, TimeoutError } from './errors.ts';
+import type { Clock, TimerHandle, Timers } from './ports/clock.ts';
+import { Slices } from './slices.ts';
+
+/** How current a watch is. It waits through outages, so an outage does not show as an error of its iterator. */
+export interface Freshness {
+  /** The time in ms since the last sign that the source was current; `Infinity` before the first. */
+  readonly staleMs: number;
+  /** Why the source is out of contact, or `null`. */
+  readonly error: Error | null;
+}
+
+/**
+ * Yields the current result of a query, and then each result that differs by value from the last one. It may skip results,
+ * but never goes back, and always reaches the latest. Every result is a copy. It starts with the first `next()`.
+ *
+ * The iterator throws the signal's reason, the error of the query, `BUSY` if there are too many watches, the errors of a
+ * read until it has its first result, and `FATAL` if its own node fails. It ends when its node or client stops.
+ */
+export interface Watch<Result> extends AsyncIterableIterator<Result, void, undefined> {
+  /** Tells whether the watch is out of contact with its cluster, and for how long. */
+  freshness(): Freshness;
+}
+
+/** The number of watches on one node, host or client. */
+const WATCHES_MAX = 65_536;
+
+/** Work for watches is followed by a pause this many times as long, so that it leaves most of the CPU to the cluster. */
+const PAUSE_FACTOR = 3;
+const PAUSE_MAX_MS = 400;
+
+export interface TopicResult {
+  /** Shared by all subscribers, so it must not be modified. */
+  readonly value: unknown;
+  /** Unique in its `WatchSet`, and greater than 0. */
+  readonly number: number;
+  /** The number of the topic's previous result, from which this one differs. */
+  readonly previousNumber: number;
+  /** The value as remote subscribers receive it, once one has. */
+  encoded: Uint8Array | null;
+}
+
+/** One query and its subscribers. `source` is whatever the owner needs in order to read it. */
+export interface Topic<Source> {
+  readonly key: unknown;
+  readonly source: Source;
+  readonly subscribers: Set<Subscription>;
+  result: TopicResult | null;
+  failure: { readonly error: unknown } | null;
+  /** The `sequence` at which the latest read began that has completed. */
+  readAt: number;
+  /** The greatest `joinedAt`. If it is after `readAt`, a subscriber is waiting for another read. */
+  wantedAt: number;
+}
+
+export interface Subscription {
+  readonly topic: Topic<unknown>;
+  /** The subscriber accepts only reads that begin at or after this `sequence`; 0 if it accepts any. */
+  readonly joinedAt: number;
+  /** Called after the topic has changed. */
+  readonly notify: () => void;
+}
+
+/** Returns the result that the subscriber may see now, or `null`. @throws the error of the topic */
+export function resultOf({ topic, joinedAt }: Subscription): TopicResult | null {
+  if (topic.failure !== null) {
+    throw topic.failure.error;
+  }
+  return topic.readAt >= joinedAt ? topic.result : null;
+}
+
+export interface WatchSetDeps<Source> {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  /** How long a topic outlives its last subscriber. A remote subscriber leaves with each poll, and returns with the next. */
+  readonly lingerMs: number;
+  /** Called when a subscriber has joined. The topic is new, or needs another read if its `wantedAt` is after `readAt`. */
+  readonly onJoin: (topic: Topic<Source>) => void;
+  readonly onDrop: (topic: Topic<Source>) => void;
+  readonly freshnessOf: (topic: Topic<Source>) => Freshness;
+}
+
+/** Joins a topic for one watch. `signal` aborts when the watch ends. */
+export type Subscribe = (notify: () => void, signal: AbortSignal) => Subscription | Promise<Subscription>;
+
+export class WatchSet<Source> {
+  readonly topics: Map<unknown, Topic<Source>> = new Map();
+  readonly #deps: WatchSetDeps<Source>;
+  readonly #slices: Slices;
+  /** The topics without subscribers, each with the time at which it is dropped, in that order. */
+  readonly #idle = new Map<Topic<Source>, number>();
+  /** The topics whose subscribers have yet to be notified. */
+  readonly #changed = new Set<Topic<Source>>();
+  /** The work that is waiting for its share of the budget, in order. */
+  readonly #waiting = new Set<() => void>();
+  readonly #closing = new AbortController();
+  #delivering: Promise<void> | null = null;
+  #dropTimer: TimerHandle | null = null;
+  #subscriberCount = 0;
+  #sequence = 0;
+
+  constructor(deps: WatchSetDeps<Source>) {
+    this.#deps = deps;
+    this.#slices = new Slices(deps.clock, deps.timers);
+  }
+
+  /** Aborts at `close`. */
+  get signal(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Returns a number that is greater than all earlier ones. It orders joins, the beginnings of reads, and results. */
+  nextSequence(): number {
+    this.#sequence += 1;
+    return this.#sequence;
+  }
+
+  /**
+   * Subscribes to the topic `key`, which is created if necessary.
+   * @throws BusyError (`watches`), the error of `createSource`, and the reason of `close`
+   */
+  join(key: unknown, createSource: () => Source, joinedAt: number, notify: () => void): Subscription {
+    this.signal.throwIfAborted();
+    if (this.#subscriberCount >= WATCHES_MAX) {
+      throw new BusyError('watches', `${WATCHES_MAX} watches are open; end some, or use another node or client`);
+    }
+    const topic = this.topics.get(key) ?? this.#create(key, createSource());
+    const subscription = { topic, joinedAt, notify };
+    topic.subscribers.add(subscription);
+    topic.wantedAt = Math.max(topic.wantedAt, joinedAt);
+    this.#subscriberCount += 1;
+    this.#idle.delete(topic);
+    this.#deps.onJoin(topic);
+    return subscription;
+  }
+
+  /** Idempotent. */
+  leave(subscription: Subscription): void {
+    // Safe: the subscription is from `join`.
+    const topic = subscription.topic as Topic<Source>;
+    if (topic.subscribers.delete(subscription)) {
+      this.#subscriberCount -= 1;
+      if (topic.subscribers.size === 0 && this.topics.get(topic.key) === topic) {
+        this.#idle.set(topic, this.#deps.clock.nowMs() + this.#deps.lingerMs);
+        this.#dropIdle();
+      }
+    }
+  }
+
+  /** Records the result of a read that began at the sequence `readAt`. The set takes ownership of `value`. */
+  publish(topic: Topic<Source>, readAt: number, value: unknown): void {
+    const { result } = topic;
+    if (result === null || !isDeepStrictEqual(result.value, value)) {
+      topic.result = { value, number: this.nextSequence(), previousNumber: result?.number ?? 0, encoded: null };
+      this.#notify(topic);
+    }
+    this.confirm(topic, readAt);
+  }
+
+  /** Records that a read which began at `readAt` would have returned the topic's current result. */
+  confirm(topic: Topic<Source>, readAt: number): void {
+    if (topic.wantedAt > topic.readAt) {
+      this.#notify(topic);
+    }
+    topic.readAt = Math.max(topic.readAt, readAt);
+  }
+
+  /** Ends the watches of a topic with an error. A later watch of the same query starts anew. */
+  fail(topic: Topic<Source>, error: unknown): void {
+    topic.failure ??= { error };
+    this.#notify(topic);
+    this.#drop(topic);
+  }
+
+  /** Ends all watches: normally if the code of `reason` is `STOPPED`, and otherwise with that error. */
+  close(reason: unknown): void {
+    this.#closing.abort(reason);
+    this.#dropTimer?.cancel();
+    for (const topic of this.topics.values()) {
+      this.#drop(topic);
+    }
+  }
+
+  freshnessOf({ topic }: Subscription): Freshness {
+    // Safe: the subscription is from `join`.
+    return this.#deps.freshnessOf(topic as Topic<Source>);
+  }
+
+  /** Resolves in this turn of the event loop if the budget that all watches share allows it, and otherwise in a later one. */
+  whenInBudget(): Promise<void> {
+    if (this.#waiting.size === 0 && !this.#slices.isOver) {
+      return Promise.resolve();
+    }
+    return new Promise((resolve) => {
+      if (this.#waiting.add(resolve).size === 1) {
+        void this.#admitWaiting();
+      }
+    });
+  }
+
+  /** Waits until all results are delivered, and then pauses in proportion to the time since `startedMs`. */
+  async pauseAfter(startedMs: number): Promise<void> {
+    const { clock, timers } = this.#deps;
+    await this.#delivering;
+    const pauseMs = Math.min(PAUSE_FACTOR * (clock.nowMs() - startedMs), PAUSE_MAX_MS);
+    await new Promise<void>((resolve) =>
+      pauseMs >= 1 ? timers.setTimer(pauseMs, resolve) : timers.scheduleImmediate(resolve),
+    );
+  }
+
+  /**
+   * Returns the application's iterator.
+   * @param timeoutMs - The longest wait for the first result after `subscribe` has resolved, or `null` for no limit.
+   * @throws the reason of `close`
+   */
+  watch<Result>(subscribe: Subscribe, signal: AbortSignal | undefined, timeoutMs: number | null): Watch<Result> {
+    this.signal.throwIfAborted();
+    return new Watcher<Result>({ set: this, timers: this.#deps.timers, subscribe, signal, timeoutMs });
+  }
+
+  /** Lets the work continue one at a time, so that the time of each is seen before the next begins. */
+  async #admitWaiting(): Promise<void> {
+    for (const resolve of this.#waiting) {
+      await (this.#slices.isOver ? this.#slices.yield() : null);
+      resolve();
+      await null;
+      this.#waiting.delete(resolve);
+    }
+  }
+
+  #create(key: unknown, source: Source): Topic<Source> {
+    const [oldest] = this.#idle.keys();
+    if (oldest !== undefined && this.topics.size >= WATCHES_MAX) {
+      this.#drop(oldest);
+    }
+    const subscribers = new Set<Subscription>();
+    const topic = { key, source, subscribers, result: null, failure: null, readAt: 0, wantedAt: 0 };
+    this.topics.set(key, topic);
+    return topic;
+  }
+
+  #drop(topic: Topic<Source>): void {
+    this.#idle.delete(topic);
+    if (this.topics.get(topic.key) === topic) {
+      this.topics.delete(topic.key);
+      this.#deps.onDrop(topic);
+    }
+  }
+
+  #dropIdle(): void {
+    const { clock, timers, lingerMs } = this.#deps;
+    for (const [topic, dueMs] of this.#idle) {
+      if (dueMs > clock.nowMs()) {
+        break;
+      }
+      this.#drop(topic);
+    }
+    if (this.#idle.size > 0) {
+      this.#dropTimer ??= timers.setTimer(lingerMs, () => {
+        this.#dropTimer = null;
+        this.#dropIdle();
+      });
+    }
+  }
+
+  #notify(topic: Topic<Source>): void {
+    this.#changed.add(topic);
+    this.#delivering ??= this.#deliver();
+  }
+
+  /** The consumers run in the microtasks between two notifications, so their time counts towards the budget. */
+  async #deliver(): Promise<void> {
+    await this.whenInBudget();
+    for (const topic of this.#changed) {
+      this.#changed.delete(topic);
+      for (const { notify } of topic.subscribers) {
+        notify();
+        await this.whenInBudget();
+      }
+    }
+    this.#delivering = null;
+  }
+}
+
+interface WatcherDeps {
+  readonly set: Pick<WatchSet<unknown>, 'signal' | 'leave' | 'freshnessOf'>;
+  readonly timers: Timers;
+  readonly subscribe: Subscribe;
+  readonly signal: AbortSignal | undefined;
+  readonly timeoutMs: number | null;
+}
+
+class Watcher<Result> implements Watch<Result> {
+  readonly #deps: WatcherDeps;
+  readonly #results: AsyncGenerator<Result, void, undefined> = this.#follow();
+  /** Aborts when the watch ends, for whatever reason. */
+  readonly #ending = new AbortController();
+  #subscription: Subscription | null = null;
+  /** The result that was yielded last. It is all that a slow consumer holds. */
+  #last: TopicResult | null = null;
+  #wake: (() => void) | null = null;
+
+  constructor(deps: WatcherDeps) {
+    this.#deps = deps;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<IteratorResult<Result, void>> {
+    return this.#results.next();
+  }
+
+  /** Unlike that of a generator, it does not wait for a pending `next()`. */
+  return(): Promise<IteratorResult<Result, void>> {
+    this.#end(new ConsensusError('STOPPED', 'the watch has ended'));
+    return this.#results.return();
+  }
+
+  freshness(): Freshness {
+    const { reason } = this.#ending.signal;
+    if (this.#subscription === null || this.#last === null || reason !== undefined) {
+      return { staleMs: Number.POSITIVE_INFINITY, error: reason ?? null };
+    }
+    return this.#deps.set.freshnessOf(this.#subscription);
+  }
+
+  async *#follow(): AsyncGenerator<Result, void, undefined> {
+    const { set, signal } = this.#deps;
+    const ending = this.#ending.signal;
+    try {
+      const subscription = await this.#subscribe();
+      for (;;) {
+        ending.throwIfAborted();
+        const result = resultOf(subscription);
+        if (result !== null && this.#isNew(result)) {
+          // Safe: the owner of the set states the type of the query's results.
+          yield copyOfData(result.value) as Result;
+        } else {
+          await new Promise<void>((resolve) => {
+            this.#wake = resolve;
+          });
+        }
+      }
+    } catch (error) {
+      this.#end(error);
+      signal?.throwIfAborted();
+      const reason: unknown = set.signal.reason ?? ending.reason;
+      // A query may throw `STOPPED` too, as its own error.
+      const isStopped = reason !== this.#subscription?.topic.failure?.error && Object(reason).code === 'STOPPED';
+      if (!isStopped) {
+        throw reason;
+      }
+    }
+  }
+
+  async #subscribe(): Promise<Subscription> {
+    const { set, timers, subscribe, signal, timeoutMs } = this.#deps;
+    const ending = this.#ending.signal;
+    // Released at once, because the consumer may never call `next()` again.
+    for (const each of signal === undefined ? [set.signal] : [signal, set.signal]) {
+      each.throwIfAborted();
+      whenAborted(
+        ending,
+        whenAborted(each, () => this.#end(each.reason)),
+      );
+    }
+    const subscription = await subscribe(() => this.#wake?.(), ending);
+    this.#subscription = subscription;
+    if (ending.aborted) {
+      set.leave(subscription);
+    } else if (timeoutMs !== null) {
+      const timer = timers.setTimer(timeoutMs, () => {
+        // The consumer is waiting, so it would have taken a result.
+        if (this.#last === null) {
+          const { error: cause } = set.freshnessOf(subscription);
+          this.#end(Object.assign(new TimeoutError('the first read of the watch', timeoutMs), cause && { cause }));
+        }
+      });
+      whenAborted(ending, () => timer.cancel());
+    }
+    return subscription;
+  }
+
+  /** After skipped results, the latest may equal the one that was yielded last. */
+  #isNew(result: TopicResult): boolean {
+    const last = this.#last;
+    this.#last = result;
+    if (last === null || result === last) {
+      return last === null;
+    }
+    return result.previousNumber === last.number || !isDeepStrictEqual(last.value, result.value);
+  }
+
+  #end(reason: unknown): void {
+    this.#ending.abort(reason);
+    if (this.#subscription !== null) {
+      this.#deps.set.leave(this.#subscription);
+    }
+    this.#wake?.();
+  }
+}
+
+/** Returns the key of the topic for an encoded query. */
+export function keyOfBytes(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
+}

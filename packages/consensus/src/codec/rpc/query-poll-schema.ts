@@ -1,0 +1,71 @@
+/** The request and the response of `watchQueries`. See node/rpc/query-poll.ts. */
+
+import type { RemoteFailure } from '../../base/ports/network.ts';
+import type { JsonValue } from '../../core/membership/membership.ts';
+import { remoteFailure } from './remote-error.ts';
+import * as is from './schema.ts';
+
+/** The number of different queries that one client can watch. Each poll carries all of them. */
+export const WATCHED_QUERIES_MAX = 1024;
+/** The encoded size of each. */
+export const WATCHED_QUERY_BYTES_MAX: number = 16 * 1024;
+
+export interface PolledQuery {
+  /** The encoded query. */
+  readonly payload: Uint8Array;
+  /** Names the state to query, on a node that has several. */
+  readonly target?: readonly string[] | undefined;
+  /** From the latest update of this query, or `null`. */
+  readonly tag: string | null;
+  /** Set if a watch has begun, whose first result must be as fresh as a read with these options. */
+  readonly read?: { readonly consistency: JsonValue; readonly maxAgeMs?: JsonValue | undefined } | undefined;
+}
+
+/** It has a `failure`, or a `tag`. A tag without a `payload` means that the read has begun. */
+export interface QueryUpdate {
+  /** The position of the query in the request. */
+  readonly index: number;
+  readonly tag?: string | undefined;
+  readonly payload?: Uint8Array | undefined;
+  readonly failure?: RemoteFailure | undefined;
+}
+
+export interface PollResponse {
+  readonly updates: readonly QueryUpdate[];
+  /** The queries for which the node is out of contact. `staleMs` is `null` if it never was in contact. */
+  readonly stale: readonly { readonly index: number; readonly staleMs: number | null; readonly message: string }[];
+}
+
+export const pollRequest: is.Schema<{ readonly queries: readonly PolledQuery[] }> = is.object({
+  queries: is.array(
+    is.object<PolledQuery>({
+      payload: is.bytes,
+      target: is.optional(is.array(is.string, 2)),
+      tag: is.nullable(is.string),
+      read: is.optional(
+        is.object<NonNullable<PolledQuery['read']>>({ consistency: is.json, maxAgeMs: is.optional(is.json) }),
+      ),
+    }),
+    WATCHED_QUERIES_MAX,
+  ),
+});
+
+export const pollResponse: is.Schema<PollResponse> = is.object<PollResponse>({
+  updates: is.array(
+    is.object<QueryUpdate>({
+      index: is.counter,
+      tag: is.optional(is.string),
+      payload: is.optional(is.bytes),
+      failure: is.optional(remoteFailure),
+    }),
+    WATCHED_QUERIES_MAX,
+  ),
+  stale: is.array(
+    is.object<PollResponse['stale'][number]>({
+      index: is.counter,
+      staleMs: is.nullable(is.number),
+      message: is.string,
+    }),
+    WATCHED_QUERIES_MAX,
+  ),
+});

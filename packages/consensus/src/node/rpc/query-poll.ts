@@ -1,0 +1,263 @@
+/**
+ * Serves `watchQueries`, the long poll that carries all watches of a client. Nothing is kept for a client between polls.
+ * Instead, each result has a tag, which the client sends back. A tag of another process makes the query wait for a
+ * linearizable read, so that a client that changes its node never goes back.
+ */
+
+import { whenAborted } from '../../base/abort.ts';
+import type { Environment } from '../../base/environment.ts';
+import { InvalidRequestError, NotLeaderError, PayloadTooLargeError } from '../../base/errors.ts';
+import { type AccessCall, type Caller, requestAccess } from '../../base/ports/access.ts';
+import { thrownOf } from '../../base/ports/apply-function.ts';
+import type { Codec } from '../../base/ports/codec.ts';
+import { MAX_FRAME_BYTES } from '../../base/ports/network.ts';
+import { isLeaderChange } from '../../base/retry.ts';
+import { resultOf, type Subscription, type WatchSet } from '../../base/watch.ts';
+import type { PolledQuery, PollResponse, QueryUpdate } from '../../codec/rpc/query-poll-schema.ts';
+import { isRemoteError, toRemoteFailure } from '../../codec/rpc/remote-error.ts';
+import type { ReadOptions } from '../reader.ts';
+
+/** What a query needs before it may see a result. */
+export interface PollStart {
+  /** The result must be as fresh as a read with each of these options. */
+  readonly needs: readonly ReadOptions[];
+  /** The `joinedAt` of the query's subscription in the previous poll, or 0. */
+  readonly joinedAt: number;
+}
+
+/** A node, or a host of groups. */
+export interface PollSource {
+  readonly env: Pick<Environment, 'nodeId' | 'timers' | 'config' | 'random'>;
+  readonly codec: Pick<Codec<unknown, unknown>, 'decodeRequest' | 'encodeResponse'>;
+  readonly set: Pick<WatchSet<unknown>, 'signal' | 'leave' | 'freshnessOf' | 'whenInBudget'>;
+  subscribe(query: PolledQuery, start: PollStart, notify: () => void): Subscription | Promise<Subscription>;
+  /** Returns the fields that the `authorize` hook sees besides those of a `query`. */
+  accessOf?(query: PolledQuery): Partial<AccessCall>;
+}
+
+export interface PollLimits {
+  readonly signal: AbortSignal;
+  readonly timeoutMs: number;
+  readonly caller: Caller | undefined;
+}
+
+/** A response ends before the result that would exceed this size, unless that is its first. */
+const POLL_BYTES_MAX = 4 * 1024 * 1024;
+/** Leaves room in the frame for the tags and errors of the other queries. */
+const RESULT_BYTES_MAX = MAX_FRAME_BYTES - 8 * 1024 * 1024;
+
+/** The first part of the tags of each set. Its sequence numbers mean nothing to any other. */
+const tagPrefixes = new WeakMap<object, string>();
+
+/**
+ * Resolves when a query has a result or an error that the client lacks, or after half of the timeout.
+ * @throws the errors that make a client try another node
+ */
+export async function servePoll(
+  source: PollSource,
+  queries: readonly PolledQuery[],
+  limits: PollLimits,
+): Promise<PollResponse> {
+  const poll = new Poll(source, queries, limits);
+  try {
+    return await poll.respond();
+  } finally {
+    poll.end();
+  }
+}
+
+interface Entry {
+  readonly query: PolledQuery;
+  subscription: Subscription | null;
+  failure: { readonly error: unknown } | null;
+}
+
+class Poll {
+  readonly #source: PollSource;
+  readonly #limits: PollLimits;
+  readonly #entries: readonly Entry[];
+  readonly #prefix: string;
+  readonly #cleanups: (() => void)[] = [];
+  /** Resolves when there is something to send, and rejects if the whole poll fails. */
+  readonly #news = Promise.withResolvers<void>();
+  #hasEnded = false;
+
+  constructor(source: PollSource, queries: readonly PolledQuery[], limits: PollLimits) {
+    this.#source = source;
+    this.#limits = limits;
+    this.#entries = queries.map((query) => ({ query, subscription: null, failure: null }));
+    this.#prefix = tagPrefixes.get(source.set) ?? source.env.random.uniqueId();
+    tagPrefixes.set(source.set, this.#prefix);
+  }
+
+  async respond(): Promise<PollResponse> {
+    const { set, env } = this.#source;
+    const { signal, timeoutMs } = this.#limits;
+    const { promise: aborted, reject } = Promise.withResolvers<never>();
+    for (const each of [signal, set.signal]) {
+      each.throwIfAborted();
+      this.#cleanups.push(whenAborted(each, () => reject(each.reason)));
+    }
+    const waitMs = timeoutMs / 2;
+    const timedOut = this.#after(waitMs);
+    // Otherwise a query that changes constantly would end every poll before the read of another one.
+    await Promise.race([this.#subscribeAll(), this.#after(Math.min(waitMs, env.config.electionTimeoutMinMs)), aborted]);
+    // The client starts no other watch during a poll that begins a read, so that poll must not last.
+    const isStarting = this.#entries.some(({ query }) => query.read !== undefined);
+    const due = isStarting ? this.#after(Math.min(waitMs, env.config.heartbeatIntervalMs)) : timedOut;
+    await Promise.race([this.#news.promise, due, aborted]);
+    await set.whenInBudget();
+    return { updates: await this.#collectUpdates(), stale: this.#collectStale() };
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    for (const cleanup of this.#cleanups) {
+      cleanup();
+    }
+    for (const { subscription } of this.#entries) {
+      if (subscription !== null) {
+        this.#source.set.leave(subscription);
+      }
+    }
+  }
+
+  #after(delayMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = this.#source.env.timers.setTimer(delayMs, resolve);
+      this.#cleanups.push(() => timer.cancel());
+    });
+  }
+
+  async #subscribeAll(): Promise<void> {
+    // `respond` may be waiting for something else, or have ended.
+    this.#news.promise.catch(() => undefined);
+    const subscribing: Promise<void>[] = [];
+    for (const entry of this.#entries) {
+      await this.#source.set.whenInBudget();
+      if (!this.#hasEnded) {
+        subscribing.push(this.#subscribe(entry).catch((error: unknown) => this.#fail(entry, error)));
+      }
+    }
+    await Promise.all(subscribing);
+  }
+
+  async #subscribe(entry: Entry): Promise<void> {
+    const { query } = entry;
+    const [prefix, joinedAt] = query.tag?.split(':') ?? [];
+    const isOwn = prefix === this.#prefix;
+    // Safe: a read validates its options.
+    const needs = [...(query.read ? [query.read as ReadOptions] : []), ...(query.tag === null || isOwn ? [] : [{}])];
+    const notify = (): void => void (this.#hasNews(entry) && this.#news.resolve());
+    await this.#authorize(query);
+    const start = { needs, joinedAt: isOwn ? Number(joinedAt) || 0 : 0 };
+    entry.subscription = await this.#source.subscribe(query, start, notify);
+    if (this.#hasEnded) {
+      this.#source.set.leave(entry.subscription);
+    }
+    notify();
+  }
+
+  /** As for a `query` with the same argument. */
+  async #authorize(query: PolledQuery): Promise<void> {
+    const { caller } = this.#limits;
+    const { codec, accessOf } = this.#source;
+    if (caller?.authorize !== undefined) {
+      const argument = codec.decodeRequest(query.payload);
+      await requestAccess(caller, [{ ...accessOf?.(query), method: 'query', role: 'read', argument }]);
+    }
+  }
+
+  /** An error of this node or of the cluster fails the poll. Any other ends only its own watch. */
+  #fail(entry: Entry, error: unknown): void {
+    const { code, limit } = Object(error);
+    // A watch that has had a result does not end because this node has no room for it.
+    const isBusy = code === 'BUSY' && (limit !== 'watches' || entry.query.tag !== null);
+    const isOfCluster =
+      isRemoteError(error) && (isLeaderChange(error) || isBusy || ['TIMEOUT', 'STOPPED', 'FATAL'].includes(code));
+    if (isOfCluster || this.#limits.signal.aborted) {
+      this.#news.reject(error);
+    } else {
+      entry.failure = { error };
+      this.#news.resolve();
+    }
+  }
+
+  #hasNews({ query, subscription }: Entry): boolean {
+    if (subscription === null || subscription.topic.failure !== null) {
+      return subscription !== null;
+    }
+    const result = resultOf(subscription);
+    return result !== null && (query.read !== undefined || query.tag !== this.#tagOf(subscription));
+  }
+
+  /** A subscription that still waits for its read continues to do so in the next poll. */
+  #tagOf(subscription: Subscription): string {
+    const result = resultOf(subscription);
+    return result === null ? `${this.#prefix}:${subscription.joinedAt}:` : `${this.#prefix}:0:${result.number}`;
+  }
+
+  async #collectUpdates(): Promise<QueryUpdate[]> {
+    const updates: QueryUpdate[] = [];
+    let bytes = 0;
+    for (const [index, entry] of this.#entries.entries()) {
+      try {
+        const update = this.#updateOf(entry);
+        const sizeBytes = update?.payload?.byteLength ?? 0;
+        if (update !== null && (bytes === 0 || bytes + sizeBytes <= POLL_BYTES_MAX)) {
+          bytes += sizeBytes;
+          // The decision may have changed while the poll waited.
+          await this.#authorize(entry.query);
+          updates.push({ ...update, index });
+          await this.#source.set.whenInBudget();
+        }
+      } catch (error) {
+        const sent = isRemoteError(error) ? error : new InvalidRequestError(thrownOf(error));
+        updates.push({ index, failure: toRemoteFailure(sent) });
+      }
+    }
+    return updates;
+  }
+
+  /** @throws the error that ends the watch */
+  #updateOf({ query, subscription, failure }: Entry): Omit<QueryUpdate, 'index'> | null {
+    if (failure !== null) {
+      throw failure.error;
+    }
+    if (subscription === null) {
+      return null;
+    }
+    const [result, tag] = [resultOf(subscription), this.#tagOf(subscription)];
+    if (tag === query.tag && query.read === undefined) {
+      return null;
+    }
+    if (result === null) {
+      return { tag };
+    }
+    result.encoded ??= this.#source.codec.encodeResponse(result.value);
+    if (result.encoded.byteLength > RESULT_BYTES_MAX) {
+      throw new PayloadTooLargeError(result.encoded.byteLength, RESULT_BYTES_MAX, 'the limit of a watch', true);
+    }
+    return { tag, payload: result.encoded };
+  }
+
+  /** @throws NotLeaderError if no query is in contact, because another node may do better */
+  #collectStale(): PollResponse['stale'] {
+    const { set, env } = this.#source;
+    const stale = this.#entries.flatMap(({ subscription, failure }, index) => {
+      if (subscription === null) {
+        return failure === null ? [{ index, staleMs: null, message: 'its first read has not finished' }] : [];
+      }
+      const { staleMs, error } = set.freshnessOf(subscription);
+      return error === null
+        ? []
+        : [{ index, staleMs: Number.isFinite(staleMs) ? staleMs : null, message: error.message }];
+    });
+    const [first] = stale;
+    const isStarting = this.#entries.some(({ query }) => query.read !== undefined);
+    if (first !== undefined && stale.length === this.#entries.length && !isStarting) {
+      throw Object.assign(new NotLeaderError(env.nodeId, null, null), { message: first.message });
+    }
+    return stale;
+  }
+}

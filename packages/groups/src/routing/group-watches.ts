@@ -1,0 +1,476 @@
+/**
+ * The watches of a host, for its application and its clients. The host follows the progress of every replica of a watched
+ * group, which wakes none. When a replica shows a change, the host reads the group's queries again. These reads are
+ * linearizable and follow each other, so the results never go back, wherever the replicas move.
+ */
+
+import {
+  BusyError,
+  ConsensusError,
+  type Freshness,
+  type LogIndex,
+  type NodeId,
+  type ReadOptions,
+  type Watch,
+} from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import {
+  acceptsAnyState,
+  checkReadOptions,
+  fromRemoteFailure,
+  schema as is,
+  isError,
+  keyOfBytes,
+  type PollSource,
+  type Subscription,
+  sleep,
+  type Topic,
+  WatchSet,
+  whenAborted,
+  withTimeout,
+} from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupName, labelOf, nameText } from '../catalogue/names.ts';
+import {
+  type Progress,
+  type ProgressQuery,
+  type ProgressService,
+  progressList,
+  progressQueries,
+  REPLICA_PROGRESS,
+  textOf,
+  WATCHED_GROUPS_MAX,
+} from '../replicas/progress.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+
+export interface GroupWatchesDeps {
+  readonly node: NodeHandle;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly progress: ProgressService;
+  readonly query: (name: GroupName, query: unknown, options: ReadOptions) => Promise<unknown>;
+}
+
+interface Source {
+  readonly group: WatchedGroup;
+  readonly query: unknown;
+}
+
+interface WatchedGroup {
+  readonly name: GroupName;
+  readonly topics: Set<Topic<Source>>;
+  /** The group's ID in this host's copy of the catalogue; `null` while it does not exist there. */
+  id: number | null;
+  replicas: readonly FollowedReplica[];
+  /** Every change up to this index has been read, or is covered by `changedMs`. */
+  seenIndex: LogIndex;
+  /** Set while there is a change for which no read has begun: the last time at which the results were current. */
+  changedMs: number | null;
+  /** The same for the read in progress. */
+  readingSinceMs: number | null;
+  /** When the latest successful linearizable read began. */
+  readMs: number;
+  isReading: boolean;
+  /** Why the latest read has failed. */
+  error: Error | null;
+}
+
+interface FollowedReplica {
+  readonly group: WatchedGroup;
+  readonly host: NodeId;
+  readonly generation: number;
+  progress: Progress | null;
+  /** When it last reported reliable progress. */
+  reliableMs: number;
+}
+
+/** The replicas that are followed on one host, with one long poll. */
+interface FollowedHost {
+  readonly replicas: Set<FollowedReplica>;
+  /** Ends the poll in flight, unless that has a new replica and therefore ends at once. */
+  interrupt: AbortController | null;
+}
+
+/** The codes with which a query fails on every replica. Other errors are retried. */
+const QUERY_ERRORS: readonly string[] = [
+  'INVALID_REQUEST',
+  'SERIALIZATION',
+  'PAYLOAD_TOO_LARGE',
+  'PROTOCOL',
+  'MIGRATION_FAILED',
+];
+
+/** The shortest time between two polls of a host, so that a stream of writes does not cause a poll each. */
+const POLL_INTERVAL_MS = 10;
+
+export class GroupWatches {
+  readonly #deps: GroupWatchesDeps;
+  readonly #set: WatchSet<Source>;
+  readonly #groups = new Map<string, WatchedGroup>();
+  readonly #hosts = new Map<NodeId, FollowedHost>();
+  #stopListening: (() => void) | null = null;
+  /** The position of the catalogue with which the groups were last compared, and whether they are being compared. */
+  #catalogueIndex: LogIndex = 0;
+  #isComparing = false;
+  /** When the catalogue's health was last read, and when it was last current. */
+  #sampledMs = Number.NEGATIVE_INFINITY;
+  #catalogueCurrentMs = Number.NEGATIVE_INFINITY;
+
+  constructor(deps: GroupWatchesDeps) {
+    const { node, replicas } = deps;
+    const { clock, timers, config } = node.env;
+    this.#deps = deps;
+    this.#set = new WatchSet({
+      clock,
+      timers,
+      // A client that returns in time does not wake its groups again.
+      lingerMs: 4 * config.electionTimeoutMaxMs,
+      onJoin: (topic) => this.#onJoin(topic),
+      onDrop: (topic) => this.#onDrop(topic),
+      freshnessOf: ({ source }) => this.#freshnessOf(source.group),
+    });
+    whenAborted(replicas.closing, () => this.#set.close(node.stopped ?? replicas.closing.reason));
+  }
+
+  /** See `MemoryCalls.watchQuery`. */
+  watch(name: GroupName, query: unknown, options: ReadOptions): Watch<unknown> {
+    const { node, replicas } = this.#deps;
+    checkReadOptions('watch', options);
+    const { signal, timeoutMs = node.env.config.proposeTimeoutMs } = options;
+    const payload = replicas.codec.encodeRequest(query);
+    const subscribe = (notify: () => void): Subscription =>
+      this.#join(name, payload, acceptsAnyState(options) ? 0 : this.#set.nextSequence(), notify);
+    return this.#set.watch(subscribe, signal, timeoutMs);
+  }
+
+  /** Serves the polls of clients. `checkName` throws for a name that no group can have. */
+  pollSource(checkName: (name: GroupName) => void): PollSource {
+    const { node, replicas } = this.#deps;
+    const nameOf = ([kind = '', key = '']: readonly string[] = []): GroupName => ({ kind, key });
+    return {
+      env: node.env,
+      codec: replicas.codec,
+      set: this.#set,
+      accessOf: ({ target }) => ({ group: nameOf(target) }),
+      subscribe: ({ target, payload }, { needs, joinedAt }, notify) => {
+        const name = nameOf(target);
+        checkName(name);
+        // A client can send any number, and must not make the host wait for a read that never begins.
+        const sequence = this.#set.nextSequence();
+        // It has had a result from this host. If the topic was dropped since, a stale read could undo that result.
+        const mayGoBack = needs.length === 0 && joinedAt === 0 && !this.#set.topics.get(keyOf(name, payload))?.readAt;
+        const needsRead = mayGoBack || !needs.every(acceptsAnyState);
+        return this.#join(name, payload, needsRead ? sequence : Math.min(joinedAt, sequence), notify);
+      },
+    };
+  }
+
+  #join(name: GroupName, payload: Uint8Array, joinedAt: number, notify: () => void): Subscription {
+    const createSource = (): Source => ({
+      query: this.#deps.replicas.codec.decodeRequest(payload),
+      group: this.#groupOf(name),
+    });
+    return this.#set.join(keyOf(name, payload), createSource, joinedAt, notify);
+  }
+
+  #groupOf({ kind, key }: GroupName): WatchedGroup {
+    const text = nameText({ kind, key });
+    const known = this.#groups.get(text);
+    if (known !== undefined) {
+      return known;
+    }
+    if (this.#groups.size >= WATCHED_GROUPS_MAX) {
+      throw new BusyError('watches', `this host watches ${WATCHED_GROUPS_MAX} groups; use another host`);
+    }
+    const reads = {
+      changedMs: null,
+      readingSinceMs: null,
+      readMs: Number.NEGATIVE_INFINITY,
+      isReading: false,
+      error: null,
+    };
+    const group: WatchedGroup = {
+      name: { kind, key },
+      topics: new Set(),
+      id: null,
+      replicas: [],
+      seenIndex: 0,
+      ...reads,
+    };
+    this.#groups.set(text, group);
+    this.#compareWithCatalogue(group);
+    // The first read covers whatever has happened so far.
+    group.changedMs = null;
+    this.#stopListening ??= this.#deps.node.onChange(() => this.#onNodeChange());
+    return group;
+  }
+
+  #onJoin(topic: Topic<Source>): void {
+    topic.source.group.topics.add(topic);
+    this.#startReading(topic.source.group);
+  }
+
+  #onDrop(topic: Topic<Source>): void {
+    const { group } = topic.source;
+    group.topics.delete(topic);
+    if (group.topics.size === 0) {
+      this.#groups.delete(nameText(group.name));
+      this.#follow(group, []);
+    }
+    if (this.#groups.size === 0) {
+      this.#stopListening?.();
+      this.#stopListening = null;
+    }
+  }
+
+  #onChanged(group: WatchedGroup): void {
+    group.changedMs ??= this.#currentMs(group);
+    this.#startReading(group);
+  }
+
+  #startReading(group: WatchedGroup): void {
+    if (!group.isReading && dueTopics(group).length > 0) {
+      group.isReading = true;
+      this.#read(group).catch(this.#deps.node.env.fail);
+    }
+  }
+
+  async #read(group: WatchedGroup): Promise<void> {
+    const set = this.#set;
+    const { clock, timers, config } = this.#deps.node.env;
+    // The watches that begin in this tick share the first read.
+    await Promise.resolve();
+    for (let topics = dueTopics(group); topics.length > 0; topics = dueTopics(group)) {
+      const startedMs = clock.nowMs();
+      group.readingSinceMs = group.changedMs;
+      group.changedMs = null;
+      const reads: Promise<Error | null>[] = [];
+      for (const topic of topics) {
+        await set.whenInBudget();
+        reads.push(this.#readTopic(topic));
+      }
+      group.error = (await Promise.all(reads)).find((error) => error !== null) ?? null;
+      if (group.error !== null) {
+        group.changedMs = group.readingSinceMs ?? group.changedMs;
+      }
+      group.readingSinceMs = null;
+      // The sleep fails only when the set is closed, which drops all topics.
+      await (group.error === null
+        ? set.pauseAfter(startedMs)
+        : sleep(timers, config.heartbeatIntervalMs, set.signal).catch(() => undefined));
+    }
+    group.isReading = false;
+  }
+
+  /** Resolves with the error if the read must be repeated. */
+  async #readTopic(topic: Topic<Source>): Promise<Error | null> {
+    const set = this.#set;
+    const { group, query } = topic.source;
+    const isStale = topic.result === null && topic.wantedAt === 0;
+    const startedMs = this.#deps.node.env.clock.nowMs();
+    // A stale result serves only the subscribers that accept any.
+    const readAt = isStale ? 0 : set.nextSequence();
+    let value: unknown;
+    try {
+      value = await this.#deps.query(group.name, query, {
+        signal: set.signal,
+        consistency: isStale ? 'stale' : 'linearizable',
+      });
+    } catch (error) {
+      if (!ConsensusError.is(error) || QUERY_ERRORS.includes(error.code)) {
+        set.fail(topic, error);
+        return null;
+      }
+      if (error.code !== 'NO_GROUP') {
+        return error;
+      }
+    }
+    set.publish(topic, readAt, value);
+    if (isStale) {
+      // The replica may have been behind changes that are already counted as seen.
+      this.#onChanged(group);
+    } else {
+      group.readMs = Math.max(group.readMs, startedMs);
+    }
+    return null;
+  }
+
+  #onNodeChange(): void {
+    const { node } = this.#deps;
+    const { clock, config } = node.env;
+    if (clock.nowMs() >= this.#sampledMs + config.heartbeatIntervalMs) {
+      this.#sampledMs = clock.nowMs();
+      const isBehind = node.health
+        .read()
+        .reasons.some(({ code }) => code !== 'DRAINING' && code !== 'STARTING' && !node.health.isWarning(code));
+      this.#catalogueCurrentMs = isBehind ? this.#catalogueCurrentMs : this.#sampledMs;
+    }
+    if (!this.#isComparing && this.#catalogueIndex !== node.appliedLogId.index) {
+      this.#isComparing = true;
+      this.#compareAll().catch(node.env.fail);
+    }
+  }
+
+  async #compareAll(): Promise<void> {
+    const { node } = this.#deps;
+    while (this.#catalogueIndex !== node.appliedLogId.index) {
+      const startedMs = node.env.clock.nowMs();
+      this.#catalogueIndex = node.appliedLogId.index;
+      for (const group of this.#groups.values()) {
+        this.#compareWithCatalogue(group);
+        await this.#set.whenInBudget();
+      }
+      await this.#set.pauseAfter(startedMs);
+    }
+    this.#isComparing = false;
+  }
+
+  /** Notices that the group was created or deleted, or that its replicas have moved. */
+  #compareWithCatalogue(group: WatchedGroup): void {
+    const { id = null, replicas = [] } = this.#deps.catalogue.find(group.name) ?? {};
+    if (id !== group.id) {
+      this.#follow(group, []);
+      group.id = id;
+      group.seenIndex = 0;
+      this.#onChanged(group);
+    }
+    const followed = replicas.map(
+      ({ host, generation }) =>
+        group.replicas.find((each) => each.host === host && each.generation === generation) ?? {
+          group,
+          host,
+          generation,
+          progress: null,
+          reliableMs: Number.NEGATIVE_INFINITY,
+        },
+    );
+    this.#follow(group, followed);
+  }
+
+  #follow(group: WatchedGroup, replicas: readonly FollowedReplica[]): void {
+    for (const replica of group.replicas.filter((each) => !replicas.includes(each))) {
+      this.#hosts.get(replica.host)?.replicas.delete(replica);
+    }
+    for (const replica of replicas.filter((each) => !group.replicas.includes(each))) {
+      const known = this.#hosts.get(replica.host);
+      const host = known ?? { replicas: new Set(), interrupt: null };
+      host.replicas.add(replica);
+      host.interrupt?.abort();
+      if (known === undefined) {
+        this.#hosts.set(replica.host, host);
+        this.#pollHost(replica.host, host).catch(this.#deps.node.env.fail);
+      }
+    }
+    group.replicas = replicas;
+  }
+
+  async #pollHost(id: NodeId, host: FollowedHost): Promise<void> {
+    const set = this.#set;
+    const { nodeId, clock, timers, config, logger } = this.#deps.node.env;
+    await set.whenInBudget();
+    while (host.replicas.size > 0) {
+      const replicas = [...host.replicas];
+      const interrupt = new AbortController();
+      host.interrupt = replicas.some(({ progress }) => progress === null) ? null : interrupt;
+      const stopListening = whenAborted(set.signal, () => interrupt.abort());
+      // The work for a poll grows with the number of its replicas, on both hosts.
+      let nextMs = clock.nowMs() + POLL_INTERVAL_MS * (1 + replicas.length / 1000);
+      try {
+        const list = await this.#requestProgress(id, replicas.map(queryOf), interrupt.signal).finally(stopListening);
+        for (const [index, replica] of replicas.entries()) {
+          const progress = list[index];
+          if (progress !== undefined && host.replicas.has(replica)) {
+            this.#onProgress(replica, progress);
+          }
+        }
+      } catch (error) {
+        if (!interrupt.signal.aborted) {
+          // The watches report it too, once they lack a majority.
+          const message = `cannot follow the watched groups on host ${id}, and will retry: ${isError(error) ? error.message : error}`;
+          this.#deps.replicas.shared.logLines.add(
+            { level: 'warn', subject: `watching host ${id}`, message, fields: { nodeId } },
+            logger,
+          );
+          nextMs = clock.nowMs() + config.heartbeatIntervalMs;
+        }
+      }
+      // It fails only when the set is closed, which removes all replicas.
+      await sleep(timers, Math.max(0, nextMs - clock.nowMs()), set.signal).catch(() => undefined);
+    }
+    this.#hosts.delete(id);
+  }
+
+  async #requestProgress(
+    host: NodeId,
+    queries: readonly ProgressQuery[],
+    signal: AbortSignal,
+  ): Promise<readonly Progress[]> {
+    const { node, replicas, progress } = this.#deps;
+    const { nodeId, timers, config } = node.env;
+    const timeoutMs = config.electionTimeoutMinMs;
+    if (host === nodeId) {
+      return await progress.poll(queries, timeoutMs / 2, signal);
+    }
+    const request = {
+      method: REPLICA_PROGRESS,
+      body: is.encodeBody(progressQueries, queries),
+      timeoutMs,
+      isUrgent: false,
+    };
+    const response = await withTimeout(timers, { signal, timeoutMs }, (limited) =>
+      replicas.network.call(host, request, limited),
+    );
+    if (response.type === 'failed') {
+      throw fromRemoteFailure(response.error, { peerAddr: `host ${host}`, mayHaveAppended: false });
+    }
+    return is.decodeBody(progressList, response.body);
+  }
+
+  #onProgress(replica: FollowedReplica, progress: Progress): void {
+    const { group } = replica;
+    const { index, changedIndex, mark, isReliable } = progress;
+    const hasNewMark = mark !== '' && mark !== replica.progress?.mark;
+    // The end of a hibernating log may never be committed, so it causes one read, and does not count as seen.
+    if (changedIndex === null ? hasNewMark && index > group.seenIndex : hasNewMark || changedIndex > group.seenIndex) {
+      this.#onChanged(group);
+    }
+    group.seenIndex = changedIndex === null ? group.seenIndex : Math.max(group.seenIndex, index);
+    replica.progress = progress;
+    replica.reliableMs = isReliable ? this.#deps.node.env.clock.nowMs() : replica.reliableMs;
+  }
+
+  /**
+   * Returns the last time at which the results were known to be current. Every acknowledged write is on a majority of the
+   * replicas, so the progress of any majority shows it.
+   */
+  #currentMs({ id, replicas, readMs, changedMs, readingSinceMs }: WatchedGroup): number {
+    const times = replicas.map(({ reliableMs }) => reliableMs).toSorted((a, b) => (a === b ? 0 : b - a));
+    const contactMs = id === null ? this.#catalogueCurrentMs : (times[Math.floor(times.length / 2)] ?? readMs);
+    return Math.max(readMs, Math.min(contactMs, readingSinceMs ?? changedMs ?? contactMs));
+  }
+
+  #freshnessOf(group: WatchedGroup): Freshness {
+    const { nodeId, clock, config } = this.#deps.node.env;
+    const staleMs = clock.nowMs() - this.#currentMs(group);
+    if (staleMs <= config.electionTimeoutMaxMs) {
+      return { staleMs, error: null };
+    }
+    const message = `host ${nodeId} does not reach a majority of the replicas of ${labelOf(group.name)}`;
+    return { staleMs, error: group.error ?? new ConsensusError('QUORUM_NOT_ENOUGH', message) };
+  }
+}
+
+/** After a change, all topics are read. Otherwise only those are for which a subscriber is waiting. */
+function dueTopics({ topics, changedMs }: WatchedGroup): Topic<Source>[] {
+  return [...topics].filter(
+    ({ result, readAt, wantedAt }) => changedMs !== null || result === null || wantedAt > readAt,
+  );
+}
+
+function queryOf({ group, generation, progress }: FollowedReplica): ProgressQuery {
+  return { group: group.id ?? 0, generation, known: progress && textOf(progress) };
+}
+
+function keyOf({ kind, key }: GroupName, payload: Uint8Array): string {
+  return `${JSON.stringify([kind, key])}${keyOfBytes(payload)}`;
+}

@@ -1,0 +1,218 @@
+/** Watches of groups, on hosts with and without a replica, and from clients. */
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import type { Watch } from 'zlayer-consensus';
+import { appBuilder } from 'zlayer-consensus/app';
+import { memoryKind } from '../src/index.ts';
+import { list } from './support/kinds.ts';
+import { TestHosts } from './support/test-hosts.ts';
+
+type Hosts = TestHosts<{ list: typeof list }>;
+
+const HIBERNATE_AFTER_MS = 1000;
+
+function start(): Promise<Hosts> {
+  return TestHosts.start({ kinds: { list }, hostCount: 5, hibernateAfterMs: HIBERNATE_AFTER_MS });
+}
+
+/** Consumes a watch in the background. */
+class Seen {
+  readonly watch: Watch<string[] | undefined>;
+  readonly results: string[] = [];
+
+  constructor(watch: Watch<string[] | undefined>) {
+    this.watch = watch;
+    void this.#consume().catch((error) => this.results.push(`threw ${error}`));
+  }
+
+  async #consume(): Promise<void> {
+    for await (const items of this.watch) {
+      this.results.push(items?.join('') ?? 'absent');
+    }
+  }
+}
+
+function watchOn(hosts: Hosts, id: number): Seen {
+  return new Seen(hosts.host(id).group('list', 'room').watchQuery(null));
+}
+
+function watchFromClient(hosts: Hosts, ids: readonly number[]): Seen {
+  return new Seen(hosts.connect(ids).client.group('list', 'room').watchQuery(null));
+}
+
+function untilAllSee(hosts: Hosts, all: readonly Seen[], result: string): Promise<void> {
+  return hosts.until(() => all.every(({ results }) => results.at(-1) === result), `all watchers to see ${result}`);
+}
+
+function append(hosts: Hosts, id: number, item: string): Promise<number> {
+  return hosts.run(hosts.host(id).group('list', 'room').propose(item));
+}
+
+function replicaHostsOf(hosts: Hosts, id = 1): number[] {
+  return (
+    hosts
+      .host(id)
+      .parts.catalogue.find({ kind: 'list', key: 'room' })
+      ?.replicas.map(({ host }) => host) ?? []
+  );
+}
+
+function untilAsleep(hosts: Hosts): Promise<void> {
+  return hosts.until(() => hosts.awakeCount === 0, 'the group to hibernate');
+}
+
+test('every host and a client see the creation, the writes, the deletion and the recreation of a group', async () => {
+  const hosts = await start();
+  const all = [...hosts.ids.map((id) => watchOn(hosts, id)), watchFromClient(hosts, [5])];
+  await untilAllSee(hosts, all, 'absent');
+  for (const expected of ['a', 'ab']) {
+    await append(hosts, 1, expected.slice(-1));
+    await untilAllSee(hosts, all, expected);
+  }
+  await hosts.run(hosts.host(2).delete('list', 'room'));
+  await untilAllSee(hosts, all, 'absent');
+  await append(hosts, 3, 'c');
+  await untilAllSee(hosts, all, 'c');
+  for (const { results } of all) {
+    // A new group is empty for a moment before its first write.
+    assert.deepEqual(
+      results.filter((result) => result !== ''),
+      ['absent', 'a', 'ab', 'absent', 'c'],
+    );
+  }
+});
+
+test('watches let a group hibernate, stay in contact without waking it, and see the write that wakes it', async () => {
+  const hosts = await start();
+  await append(hosts, 1, 'a');
+  const all = [...hosts.ids.map((id) => watchOn(hosts, id)), watchFromClient(hosts, [4])];
+  for (const expected of ['a', 'ab', 'abc']) {
+    await (expected !== 'a' && append(hosts, 2, expected.slice(-1)));
+    await untilAllSee(hosts, all, expected);
+    await untilAsleep(hosts);
+    await assert.rejects(
+      hosts.until(() => hosts.awakeCount > 0, 'a wake', 30_000),
+      /a wake/,
+    );
+    assert.deepEqual(
+      all.map(({ watch }) => watch.freshness().error),
+      Array(6).fill(null),
+    );
+  }
+});
+
+for (const hasReplica of [true, false]) {
+  describe(`a host ${hasReplica ? 'with' : 'without'} a replica`, () => {
+    const choose = (hosts: Hosts): number =>
+      hosts.ids.findLast((id) => replicaHostsOf(hosts).includes(id) === hasReplica) ?? 0;
+
+    test('reports that it is cut off while the group wakes, writes and sleeps, and then catches up', async () => {
+      const hosts = await start();
+      await append(hosts, 1, 'a');
+      const id = choose(hosts);
+      const seen = watchOn(hosts, id);
+      await untilAllSee(hosts, [seen], 'a');
+      await untilAsleep(hosts);
+      const [heal, cutMs] = [hosts.isolate(id), hosts.nowMs];
+      await append(hosts, id === 1 ? 2 : 1, 'b');
+      await hosts.advance(20_000);
+      await untilAsleep(hosts);
+      const { staleMs, error } = seen.watch.freshness();
+      assert.ok(error !== null && staleMs >= hosts.nowMs - cutMs, `${staleMs} ms: ${error}`);
+      heal();
+      await hosts.until(() => seen.watch.freshness().error === null, 'the watch to be in contact');
+      await hosts.advance(1);
+      assert.deepEqual(seen.results, ['a', 'ab']);
+    });
+
+    test('loses its client to another host when it is cut off', async () => {
+      const hosts = await start();
+      await append(hosts, 1, 'a');
+      const id = choose(hosts);
+      const seen = watchFromClient(hosts, [id, ...hosts.ids.filter((other) => other !== id)]);
+      await untilAllSee(hosts, [seen], 'a');
+      await untilAsleep(hosts);
+      const isHost = (other: number): boolean => hosts.ids.includes(other);
+      hosts.network.add({
+        applies: (from, to) => isHost(from) && isHost(to) && (from === id || to === id),
+        condition: { isCut: true },
+      });
+      await append(hosts, id === 1 ? 2 : 1, 'b');
+      await untilAllSee(hosts, [seen], 'ab');
+    });
+  });
+}
+
+test('watches continue while the replicas of their group move', async () => {
+  const hosts = await start();
+  await append(hosts, 1, 'a');
+  const all = hosts.ids.map((id) => watchOn(hosts, id));
+  await untilAllSee(hosts, all, 'a');
+  let expected = 'a';
+  for (const id of replicaHostsOf(hosts).slice(0, 2)) {
+    await hosts.run(hosts.host(1).drain(id));
+    await untilAsleep(hosts);
+    expected += id;
+    await append(hosts, 1, String(id));
+    await untilAllSee(hosts, all, expected);
+  }
+  await hosts.advance(10_000);
+  assert.deepEqual(
+    all.map(({ results, watch }) => [results.length, watch.freshness().error]),
+    Array(5).fill([3, null]),
+  );
+});
+
+test('a query that throws ends only its own watch, and a stale watch reaches the latest result', async () => {
+  const checked = memoryKind({
+    initialState: (): string[] => [],
+    apply: (items, item: string) => items.push(item),
+    query: (items, maxLength: number) => (items.length > maxLength ? assert.fail('too long') : items.length),
+  });
+  const hosts = await TestHosts.start({ kinds: { checked } });
+  const group = hosts.connect().client.group('checked', 'a');
+  await hosts.run(group.propose('a'));
+  const [short, long] = [group.watchQuery(1), group.watchQuery(9, { consistency: 'stale' })];
+  await hosts.run(Promise.all([short.next(), long.next()]));
+  await hosts.run(group.propose('b'));
+  await assert.rejects(hosts.run(short.next()), { code: 'INVALID_REQUEST', message: /too long/ });
+  for (let length = 0; length !== 2; ) {
+    length = (await hosts.run(long.next())).value ?? 0;
+  }
+});
+
+test('commands, queries, timers and effects know their group', async () => {
+  const { command, query, effect, define } = appBuilder((): unknown[] => []);
+  const note = command({ run: (seen, { result }: { result: unknown }) => void seen.push(result) });
+  const mail = effect({ run: (_input: null, { group }) => ({ ...group }), onResult: note });
+  const remind = command({
+    run(seen, _input: null, context) {
+      seen.push({ ...context.group });
+      context.emit(mail, null);
+    },
+  });
+  const open = command({
+    run(seen, _input: undefined, context) {
+      seen.push({ ...context.group });
+      context.schedule('remind', remind, null, { afterMs: 100 });
+    },
+  });
+  const all = query({ run: (seen, _input: undefined, { group }) => [...seen, group] });
+  const room = define({ commands: { open }, internalCommands: { note, remind }, queries: { all }, effects: { mail } });
+  const plain = memoryKind({
+    initialState: () => ({}),
+    apply: (_state, _request: null, { group }) => group.key,
+    query: (_state, _query: null, { group }) => group.kind,
+  });
+  const hosts = await TestHosts.start({ kinds: { room, plain } });
+  const { commands, queries } = hosts.host(1).group('room', 'lobby');
+  await hosts.run(commands.open());
+  const watch = queries.all.watch();
+  let seen: unknown[] = [];
+  while (seen.length < 4) {
+    seen = (await hosts.run(watch.next())).value ?? [];
+  }
+  assert.deepEqual(seen, Array(4).fill({ kind: 'room', key: 'lobby' }));
+  const group = hosts.host(2).group('plain', 'x');
+  assert.deepEqual([await hosts.run(group.propose(null)), await hosts.run(group.query(null))], ['x', 'plain']);
+});
