@@ -36,7 +36,7 @@ export type KvValue = number | number[];
 export type KvState = Map<string, KvValue>;
 
 /** The key of a hash of all requests ever applied to the state. */
-const DIGEST_KEY = '#digest';
+export const DIGEST_KEY = '#digest';
 
 /** The key that the `wrong-state` fault writes. No client reads it. */
 export const WRONG_KEY = '#wrong';

@@ -17,6 +17,7 @@ import { SESSION_MUTANTS } from './table/sessions.ts';
 import { SNAPSHOT_MUTANTS } from './table/snapshots.ts';
 import { SQLITE_MUTANTS } from './table/sqlite.ts';
 import { STORE_MUTANTS } from './table/stores.ts';
+import { WATCH_MUTANTS } from './table/watches.ts';
 
 export const MUTANTS: readonly AnyMutant[] = [
   ...ELECTION_MUTANTS,
@@ -24,6 +25,7 @@ export const MUTANTS: readonly AnyMutant[] = [
   ...LOG_FILES_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...READ_MUTANTS,
+  ...WATCH_MUTANTS,
   ...SNAPSHOT_MUTANTS,
   ...PROPOSAL_MUTANTS,
   ...SESSION_MUTANTS,

@@ -1,17 +1,31 @@
 /** A real `ConsensusClient` in its own simulated process, which reaches the nodes over the simulated network. */
+
 import { ConsensusClient } from '../../../packages/consensus/src/features/client/index.ts';
 import type { ReadOptions } from '../../../packages/consensus/src/node/reader.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { SimTransport } from '../../../packages/testing/src/simulated/network/sim-transport.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
-import type { KvRequest, KvResponse } from '../../../test/support/kv.ts';
+import { DIGEST_KEY, type KvRequest, type KvResponse } from '../../../test/support/kv.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SimNode } from '../cluster/sim-node.ts';
 import { kvCodec } from '../kv/kv-codec.ts';
 import type { CallOutput } from '../observation/client-call.ts';
 
 /** The machines of clients are numbered above those of nodes. */
 export const FIRST_CLIENT_MACHINE = 1000;
+
+/** The query whose result is `digestOfNode`. */
+export const DIGEST_QUERY: KvRequest = queryOf('#d');
+
+/** Returns the hash of the requests that a node has applied. */
+export function digestOfNode({ stateMachine }: SimNode): number {
+  return Number(stateMachine?.query(DIGEST_KEY).value) >>> 0;
+}
+
+function queryOf(key: string): KvRequest {
+  return { callId: 0, operation: 'set', key, value: 0, expected: null, padding: 0 };
+}
 
 /**
  * Makes every node answer queries and add their results to `results`. `kvCodec` encodes only numbers, so a response
@@ -22,7 +36,9 @@ export function serveQueries(cluster: SimCluster, results: CallOutput[]): void {
   cluster.onUp = (node) => {
     const { stateMachine } = node;
     if (stateMachine !== null) {
-      node.node?.onQuery((_view, { key }: KvRequest) => results.push({ type: 'read', ...stateMachine.query(key) }) - 1);
+      node.node?.onQuery((_view, { key }: KvRequest) =>
+        key === DIGEST_QUERY.key ? digestOfNode(node) : results.push({ type: 'read', ...stateMachine.query(key) }) - 1,
+      );
     }
     onUp(node);
   };
@@ -59,8 +75,7 @@ export class RemoteClient {
   }
 
   async read(key: string, options: ReadOptions): Promise<CallOutput> {
-    const query: KvRequest = { callId: 0, operation: 'set', key, value: 0, expected: null, padding: 0 };
-    const result = this.#queryResults[await this.client.query<number>(query, options)];
+    const result = this.#queryResults[await this.client.query<number>(queryOf(key), options)];
     if (result === undefined) {
       throw new RangeError('the client returned a response that no node has sent');
     }

@@ -44,6 +44,7 @@ const ABORT_SHARE = 0.05;
 
 export class GroupCalls {
   readonly keys: readonly string[];
+  readonly clients: readonly Caller[];
   readonly history: HistoryRecorder<ListInput, string>;
   readonly counts = { ok: 0, failed: 0, unknown: 0 };
   /** Is added to `ABORT_SHARE`. */
@@ -51,7 +52,6 @@ export class GroupCalls {
   /** The additional calls, as a multiple of the usual ones. */
   extraLoad = 0;
   readonly #deps: GroupCallsDeps;
-  readonly #clients: readonly Caller[];
   readonly #pending = new Map<Call, Caller>();
   #callCount = 0;
   #isRunning = false;
@@ -61,7 +61,7 @@ export class GroupCalls {
     this.#deps = deps;
     this.keys = ['a', 'b', 'c', 'd'].slice(0, settings.registers);
     this.history = new HistoryRecorder({ now: () => cluster.hosts.nowMs });
-    this.#clients = CLIENT_IDS.map((id) => this.#startClient(id));
+    this.clients = CLIENT_IDS.map((id) => this.#startClient(id));
   }
 
   /** Describes the calls that have not settled, although their process is alive. */
@@ -84,7 +84,7 @@ export class GroupCalls {
         return;
       }
       const hosts = cluster.upNodes();
-      const caller = random.pick<Caller>(hosts.length === 0 || random.chance(0.25) ? this.#clients : hosts);
+      const caller = random.pick<Caller>(hosts.length === 0 || random.chance(0.25) ? this.clients : hosts);
       const call = this.#draw(caller, random.weighted(weights));
       const isAborted = random.chance(ABORT_SHARE + this.impatience);
       void this.#make(caller, call, isAborted ? random.between(0, cluster.unitMs / 8) : null);

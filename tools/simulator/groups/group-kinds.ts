@@ -82,6 +82,13 @@ export class GroupKinds {
     return this.#entries.has(item);
   }
 
+  /** Returns the entry after which a list had this text, or `null`. */
+  positionOf(text: string): { readonly group: number; readonly index: number } | null {
+    const entry = this.#entries.get(text.slice(text.lastIndexOf('<'))) ?? '';
+    const [index = 0, group = 0] = entry.match(/\d+/g)?.map(Number) ?? [];
+    return this.#texts.get(entry) === text ? { group, index } : null;
+  }
+
   #list(id: number, host: NodeId, versions: RequestVersions, isFaulty: boolean): SimKinds['list'] {
     const migrate = (state: ListState): undefined => {
       state.version += 1;

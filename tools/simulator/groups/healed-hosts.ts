@@ -125,7 +125,11 @@ async function upgrade({ hosts, ids, network, unitMs, releases }: HostCluster): 
 }
 
 /** Waits until there are no problems. */
-async function settle({ network, unitMs }: HostCluster, property: string, problems: () => string[]): Promise<void> {
+export async function settle(
+  { network, unitMs }: HostCluster,
+  property: string,
+  problems: () => string[],
+): Promise<void> {
   for (let waitedMs = 0; problems().length > 0; waitedMs += unitMs / 8) {
     if (waitedMs > LIMIT_TIMEOUTS * unitMs) {
       throw new LivenessFailure(property, problems().join('; '));

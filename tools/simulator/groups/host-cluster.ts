@@ -47,6 +47,8 @@ export class HostCluster implements Targets {
   repeatRate = 0;
   startCount = 0;
   rollbackCount = 0;
+  /** Called with each host that has started. */
+  onStarted: ((host: UpHost) => void) | null = null;
   /** Called once, when a host next completes the erasure of a replica. */
   onErasure: ((id: NodeId) => void) | null = null;
   /** The host that has lost its disks during the run, or may have to be replaced because of corruption. */
@@ -250,6 +252,7 @@ export class HostCluster implements Targets {
     };
     this.#watchBackups(up);
     this.#interceptMessages(up);
+    this.onStarted?.(up);
   }
 
   /** A backup is complete once its manifest has its name. */

@@ -13,6 +13,7 @@ import { drawNodeConfig, drawSettings, type SimSettings } from '../settings.ts';
 import { Trace } from '../trace.ts';
 import { GroupCalls } from './group-calls.ts';
 import { GroupKinds } from './group-kinds.ts';
+import { GroupWatchers } from './group-watchers.ts';
 import { checkHealed, checkStates } from './healed-hosts.ts';
 import { HostCluster } from './host-cluster.ts';
 import { HOST_FAULT_KINDS, HostDirector } from './host-director.ts';
@@ -48,6 +49,8 @@ class GroupsRun {
   readonly #schedule: readonly FaultItem[];
   readonly #trace: Trace;
   readonly #hasDeployment: boolean;
+  readonly #hasWatchers: boolean;
+  #watchers: GroupWatchers | null = null;
   #nowMs: () => number = () => 0;
   #verdict: Verdict | null = null;
 
@@ -59,6 +62,7 @@ class GroupsRun {
     const draw = { settings, durationMs, kinds: options.faults ?? drawnKinds, intensity: INTENSITY * intensity };
     this.#seed = seed;
     this.#hasDeployment = random.fork('has-deployment').chance(DEPLOYMENT_SHARE);
+    this.#hasWatchers = options.workload === 'group-watches';
     this.#random = random;
     this.#settings = settings;
     this.#durationMs = durationMs;
@@ -99,6 +103,8 @@ class GroupsRun {
     const checks = { trace, oracles, releases, onCrash };
     const cluster = new HostCluster({ ...own, ...checks, hosts, settings, random: random.fork('hosts') });
     const calls = new GroupCalls({ cluster, settings, random: random.fork('calls'), trace, onCrash });
+    const watchersDeps = { cluster, calls, kinds, random: random.fork('watchers'), trace, onViolation, onCrash };
+    this.#watchers = this.#hasWatchers ? new GroupWatchers(watchersDeps) : null;
     await this.#runPhases(cluster, calls, kinds, new HostOperator({ cluster, trace, onCrash }));
     const linearizability = this.#checkHistory(calls, kinds);
     const verdict = this.#verdict ?? { outcome: 'liveness', property: 'calls settle', message: 'the run did not end' };
@@ -120,6 +126,7 @@ class GroupsRun {
         rollbacks: cluster.rollbackCount,
         deployments: Number(this.#hasDeployment),
         'wrong states': kinds.wrongEntries.size,
+        ...(this.#watchers && { 'watch results': this.#watchers.resultCount }),
       },
       linearizability,
     };
@@ -145,6 +152,7 @@ class GroupsRun {
       if (kinds.wrongEntries.size > 0) {
         await checkStates(cluster, calls);
       }
+      await this.#watchers?.checkFinal();
     };
     operator.start();
     calls.start();

@@ -8,6 +8,7 @@ import { runAppSeed } from '../app/run-app-seed.ts';
 import { ClientCalls } from '../clients/client-calls.ts';
 import { RemoteClient, serveQueries } from '../clients/remote-client.ts';
 import { SimClient } from '../clients/sim-client.ts';
+import { Watchers } from '../clients/watchers.ts';
 import { Operator } from '../cluster/operator.ts';
 import { SimCluster } from '../cluster/sim-cluster.ts';
 import { CoordinationRun } from '../coordination/sim-run.ts';
@@ -46,6 +47,7 @@ export async function runSeed(options: SimOptions): Promise<SimResult> {
   checkOptions('runSeed', options, SIM_OPTIONS);
   switch (options.workload) {
     case 'groups':
+    case 'group-watches':
       return await runGroupsSeed(options);
     case 'app':
       return await runAppSeed(options);
@@ -73,6 +75,7 @@ class SeedRun {
   readonly #clients: readonly SimClient[];
   /** `null` without `RemoteClient`s. */
   readonly #queryResults: CallOutput[] | null;
+  readonly #watchers: Watchers | null;
   readonly #checksLinearizability: boolean;
   #verdict: Verdict | null = null;
 
@@ -83,7 +86,7 @@ class SeedRun {
     this.#random = new SeededRandom(`seed-${seed}`);
     const drawn = drawSettings(this.#random.fork('settings'), nodes);
     const config = { ...drawn.config, ...options.settings?.config };
-    const hasRemoteClients = options.workload === 'clients';
+    const hasRemoteClients = options.workload === 'clients' || options.workload === 'watches';
     this.#settings = {
       ...drawn,
       ...(hasRemoteClients && { sessionTtlMs: DEFAULT_DURATION_MS }),
@@ -106,6 +109,7 @@ class SeedRun {
     this.#director = new Director({ ...shared, random: this.#random.fork('director'), schedule: this.#schedule });
     this.#cluster.onStopped = (node) => this.#director.onStopped(node);
     this.#queryResults = hasRemoteClients ? [] : null;
+    this.#watchers = options.workload === 'watches' ? this.#makeWatchers() : null;
     this.#clients = Array.from({ length: this.#settings.clients }, (_, position) => this.#makeClient(position + 1));
   }
 
@@ -128,6 +132,7 @@ class SeedRun {
     if (this.#queryResults !== null) {
       serveQueries(this.#cluster, this.#queryResults);
     }
+    this.#watchers?.watchOnNodes();
     // In the other runs, faults begin while the cluster is still bootstrapping.
     if (this.#random.fork('start').chance(0.7)) {
       await formed;
@@ -152,23 +157,37 @@ class SeedRun {
       repairOverlooked: () => this.#director.repairOverlooked(),
     };
     await new HealedPhase(healed).run();
+    await this.#watchers?.checkFinal();
     const problem = this.#director.overloads.problem;
     if (problem !== null) {
       throw new LivenessFailure('overload costs only the excess', problem);
     }
   }
 
+  #makeWatchers(): Watchers {
+    return new Watchers({
+      cluster: this.#cluster,
+      random: this.#random.fork('watchers'),
+      history: this.#calls.history,
+      onViolation: (message) => this.#end({ outcome: 'safety', property: 'watches never go back', message }),
+    });
+  }
+
   #makeClient(id: number): SimClient {
     const queryResults = this.#queryResults;
+    const remote =
+      queryResults &&
+      new RemoteClient({ id, cluster: this.#cluster, random: this.#random.fork(`remote-${id}`), queryResults });
+    if (remote !== null) {
+      this.#watchers?.addClient(remote);
+    }
     return new SimClient({
       id,
       timeline: this.#cluster.timeline,
       random: this.#random.fork(`client-${id}`),
       settings: this.#settings,
       calls: this.#calls,
-      remote:
-        queryResults &&
-        new RemoteClient({ id, cluster: this.#cluster, random: this.#random.fork(`remote-${id}`), queryResults }),
+      remote,
       upNodes: () => this.#cluster.upNodes(),
       abortRate: () => this.#director.abortRate,
       onError: (error) => this.#cluster.fail({ message: `the simulator failed: ${textOf(error)}`, isInvariant: false }),
@@ -212,6 +231,7 @@ class SeedRun {
       schedule: this.#schedule,
       history: this.#calls.history,
       counts: this.#counts(),
+      events: this.#watchers === null ? undefined : { 'watch results': this.#watchers.resultCount },
       linearizability,
     };
   }

@@ -5,12 +5,21 @@ import type { FaultItem, FaultKind } from '../schedule/fault-item.ts';
 import type { SimSettings } from '../settings.ts';
 import type { TraceSink } from '../trace.ts';
 
-export const WORKLOADS = ['kv', 'clients', 'groups', 'app', 'deploy', 'coordination'] as const;
+export const WORKLOADS = [
+  'kv',
+  'clients',
+  'watches',
+  'groups',
+  'group-watches',
+  'app',
+  'deploy',
+  'coordination',
+] as const;
 export type Workload = (typeof WORKLOADS)[number];
 
 /** The other workloads draw their faults as they run, and take only `seed`, `nodes`, `durationMs` and `trace`. */
 export function hasSchedule(workload: Workload = 'kv'): boolean {
-  return workload === 'kv' || workload === 'clients' || workload === 'groups';
+  return !['app', 'deploy', 'coordination'].includes(workload);
 }
 
 /** Only `seed` is required. */

@@ -1,0 +1,135 @@
+/**
+ * The workload `watches`: every node and every client watches the digest of the state, which names its position in the
+ * log. Each result must be that of a later position than the last, and in the end every watcher must have the final one.
+ */
+
+import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { sleep } from '../../../packages/consensus/src/base/retry.ts';
+import type { Watch } from '../../../packages/consensus/src/base/watch.ts';
+import type { LogIndex } from '../../../packages/consensus/src/core/ids.ts';
+import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
+import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { SettledCall } from '../observation/client-call.ts';
+import { HEALED_LIMITS, LivenessFailure } from '../run/healed-phase.ts';
+import { timeUnitMs } from '../settings.ts';
+import { DIGEST_QUERY, digestOfNode, type RemoteClient } from './remote-client.ts';
+
+export interface WatchersDeps {
+  readonly cluster: SimCluster;
+  readonly random: SeededRandom;
+  readonly history: readonly SettledCall[];
+  readonly onViolation: (message: string) => void;
+}
+
+interface Watcher {
+  /** The ID of its node or client. */
+  readonly id: number;
+  readonly process: SimProcess;
+  readonly start: () => Watch<number>;
+  digest: number | null;
+}
+
+export class Watchers {
+  resultCount = 0;
+  readonly #deps: WatchersDeps;
+  readonly #watchers: Watcher[] = [];
+
+  constructor(deps: WatchersDeps) {
+    this.#deps = deps;
+  }
+
+  /** Makes every process of a node watch from its start. */
+  watchOnNodes(): void {
+    const { cluster, random } = this.#deps;
+    const { onUp } = cluster;
+    cluster.onUp = (simNode) => {
+      onUp(simNode);
+      const { id, node, process } = simNode;
+      if (node !== null && process !== null) {
+        const isNamed = random.chance(0.5);
+        this.#add(id, process, () =>
+          isNamed ? node.watchQuery(DIGEST_QUERY) : node.watch(() => digestOfNode(simNode)),
+        );
+      }
+    };
+  }
+
+  addClient({ id, process, client }: RemoteClient): void {
+    this.#add(id, process, () => client.watchQuery(DIGEST_QUERY));
+  }
+
+  /** Call it after the last write. @throws LivenessFailure */
+  async checkFinal(): Promise<void> {
+    const { cluster } = this.#deps;
+    const final = this.#digestAt(cluster.board.committed.lastIndex);
+    const members = [...(cluster.membership()?.nodes.keys() ?? [])];
+    const isEndpoint = (id: number): boolean =>
+      id <= cluster.settings.nodes && cluster.node(id).isUp && cluster.node(id).address === addressOf(id);
+    // A node that was removed receives no entries, and a client is lost if none of its endpoints is left.
+    const isBehind = ({ id, process, digest }: Watcher): boolean =>
+      process.isAlive && digest !== final && (cluster.has(id) ? members.includes(id) : members.some(isEndpoint));
+    // A client's poll of a node that has vanished takes 10 s to time out.
+    const endMs = cluster.timeline.nowMs + 30_000 + HEALED_LIMITS.serve * timeUnitMs(cluster.settings);
+    while (this.#watchers.some(isBehind)) {
+      if (cluster.timeline.nowMs > endMs) {
+        const ids = this.#watchers.filter(isBehind).map(({ id }) => id);
+        throw new LivenessFailure('watches reach the latest result', `not on ${ids.join(', ')}\n${cluster.describe()}`);
+      }
+      await cluster.after(timeUnitMs(cluster.settings));
+    }
+  }
+
+  #add(id: number, process: SimProcess, start: Watcher['start']): void {
+    const watcher = { id, process, start, digest: null };
+    this.#watchers.push(watcher);
+    process.io(() => void this.#run(watcher));
+  }
+
+  /** Starts the watch again if it could not get its first result, or if its consumer has left. */
+  async #run(watcher: Watcher): Promise<void> {
+    const { cluster } = this.#deps;
+    for (;;) {
+      watcher.digest = null;
+      try {
+        await this.#follow(watcher);
+      } catch (error) {
+        const code = ConsensusError.is(error) ? error.code : null;
+        if (code === null || (watcher.digest !== null && code !== 'FATAL')) {
+          cluster.fail({ message: `the watch on ${watcher.id} failed: ${Object(error).stack}`, isInvariant: false });
+        }
+      }
+      await sleep(watcher.process, timeUnitMs(cluster.settings) / 2);
+    }
+  }
+
+  async #follow(watcher: Watcher): Promise<void> {
+    const { cluster, random, history, onViolation } = this.#deps;
+    const { committed } = cluster.board;
+    const acknowledged = history.flatMap(({ input, outcome }) =>
+      input.type === 'write' && outcome === 'ok' ? (committed.indexOf(input.request.callId) ?? 0) : [],
+    );
+    let position = acknowledged.reduce((a, b) => Math.max(a, b), 0);
+    for await (const digest of watcher.start()) {
+      cluster.trace.line(watcher.id, `WATCH yields ${digest}`);
+      const from = position;
+      while (position <= committed.lastIndex && this.#digestAt(position) !== digest) {
+        position += 1;
+      }
+      if (watcher.process.isAlive && (position > committed.lastIndex || digest === watcher.digest)) {
+        onViolation(`the watch on ${watcher.id} yielded ${digest}, which is no new result at index ${from} or later`);
+      }
+      watcher.digest = digest;
+      this.resultCount += 1;
+      if (random.chance(0.01)) {
+        return;
+      }
+      await (random.chance(0.1) && sleep(watcher.process, random.between(0, timeUnitMs(cluster.settings))));
+    }
+  }
+
+  #digestAt(index: LogIndex): number {
+    return (this.#deps.cluster.board.committed.at(index)?.digest ?? 0) >>> 0;
+  }
+}
