@@ -1,4 +1,5 @@
 /** Runs one node, served over HTTP. The parent process controls it by RPC; the load is generated in this process. */
+
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
@@ -20,6 +21,7 @@ import { offer, runLoad } from './support/load.ts';
 import { anonymousMemoryBytes, liveBytes } from './support/machine.ts';
 import { MemCluster } from './support/mem-cluster.ts';
 import type { NodeMethods, NodeStatus } from './support/node-methods.ts';
+import { startWatchers } from './support/watchers.ts';
 
 /** The timeout for catching up, longer than any scenario needs. */
 const CATCH_UP_TIMEOUT_MS = 60_000;
@@ -27,6 +29,7 @@ const CATCH_UP_TIMEOUT_MS = 60_000;
 let kv = kvInMemory();
 const server = createServer();
 let stopService = async (): Promise<void> => undefined;
+let endWatchers = async (): Promise<void> => undefined;
 let started: ConsensusNode<KvRequest, KvResponse> | null = null;
 let memCluster: MemCluster | null = null;
 let stopCounting = (): Allocations => ({ heapBytes: 0, fullCollections: 0, cpuUs: 0 });
@@ -51,6 +54,7 @@ async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Prom
     .withConfig(config)
     .buildWith(storage, kv.stateMachine, new HttpNetwork());
   const startMs = performance.now() - startedMs;
+  started.onQuery((_view, key: string) => kv.get(key));
   const service = raftService(started.raft);
   server.on('request', service);
   service.attach(server);
@@ -121,9 +125,18 @@ serveRpc<NodeMethods>({
     const leader = memCluster.leader().node;
     return await runLoad(() => leader.propose(nextRequest()), load);
   },
-  async offer({ bytes, keys, load }) {
+  async offer({ bytes, keys, load, isChanging = false }) {
     const nextRequest = requestSource(bytes, keys);
-    return await offer(() => node().propose(nextRequest()), load);
+    const nextChange = (): KvRequest => ({ ...nextRequest(), value: crypto.randomUUID() });
+    return await offer(() => node().propose(isChanging ? nextChange() : nextRequest()), load);
+  },
+  async 'start-watchers'({ count, keys }) {
+    endWatchers = await startWatchers([node()], count, keys);
+    return null;
+  },
+  async 'end-watchers'() {
+    await endWatchers();
+    return null;
   },
   read: ({ keys, load }) => runLoad(reader(keys), load),
   async 'propose-until-done'({ bytes }) {

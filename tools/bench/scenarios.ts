@@ -9,6 +9,7 @@ import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
 import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
+import { watches } from './scenarios/watches.ts';
 import { writeCost } from './scenarios/write-cost.ts';
 import type { Scenario } from './support/scenario.ts';
 
@@ -19,6 +20,7 @@ export const SCENARIOS: readonly Scenario[] = [
   snapshotUnderLoad,
   writeCost,
   overload,
+  watches,
   peers,
   etcd,
   sqlite,

@@ -61,11 +61,19 @@ export type NodeMethods = {
   };
   /** Like `propose`, but on three other nodes, which run in this process and keep everything in memory. */
   readonly 'propose-in-memory': { readonly params: WriteLoad; readonly result: LoadResult };
-  /** Like `propose`, but with an open-loop load. */
+  /** Like `propose`, but with an open-loop load. With `isChanging`, no two requests have the same value. */
   readonly offer: {
-    readonly params: { readonly bytes: number; readonly keys: number; readonly load: OfferOptions };
+    readonly params: {
+      readonly bytes: number;
+      readonly keys: number;
+      readonly load: OfferOptions;
+      readonly isChanging?: boolean;
+    };
     readonly result: OfferResult;
   };
+  /** See `startWatchers`. */
+  readonly 'start-watchers': VoidMethod<{ readonly count: number; readonly keys: number }>;
+  readonly 'end-watchers': VoidMethod<null>;
   /** Runs a closed-loop load of linearizable reads. */
   readonly read: {
     readonly params: { readonly keys: number; readonly load: LoadOptions };
