@@ -1,6 +1,6 @@
 /** The setups of the compatibility suite. Each is a test, and a row of the table in docs/reference/platforms.md. */
 import assert from 'node:assert/strict';
-import { publishedWorkspaces } from '../../tools/package/workspaces.ts';
+import { publishedWorkspaces, ROOT } from '../../tools/package/workspaces.ts';
 import * as platforms from './other-platforms.ts';
 import * as programs from './programs.ts';
 import { documentedCommand, type Project } from './project.ts';
@@ -41,6 +41,15 @@ export const SETUPS: readonly Setup[] = [
     name: '`npm run create` and the tutorial',
     summary: 'its commands print what it shows: `kill -9` of the leader and of all nodes, a rolling upgrade',
     check: checkTutorial,
+  },
+  {
+    name: '`npm run create -- --groups`',
+    summary: 'the chat compiles strictly, and each of its five hosts pushes all 20 messages',
+    async check(project) {
+      await project.run(`npm --prefix ${ROOT} run create -- chat --groups --tarballs ${project.tarballs}`);
+      await project.run('npm --prefix chat run check');
+      assert.match(await project.run('npm --prefix chat test'), /host 5 pushed 20 of 20 messages/);
+    },
   },
   {
     name: 'CommonJS with TypeScript',

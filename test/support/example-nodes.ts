@@ -5,10 +5,11 @@ import { NodeProcess } from './node-process.ts';
 import { temporaryDirectory } from './temporary-directory.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
-const IDS = [1, 2, 3];
 
 export interface ExampleNode {
   readonly id: number;
+  /** The `host:port` for its peers and clients. */
+  readonly address: string;
   /** The URL of the example's own HTTP server, if it has one. */
   readonly url: string;
   /** Resolves with the next line of its standard output. */
@@ -18,15 +19,22 @@ export interface ExampleNode {
 }
 
 /** `file` is relative to the repository root. The processes and their data are removed after the test. */
-export async function startExample(t: TestContext, file: string): Promise<readonly ExampleNode[]> {
+export async function startExample(t: TestContext, file: string, count = 3): Promise<readonly ExampleNode[]> {
+  const ids = Array.from({ length: count }, (_, index) => index + 1);
   const directory = temporaryDirectory();
-  const addresses = await freeAddresses(2 * IDS.length);
-  const peers = addresses.slice(IDS.length);
-  const nodes = IDS.map((id) => {
+  const addresses = await freeAddresses(2 * count);
+  const peers = addresses.slice(count);
+  const nodes = ids.map((id) => {
     const address = addresses[id - 1] ?? '';
     const env = { PEERS: peers.join(), PORT: address.split(':')[1], DATA: directory };
     const child = new NodeProcess(t, [file, String(id)], { cwd: ROOT, env });
-    return { id, url: `http://${address}`, nextLine: () => child.nextLine(), kill: () => child.kill() };
+    return {
+      id,
+      address: peers[id - 1] ?? '',
+      url: `http://${address}`,
+      nextLine: () => child.nextLine(),
+      kill: () => child.kill(),
+    };
   });
   return nodes;
 }

@@ -1,4 +1,4 @@
-/** `npm run create`: creates a three-node project from examples/starter, which installs our packages from tarballs. */
+/** `npm run create`: creates a project from one of the examples, which installs our packages from tarballs. */
 import { cpSync, existsSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createCommand, EXIT_CODES, repeatable, runCommand, UsageError } from '../shared/command.ts';
@@ -6,7 +6,10 @@ import { NPM_ELSEWHERE } from '../shared/npm-elsewhere.ts';
 import { npm, packWorkspaces } from './tarballs.ts';
 import { LIBRARY, ROOT, readManifest, tarballName, type Workspace, withRequiredPackages } from './workspaces.ts';
 
-const DEFAULT_PACKAGES = [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'];
+const TEMPLATES = {
+  starter: { packages: [LIBRARY, 'zlayer-consensus-cli', 'zlayer-consensus-testing'], members: 'three nodes' },
+  chat: { packages: [LIBRARY, 'zlayer-consensus-cli', 'zlayer-groups'], members: 'five hosts' },
+};
 const TARBALL_FOLDER = 'vendor';
 const IGNORED = 'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n';
 const COMPILER_OPTIONS = {
@@ -23,25 +26,32 @@ const COMPILER_OPTIONS = {
 await runCommand(async (argv) => {
   const command = createCommand('create', 'Creates a project with three nodes, and installs its dependencies.')
     .argument('<folder>', 'a new or empty folder')
+    .option('--groups', 'create a chat on five hosts instead, with a Raft group for each room')
     .addOption(repeatable('--with <package>', 'also install this package of ours', String).default([], 'none'))
     .option('--tarballs <folder>', 'use the tarballs of an earlier npm run pack')
     .parse(argv, { from: 'user' });
-  const options = command.opts<{ with: string[]; tarballs?: string }>();
+  const options = command.opts<{ groups?: true; with: string[]; tarballs?: string }>();
+  const template = options.groups ? 'chat' : 'starter';
+  const { packages, members } = TEMPLATES[template];
   // npm runs scripts in the repository root, and passes the directory of the user's shell.
   const fromShell = (path = ''): string => resolve(process.env['INIT_CWD'] ?? '', path);
   const folder = fromShell(command.args[0]);
   if (existsSync(folder) && !(statSync(folder).isDirectory() && readdirSync(folder).length === 0)) {
     throw new UsageError(`${folder} exists and is not an empty folder`);
   }
-  const workspaces = withRequiredPackages([...DEFAULT_PACKAGES, ...options.with]);
+  const workspaces = withRequiredPackages([...packages, ...options.with]);
   if (options.tarballs === undefined) {
     packWorkspaces(workspaces, join(folder, TARBALL_FOLDER));
   } else {
     copyTarballs(workspaces, fromShell(options.tarballs), join(folder, TARBALL_FOLDER));
   }
+  cpSync(join(ROOT, 'examples', template), folder, { recursive: true });
+  if (template === 'starter') {
+    cpSync(join(folder, 'app.ts'), join(folder, 'deployed-app.ts'));
+  }
   writeProject(folder, workspaces);
   npm(['install', '--ignore-scripts'], folder, NPM_ELSEWHERE);
-  console.log(`\nCreated ${folder}. With Node.js 22.18 or newer, run "npm start" there to start three nodes.`);
+  console.log(`\nCreated ${folder}. With Node.js 22.18 or newer, run "npm start" there to start ${members}.`);
   return EXIT_CODES.ok;
 });
 
@@ -71,8 +81,6 @@ function writeProject(folder: string, workspaces: readonly Workspace[]): void {
       typescript: tested['typescript-native']?.split('@').at(-1),
     },
   };
-  cpSync(join(ROOT, 'examples/starter'), folder, { recursive: true });
-  cpSync(join(folder, 'app.ts'), join(folder, 'deployed-app.ts'));
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(folder, 'tsconfig.json'), `${JSON.stringify({ compilerOptions: COMPILER_OPTIONS }, null, 2)}\n`);
   writeFileSync(join(folder, '.gitignore'), IGNORED);

@@ -1,16 +1,17 @@
 /** Tests the dashboard in a real browser: token entry, a failover, and an operator's actions. */
+
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { describe, type TestContext, test } from 'node:test';
-import { type Browser, chromium, type Page } from 'playwright-core';
+import type { Page } from 'playwright-core';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { operationsService } from 'zlayer-consensus/operations';
 import { memoryKind, startHost } from 'zlayer-groups';
 import { clusterStatus } from '../../../packages/consensus/src/node/telemetry/cluster-status.ts';
 import { closeServer, listen } from '../../../packages/consensus/test/adapters/network/http/http-fixture.ts';
 import { buildPage, TARGET } from '../../../packages/dashboard/build-page.ts';
+import { openBrowser } from '../../support/browser.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
 
 type Node = ConsensusNode<string, number, string[]>;
@@ -39,22 +40,6 @@ async function startNodes(t: TestContext): Promise<readonly Node[]> {
   );
   t.after(() => Promise.all(nodes.map((node) => node.shutdown())));
   return nodes;
-}
-
-/** Returns `null`, and skips the test, if no browser is installed. */
-async function openBrowser(t: TestContext): Promise<Browser | null> {
-  const executablePath = spawnSync('which', ['chromium'], { encoding: 'utf8' }).stdout.trim();
-  if (executablePath === '') {
-    t.skip('LEFT OUT: chromium is not installed (Debian: apt-get install chromium)');
-    return null;
-  }
-  const args = ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking'];
-  const browser = await chromium.launch({
-    executablePath,
-    args: [...args, '--disable-component-update', '--disable-sync'],
-  });
-  t.after(() => browser.close());
-  return browser;
 }
 
 async function logIn(page: Page, node: Pick<Node, 'address'>): Promise<void> {
