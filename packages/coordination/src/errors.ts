@@ -17,6 +17,8 @@ export const COORDINATION_ERROR_CODES = {
   TTL_TOO_LONG: 'never',
   SETTING_CHANGED: 'never',
   MALFORMED: 'never',
+  CONDITION_FAILED: 'never',
+  LOCK_HELD: 'safe',
   STALE: 'safe',
   CLOSED: 'safe',
 } as const;

@@ -2,10 +2,25 @@ export type { Freshness } from 'zlayer-consensus/client';
 export type { Config, ConfigSchema } from './client/config.ts';
 export type { Coordination } from './client/coordination.ts';
 export type { Election, Leader, Leadership } from './client/election.ts';
-export type { Item, ItemEvent, WatchedItems } from './client/items.ts';
-export type { Keys, LeaseOptions, PutOptions, WatchPrefixOptions } from './client/keys.ts';
+export type { Item, ItemEvent, ItemList, Transaction, WatchedItems, WithStrings } from './client/items.ts';
+export type {
+  DeleteOptions,
+  Keys,
+  LeaseOptions,
+  ListOptions,
+  PutOptions,
+  WatchPrefixOptions,
+  WriteOptions,
+} from './client/keys.ts';
 export { KeysClient } from './client/keys-client.ts';
-export type { ChangeOptions, HeldLock, HeldLockOptions, LockOptions } from './client/lock.ts';
+export type {
+  AcquireOptions,
+  CampaignOptions,
+  ChangeOptions,
+  HeldLock,
+  HeldLockOptions,
+  LockOptions,
+} from './client/lock.ts';
 export { KEY_BYTES_MAX, LEASE_TTL_MS_MAX, OPERATIONS_MAX } from './core/check-request.ts';
 export type {
   Comparison,

@@ -1,5 +1,6 @@
 /** The workloads that run in each simulated process. */
 
+import assert from 'node:assert/strict';
 import { ConsensusError } from 'zlayer-consensus';
 import type { Operation, Request } from '../../../packages/coordination/src/core/requests.ts';
 import { CoordinationError, RevisionCompactedError } from '../../../packages/coordination/src/errors.ts';
@@ -8,7 +9,7 @@ import { randomRange, randomRequest } from '../../../packages/coordination/test/
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Random } from '../../../test/support/random.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
-import { GUARDED, type Holders, LOCK } from './holders.ts';
+import { GUARDED, type Holders, LOCK, PERMITS, SEMAPHORE } from './holders.ts';
 import type { Incarnation } from './member.ts';
 import type { Oracle } from './oracle.ts';
 
@@ -95,6 +96,48 @@ export async function lock({ process, keys }: Incarnation, random: Random, holde
         // The holder may have lost the lock by now without knowing.
         await keys.put(GUARDED, `${held.token}`, { ...TIMEOUT, lock: held });
       });
+    },
+  );
+}
+
+/** Holds a permit of the semaphore, and sometimes limits the wait for it. */
+export async function permit(
+  { process, keys }: Incarnation,
+  random: Random,
+  oracle: Oracle,
+  holders: Holders,
+): Promise<never> {
+  return await repeat(
+    process,
+    () => random.below(1000),
+    async () => {
+      const limit = random.once(2) && { waitMs: random.below(3) * 400 };
+      await keys.lock(SEMAPHORE, { ttlMs: 1500 + random.below(2000), permits: PERMITS, ...limit }, async (held) => {
+        holders.permitAcquired(process, held, oracle.store);
+        await pause(process, random.below(1500));
+      });
+    },
+  );
+}
+
+/** Replaces a key that expires, if no other process has written it since it was listed. Sometimes deletes its prefix. */
+export async function swap({ process, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
+  return await repeat(
+    process,
+    () => random.below(1000),
+    async () => {
+      const page = await keys.list('swap/', { ...TIMEOUT, limit: 1 });
+      const ifRevision = page[0]?.modRevision ?? 0;
+      await pause(process, random.below(300));
+      const revision = await keys.put('swap/a', '', { ...TIMEOUT, ifRevision, ttlMs: 200 + random.below(2000) });
+      for (const each of [page.revision, revision - 1]) {
+        const seen = oracle.store.apply({ type: 'range', key: Buffer.from('swap/a'), revision: each });
+        // Otherwise the revision has been compacted.
+        if (seen.type === 'range') {
+          assert.equal(seen.keyValues[0]?.modRevision ?? 0, ifRevision, `the condition was false at revision ${each}`);
+        }
+      }
+      await (random.once(4) && keys.delete('swap/', { ...TIMEOUT, prefix: true }));
     },
   );
 }

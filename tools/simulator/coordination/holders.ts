@@ -10,6 +10,9 @@ import type { SimProcess } from '../../../packages/testing/src/simulated/time/si
 export const LOCK = 'lock';
 export const GUARDED = 'guarded';
 
+export const SEMAPHORE = 'semaphore';
+export const PERMITS = 2;
+
 interface Holding<Held> {
   readonly process: SimProcess;
   readonly held: Held;
@@ -18,8 +21,9 @@ interface Holding<Held> {
 export class Holders {
   #lock: Holding<HeldLock> | null = null;
   #leases: readonly Holding<Lease>[] = [];
-  /** The number of ended leases and of lock acquisitions. */
-  readonly counts = { leases: 0, locks: 0 };
+  #permits: readonly Holding<HeldLock>[] = [];
+  /** The number of ended leases, and of acquisitions. */
+  readonly counts = { leases: 0, locks: 0, permits: 0 };
 
   /** Asserts that the previous holder's signal has aborted and that its token is smaller. */
   lockAcquired(process: SimProcess, held: HeldLock): void {
@@ -30,6 +34,16 @@ export class Holders {
     }
     this.#lock = { process, held };
     this.counts.locks += 1;
+  }
+
+  /** Asserts that at most `PERMITS` processes hold the semaphore, and that they are its oldest contenders. */
+  permitAcquired(process: SimProcess, held: HeldLock, store: ReferenceStore): void {
+    const others = this.#permits.filter((other) => other.process.isAlive && !other.held.signal.aborted);
+    const older = store.find(prefixRange(contenderPrefix(SEMAPHORE))).filter((key) => key.createRevision < held.token);
+    assert.ok(others.length < PERMITS, `${others.length + 1} processes hold the semaphore`);
+    assert.ok(older.length < PERMITS, `token ${held.token} has overtaken an older contender`);
+    this.#permits = [...others, { process, held }];
+    this.counts.permits += 1;
   }
 
   leaseGranted(process: SimProcess, held: Lease): void {

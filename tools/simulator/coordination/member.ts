@@ -97,7 +97,12 @@ export class Member {
       id,
       process,
       state,
-      keys: coordinate(node, state, { ...ports, retainedRevisions: RETAINED_REVISIONS, logger: SILENT }),
+      keys: coordinate(node, state, {
+        ...ports,
+        retainedRevisions: RETAINED_REVISIONS,
+        retainedMs: 1000,
+        logger: SILENT,
+      }),
     });
   }
 

@@ -18,7 +18,7 @@ import {
   type Verdict,
 } from '../run/sim-options.ts';
 import { Trace } from '../trace.ts';
-import { lease, lock, read, request, watch } from './clients.ts';
+import { lease, lock, permit, read, request, swap, watch } from './clients.ts';
 import { Holders } from './holders.ts';
 import { type Incarnation, Member } from './member.ts';
 import { Oracle } from './oracle.ts';
@@ -163,8 +163,9 @@ export class CoordinationRun {
     const random = () => new Random(this.#random.below(2 ** 32));
     const watched = this.#watches.get(incarnation.id) ?? [];
     const clients = [
-      ...[request, request, read].map((use) => use(incarnation, random(), this.#oracle)),
+      ...[request, request, read, swap].map((use) => use(incarnation, random(), this.#oracle)),
       ...[lock, lock, lease].map((use) => use(incarnation, random(), this.#holders)),
+      permit(incarnation, random(), this.#oracle, this.#holders),
       ...watched.map((expected) => watch(incarnation, random(), expected)),
     ];
     for (const client of clients) {

@@ -13,6 +13,7 @@ export interface CompactorDeps extends Pick<Ports, 'timers'> {
   readonly node: Pick<LeaseNode, 'metrics' | 'propose'>;
   readonly state: CoordinationStateMachine;
   readonly retainedRevisions: number;
+  readonly retainedMs: number;
   readonly logger: Pick<Logger, 'warn'>;
 }
 
@@ -22,8 +23,10 @@ const STEP = 0.1;
 /** Deleting a key costs several times as much as reading it, and watches read it in the same turn of the event loop. */
 const DELETIONS_PER_STEP = KEYS_PER_STEP / 4;
 
-/** Retains at least `retainedRevisions` revisions and at most about 10% more. Runs until the node stops. */
-export function startCompactor({ node, state, timers, retainedRevisions, logger }: CompactorDeps): void {
+/** Retains the last `retainedRevisions` revisions, and those of the last `retainedMs`. Runs until the node stops. */
+export function startCompactor({ node, state, timers, retainedRevisions, retainedMs, logger }: CompactorDeps): void {
+  // The newest revision at each recent check, oldest first. Followers record it too, because they may become the leader.
+  const recent = new Array<number>(Math.ceil(retainedMs / CHECK_INTERVAL_MS)).fill(0);
   const failures = new FailureLog(logger, 'compaction');
   const sweepFailures = new FailureLog(logger, 'finishing a large deletion');
   let isSweeping = false;
@@ -49,8 +52,10 @@ export function startCompactor({ node, state, timers, retainedRevisions, logger 
       void finishDeletions();
     }
     const { newest, oldest } = state.revisions;
-    if (role === 'leader' && newest - oldest >= (1 + STEP) * retainedRevisions) {
-      node.propose({ type: 'compact', revision: newest - retainedRevisions }, { forward: false }).then(
+    recent.push(newest);
+    const revision = Math.min(newest - retainedRevisions, recent.shift() ?? newest);
+    if (role === 'leader' && revision - oldest >= STEP * retainedRevisions) {
+      node.propose({ type: 'compact', revision }, { forward: false }).then(
         () => failures.succeeded(),
         (error: unknown) => failures.failed(error),
       );

@@ -29,10 +29,15 @@ import { type ClientCall, leaderRenewer, serveClients } from './serve-clients.ts
 /** Options of `coordinate`. */
 export interface CoordinateOptions extends NodePorts {
   /**
-   * The number of past revisions retained for watches that lag or start in the past. Default 10,000. `Infinity`
-   * disables automatic compaction. Use the same value on all nodes.
+   * The number of past revisions retained for watches that lag or start in the past. Those of the last 30 seconds are
+   * retained too. Default 10,000. `Infinity` disables automatic compaction. Use the same value on all nodes.
    */
   readonly retainedRevisions?: number | undefined;
+  /**
+   * The age in milliseconds up to which every revision is retained. Default 30,000: a client's watch continues on another
+   * node where its last long poll began, and that poll takes 20 s to time out.
+   */
+  readonly retainedMs?: number | undefined;
   /** Receives a warning when a compaction or the revocation of an expired lease fails. Default: standard error. */
   readonly logger?: Logger | TextLogger | undefined;
 }
@@ -42,6 +47,7 @@ export const COORDINATE_OPTIONS: OptionRules<CoordinateOptions> = {
     'a positive integer, or Infinity',
     (value) => value === Number.POSITIVE_INFINITY || (isCounter(value) && value > 0),
   ),
+  retainedMs: rule('0 or a positive integer', isCounter),
   logger: true,
   clock: true,
   timers: true,
@@ -49,6 +55,7 @@ export const COORDINATE_OPTIONS: OptionRules<CoordinateOptions> = {
 };
 
 const RETAINED_REVISIONS = 10_000;
+const RETAINED_MS = 30_000;
 
 /**
  * Adds the coordination API to a node. Call it once on every node, because any node may become the leader, which
@@ -69,9 +76,9 @@ export function coordinate(
 ): Coordination {
   checkOptions('coordinate', options, COORDINATE_OPTIONS);
   const { clock = SYSTEM_PORTS.clock, timers = SYSTEM_PORTS.timers, random = SYSTEM_PORTS.random } = options;
-  const { retainedRevisions = RETAINED_REVISIONS } = options;
+  const { retainedRevisions = RETAINED_REVISIONS, retainedMs = RETAINED_MS } = options;
   const logger = guardLogger(options.logger ?? consoleLogger);
-  startCompactor({ node, state, timers, retainedRevisions, logger });
+  startCompactor({ node, state, timers, retainedRevisions, retainedMs, logger });
   return new Coordination(node, state, { clock, timers, random }, logger);
 }
 

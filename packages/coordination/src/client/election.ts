@@ -8,11 +8,11 @@ import type { KeysAccess } from './access.ts';
 import { itemOf, prefixRange } from './items.ts';
 import {
   acquireLock,
+  CAMPAIGN_OPTIONS,
+  type CampaignOptions,
   type ChangeOptions,
   contenderPrefix,
-  HELD_LOCK_OPTIONS,
   type HeldLock,
-  type HeldLockOptions,
   type LockDeps,
 } from './lock.ts';
 import { nextChange, readCurrent, startWatch, WATCH_OPTIONS } from './observe.ts';
@@ -58,10 +58,11 @@ export class Election {
    * Waits until this candidate is elected. Candidates are elected in the order in which they campaigned.
    * @param options Aborting `signal` cancels the campaign, or resigns after the election.
    * @returns The leadership, which lasts until it is resigned or its signal aborts.
-   * @throws CoordinationError `LEASE_ENDED` if the candidate's lease is lost while it waits
+   * @throws CoordinationError `LEASE_ENDED` if the candidate's lease is lost while it waits, or `LOCK_HELD` after
+   * `waitMs`
    */
-  async campaign(options: HeldLockOptions = {}): Promise<Leadership> {
-    checkOptions('campaign', options, HELD_LOCK_OPTIONS);
+  async campaign(options: CampaignOptions = {}): Promise<Leadership> {
+    checkOptions('campaign', options, CAMPAIGN_OPTIONS);
     const { held, lease } = await acquireLock(this.#deps, this.#name, options);
     // Resign on abort. Otherwise an aborted leader would block all other candidates until its process exits.
     const { signal } = options;

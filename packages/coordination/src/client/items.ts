@@ -1,5 +1,5 @@
 /** The application's view of the store: string keys, `Buffer` values and prefix ranges. */
-import type { KeyRange, KeyValue } from '../core/requests.ts';
+import type { KeyRange, KeyValue, TransactionRequest } from '../core/requests.ts';
 import type { WatchedRevision } from '../watch/watcher.ts';
 
 /** A key with its value and metadata. */
@@ -7,6 +7,42 @@ export interface Item extends Omit<KeyValue, 'key' | 'value'> {
   readonly key: string;
   /** Call `toString()` to decode it as UTF-8. */
   readonly value: Buffer;
+}
+
+/** The result of `Keys.list`: an array in key order, with two further properties that are not enumerable. */
+export interface ItemList extends ReadonlyArray<Item> {
+  /** The revision that the items show. Watch from the next one, or read further pages at this one. */
+  readonly revision: number;
+  /** True if `limit` has cut off further keys. */
+  readonly hasMore: boolean;
+}
+
+/** `T`, in which every key and value may also be a string. It is stored as UTF-8. */
+export type WithStrings<T> = T extends Uint8Array
+  ? Uint8Array | string
+  : T extends object
+    ? { readonly [Field in keyof T]: WithStrings<T[Field]> }
+    : T;
+
+/** The argument of `Keys.txn`. */
+export type Transaction = WithStrings<Omit<TransactionRequest, 'type'>>;
+
+/** Converts the strings of a transaction to bytes. It leaves everything else to `checkRequest`. */
+export function withBytes(part: unknown): unknown {
+  if (Array.isArray(part)) {
+    return part.map(withBytes);
+  }
+  if (typeof part !== 'object' || part === null) {
+    return part;
+  }
+  const converted = Object.entries(part).map(([name, value]) => {
+    const isBytes = ['key', 'end', 'value'].includes(name) || (name === 'operand' && Object(part).field === 'value');
+    if (isBytes && typeof value === 'string') {
+      return [name, Buffer.from(value)];
+    }
+    return [name, ['compare', 'success', 'failure'].includes(name) ? withBytes(value) : value];
+  });
+  return Object.fromEntries(converted);
 }
 
 /** A change to one key. `previous` is `null` if the key did not exist or `withPrevious` was not set. */

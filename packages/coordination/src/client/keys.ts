@@ -7,25 +7,28 @@ import {
   checkOptions,
   Deadline,
   fixedPause,
+  isCounter,
   type OptionRules,
+  POSITIVE,
   retry,
   rule,
 } from 'zlayer-consensus/toolkit';
-import { checkRequest } from '../core/check-request.ts';
+import { checkRequest, KEYS_PER_STEP } from '../core/check-request.ts';
 import type {
+  Comparison,
   DeleteRequest,
   DeleteResponse,
   GrantRequest,
   PutRequest,
   PutResponse,
   RejectedResponse,
-  Response,
   SingleRequest,
+  SingleResponse,
   TransactionRequest,
   TransactionResponse,
 } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
-import { grantLease, Lease } from '../lease/lease.ts';
+import { grantLease, Lease, newLeaseId } from '../lease/lease.ts';
 import { RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { WatchOptions } from '../watch/change-feed.ts';
@@ -34,8 +37,19 @@ import type { KeysAccess } from './access.ts';
 import { bytesOf } from './check-arguments.ts';
 import { Election } from './election.ts';
 import { HeldResources } from './held-resources.ts';
-import { type Item, itemOf, itemsOf, prefixRange, type WatchedItems } from './items.ts';
 import {
+  type Item,
+  type ItemList,
+  itemOf,
+  itemsOf,
+  prefixRange,
+  type Transaction,
+  type WatchedItems,
+  withBytes,
+} from './items.ts';
+import {
+  ACQUIRE_OPTIONS,
+  type AcquireOptions,
   abortOnDeletion,
   acquireLock,
   type ChangeOptions,
@@ -48,10 +62,40 @@ import {
 } from './lock.ts';
 import { nextChange, readCurrent, startWatch, WATCH_OPTIONS } from './observe.ts';
 
+/** Options of `Keys.put` and `Keys.delete`. */
+export interface WriteOptions extends ChangeOptions {
+  /**
+   * Applies the write only if the key has this `modRevision`, where 0 means that it does not exist. Otherwise the call fails
+   * with `CONDITION_FAILED`.
+   */
+  readonly ifRevision?: number | undefined;
+}
+
 /** Options of `Keys.put`. */
-export interface PutOptions extends ChangeOptions {
+export interface PutOptions extends WriteOptions {
   /** Attaches the key to this lease. The key is deleted when the lease ends. */
   readonly lease?: Lease;
+  /**
+   * Deletes the key after this many milliseconds, unless it is written again. A leader change restarts the time. Not
+   * together with `lease`.
+   */
+  readonly ttlMs?: number | undefined;
+}
+
+/** Options of `Keys.delete`. */
+export interface DeleteOptions extends WriteOptions {
+  /** Atomically deletes all keys that start with the given one, which must not be empty. Not together with `ifRevision`. */
+  readonly prefix?: boolean | undefined;
+}
+
+/** Options of `Keys.list`. */
+export interface ListOptions extends ReadOptions {
+  /** The maximum number of items. Default: no limit. */
+  readonly limit?: number | undefined;
+  /** Begins after this key, which is the last of the previous page. */
+  readonly after?: string | undefined;
+  /** Reads the keys as of this revision, so that all pages show the same one. Default: the current revision. */
+  readonly revision?: number | undefined;
 }
 
 /** Options of `Keys.lease`. */
@@ -70,6 +114,8 @@ const PREFIX_OPTIONS: OptionRules<WatchPrefixOptions> = {
   withPrevious: BOOLEAN,
   withProgress: BOOLEAN,
 };
+
+const IF_REVISION = rule('a revision, or 0', isCounter);
 
 const TTL_MS = 10_000;
 
@@ -118,56 +164,88 @@ export abstract class Keys {
   }
 
   /**
-   * Reads all keys that start with `prefix`. The read is linearizable unless `options.consistency` says otherwise.
-   * @returns The items in key order.
-   * @throws ConsensusError `TIMEOUT`, or `PAYLOAD_TOO_LARGE` if a client's response is too large
+   * Reads the keys that start with `prefix`. The read is linearizable unless `options.consistency` says otherwise.
+   * @returns The items in key order, and the revision that they show.
+   * @throws CoordinationError `COMPACTED` or `FUTURE_REVISION`; ConsensusError `TIMEOUT`, or `PAYLOAD_TOO_LARGE` if a
+   * client's response is too large
    */
-  async list(prefix: string, options?: ReadOptions): Promise<readonly Item[]> {
-    const { keyValues } = await this.access.range({ type: 'range', ...prefixRange(prefix) }, options);
-    return keyValues.map(itemOf);
+  async list(prefix: string, { limit, after, revision, ...options }: ListOptions = {}): Promise<ItemList> {
+    const isInPrefix = rule('a key with the prefix', (key) => typeof key === 'string' && key.startsWith(prefix));
+    checkOptions('list', { limit, after, revision }, { limit: POSITIVE, after: isInPrefix, revision: POSITIVE });
+    const range = prefixRange(prefix);
+    // The page is read from `after` itself, because a key that directly follows the longest key would be too long.
+    const key =
+      after !== undefined && Buffer.compare(Buffer.from(after), range.key) > 0 ? Buffer.from(after) : range.key;
+    const bounds = { ...(limit && { limit: limit + 1 }), ...(revision && { revision }) };
+    const response = await this.access.range({ type: 'range', ...range, key, ...bounds }, options);
+    const found = response.keyValues.map(itemOf).filter((item) => item.key !== after);
+    const items = found.slice(0, limit);
+    // Safe: these are the further properties.
+    return Object.defineProperties(items, {
+      revision: { value: revision ?? response.revision },
+      hasMore: { value: response.hasMore || found.length > items.length },
+    }) as readonly Item[] as ItemList;
   }
 
   /**
    * Creates or overwrites a key.
    * @param value A string is stored as UTF-8.
    * @returns The revision of the write.
-   * @throws CoordinationError `EMPTY_KEY`, `KEY_TOO_LONG`, `LEASE_NOT_FOUND`, or `LEASE_ENDED` if `options.lock` is no
-   * longer held; ConsensusError `TIMEOUT` or `INDETERMINATE`
+   * @throws CoordinationError `EMPTY_KEY`, `KEY_TOO_LONG`, `LEASE_NOT_FOUND`, `CONDITION_FAILED`, or `LEASE_ENDED` if
+   * `options.lock` is no longer held; ConsensusError `TIMEOUT` or `INDETERMINATE`
    */
-  async put(key: string, value: string | Uint8Array, { lease, ...options }: PutOptions = {}): Promise<number> {
+  async put(key: string, value: string | Uint8Array, { lease, ttlMs, ...options }: PutOptions = {}): Promise<number> {
     if (lease !== undefined && !(lease instanceof Lease)) {
       throw new TypeError('lease must be a Lease returned by `keys.lease()`');
     }
-    const request = {
-      type: 'put',
-      key: bytesOf('key', key),
-      value: bytesOf('value', value),
-      ...(lease && { lease: lease.id }),
-    } as const;
-    const { revision } = await this.#change(request, options);
-    return revision;
+    if (lease !== undefined && ttlMs !== undefined) {
+      throw new TypeError('put takes either a lease or ttlMs');
+    }
+    checkOptions('put', { ifRevision: options.ifRevision }, { ifRevision: IF_REVISION });
+    const put = { key: bytesOf('key', key), value: bytesOf('value', value) };
+    if (ttlMs === undefined) {
+      return (await this.#change({ type: 'put', ...put, ...(lease && { lease: lease.id }) }, options)).revision;
+    }
+    // Nobody renews this lease. If the condition fails, it expires without a key.
+    const grant = { type: 'grant', lease: newLeaseId(this.#ports.random), ttlMs } as const;
+    const { lock, ifRevision, ...callOptions } = options;
+    if (lock === undefined && ifRevision === undefined) {
+      return (await this.#propose({ ...grant, put }, callOptions)).revision;
+    }
+    await this.#propose(grant, callOptions);
+    return (await this.#change({ type: 'put', ...put, lease: grant.lease }, options)).revision;
   }
 
   /**
-   * Deletes a key.
-   * @returns True if the key existed.
-   * @throws CoordinationError `LEASE_ENDED` if `options.lock` is no longer held; ConsensusError `TIMEOUT` or
-   * `INDETERMINATE`
+   * Deletes a key, or all keys with a prefix.
+   * @returns True if a key existed.
+   * @throws CoordinationError `EMPTY_KEY`, `CONDITION_FAILED`, or `LEASE_ENDED` if `options.lock` is no longer held;
+   * ConsensusError `TIMEOUT` or `INDETERMINATE`
    */
-  async delete(key: string, options: ChangeOptions = {}): Promise<boolean> {
-    const response = await this.#change({ type: 'delete', key: bytesOf('key', key) }, options);
-    return response.type === 'delete' && response.deleted > 0;
+  async delete(key: string, { prefix, ...options }: DeleteOptions = {}): Promise<boolean> {
+    checkOptions('delete', { prefix, ifRevision: options.ifRevision }, { prefix: BOOLEAN, ifRevision: IF_REVISION });
+    if (prefix === true && options.ifRevision !== undefined) {
+      throw new TypeError('delete takes either prefix or ifRevision');
+    }
+    const single = { type: 'delete', key: bytesOf('key', key) } as const;
+    // The store rejects the empty key, which as a prefix would delete everything.
+    const isRange = prefix === true && single.key.byteLength > 0;
+    const request = isRange ? { ...single, ...prefixRange(key), keysPerStep: KEYS_PER_STEP } : single;
+    const response = await this.#change(request, options);
+    return response.type === 'delete' && (response.deleted > 0 || response.isDeferred === true);
   }
 
   /**
    * Atomically evaluates `compare` and runs either `success` or `failure` (etcd: `Txn`).
+   * @param transaction Its keys and values are strings or bytes. Those in the responses are bytes.
    * @returns The branch that ran, in `succeeded`, and the responses of its operations.
    * @throws CoordinationError `DUPLICATE_KEY`, `TOO_MANY_OPERATIONS` or the error of an operation; ConsensusError
    * `TIMEOUT` or `INDETERMINATE`
    */
-  async txn(transaction: Omit<TransactionRequest, 'type'>, options: CallOptions = {}): Promise<TransactionResponse> {
-    // Safe: `#propose` throws for a rejection, and any other response has the type of its request.
-    return (await this.#propose({ type: 'transaction', ...transaction }, options)) as TransactionResponse;
+  async txn(transaction: Transaction, options: CallOptions = {}): Promise<TransactionResponse> {
+    // Safe: `#propose` checks the request and throws for a rejection, and any other response has the type of its request.
+    const request = withBytes({ type: 'transaction', ...transaction }) as TransactionRequest;
+    return (await this.#propose(request, options)) as TransactionResponse;
   }
 
   /**
@@ -219,16 +297,16 @@ export abstract class Keys {
 
   /**
    * Runs a task while holding the distributed lock `name`. Callers acquire the lock in the order of their requests. The
-   * lock is not reentrant.
+   * lock is not reentrant. With `options.permits`, it is a semaphore.
    * @param task Receives the fencing token and a signal that aborts when the lock is lost.
    * @returns The result of the task. The lock is released in the background; `shutdown` and `close` wait for that.
    * @throws CoordinationError `LEASE_ENDED` if the lock was lost before the task finished, even if the task succeeded.
-   * Otherwise, the error of the task, or the signal's reason if the wait was aborted.
+   * `LOCK_HELD` after `options.waitMs`. Otherwise, the error of the task, or the signal's reason if the wait was aborted.
    */
-  lock<T>(name: string, options: HeldLockOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
+  lock<T>(name: string, options: AcquireOptions, task: (held: HeldLock) => T | Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       checkFunction('task', task);
-      checkOptions('lock', options, HELD_LOCK_OPTIONS);
+      checkOptions('lock', options, ACQUIRE_OPTIONS);
       this.#hold(name, options, task, resolve).catch(reject);
     });
   }
@@ -313,7 +391,7 @@ export abstract class Keys {
   /** Runs a task under a lock. Calls `onResult` when the task has finished, and resolves after the release. */
   async #hold<T>(
     name: string,
-    options: HeldLockOptions,
+    options: AcquireOptions,
     task: (held: HeldLock) => T | Promise<T>,
     onResult?: (result: T) => void,
   ): Promise<void> {
@@ -338,23 +416,38 @@ export abstract class Keys {
 
   async #change(
     operation: PutRequest | DeleteRequest,
-    { lock, ...options }: ChangeOptions,
+    { lock, ifRevision, ...options }: WriteOptions,
   ): Promise<PutResponse | DeleteResponse> {
     // The casts are safe: a response that is not a rejection has the type of its request.
-    if (lock === undefined) {
+    if (lock === undefined && ifRevision === undefined) {
       return (await this.#propose(operation, options)) as PutResponse | DeleteResponse;
     }
-    const transaction = { compare: [lock.proof], success: [operation], failure: [] };
-    const { responses } = await this.txn(transaction, options);
-    if (responses.length === 0) {
-      throw new CoordinationError('LEASE_ENDED', 'the lock is no longer held; nothing was changed');
+    const { key } = operation;
+    const proofs = lock === undefined ? [] : [lock.proof];
+    const conditions: Comparison[] =
+      ifRevision === undefined ? [] : [{ key, field: 'modRevision', is: '=', operand: ifRevision }];
+    // After a failure, this tells whether the lock was still held.
+    const failure =
+      ifRevision === undefined ? [] : [{ type: 'transaction', compare: proofs, success: [], failure: [] } as const];
+    const steps = 'keysPerStep' in operation && { keysPerStep: KEYS_PER_STEP };
+    const transaction = { compare: [...proofs, ...conditions], success: [operation], failure, ...steps };
+    const { succeeded, responses } = await this.txn(transaction, options);
+    const [response] = responses;
+    if (succeeded) {
+      return response as PutResponse | DeleteResponse;
     }
-    return responses[0] as PutResponse | DeleteResponse;
+    if (response?.type === 'transaction' && response.succeeded) {
+      const problem = ifRevision === 0 ? 'exists' : `does not have the revision ${ifRevision}`;
+      const name = JSON.stringify(String(Buffer.from(key)));
+      throw new CoordinationError('CONDITION_FAILED', `the key ${name} ${problem}; nothing was changed`);
+    }
+    throw new CoordinationError('LEASE_ENDED', 'the lock is no longer held; nothing was changed');
   }
 
-  async #propose(request: SingleRequest, options: CallOptions): Promise<Exclude<Response, RejectedResponse>> {
+  async #propose(request: SingleRequest, options: CallOptions): Promise<Exclude<SingleResponse, RejectedResponse>> {
     checkRequest(request);
-    const response = await this.access.propose(request, options);
+    // Safe: only a batch gets the response of a batch.
+    const response = (await this.access.propose(request, options)) as SingleResponse;
     if (response.type === 'rejected') {
       throw new CoordinationError(response.code, response.message);
     }

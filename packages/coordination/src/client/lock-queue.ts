@@ -4,7 +4,7 @@
  */
 import { CoordinationError, RevisionCompactedError } from '../errors.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
-import { itemOf, itemsOf, prefixRange } from './items.ts';
+import { INTERNAL_PREFIX, itemOf, itemsOf, prefixRange } from './items.ts';
 
 export interface Contender {
   /** See `contenderPrefix`. */
@@ -12,6 +12,31 @@ export interface Contender {
   /** The contender's key. This node must already have applied its creation. */
   readonly key: string;
   readonly signal: AbortSignal;
+}
+
+/** Returns the key of a new contender. It carries the number of permits, unless that is 1. */
+export function contenderKey(prefix: string, id: string, permits: number): string {
+  return permits === 1 ? `${prefix}${id}` : `${prefix}${id}${INTERNAL_PREFIX}${permits}`;
+}
+
+/**
+ * Yields the holders among the contenders of a lock, which are given oldest first. If they disagree on the number of
+ * permits, none shares the lock with more holders than it has asked for.
+ */
+export function* holdersOf<Entry extends readonly [key: string, token: number]>(
+  prefix: string,
+  contenders: Iterable<Entry>,
+): Generator<Entry, void, undefined> {
+  let count = 0;
+  let permits = Number.POSITIVE_INFINITY;
+  for (const contender of contenders) {
+    count += 1;
+    permits = Math.min(permits, Number(contender[0].slice(prefix.length).split(INTERNAL_PREFIX)[1]) || 1);
+    if (count > permits) {
+      return;
+    }
+    yield contender;
+  }
 }
 
 /** The queues of all locks that have waiters on this node. */
@@ -25,7 +50,8 @@ export class LockQueues {
   }
 
   /**
-   * Resolves with the fencing token when this contender's key is the oldest one.
+   * Resolves with the fencing token when this contender is a holder: its key is the oldest, or among the oldest of a
+   * semaphore.
    * @throws CoordinationError `LEASE_ENDED` if the key is deleted
    */
   async whenFirst({ prefix, key, signal }: Contender): Promise<number> {
@@ -88,7 +114,7 @@ class LockQueue {
     if (keyValues.length === 0) {
       this.#rejectDeleted(key);
     } else {
-      this.#wakeFirst();
+      this.#wakeHolders();
     }
   }
 
@@ -121,7 +147,7 @@ class LockQueue {
         this.#rejectDeleted(key);
       }
     }
-    this.#wakeFirst();
+    this.#wakeHolders();
     return revision;
   }
 
@@ -137,14 +163,13 @@ class LockQueue {
           this.#rejectDeleted(key);
         }
       }
-      this.#wakeFirst();
+      this.#wakeHolders();
     }
   }
 
-  #wakeFirst(): void {
-    const [first] = this.#contenders;
-    if (first !== undefined) {
-      this.#settle(first[0], ({ resolve }) => resolve(first[1]));
+  #wakeHolders(): void {
+    for (const [key, token] of holdersOf(this.#prefix, this.#contenders)) {
+      this.#settle(key, ({ resolve }) => resolve(token));
     }
   }
 

@@ -1,9 +1,9 @@
 /**
  * A fair distributed lock, following etcd's recipe. Each contender creates a key with a lease and waits until all older
- * keys of the lock are deleted, so a release wakes exactly one contender.
+ * keys of the lock are deleted, so a release wakes exactly one contender. A semaphore admits the oldest few instead.
  */
 import type { CallOptions } from 'zlayer-consensus';
-import { Deadline, fixedPause, type OptionRules, retry, SIGNAL } from 'zlayer-consensus/toolkit';
+import { Deadline, DURATION, fixedPause, type OptionRules, POSITIVE, retry, SIGNAL } from 'zlayer-consensus/toolkit';
 import type { Comparison, GrantRequest } from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
@@ -11,8 +11,8 @@ import { RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { KeysAccess } from './access.ts';
 import { bytesOf } from './check-arguments.ts';
-import { INTERNAL_PREFIX } from './items.ts';
-import type { LockQueues } from './lock-queue.ts';
+import { INTERNAL_PREFIX, itemOf, prefixRange } from './items.ts';
+import { type Contender, contenderKey, holdersOf, type LockQueues } from './lock-queue.ts';
 import { nextChange, readCurrent } from './observe.ts';
 
 /** Options of `Keys.register`, shared by locks and elections. */
@@ -23,22 +23,42 @@ export interface LockOptions {
   readonly ttlMs?: number;
 }
 
-/** Options of `Keys.lock`, `Keys.leaderTask` and `Election.campaign`. */
+/** Options of `Keys.leaderTask`, shared by locks and elections. */
 export interface HeldLockOptions extends LockOptions {
   /** A value for observers of the election, such as the holder's address. Default: the empty string. */
   readonly value?: string;
 }
 
+/** Options of `Election.campaign`, shared by locks. */
+export interface CampaignOptions extends HeldLockOptions {
+  /**
+   * The longest wait for other holders, in milliseconds; 0 does not wait. The call then fails with `LOCK_HELD`. Unlike
+   * `signal`, it has no effect once the lock is held. Requests to the cluster have their usual timeouts. Default: no limit.
+   */
+  readonly waitMs?: number;
+}
+
+/** Options of `Keys.lock`. */
+export interface AcquireOptions extends CampaignOptions {
+  /**
+   * The number of callers that may hold the lock at a time, which makes it a semaphore. A holder never shares the lock with
+   * more holders than its own value allows. Default 1.
+   */
+  readonly permits?: number;
+}
+
 /** The store checks the TTL. */
 export const LOCK_OPTIONS: OptionRules<LockOptions> = { signal: SIGNAL, ttlMs: true };
 export const HELD_LOCK_OPTIONS: OptionRules<HeldLockOptions> = { ...LOCK_OPTIONS, value: true };
+export const CAMPAIGN_OPTIONS: OptionRules<CampaignOptions> = { ...HELD_LOCK_OPTIONS, waitMs: DURATION };
+export const ACQUIRE_OPTIONS: OptionRules<AcquireOptions> = { ...CAMPAIGN_OPTIONS, permits: POSITIVE };
 
 /** A lock that this process holds. */
 export interface HeldLock {
   /**
    * The fencing token, which is greater than that of every earlier holder. External systems should reject a token lower
    * than the highest one they have seen. Nothing else stops a holder that was paused and does not know yet that it lost
-   * the lock.
+   * the lock. The holders of a semaphore have different tokens, in the order of their requests.
    */
   readonly token: number;
   /**
@@ -65,6 +85,7 @@ export function contenderPrefix(name: string): string {
 }
 
 export interface LockDeps extends Pick<Ports, 'random'>, HeldKeyDeps {
+  readonly access: Pick<KeysAccess, 'range' | 'readMonotonic' | 'watch'>;
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   grant(options: CallOptions & { readonly ttlMs?: number }, put: NonNullable<GrantRequest['put']>): Promise<Lease>;
 }
@@ -76,15 +97,22 @@ export interface AcquiredLock {
 }
 
 /** Resolves when the lock is held. */
-export async function acquireLock(deps: LockDeps, name: string, given: HeldLockOptions): Promise<AcquiredLock> {
-  const { queues, random, grant } = deps;
-  const { value = '', ...options } = given;
+export async function acquireLock(deps: LockDeps, name: string, given: AcquireOptions): Promise<AcquiredLock> {
+  const { queues, random, clock, grant } = deps;
+  const { value = '', waitMs, permits = 1, ...options } = given;
+  const startedMs = clock.nowMs();
   const prefix = contenderPrefix(name);
-  const key = `${prefix}${random.uniqueId()}`;
+  const key = contenderKey(prefix, random.uniqueId(), permits);
   const lease = await grant(options, { key: Buffer.from(key), value: bytesOf('value', value) });
   try {
     const signal = options.signal === undefined ? lease.signal : AbortSignal.any([lease.signal, options.signal]);
-    const token = await queues.whenFirst({ prefix, key, signal });
+    const contender = { prefix, key, signal };
+    const token = await (waitMs === undefined
+      ? queues.whenFirst(contender)
+      : whenFirstBy(deps, contender, permits, startedMs + waitMs));
+    if (token === null) {
+      throw new CoordinationError('LOCK_HELD', `the lock ${JSON.stringify(name)} was not free within ${waitMs} ms`);
+    }
     lease.signal.throwIfAborted();
     const proof = { key: Buffer.from(key), field: 'createRevision', is: '=', operand: token } as const;
     void abortOnDeletion(deps, lease, { key: proof.key, createRevision: token });
@@ -92,6 +120,35 @@ export async function acquireLock(deps: LockDeps, name: string, given: HeldLockO
   } catch (error) {
     await lease.end();
     throw error;
+  }
+}
+
+/** Resolves with the token, or with `null` at the time `endMs`. A free lock is acquired even if that time has passed. */
+async function whenFirstBy(
+  { access, queues, clock, timers }: LockDeps,
+  contender: Contender,
+  permits: number,
+  endMs: number,
+): Promise<number | null> {
+  const { prefix, key, signal } = contender;
+  const oldest = { ...prefixRange(prefix), sortBy: 'createRevision', limit: permits, isKeysOnly: true } as const;
+  const { keyValues } = await access.range({ type: 'range', ...oldest }, { signal });
+  const contenders = keyValues.map(itemOf).map((item) => [item.key, item.createRevision] as const);
+  const token = new Map(holdersOf(prefix, contenders)).get(key) ?? null;
+  if (token !== null || clock.nowMs() >= endMs) {
+    return token;
+  }
+  const timeout = new AbortController();
+  const timer = timers.setTimer(endMs - clock.nowMs(), () => timeout.abort());
+  try {
+    return await queues.whenFirst({ prefix, key, signal: AbortSignal.any([signal, timeout.signal]) });
+  } catch (error) {
+    if (timeout.signal.aborted && !signal.aborted) {
+      return null;
+    }
+    throw error;
+  } finally {
+    timer.cancel();
   }
 }
 

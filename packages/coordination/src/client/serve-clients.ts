@@ -15,7 +15,7 @@ export type ClientCall =
   | { readonly type: 'renew'; readonly leases: readonly bigint[]; readonly isForwarded?: true }
   /** Returns the remaining TTL in milliseconds, or `null` for an unknown lease. Only nodes send it, to the leader. */
   | { readonly type: 'lease-left'; readonly lease: bigint }
-  /** Returns the fencing token once `key` is the oldest key with the prefix, or `null` if the poll times out. */
+  /** Returns the fencing token once the contender `key` holds its lock, or `null` if the poll times out. */
   | { readonly type: 'when-first'; readonly prefix: string; readonly key: string }
   | WatchPoll;
 

@@ -32,6 +32,10 @@ export interface GrantDeps extends LeaseDeps, Pick<Ports, 'random'> {}
 /** A holder renews three times per TTL, and each renewal needs a response from the leader. */
 const TTL_MS_MIN = 1000;
 
+export function newLeaseId(random: Ports['random']): bigint {
+  return BigInt(1 + Math.floor(random.next() * Number.MAX_SAFE_INTEGER));
+}
+
 /**
  * Grants a lease, retrying after transient errors. The grant is idempotent because the caller chooses the lease ID.
  * @throws CoordinationError for invalid terms; otherwise the error of the last attempt, or the signal's reason
@@ -43,7 +47,7 @@ export async function grantLease(
 ): Promise<Lease> {
   const { clock, timers, random, node } = deps;
   const { ttlMs } = terms;
-  const id = BigInt(1 + Math.floor(random.next() * Number.MAX_SAFE_INTEGER));
+  const id = newLeaseId(random);
   const request: GrantRequest = { type: 'grant', lease: id, ...terms };
   checkRequest(request);
   if (ttlMs < TTL_MS_MIN) {

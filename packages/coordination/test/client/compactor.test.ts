@@ -26,6 +26,7 @@ test('compacts on the leader when the history exceeds retainedRevisions by 10%',
     state: machine.state,
     timers: time,
     retainedRevisions: 20,
+    retainedMs: 0,
     logger: { warn: () => assert.fail('unexpected warning') },
   });
   const write = async (count: number): Promise<object> => {
@@ -42,6 +43,25 @@ test('compacts on the leader when the history exceeds retainedRevisions by 10%',
   assert.deepEqual(await write(1), { newest: 103, oldest: 83 });
 });
 
+test('retains the revisions of the last retainedMs, however many they are', async (t) => {
+  const machine = await Machine.open(backends.memory());
+  t.after(() => machine.end());
+  const time = new FakeTime({ immediates: 'real' });
+  const node = {
+    metrics: () => ({ stopped: null, state: 'leader', currentTerm: 1 }) as const,
+    propose: async (request: Request) => (await machine.apply(request))[0] ?? assert.fail(),
+  };
+  const logger = { warn: () => assert.fail('unexpected warning') };
+  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 1, retainedMs: 1000, logger });
+  const oldest: number[] = [];
+  for (let check = 0; check < 5; check += 1) {
+    await machine.apply(...Array.from({ length: 10 }, () => put('a', '')));
+    time.tick(500);
+    oldest.push(machine.state.revisions.oldest);
+  }
+  assert.deepEqual(oldest, [1, 1, 11, 21, 31]);
+});
+
 test('logs a failing compaction once, and a leader change not at all', async (t) => {
   const machine = await Machine.open(backends.memory());
   t.after(() => machine.end());
@@ -54,7 +74,7 @@ test('logs a failing compaction once, and a leader change not at all', async (t)
   };
   const warnings: string[] = [];
   const logger = { warn: (_: object, message: string) => void warnings.push(message) };
-  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 1, logger });
+  startCompactor({ node, state: machine.state, timers: time, retainedRevisions: 1, retainedMs: 0, logger });
   time.tick(1000);
   await setImmediate();
   assert.deepEqual([errors.length, warnings.length], [0, 1]);

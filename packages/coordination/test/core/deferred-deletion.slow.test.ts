@@ -202,6 +202,7 @@ test('the leader finishes a large revocation, and a watcher receives it as one r
     state: machine.state,
     timers: new FakeTime({ immediates: 'real' }),
     retainedRevisions: Number.POSITIVE_INFINITY,
+    retainedMs: 0,
     logger: { warn: () => assert.fail('unexpected warning') },
   });
   const { value } = await next;
