@@ -179,7 +179,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
       {
         file: 'packages/sqlite/src/remote/transaction.ts',
         search: '&& this.checksForeignKeys',
-        replace: '&& false',
+        replace: '&& this.checksForeignKeys && Number.isNaN(0)',
       },
     ],
     test: 'packages/sqlite/test/remote/migrations.test.ts',
