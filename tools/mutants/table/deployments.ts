@@ -73,7 +73,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [1],
+    pinned: [8],
   },
   {
     name: 'restart-clears-fence',
@@ -87,7 +87,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [1],
+    pinned: [17],
   },
   {
     name: 'catch-up-overwrites-fenced-state',
@@ -114,7 +114,7 @@ export const DEPLOYMENT_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [1],
+    pinned: [12],
   },
   {
     name: 'migration-activated-despite-failure',
