@@ -9,8 +9,8 @@ const TEXTS = Array.from({ length: 8 }, (_, index) => String(index).repeat(5000)
 
 for (const [how, options] of [
   // Hibernation would purge the log.
-  ['its log', { hibernateAfterMs: 60_000 }],
-  ['a copy of its file', SHORT_LOG],
+  ['a copy although its log is complete', { hibernateAfterMs: 60_000 }],
+  ['a copy after its log was purged', SHORT_LOG],
 ] as const) {
   test(`the only replica of a database moves to another host through ${how}, while it is written to`, async (t) => {
     const shops = await Shops.start(2, { ...options, replicationFactor: 1 });
@@ -44,10 +44,7 @@ for (const [how, options] of [
     const moved = await shops.open(to, 'a');
     assert.deepEqual(textsOf(moved).slice(0, code === 'INDETERMINATE' ? acknowledged.length : undefined), acknowledged);
     assert.equal(moved.prepare('PRAGMA integrity_check').pluck().get(), 'ok');
-    assert.equal(
-      shops.logLines.some((line) => line.includes('copied the database')),
-      options === SHORT_LOG,
-    );
+    assert.ok(shops.logLines.some((line) => line.includes('copied the database')));
     await moved.run(sql`DELETE FROM item`);
   });
 }
