@@ -243,7 +243,7 @@ export const PRODUCTS: Readonly<Record<string, Product>> = {
   coordination: { start: startKeys, restore: restoreNode },
   etcd: {
     start: startEtcdMember,
-    restore: (settings) => restoreSnapshot({ ...etcdOptionsOf(settings), file: backupOf(settings) }),
+    restore: (settings) => restoreSnapshot({ name: 'golden', dataDir: settings.directory, file: backupOf(settings) }),
   },
   sqlite: { start: startSqlite, restore: (settings) => restoreFile(backupOf(settings), settings.directory) },
   'sqlite-continuous': { start: startWithContinuousBackup, restore: recoverSqlite },
