@@ -96,7 +96,7 @@ export class Coordination extends Keys {
     const leaseClock = new LeaseClock({ ...ports, node, state, logger });
     const queues = new LockQueues(state);
     const access = {
-      renewals: new Renewals({ ...ports, node, leaseClock: leaderRenewer({ node, leaseClock }) }),
+      renewals: new Renewals({ node, leaseClock: leaderRenewer({ node, leaseClock }) }),
       freshness: trackFreshness(node, ports),
       propose: node.propose.bind(node),
       range: (request: RangeRequest, options?: ReadOptions) => node.read(() => state.range(request), options),

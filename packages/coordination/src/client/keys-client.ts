@@ -154,7 +154,7 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports, clos
   const watches = { count: 0 };
   return {
     signal: closed,
-    renewals: new Renewals({ ...ports, node: { propose }, leaseClock: { renew } }),
+    renewals: new Renewals({ node: { propose }, leaseClock: { renew } }),
     queues: { whenFirst: (contender) => whenFirst(wait, contender) },
     freshness: () => client.freshness(),
     propose,

@@ -1,15 +1,12 @@
 /** Batches the lease renewals of one node or client, with one round in flight at a time. */
 import type { CallOptions } from 'zlayer-consensus';
-import type { Ports } from '../system/system-ports.ts';
 import type { LeaseClock, LeaseNode } from './lease-clock.ts';
 
-export interface RenewalsDeps extends Pick<Ports, 'timers'> {
+export interface RenewalsDeps {
   readonly node: Pick<LeaseNode, 'propose'>;
   readonly leaseClock: Pick<LeaseClock, 'renew'>;
 }
 
-/** The pause between rounds, which bounds the request rate for any number of leases. */
-const PAUSE_MS = 50;
 const LEASES_PER_ROUND_MAX = 1000;
 
 export class Renewals {
@@ -48,10 +45,8 @@ export class Renewals {
         settle.reject(error);
       }
     }
-    this.#deps.timers.setTimer(PAUSE_MS, () => {
-      this.#isBusy = false;
-      void this.#run();
-    });
+    this.#isBusy = false;
+    void this.#run();
   }
 
   /** Renews on the leader's clock. Only if the leader changes meanwhile does the round need a log entry. */

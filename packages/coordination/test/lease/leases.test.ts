@@ -208,6 +208,13 @@ describe('a lease', () => {
     assert.deepEqual([exists(), leader.entries], [true, 2]);
   });
 
+  test('can be renewed again and again without time passing', async (t) => {
+    const { leader } = await start(t);
+    for (let round = 0; round < 3; round += 1) {
+      assert.equal(await leader.renewals.renew(LEASE, TTL_MS), true);
+    }
+  });
+
   test('is renewed without a log entry by a holder on the leader', async (t) => {
     const { leader, exists } = await start(t);
     const lease = hold(leader);
