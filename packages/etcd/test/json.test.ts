@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { metadataOf } from '../src/services/http/json-gateway.ts';
 import { jsonToBinary, splitObjects } from '../src/wire/json.ts';
 import { methodsOf } from '../src/wire/schema.ts';
 
@@ -43,4 +44,9 @@ test('rejects values of the wrong type or range, and repeated fields', () => {
 test('splits concatenated objects only outside strings', () => {
   assert.deepEqual(splitObjects('{"a":"}{\\""}{"b":{}}\n'), ['{"a":"}{\\""}', '{"b":{}}']);
   assert.deepEqual(splitObjects('{} x'), ['{}', ' x']);
+});
+
+test('passes on the metadata headers and the authorization of a request, and no others', () => {
+  const headers = { 'grpc-metadata-hasleader': 'true', authorization: 'a', token: 'b', host: 'c' };
+  assert.deepEqual(metadataOf(headers), { hasleader: 'true', authorization: 'a' });
 });

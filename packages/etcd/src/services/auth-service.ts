@@ -16,7 +16,7 @@ import { decodeHash, Passwords } from '../member/auth/passwords.ts';
 import type { Tokens } from '../member/auth/tokens.ts';
 import type { Caller, Member } from '../member/member.ts';
 import { randomSecret } from '../wire/system/timers.ts';
-import { unary } from './methods.ts';
+import { cancellable, unary } from './methods.ts';
 
 type Named<Field extends string> = Readonly<Record<Field, string>>;
 
@@ -49,13 +49,13 @@ function sessionMethods(member: Member, passwords: Passwords, tokens: Tokens): S
     AuthStatus: unary(() =>
       read(member, ({ tokenKey, revision }) => ({ enabled: tokenKey !== null, authRevision: revision })),
     ),
-    Authenticate: unary(async ({ name, password }: PasswordMessage) => {
+    Authenticate: cancellable(async ({ name, password }: PasswordMessage, { signal }) => {
       const auth = await member.read('linearizable', () => member.setting('auth'));
       if (auth.tokenKey === null) {
         throw authError('notEnabled');
       }
       const user = auth.users.find((each) => each.name === name);
-      if (!(await passwords.matches(password, user?.password ?? null)) || user === undefined) {
+      if (!(await passwords.matches(password, user?.password ?? null, signal)) || user === undefined) {
         throw authError('failed');
       }
       return { header: member.header(), token: tokens.issue(auth, user, systemClock.wallMs()) };

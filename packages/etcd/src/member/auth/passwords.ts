@@ -1,5 +1,7 @@
 /** Passwords, stored with bcrypt as in etcd, so that they survive a snapshot import or export. */
+import { createHmac } from 'node:crypto';
 import { StatusError, status } from '../../grpc/status.ts';
+import { randomSecret } from '../../wire/system/timers.ts';
 import { authError } from './auth-state.ts';
 
 /** etcd's default: 2^10 rounds. */
@@ -11,9 +13,14 @@ const HASH = /^\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}$/;
 const UNUSED_HASH = `$2b$${COST}$${'.'.repeat(53)}`;
 /** The number of passwords that may wait to be hashed. Further calls fail with "too many requests". */
 const WAITING_MAX = 256;
+/** The number of accounts whose last correct password is remembered. */
+const VERIFIED_MAX = 1024;
 
 /** Hashes one password at a time, because bcrypt runs on the threads that also write the log. */
 export class Passwords {
+  /** Maps a bcrypt hash to a keyed digest of its password, so that a fleet with one account costs one hash. */
+  readonly #verified = new Map<string, string>();
+  readonly #digestKey = randomSecret();
   #last: Promise<unknown> = Promise.resolve();
   #waitingCount = 0;
 
@@ -25,11 +32,32 @@ export class Passwords {
     return await this.#inTurn((bcrypt) => bcrypt.hash(password, COST));
   }
 
-  /** Takes the same time if there is no hash, so that timing does not reveal which users exist. */
-  async matches(password: string, hash: string | null): Promise<boolean> {
+  /**
+   * A wrong password takes the same time if there is no hash, so that timing does not reveal which users exist.
+   * @throws the reason of `signal`, if it has aborted before the password's turn
+   */
+  async matches(password: string, hash: string | null, signal: AbortSignal): Promise<boolean> {
     // `htpasswd` writes `$2y$`, which is the same algorithm under a name that the package does not know.
     const known = hash?.replace(/^\$2y/, '$$2b') ?? UNUSED_HASH;
-    return (await this.#inTurn((bcrypt) => bcrypt.compare(password, known))) && hash !== null;
+    const digest = createHmac('sha256', this.#digestKey).update(password).digest('base64');
+    const isVerified = (): boolean => this.#verified.get(known) === digest;
+    const verify = async (bcrypt: typeof import('bcrypt')): Promise<boolean> => {
+      signal.throwIfAborted();
+      // An earlier call in the queue may have had the same password.
+      const isCorrect = isVerified() || ((await bcrypt.compare(password, known)) && hash !== null);
+      if (isCorrect) {
+        this.#remember(known, digest);
+      }
+      return isCorrect;
+    };
+    return isVerified() || (await this.#inTurn(verify));
+  }
+
+  #remember(hash: string, digest: string): void {
+    const [oldest] = this.#verified.set(hash, digest).keys();
+    if (this.#verified.size > VERIFIED_MAX && oldest !== undefined) {
+      this.#verified.delete(oldest);
+    }
   }
 
   async #inTurn<T>(work: (bcrypt: typeof import('bcrypt')) => Promise<T>): Promise<T> {

@@ -135,6 +135,16 @@ const HTTP_CODES = new Map<number, number>([
 
 const [RESULT_START, RESULT_END, NEWLINE] = [Buffer.from('{"result":'), Buffer.from('}'), Buffer.from('\n')];
 
+const METADATA_PREFIX = 'grpc-metadata-';
+
+/** Returns the metadata of a call, as etcd's gateway passes it on: the prefixed headers, and `Authorization`. */
+export function metadataOf(headers: HttpRequest['headers']): Call['headers'] {
+  const { authorization } = headers;
+  const prefixed = Object.entries(headers).filter(([name]) => name.startsWith(METADATA_PREFIX));
+  const metadata = Object.fromEntries(prefixed.map(([name, value]) => [name.slice(METADATA_PREFIX.length), value]));
+  return authorization === undefined ? metadata : { ...metadata, authorization };
+}
+
 /** A call over plain HTTP. Responses are JSON; a streaming method sends one object per line. */
 class JsonCall implements Call {
   readonly headers: Call['headers'];
@@ -150,9 +160,8 @@ class JsonCall implements Call {
   #drained: Promise<void> | null = null;
 
   constructor({ headers, socket }: HttpRequest, response: HttpResponse, method: MethodDescription) {
-    const { authorization } = headers;
     this.#address = socket.remoteAddress ?? 'unknown';
-    this.headers = authorization === undefined ? {} : { authorization };
+    this.headers = metadataOf(headers);
     this.#response = response;
     this.#body = bodyStreamOf(response);
     this.#method = method;
