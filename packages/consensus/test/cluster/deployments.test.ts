@@ -38,6 +38,20 @@ describe('a node without data', () => {
     assert.equal(await bank.balance(3), 999);
   });
 
+  test('receives the current state if it was away between its addition and its first snapshot', async (t) => {
+    const bank = await new Bank(t).form([1]);
+    await bank.pay();
+    await bank.start(2, 1);
+    t.mock.method(bank.node(2).raft.runtime.snapshots.receiver, 'take', () => Promise.reject(new Error('not now')));
+    await bank.run(bank.node(1).addLearner(2, addressOf(2), { blocking: false }));
+    await bank.stop(2);
+    await bank.pay();
+    await bank.time.advance(10_000);
+    await bank.start(2, 100);
+    await bank.expect(2, '');
+    assert.deepEqual(await bank.balances(), [998, 998]);
+  });
+
   test('is not added if no snapshot can be built, and the error says why', async (t) => {
     const bank = await new Bank(t).form([1]);
     await bank.run(bank.node(1).propose('link'));

@@ -48,9 +48,9 @@ export class SnapshotSender {
   readonly #transfers = new Map<NodeId, AbortController>();
   /**
    * The index that the snapshot for each peer without data must cover. It does not follow the writes, so that a retry
-   * can resume the transfer.
+   * can resume the transfer. It expires if the peer is away, which would otherwise apply all requests of that time.
    */
-  readonly #firstIndexes = new Map<NodeId, LogIndex>();
+  readonly #firstIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
   readonly #repairs = new Set<AbortController>();
 
@@ -73,9 +73,10 @@ export class SnapshotSender {
     if (minIndex === 0) {
       return;
     }
-    this.#firstIndexes.set(peer, minIndex);
+    this.#firstIndexes.set(peer, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     try {
       await (await this.#latest(minIndex)).close();
+      this.#startExpiry(peer);
     } catch (cause) {
       this.#firstIndexes.delete(peer);
       const reason = isError(cause) ? cause.message : String(cause);
@@ -88,10 +89,12 @@ export class SnapshotSender {
 
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
   send(to: NodeId, term: Term, epoch: number, lacksData: boolean = false): void {
-    if (lacksData && !this.#firstIndexes.has(to)) {
-      this.#firstIndexes.set(to, this.#deps.changedIndex());
+    const first = this.#firstIndexes.get(to);
+    let minIndex = first?.index ?? 0;
+    if (lacksData && (first === undefined || this.#env.clock.nowMs() >= first.expiresMs)) {
+      minIndex = this.#deps.changedIndex();
+      this.#firstIndexes.set(to, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     }
-    const minIndex = this.#firstIndexes.get(to) ?? 0;
     this.abort(to, 'a newer transfer replaces it');
     this.#start({ to, term, epoch, purpose: 'install', minIndex, controller: new AbortController() });
   }
@@ -123,6 +126,15 @@ export class SnapshotSender {
     }
   }
 
+  /** The core begins the next transfer within a heartbeat interval, unless the peer does not respond. */
+  #startExpiry(peer: NodeId): void {
+    const { clock, config } = this.#env;
+    const first = this.#firstIndexes.get(peer);
+    if (first !== undefined) {
+      this.#firstIndexes.set(peer, { ...first, expiresMs: clock.nowMs() + config.electionTimeoutMaxMs });
+    }
+  }
+
   #start(transfer: Transfer): void {
     const { to, epoch, controller } = transfer;
     this.#transfers.set(to, controller);
@@ -134,6 +146,7 @@ export class SnapshotSender {
       .catch((error: unknown) => {
         // The failure of a transfer that was replaced says nothing about the current one.
         if (this.#transfers.get(to) === controller) {
+          this.#startExpiry(to);
           this.#deps.onFailed(to, error);
           this.#deps.post({ type: 'snapshot-send-failed', to, epoch });
         }
