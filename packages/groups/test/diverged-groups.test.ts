@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CorruptionError } from 'zlayer-consensus';
+import { BackupFiles } from '../src/backup/backup-files.ts';
 import { restoreGroups } from '../src/client/restore-groups.ts';
 import { release, type Shops, start } from './support/releases.ts';
 
@@ -123,6 +125,22 @@ test('a move saves a fenced replica before it erases it', async () => {
   await hosts.until(() => [...hosts.host(3).parts.log.groups()].length === 0, 'the erasure');
   await restore(cluster, 3, /saved the state of group \d+ as (\S+)/.exec(hosts.logLines.join('\n'))?.[1] ?? '');
   assert.equal(await read(1), 'x1!');
+});
+
+test('a move keeps a fenced replica while its backup cannot be read back', async (t) => {
+  const cluster = await diverge({ 3: '!' });
+  const { hosts } = cluster;
+  await addHost(cluster, 4);
+  const readBack = t.mock.method(BackupFiles.prototype, 'readSnapshot', () => {
+    throw new CorruptionError('the backup does not match its checksum');
+  });
+  await hosts.run(hosts.host(1).drain(3));
+  await hosts.until(() => readBack.mock.callCount() > 0, 'the backup');
+  await hosts.advance(1000);
+  assert.equal([...hosts.host(3).parts.log.groups()].length, 1);
+  readBack.mock.restore();
+  await hosts.until(() => [...hosts.host(3).parts.log.groups()].length === 0, 'the erasure');
+  assert.match(hosts.logLines.join('\n'), /saved the state of group/);
 });
 
 test('a group that never hibernates is compared', async () => {

@@ -8,11 +8,13 @@ import { crcOf } from 'zlayer-consensus/toolkit';
 import type { GroupRecord } from '../catalogue/catalogue-state.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import { BackupFiles } from './backup-files.ts';
+import type { SnapshotInfo } from './protocol.ts';
 
 /**
  * Resolves with the backup's directory, once it is durable and has been read back.
  * @param id - Unique to this backup.
  * @param tail - The encoded entries that follow the snapshot, or the whole log if there is none.
+ * @throws CorruptionError only if the replica's own snapshot is corrupt
  */
 export async function saveReplacedState(
   { backups }: Pick<SharedLog, 'backups'>,
@@ -42,13 +44,21 @@ export async function saveReplacedState(
       return { sizeBytes: sizeBytes + tail.byteLength, checksum: crcOf([tail], checksum), tailBytes: tail.byteLength };
     });
     const snapshot = { id, codecId: reader?.snapshot.codecId ?? 'none', lastLogId, lastTimeMs, ...written };
-    for await (const _part of files.readSnapshot(1, snapshot)) {
-      // Reading verifies the file.
-    }
+    await readBack(files, snapshot);
     await files.writeManifest([{ kind, key, number: 1, snapshot }]);
     return directory;
   } catch (error) {
     await Promise.allSettled([fileSystem.remove(directory)]);
     throw error;
+  }
+}
+
+async function readBack(files: BackupFiles, snapshot: SnapshotInfo): Promise<void> {
+  try {
+    for await (const _part of files.readSnapshot(1, snapshot)) {
+      // Reading verifies the file.
+    }
+  } catch (cause) {
+    throw new SnapshotError(`the backup of a replica cannot be read back: ${String(cause)}`, cause);
   }
 }
