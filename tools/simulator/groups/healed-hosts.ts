@@ -60,7 +60,7 @@ export async function checkStates(cluster: HostCluster, calls: GroupCalls): Prom
   await asleep();
   const listed = (await client.status()).groups?.diverged ?? [];
   cluster.oracles.mayClearVerdicts = true;
-  for (const { kind, key, fenced, split } of listed) {
+  for (const { id, kind, key, fenced, split } of listed) {
     const hosts =
       cluster
         .upNodes()[0]
@@ -68,6 +68,10 @@ export async function checkStates(cluster: HostCluster, calls: GroupCalls): Prom
         ?.replicas.map(({ host }) => host) ?? [];
     const from = hosts.find((host) => !fenced.includes(host)) ?? split[0] ?? fenced[0];
     const limit = { timeoutMs: LIMIT_TIMEOUTS * cluster.unitMs };
+    // A replica of a split that has caught up with a snapshot is refused as a source until it has been accepted.
+    if (from !== undefined && split.includes(from) && cluster.hosts.host(from).parts.log.summary(id)?.verdict?.backup) {
+      await client.replaceState({ ...limit, group: { kind, key }, from, to: [] });
+    }
     await client.replaceState({ ...limit, group: { kind, key }, from, to: hosts.filter((host) => host !== from) });
   }
   await asleep();

@@ -53,13 +53,14 @@ export interface StateCheckDeps {
   readonly command: string;
 }
 
+type AttachedSnapshots = Pick<Snapshots, 'isReplacing' | 'buildCurrent' | 'currentBackup'>;
 type Finding = Pick<ReportResponse, 'majority' | 'isSplit' | 'agreeing'>;
 
 export class StateCheck {
   readonly #env: Environment;
   readonly #deps: StateCheckDeps;
   readonly #listeners: (() => void)[] = [];
-  #snapshots: Pick<Snapshots, 'isReplacing' | 'buildCurrent'> | null = null;
+  #snapshots: AttachedSnapshots | null = null;
   #verdict: StateVerdict;
   #fencedIndex: LogIndex = 0;
   /** This node's latest checksums, oldest first. */
@@ -82,7 +83,7 @@ export class StateCheck {
   }
 
   /** Call it before anything is applied. The snapshots depend on the verdict, so they are constructed later. */
-  attach(snapshots: Pick<Snapshots, 'isReplacing' | 'buildCurrent'>): void {
+  attach(snapshots: AttachedSnapshots): void {
     this.#snapshots = snapshots;
   }
 
@@ -129,9 +130,11 @@ export class StateCheck {
 
   /** Called before another node's snapshot replaces this state. A fence and a split outlast that. */
   async beforeReplace(purpose: SnapshotHeader['purpose']): Promise<void> {
+    const { splitAt, isCopy } = this.#verdict;
+    const backup = splitAt === null || isCopy ? this.#verdict.backup : (this.#snapshots?.currentBackup ?? null);
     await Promise.all([
       this.#forgetChecksums(),
-      purpose === 'install' && this.#save({ ...this.#verdict, isCopy: true }),
+      purpose === 'install' && this.#save({ ...this.#verdict, isCopy: true, backup }),
     ]);
   }
 
@@ -294,7 +297,12 @@ export class StateCheck {
     });
     const remedy = choices.join('. ') || `Choose a state, and run \`${this.#command('NODE', 'NODES')}\``;
     const problem = 'the nodes have different states and no majority agrees';
-    return `${problem}, so node ${this.#env.nodeId} keeps serving a state that may be wrong. ${remedy}. ${ADVICE}`;
+    const { backup } = this.#verdict;
+    const saved =
+      backup === null
+        ? ''
+        : ` It has caught up with a leader's snapshot since, and its own state is saved as ${backup}.`;
+    return `${problem}, so node ${this.#env.nodeId} keeps serving a state that may be wrong.${saved} ${remedy}. ${ADVICE}`;
   }
 
   /**

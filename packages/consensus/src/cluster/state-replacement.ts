@@ -104,8 +104,8 @@ export class StateReplacement {
     if (step === 'save') {
       backup = await snapshots.saveState();
     } else if (step === 'build') {
-      const { divergedFrom, isCopy, backup: own } = stateCheck.verdict;
-      if (divergedFrom !== null && isCopy) {
+      const { isCopy, backup: own } = stateCheck.verdict;
+      if (isCopy && own !== null) {
         const remedy = `to use that copy, first make the call with node ${nodeId} and no receivers`;
         throw new SnapshotError(`it has caught up with a leader's snapshot, and its own state is in ${own}; ${remedy}`);
       }

@@ -148,6 +148,23 @@ describe('without an operator', () => {
     await assert.rejects(bank.run(bank.node(1).replaceState({ from: 3, to: [1, 2] })), /its own state is in .*backup/);
   });
 
+  test('a node of a split that catches up with a snapshot names its backup, and is refused as a source', async (t) => {
+    const bank = await new Bank(t, { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0 }).form([2, 3, 1]);
+    await bank.pay();
+    await bank.expect(3, 'STATES_DIFFER');
+    await bank.stop(3);
+    await bank.time.advance(10_000);
+    for (let count = 0; count < 20; count += 1) {
+      await bank.pay();
+    }
+    await bank.time.until(() => bank.node(1).metrics().purged.index >= 20);
+    await bank.start(3, 1);
+    await bank.applied(23);
+    await bank.expect(3, 'STATES_DIFFER');
+    await assert.rejects(bank.run(bank.node(1).replaceState({ from: 3, to: [1, 2] })), /its own state is in .*backup/);
+    assert.match(bank.node(3).health().reasons[0]?.message ?? '', /its own state is saved as .*backup/);
+  });
+
   test('a node that is filled during a split neither ends it nor fences another', async (t) => {
     const bank = await new Bank(t).form([5, 1]);
     await bank.pay();

@@ -634,7 +634,9 @@ export class Replicas {
     const { node, log, directory } = this.#deps;
     const { nodeId, config, logger } = node.env;
     const { instanceId = '', verdict } = log.summary(group) ?? {};
-    if (!log.disputed.has(group) || verdict?.backup !== null || !directory.exists(group)) {
+    // A replica that is part of a split keeps serving, so its backup may be outdated.
+    const isSaved = verdict?.divergedFrom !== null && verdict?.backup !== null;
+    if (!log.disputed.has(group) || isSaved || !directory.exists(group)) {
       return;
     }
     const { logStore, snapshotStore } = log.storage(group, { instanceId, clusterId: null, firstEntry: null });

@@ -58,7 +58,7 @@ export interface StateVerdict {
   readonly agreeing: readonly (readonly NodeId[])[];
   /** True if the state came in a leader's snapshot, and has not agreed with a majority since. */
   readonly isCopy: boolean;
-  /** Where the node has saved the state for which it was fenced; `null` until it has. */
+  /** Where the node has saved the state for which it was fenced, or that a snapshot replaced during a split; or `null`. */
   readonly backup: string | null;
   /** The node whose state an operator has told this one to take. */
   readonly source: NodeId | null;
