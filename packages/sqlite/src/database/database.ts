@@ -314,7 +314,7 @@ export abstract class BaseDatabase extends View {
 export class Database extends BaseDatabase {
   /**
    * The Raft node: membership, metrics and health. It normally runs in a worker thread, and its synchronous methods wait
-   * for that thread's response.
+   * for that thread's response. Only `health` normally does not: it returns what the thread has sent within the last 100 ms.
    */
   readonly node: ClusterNode<DatabaseMetrics>;
   readonly #node: DatabaseNode;

@@ -9,11 +9,13 @@ import {
   type ConsensusError,
   type ConsensusNode,
   type NodeEvent,
+  type NodeHealth,
   type RaftMetrics,
   StoppedError,
 } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import { checkOptions, Events, frozen, SIGNAL } from 'zlayer-consensus/toolkit';
+import { nowMs } from '../../sql/system/pause.ts';
 import {
   type Call,
   type Caller,
@@ -22,6 +24,13 @@ import {
   type SerializedError,
   serializeError,
 } from './thread-rpc.ts';
+
+/**
+ * The consensus thread sends its health this often, because a request for it would block the application for as long as
+ * that thread is busy. A report that is older than `HEALTH_AGE_MAX_MS` proves nothing, and the proxy asks instead.
+ */
+const HEALTH_INTERVAL_MS = 100;
+const HEALTH_AGE_MAX_MS = 1000;
 
 type SentMetrics = Omit<RaftMetrics, 'stopped'> & { readonly stopped: SerializedError | null };
 type SentEvent = Pick<NodeEvent, 'type'> & { readonly error?: SerializedError | null };
@@ -42,6 +51,7 @@ type NodeState = {
 export interface ProxyCalls {
   /** Sent when the node has started and when it stops, so that the proxy can respond after the thread has exited. */
   saveState(state: NodeState): void;
+  saveHealth(health: NodeHealth): void;
   emit(event: SentEvent): void;
 }
 
@@ -67,7 +77,7 @@ export function nodeHandlers(node: ClusterNode, moreMetrics: () => object = () =
   };
 }
 
-/** Sends the events of a node that has started to its proxy. */
+/** Sends the health and the events of a node that has started to its proxy. */
 export function forwardEvents(
   node: ConsensusNode<unknown, unknown>,
   call: Call<ProxyCalls>,
@@ -89,8 +99,15 @@ export function forwardEvents(
     void call('emit', [{ ...event, ...error } as SentEvent]);
   };
   const { stopped, env } = handleOf(node);
+  const sendHealth = (): void => {
+    if (!node.signal.aborted) {
+      void call('saveHealth', [node.health()]);
+      env.timers.setTimer(HEALTH_INTERVAL_MS, sendHealth);
+    }
+  };
   if (stopped === null) {
     saveState();
+    env.timers.setTimer(HEALTH_INTERVAL_MS, sendHealth);
     env.events.listen(emit);
   } else {
     emit({ type: 'stopped', error: stopped.code === 'FATAL' ? stopped : null });
@@ -127,6 +144,8 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
   readonly #stopping = new AbortController();
   readonly #options: Pick<CommonNodeOptions, 'id' | 'address'>;
   #saved: NodeState | null = null;
+  /** `null` after an event or a call that may have changed the health. */
+  #recent: { readonly health: NodeHealth; readonly receivedMs: number } | null = null;
 
   constructor(options: Pick<CommonNodeOptions, 'id' | 'address'>) {
     this.#options = options;
@@ -135,6 +154,9 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
   readonly handlers: Handlers<ProxyCalls> = {
     saveState: (_signal, state) => {
       this.#saved = state;
+    },
+    saveHealth: (_signal, health) => {
+      this.#recent = { health, receivedMs: nowMs() };
     },
     // Safe: this restores the event that the node has emitted.
     emit: (_signal, event) =>
@@ -170,14 +192,16 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
       send: (options: Options, settings: { signal: AbortSignal | undefined; isWrite: true }) => Promise<Result>,
     ): Promise<Result> => {
       const [options, signal] = withoutSignal(name, given);
-      return await send(options, { signal, isWrite: true });
+      return await send(options, { signal, isWrite: true }).finally(() => {
+        this.#recent = null;
+      });
     };
     return {
       nodeId: this.#options.id,
       address: this.#options.address,
       signal: this.signal,
       events: () => this.#events.iterate(),
-      health: () => final()?.health ?? callSync('health', []),
+      health: () => final()?.health ?? this.#recentHealth() ?? callSync('health', []),
       metrics: () => receiveMetrics(final()?.metrics ?? this.#remember(callSync('metrics', []))),
       isLeader: () => final()?.isLeader ?? callSync('isLeader', []),
       leaderId: () => (this.signal.aborted ? (final()?.leaderId ?? null) : callSync('leaderId', [])),
@@ -200,6 +224,11 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
     };
   }
 
+  #recentHealth(): NodeHealth | null {
+    const recent = this.#recent;
+    return recent !== null && nowMs() - recent.receivedMs <= HEALTH_AGE_MAX_MS ? frozen(recent.health) : null;
+  }
+
   /** If the thread crashes, these are the latest metrics that the application has seen. */
   #remember(metrics: SentMetrics): SentMetrics {
     this.#saved &&= { ...this.#saved, metrics };
@@ -210,6 +239,7 @@ export class NodeProxy<Metrics extends RaftMetrics = RaftMetrics> {
     if (this.signal.aborted) {
       return;
     }
+    this.#recent = null;
     if (event.type === 'stopped') {
       this.#stopping.abort(event.error ?? new StoppedError(this.#options.id));
     }
