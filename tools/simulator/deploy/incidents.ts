@@ -50,7 +50,7 @@ export async function failMigration(deps: IncidentDeps, previous: Release): Prom
 /** Closes the leader's port, and opens it again once the others serve without it, or have shown that they cannot. */
 export async function closeLeaderPort(deps: IncidentDeps): Promise<void> {
   const { machines, network, random, electionTimeoutMs, load, count } = deps;
-  const terms = (): string => machines.map(({ running }) => running?.node.metrics().currentTerm).join();
+  const term = (): number => Math.max(...machines.map(({ running }) => running?.node.metrics().currentTerm ?? 0));
   const isReady = ({ running }: DeployMachine): boolean => running?.node.raft.runtime.health.read().ready === true;
   await loadUntil(deps, 'converges', () => machines.every(isReady));
   const leader = machines.find(({ running }) => running?.node.isLeader()) ?? random.pick(machines);
@@ -60,10 +60,10 @@ export async function closeLeaderPort(deps: IncidentDeps): Promise<void> {
   if (others.length > 1) {
     await whenServing(deps, 'an unreachable leader hands over', others);
   }
-  const before = terms();
+  const before = term();
   await load(6 * electionTimeoutMs);
   // Without pre-vote, any node that hears no leader raises its term.
-  if (terms() !== before && leader.running?.node.raft.runtime.env.config.preVote === true) {
+  if (term() !== before && leader.running?.node.raft.runtime.env.config.preVote === true) {
     throw deps.violation('liveness', 'an unreachable node causes no further elections');
   }
   network.closedPorts.clear();
