@@ -1,7 +1,7 @@
 /** Watches of groups, on hosts with and without a replica, and from clients. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { Watch } from 'zlayer-consensus';
+import { BusyError, ConsensusError, type Watch } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
 import { memoryKind } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -10,6 +10,13 @@ import { TestHosts } from './support/test-hosts.ts';
 type Hosts = TestHosts<{ list: typeof list }>;
 
 const HIBERNATE_AFTER_MS = 1000;
+
+/** Its query returns the number of items, and throws if that exceeds the given one. */
+const counted = memoryKind({
+  initialState: (): string[] => [],
+  apply: (items, item: string) => items.push(item),
+  query: (items, maxLength: number) => (items.length > maxLength ? assert.fail('too long') : items.length),
+});
 
 function start(): Promise<Hosts> {
   return TestHosts.start({ kinds: { list }, hostCount: 5, hibernateAfterMs: HIBERNATE_AFTER_MS });
@@ -143,6 +150,43 @@ for (const hasReplica of [true, false]) {
   });
 }
 
+test('the read of another query does not show that a watch is in contact', async (t) => {
+  const hosts = await TestHosts.start({ kinds: { counted } });
+  const group = hosts.host(1).group('counted', 'room');
+  await hosts.run(group.propose('a'));
+  const watch = group.watchQuery(8);
+  await hosts.run(watch.next());
+  for (const id of hosts.ids) {
+    t.mock.method(hosts.host(id).parts.progress, 'poll', () => Promise.reject(new ConsensusError('PROTOCOL', 'no')));
+  }
+  await hosts.advance(5000);
+  await hosts.run(group.propose('b'));
+  assert.equal((await hosts.run(group.watchQuery(9).next())).value, 2);
+  const { staleMs, error } = watch.freshness();
+  assert.ok(error !== null && staleMs > 4000, `${staleMs} ms: ${error}`);
+});
+
+test('a client reports that its new host reaches the replicas, but cannot read its query', async (t) => {
+  const hosts = await TestHosts.start({ kinds: { counted }, hibernateAfterMs: HIBERNATE_AFTER_MS });
+  const groupOn = (id: number) => hosts.host(id).group('counted', 'room');
+  await hosts.run(groupOn(2).propose('a'));
+  const watch = hosts.connect([1]).client.group('counted', 'room').watchQuery(9);
+  await hosts.run(watch.next());
+  await hosts.run(Promise.all([2, 3].map((id) => groupOn(id).watchQuery(8).next())));
+  await hosts.until(() => hosts.awakeCount === 0, 'the group to hibernate');
+  for (const id of [2, 3]) {
+    t.mock.method(hosts.host(id).parts.router, 'route', () => Promise.reject(new BusyError('maxAwakeGroups', 'full')));
+  }
+  hosts.isolate(1);
+  const second = watch.next();
+  await hosts.advance(30_000);
+  const { staleMs, error } = watch.freshness();
+  assert.ok(error !== null && staleMs > 20_000, `${staleMs} ms: ${error}`);
+  t.mock.restoreAll();
+  await hosts.run(groupOn(2).propose('b'));
+  assert.equal((await hosts.run(second)).value, 2);
+});
+
 test('watches continue while the replicas of their group move', async () => {
   const hosts = await start();
   await append(hosts, 1, 'a');
@@ -164,13 +208,8 @@ test('watches continue while the replicas of their group move', async () => {
 });
 
 test('a query that throws ends only its own watch, and a stale watch reaches the latest result', async () => {
-  const checked = memoryKind({
-    initialState: (): string[] => [],
-    apply: (items, item: string) => items.push(item),
-    query: (items, maxLength: number) => (items.length > maxLength ? assert.fail('too long') : items.length),
-  });
-  const hosts = await TestHosts.start({ kinds: { checked } });
-  const group = hosts.connect().client.group('checked', 'a');
+  const hosts = await TestHosts.start({ kinds: { counted } });
+  const group = hosts.connect().client.group('counted', 'a');
   await hosts.run(group.propose('a'));
   const [short, long] = [group.watchQuery(1), group.watchQuery(9, { consistency: 'stale' })];
   await hosts.run(Promise.all([short.next(), long.next()]));

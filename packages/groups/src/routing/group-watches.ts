@@ -54,6 +54,8 @@ export interface GroupWatchesDeps {
 interface Source {
   readonly group: WatchedGroup;
   readonly query: unknown;
+  /** When the latest successful linearizable read of this query began. */
+  readMs: number;
 }
 
 interface WatchedGroup {
@@ -68,8 +70,6 @@ interface WatchedGroup {
   changedMs: number | null;
   /** The same for the read in progress. */
   readingSinceMs: number | null;
-  /** When the latest successful linearizable read began. */
-  readMs: number;
   isReading: boolean;
   /** Why the latest read has failed. */
   error: Error | null;
@@ -127,7 +127,7 @@ export class GroupWatches {
       lingerMs: 4 * config.electionTimeoutMaxMs,
       onJoin: (topic) => this.#onJoin(topic),
       onDrop: (topic) => this.#onDrop(topic),
-      freshnessOf: ({ source }) => this.#freshnessOf(source.group),
+      freshnessOf: ({ source }) => this.#freshnessOf(source),
     });
     whenAborted(replicas.closing, () => this.#set.close(node.stopped ?? replicas.closing.reason));
   }
@@ -155,9 +155,9 @@ export class GroupWatches {
       subscribe: ({ target, payload }, { needs, joinedAt }, notify) => {
         const name = nameOf(target);
         checkName(name);
-        // A client can send any number, and must not make the host wait for a read that never begins.
+        // A client can send any `joinedAt`, and must not make the host wait for a read that never begins.
         const sequence = this.#set.nextSequence();
-        // It has had a result from this host. If the topic was dropped since, a stale read could undo that result.
+        // The client has had a result from this host. If the topic was dropped since, a stale read could undo that result.
         const mayGoBack = needs.length === 0 && joinedAt === 0 && !this.#set.topics.get(keyOf(name, payload))?.readAt;
         const needsRead = mayGoBack || !needs.every(acceptsAnyState);
         return this.#join(name, payload, needsRead ? sequence : Math.min(joinedAt, sequence), notify);
@@ -169,6 +169,7 @@ export class GroupWatches {
     const createSource = (): Source => ({
       query: this.#deps.replicas.codec.decodeRequest(payload),
       group: this.#groupOf(name),
+      readMs: Number.NEGATIVE_INFINITY,
     });
     return this.#set.join(keyOf(name, payload), createSource, joinedAt, notify);
   }
@@ -182,20 +183,16 @@ export class GroupWatches {
     if (this.#groups.size >= WATCHED_GROUPS_MAX) {
       throw new BusyError('watches', `this host watches ${WATCHED_GROUPS_MAX} groups; use another host`);
     }
-    const reads = {
-      changedMs: null,
-      readingSinceMs: null,
-      readMs: Number.NEGATIVE_INFINITY,
-      isReading: false,
-      error: null,
-    };
     const group: WatchedGroup = {
       name: { kind, key },
       topics: new Set(),
       id: null,
       replicas: [],
       seenIndex: 0,
-      ...reads,
+      changedMs: null,
+      readingSinceMs: null,
+      isReading: false,
+      error: null,
     };
     this.#groups.set(text, group);
     this.#compareWithCatalogue(group);
@@ -290,7 +287,7 @@ export class GroupWatches {
       // The replica may have been behind changes that are already counted as seen.
       this.#onChanged(group);
     } else {
-      group.readMs = Math.max(group.readMs, startedMs);
+      topic.source.readMs = startedMs;
     }
     return null;
   }
@@ -440,18 +437,19 @@ export class GroupWatches {
   }
 
   /**
-   * Returns the last time at which the results were known to be current. Every acknowledged write is on a majority of the
-   * replicas, so the progress of any majority shows it.
+   * Returns the last time at which the progress of the replicas showed that all results were current. Every acknowledged
+   * write is on a majority of the replicas, so the progress of any majority shows it.
    */
-  #currentMs({ id, replicas, readMs, changedMs, readingSinceMs }: WatchedGroup): number {
+  #currentMs({ id, replicas, changedMs, readingSinceMs }: WatchedGroup): number {
     const times = replicas.map(({ reliableMs }) => reliableMs).toSorted((a, b) => (a === b ? 0 : b - a));
-    const contactMs = id === null ? this.#catalogueCurrentMs : (times[Math.floor(times.length / 2)] ?? readMs);
-    return Math.max(readMs, Math.min(contactMs, readingSinceMs ?? changedMs ?? contactMs));
+    const majorityMs = times[Math.floor(times.length / 2)] ?? Number.NEGATIVE_INFINITY;
+    const contactMs = id === null ? this.#catalogueCurrentMs : majorityMs;
+    return Math.min(contactMs, readingSinceMs ?? changedMs ?? contactMs);
   }
 
-  #freshnessOf(group: WatchedGroup): Freshness {
+  #freshnessOf({ group, readMs }: Source): Freshness {
     const { nodeId, clock, config } = this.#deps.node.env;
-    const staleMs = clock.nowMs() - this.#currentMs(group);
+    const staleMs = clock.nowMs() - Math.max(readMs, this.#currentMs(group));
     if (staleMs <= config.electionTimeoutMaxMs) {
       return { staleMs, error: null };
     }
@@ -460,7 +458,7 @@ export class GroupWatches {
   }
 }
 
-/** After a change, all topics are read. Otherwise only those are for which a subscriber is waiting. */
+/** After a change, all topics are read. Otherwise only a topic with a waiting subscriber is read. */
 function dueTopics({ topics, changedMs }: WatchedGroup): Topic<Source>[] {
   return [...topics].filter(
     ({ result, readAt, wantedAt }) => changedMs !== null || result === null || wantedAt > readAt,

@@ -100,9 +100,9 @@ class Poll {
     }
     const waitMs = timeoutMs / 2;
     const timedOut = this.#after(waitMs);
-    // Otherwise a query that changes constantly would end every poll before the read of another one.
+    // Wait for the first reads. Otherwise a query that changes constantly would end every poll before they finish.
     await Promise.race([this.#subscribeAll(), this.#after(Math.min(waitMs, env.config.electionTimeoutMinMs)), aborted]);
-    // The client starts no other watch during a poll that begins a read, so that poll must not last.
+    // The client starts no other watch during a poll that begins a read, so such a poll must end soon.
     const isStarting = this.#entries.some(({ query }) => query.read !== undefined);
     const due = isStarting ? this.#after(Math.min(waitMs, env.config.heartbeatIntervalMs)) : timedOut;
     await Promise.race([this.#news.promise, due, aborted]);
@@ -244,20 +244,33 @@ class Poll {
   /** @throws NotLeaderError if no query is in contact, because another node may do better */
   #collectStale(): PollResponse['stale'] {
     const { set, env } = this.#source;
-    const stale = this.#entries.flatMap(({ subscription, failure }, index) => {
+    const stale: PollResponse['stale'][number][] = [];
+    let isStarting = this.#entries.some(({ query }) => query.read !== undefined);
+    for (const [index, { query, subscription, failure }] of this.#entries.entries()) {
+      const unread = { index, staleMs: null, message: 'its first read has not finished' };
       if (subscription === null) {
-        return failure === null ? [{ index, staleMs: null, message: 'its first read has not finished' }] : [];
+        stale.push(...(failure === null ? [unread] : []));
+        continue;
       }
       const { staleMs, error } = set.freshnessOf(subscription);
-      return error === null
-        ? []
-        : [{ index, staleMs: Number.isFinite(staleMs) ? staleMs : null, message: error.message }];
-    });
+      if (error !== null) {
+        stale.push({ index, staleMs: Number.isFinite(staleMs) ? staleMs : null, message: error.message });
+      } else if (this.#lacksFirstRead(query, subscription)) {
+        // A host may be in contact with a group, and yet fail to read it. The read gets one more poll to finish.
+        stale.push(unread);
+        isStarting ||= query.tag !== this.#tagOf(subscription);
+      }
+    }
     const [first] = stale;
-    const isStarting = this.#entries.some(({ query }) => query.read !== undefined);
     if (first !== undefined && stale.length === this.#entries.length && !isStarting) {
       throw Object.assign(new NotLeaderError(env.nodeId, null, null), { message: first.message });
     }
     return stale;
+  }
+
+  /** True if the client has not had a result of the query from this process, and gets none now. */
+  #lacksFirstRead({ tag }: PolledQuery, subscription: Subscription): boolean {
+    const isWaiting = subscription.topic.failure === null && resultOf(subscription) === null;
+    return isWaiting && (!tag?.startsWith(`${this.#prefix}:`) || tag === this.#tagOf(subscription));
   }
 }
