@@ -9,7 +9,7 @@ import { prototypeOf } from './realm.ts';
  */
 export function copyOfData<T>(value: T): T {
   // Safe: a copy has the shape of its original.
-  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies(false)) as T);
+  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies('data')) as T);
 }
 
 /**
@@ -18,16 +18,25 @@ export function copyOfData<T>(value: T): T {
  */
 export function copyOfResult<T>(value: T): T {
   // Safe: as above.
-  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies(true)) as T);
+  return typeof value !== 'object' || value === null ? value : (copyOf(value, new Copies('result')) as T);
+}
+
+/**
+ * Like `copyOfResult`, for a result that is compared with later ones.
+ * @throws TypeError if it contains an instance of a class, which may change with the state, or have private fields
+ */
+export function copyOfWatched<T>(value: T): T {
+  // Safe: as above.
+  return copyOf(value, new Copies('watched')) as T;
 }
 
 /** The copy of each object that has been visited. */
 class Copies extends Map<object, object> {
-  readonly isResult: boolean;
+  readonly purpose: 'data' | 'result' | 'watched';
 
-  constructor(isResult: boolean) {
+  constructor(purpose: Copies['purpose']) {
     super();
-    this.isResult = isResult;
+    this.purpose = purpose;
   }
 }
 
@@ -57,7 +66,10 @@ function copyOf(value: unknown, copies: Copies): unknown {
     return known;
   }
   const prototype = prototypeOf(value);
-  if (copies.isResult && ('next' in value || (prototype !== Object.prototype && prototype !== Array.prototype))) {
+  if (
+    copies.purpose !== 'data' &&
+    ('next' in value || (prototype !== Object.prototype && prototype !== Array.prototype))
+  ) {
     assertNotLazy(value);
   }
   if (prototype === Object.prototype || prototype === null) {
@@ -106,5 +118,10 @@ function copyOfContainer(value: object, prototype: unknown, copies: Copies): obj
     return (value as Uint8Array).slice();
   }
   const isLeaf = ArrayBuffer.isView(value) || types.isArrayBuffer(value) || prototype === Date.prototype;
+  if (!isLeaf && copies.purpose === 'watched') {
+    throw new TypeError(
+      `the query returned an instance of ${value.constructor?.name}, which a watch cannot copy or compare; return plain data`,
+    );
+  }
   return isLeaf ? structuredClone(value) : value;
 }

@@ -5,7 +5,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { whenAborted } from './abort.ts';
-import { copyOfData } from './copy-data.ts';
+import { copyOfData, copyOfWatched } from './copy-data.ts';
 import { BusyError, ConsensusError, TimeoutError } from './errors.ts';
 import type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 import { Slices } from './slices.ts';
@@ -20,7 +20,10 @@ export interface Freshness {
 
 /**
  * Yields the current result of a query, and then each result that differs by value from the last one. It may skip results,
- * but never goes back, and always reaches the latest. Every result is a copy. It starts with the first `next()`.
+ * but never goes back, and always reaches the latest. The watch starts with the first `next()`.
+ *
+ * Every result is a copy, and must be plain data: an instance of a class ends the watch with a `TypeError`. The comparison
+ * ignores the order of the entries in an object, a `Map` or a `Set`.
  *
  * The iterator throws the signal's reason, the error of the query, `BUSY` if there are too many watches, the errors of a
  * read until it has its first result, and `FATAL` if its own node fails. It ends when its node or client stops.
@@ -155,11 +158,16 @@ export class WatchSet<Source> {
     }
   }
 
-  /** Records the result of a read that began at the sequence `readAt`. The set takes ownership of `value`. */
+  /** Records the result of a read that began at the sequence `readAt`. The topic fails unless `value` is plain data. */
   publish(topic: Topic<Source>, readAt: number, value: unknown): void {
     const { result } = topic;
     if (result === null || !isDeepStrictEqual(result.value, value)) {
-      topic.result = { value, number: this.nextSequence(), previousNumber: result?.number ?? 0, encoded: null };
+      try {
+        const previousNumber = result?.number ?? 0;
+        topic.result = { value: copyOfWatched(value), number: this.nextSequence(), previousNumber, encoded: null };
+      } catch (error) {
+        this.fail(topic, error);
+      }
       this.#notify(topic);
     }
     this.confirm(topic, readAt);
@@ -226,7 +234,7 @@ export class WatchSet<Source> {
     return new Watcher<Result>({ set: this, timers: this.#deps.timers, subscribe, signal, timeoutMs });
   }
 
-  /** Lets the work continue one at a time, so that the time of each is seen before the next begins. */
+  /** Resumes the waiting callers one at a time, so that the time of each counts before the budget is checked again. */
   async #admitWaiting(): Promise<void> {
     for (const resolve of this.#waiting) {
       await (this.#slices.isOver ? this.#slices.yield() : null);
@@ -320,7 +328,7 @@ class Watcher<Result> implements Watch<Result> {
     return this.#results.next();
   }
 
-  /** Unlike that of a generator, it does not wait for a pending `next()`. */
+  /** Ends the watch at once. A generator's `return()` would wait for a pending `next()`. */
   return(): Promise<IteratorResult<Result, void>> {
     this.#end(new ConsensusError('STOPPED', 'the watch has ended'));
     return this.#results.return();

@@ -161,6 +161,18 @@ describe('on a node', () => {
     assert.deepEqual(await changed, { a: 1, list: [0] });
   });
 
+  test('a watch rejects an instance of a class, whose changes it could not see', async (t) => {
+    const { cluster } = await start(t, { ids: [1] });
+    class Wrapper {
+      readonly state: unknown;
+      constructor(state: unknown) {
+        this.state = state;
+      }
+    }
+    const watch = cluster.node(1).watch((state) => ({ wrappers: [new Wrapper(state)] }));
+    await assert.rejects(watch.next(), { name: 'TypeError', message: /instance of Wrapper/ });
+  });
+
   test('a stale watch begins without a quorum', async (t) => {
     const { cluster } = await start(t);
     cluster.isolate(2);
