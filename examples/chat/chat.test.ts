@@ -7,7 +7,6 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import type { Message } from './room.ts';
 
@@ -41,8 +40,11 @@ async function post(room: string, text: string): Promise<void> {
 /** Reads server-sent events until one has the message `last`, and returns the texts in that event. */
 async function textsUntil({ body }: Response, last: string): Promise<string[]> {
   assert.ok(body !== null);
-  for await (const line of createInterface({ input: Readable.fromWeb(body).on('error', () => undefined) })) {
-    const messages: Message[] = line.startsWith('data: ') ? JSON.parse(line.slice('data: '.length)) : [];
+  let received = '';
+  for await (const chunk of body) {
+    received += Buffer.from(chunk).toString();
+    const data = received.match(/(?<=^data: ).*(?=\n)/gm)?.at(-1) ?? '[]';
+    const messages: Message[] = JSON.parse(data);
     const texts = messages.map(({ text }) => text);
     if (texts.includes(last)) return texts;
   }
