@@ -122,7 +122,7 @@ for (const [name, watchOn] of Object.entries(SUBJECTS)) {
 
 describe('on a node', () => {
   test('a watch sees a change that arrives in a snapshot', async (t) => {
-    const { cluster, put } = await start(t, { config: { maxInSnapshotLogToKeep: 0 } });
+    const { cluster, put, pause } = await start(t, { config: { maxInSnapshotLogToKeep: 0 } });
     const watch = cluster.node(3).watch(keyOf('a'));
     await next(watch);
     const second = next(watch);
@@ -136,7 +136,7 @@ describe('on a node', () => {
       .wait()
       .metrics(({ purged }) => purged.index > logId.index);
     cluster.heal();
-    assert.equal(await second, 1);
+    assert.equal(await Promise.race([second, pause(20_000)]), 1);
     assert.deepEqual(cluster.member(3).journal, []);
   });
 
