@@ -175,8 +175,8 @@ export default {
     tsConfig: { fileName: 'tsconfig.json' },
     tsPreCompilationDeps: true,
     doNotFollow: { path: ['node_modules', '/dist/'] },
-    // The fixtures of the compatibility suite run in other projects, with their dependencies.
-    exclude: { path: '/dist/|^test/compat/fixtures/' },
+    // The fixtures of these two suites run in other projects, with their dependencies.
+    exclude: { path: '/dist/|^test/(?:compat|interop)/fixtures/' },
     enhancedResolveOptions: {
       exportsFields: ['exports'],
       conditionNames: ['zlayer-source', 'import', 'node', 'default'],

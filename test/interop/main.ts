@@ -1,4 +1,7 @@
-/** `npm run interop`: tests this package with etcd's releases, clients and test suites, and with those of its users. */
+/**
+ * `npm run interop`: tests zlayer-etcd with etcd's releases, clients and test suites, and with those of its users; and
+ * zlayer-sqlite with real applications.
+ */
 
 import { execFile, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync } from 'node:fs';
@@ -8,6 +11,7 @@ import { Option } from 'commander';
 import { Cluster, OWN_PROGRAM, type Program } from '../../packages/etcd/test/support/cluster.ts';
 import { createCommand, runCommand, UsageError } from '../../tools/shared/command.ts';
 import { median } from '../../tools/shared/percentile.ts';
+import { testApplications } from './applications.ts';
 import { common, kubeadm, openstack, robustness, type SuiteOptions, storage } from './suites.ts';
 import { exitsCleanly, GoModule, run } from './tools.ts';
 
@@ -28,7 +32,10 @@ Parts that test the server given by --against:
   storage     the storage tests of k8s.io/apiserver
   robustness  etcd's robustness validators, with a killed leader and partitions; needs Linux
   openstack   etcd3gw and tooz; needs python3
-  kubeadm     kubeadm join of two control planes; needs Linux, root and micromamba`;
+  kubeadm     kubeadm join of two control planes; needs Linux, root and micromamba
+
+A part that tests zlayer-sqlite, and needs no Go:
+  applications  Payload, Strapi and others, on a file and on three nodes; needs haproxy and a C++ compiler`;
 
 const TESTS = [
   'test/system/etcd/differences.slow.test.ts',
@@ -122,28 +129,30 @@ async function withBoth(module: GoModule, use: (etcd: Cluster, own: Cluster) => 
 
 interface Settings extends Omit<SuiteOptions, 'module'> {
   readonly release: string;
-  readonly only: readonly (keyof typeof PARTS)[];
+  readonly only: readonly (keyof typeof PARTS | 'applications')[];
 }
 
 await runCommand(async (argv) => {
-  const names = Object.keys(PARTS);
+  const names = [...Object.keys(PARTS), 'applications'];
   const { release, only, ...options } = createCommand('interop', DESCRIPTION)
     .option('--release <x.y.z>', 'the etcd release', RELEASE)
     .addOption(new Option('--only <part...>', 'run only these parts').choices(names).default(names, 'all'))
     .addOption(
       new Option('--against <server>', 'the server under test').choices(['zlayer-etcd', 'etcd']).default('zlayer-etcd'),
     )
-    .option('--tests <pattern>', 'run only the Go tests that match', '.')
+    .option('--tests <pattern>', 'run only the Go tests or the applications that match', '.')
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Settings>();
-  if (spawnSync('go', ['version']).status !== 0) {
+  const parts = only.filter((part) => part !== 'applications');
+  if (parts.length > 0 && spawnSync('go', ['version']).status !== 0) {
     throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
   }
-  const module = await GoModule.create(release);
-  for (const part of only) {
+  let module: GoModule | undefined;
+  for (const part of parts) {
+    module ??= await GoModule.create(release);
     console.log(`== etcd ${release}: ${part}`);
     await PARTS[part]({ module, ...options });
   }
-  return 0;
+  return !only.includes('applications') || (await testApplications(new RegExp(options.tests))) ? 0 : 1;
 });
