@@ -149,6 +149,13 @@ export function readBatch(
   // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
   const written = new Map(frames.map(({ head, bytes }) => [head.pageNumber, bytes]));
   const pagesAfter = Array.from(written, ([number, bytes]) => ({ number, bytes }));
+  // SQLite does not write a page that one transaction has added and freed. It still needs a hash, and the same contents on
+  // all nodes.
+  for (let number = before.pageCount + 1; number <= end.pageCount; number += 1) {
+    if (!written.has(number)) {
+      pagesAfter.push(pages.readPage(number, arena.allocate(pages.pageBytes)));
+    }
+  }
   const known = [...written.keys()].filter((number) => number <= before.pageCount);
   // A commit needs at least one page, even if undoing the batch only shrinks the database.
   const replaced = known.length > 0 ? known : [1];
