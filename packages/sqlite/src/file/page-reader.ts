@@ -1,7 +1,7 @@
 /** Reads the latest version of a page from the WAL or the database file, and extracts batches from the WAL. */
 import { BufferArena } from './buffer-arena.ts';
 import type { OpenFiles } from './open-files.ts';
-import { FREE_PAGE, mapPageOf, POINTER_BYTES } from './page-layout.ts';
+import { FREE_PAGE, lockPageOf, mapPageOf, POINTER_BYTES } from './page-layout.ts';
 import {
   decodeFrameHead,
   FRAME_HEADER_BYTES,
@@ -150,9 +150,9 @@ export function readBatch(
   const written = new Map(frames.map(({ head, bytes }) => [head.pageNumber, bytes]));
   const pagesAfter = Array.from(written, ([number, bytes]) => ({ number, bytes }));
   // SQLite does not write a page that one transaction has added and freed. It still needs a hash, and the same contents on
-  // all nodes.
+  // all nodes. The lock-byte page needs neither.
   for (let number = before.pageCount + 1; number <= end.pageCount; number += 1) {
-    if (!written.has(number)) {
+    if (!written.has(number) && number !== lockPageOf(pages.pageBytes)) {
       pagesAfter.push(pages.readPage(number, arena.allocate(pages.pageBytes)));
     }
   }
