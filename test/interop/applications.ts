@@ -59,7 +59,7 @@ export async function testApplications(pattern: RegExp): Promise<boolean> {
   for (const [name, application] of Object.entries(APPLICATIONS).filter(([each]) => pattern.test(each))) {
     const { fixture, packages, env = {}, isEmbedded } = application;
     const folder = await install(fixture, packages);
-    // `npm install` would need --legacy-peer-deps in Strapi's project, and would then remove its peers.
+    // `npm install` reports a conflict of optional peers in Strapi's project.
     for (const own of isEmbedded ? ['zlayer-consensus', 'zlayer-sqlite'] : []) {
       cpSync(join(server, 'node_modules', own), join(folder, 'node_modules', own), { recursive: true });
     }
