@@ -171,7 +171,7 @@ for (const [title, starter] of Object.entries(STARTERS)) {
         return child;
       };
       const first = await launch();
-      first.kill('SIGTERM');
+      await first.kill('SIGTERM');
       assert.deepEqual([await first.nextLine(), await first.exit], ['STOPPED', [null, 'SIGTERM']]);
       const second = await launch();
       rmSync(join(directory, 'log'), { recursive: true });
@@ -186,7 +186,7 @@ for (const [title, starter] of Object.entries(STARTERS)) {
       const child = new NodeProcess(t, [SERVICE_PROCESS, title, directory, address, JSON.stringify(extra)]);
       assert.equal(await child.nextLine(), 'starting');
       await until(() => existsSync(join(directory, 'log')));
-      child.kill('SIGTERM');
+      await child.kill('SIGTERM');
       assert.deepEqual(await child.exit, [null, 'SIGTERM']);
     });
 
