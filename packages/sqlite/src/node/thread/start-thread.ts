@@ -84,7 +84,7 @@ export function startThread<Calls>(
   );
   let failure: FatalError | null = null;
   worker.on('error', (error) => {
-    failure = new FatalError(options.id, 'its thread failed', error);
+    failure = new FatalError(options.id, `its thread failed: ${error}`, error);
     calls.end(failure);
     side.proxy.onExit(failure);
   });
