@@ -78,16 +78,8 @@ test('the first leader of a group does not probe the logs of the other founders'
   await hosts.run(writing);
 });
 
-test('a rebuild sends the whole log at once, and hibernates without waiting for the host that is down', async (t) => {
-  // A state with a checksum keeps no log when it hibernates, and would be sent as a snapshot.
-  const withoutChecksum: typeof list = {
-    async instantiate(host, replica) {
-      const instance = await list.instantiate(host, replica);
-      Object.assign(instance.stateMachine, { checksum: undefined });
-      return instance;
-    },
-  };
-  const hosts = await startWithGroups(1, { kinds: { list: withoutChecksum } });
+test('a rebuild replays no log, and hibernates without waiting for the host that is down', async (t) => {
+  const hosts = await startWithGroups(1);
   await addHost(hosts, 4);
   hosts.crash(3);
   await hosts.advance(7000);
@@ -106,7 +98,8 @@ test('a rebuild sends the whole log at once, and hibernates without waiting for 
   });
   const { id } = recordOf(hosts, '0');
   await hosts.run(hosts.host(1).drain(3));
-  assert.equal(received.find((message) => message.type === 'append-request')?.prevLogId.index, 0);
+  const appends = received.filter((message) => message.type === 'append-request');
+  assert.ok(appends.length > 0 && appends.every(({ prevLogId }) => prevLogId.index > 0));
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 1500);
   assert.deepEqual(hosts.host(4).parts.log.summary(id)?.lastLogId, hosts.host(1).parts.log.summary(id)?.lastLogId);
 });
