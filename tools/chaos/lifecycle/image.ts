@@ -43,7 +43,7 @@ export function buildImage(directory: string): void {
   });
   mkdirSync(outdir, { recursive: true });
   for (const { path, text } of outputFiles) {
-    writeFileSync(path, text.replace('./node-thread.ts', './node-thread.js'));
+    writeFileSync(path, text.replace('../../node-thread.ts', './node-thread.js'));
   }
   // The programs find these files by relative paths.
   cpSync(join(REPOSITORY, 'packages/etcd/proto'), join(directory, 'proto'), { recursive: true });
