@@ -31,7 +31,7 @@ async function checkCommands(t: TestContext, store: BackupStore, location: reado
     const exitCode = await runCli([command, ...location, ...flags], (line) => lines.push(line));
     return `${lines.join('\n')}\nexit ${exitCode}`;
   };
-  assert.match(await run('history'), /no backup was found.*exit 2/s);
+  assert.match(await run('history'), /no backup was found.*exit 1/s);
   const database = await (await newCluster(t, 1, backingUpTo(store)))(1);
   await untilStored(store, 1);
   const position = await insert(database, 1);
@@ -39,9 +39,9 @@ async function checkCommands(t: TestContext, store: BackupStore, location: reado
   await database.close();
   assert.match(await run('history'), /^cluster \S+: \S+Z \(position \d+\) to \S+Z \(position \d+\)\nexit 0$/);
   const to = `${newPath(t)}-recovered`;
-  assert.match(await run('recover', '--to', to, '--time', '2001-01-01T00:00Z'), /before the oldest backup.*exit 2/s);
+  assert.match(await run('recover', '--to', to, '--time', '2001-01-01T00:00Z'), /before the oldest backup.*exit 1/s);
   for (const time of ['2999-01-01T00:00', '2999-02-30T00:00Z', '12']) {
-    assert.match(await run('recover', '--to', to, '--time', time), /Expected a time with its zone.*exit 2/s);
+    assert.match(await run('recover', '--to', to, '--time', time), /Expected a time with its zone.*exit 64/s);
   }
   assert.match(
     await run('recover', '--to', to, '--position', `${position}`),

@@ -198,7 +198,7 @@ test('an address other than loopback requires credentials, and incomplete settin
     const lines: string[] = [];
     assert.equal(
       await runCli(['serve', ...flags.split(' ')], (line) => lines.push(line)),
-      flags === '--id db' ? 64 : 1,
+      /^--(id|shutdown-delay-ms) /.test(flags) ? 64 : 1,
     );
     assert.match(lines.join('\n'), message);
   }
