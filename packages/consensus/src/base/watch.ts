@@ -181,7 +181,7 @@ export class WatchSet<Source> {
     topic.readAt = Math.max(topic.readAt, readAt);
   }
 
-  /** Ends the watches of a topic with an error. A later watch of the same query starts anew. */
+  /** Ends the watches of a topic with an error. A later watch of the same query creates a new topic. */
   fail(topic: Topic<Source>, error: unknown): void {
     topic.failure ??= { error };
     this.#notify(topic);

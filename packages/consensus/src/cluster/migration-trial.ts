@@ -59,7 +59,7 @@ export class MigrationTrial {
   #last: { readonly version: number; readonly requestIndex: LogIndex; readonly error: Promise<string | null> } | null =
     null;
   #ownFailure: MigrationFailure | undefined;
-  /** What the other members have told this node as their leader. */
+  /** The reports that this node has received from the other members as their leader. */
   readonly #failures = new Map<NodeId, MigrationFailure>();
   /** The number of consecutive trials in which a member was too slow. */
   #timeouts = 0;

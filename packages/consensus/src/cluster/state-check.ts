@@ -7,12 +7,12 @@
  * stores:
  *
  * - It is *fenced* if it disagrees with the majority: it serves no calls, sends no snapshots and gives up leadership (see
- *   `electionPriority`), but still votes, stores and applies entries. A majority is no proof, so as in etcd and
+ *   `electionPriority`), but still votes, stores and applies entries. A majority can be wrong, so as in etcd and
  *   CockroachDB, only an operator ends that (`state-replacement.ts`).
  * - It is part of a *split* if the states differ and no majority agrees. It keeps serving and reports a warning, until
  *   an operator decides or a majority forms.
  * - It is a *copy* from the installation of a leader's snapshot until it agrees with a majority. While any states differ,
- *   a copy is no second opinion on its original, and does not count toward a majority.
+ *   a copy does not confirm its original, and does not count toward a majority.
  */
 
 import { callAll } from '../base/call-all.ts';

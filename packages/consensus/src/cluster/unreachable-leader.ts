@@ -2,7 +2,7 @@
  * Replaces a leader to which the other voters cannot connect.
  *
  * Heartbeats and their responses use the leader's own connections, so it keeps its quorum even if its proxy or firewall
- * admits nobody, and no follower or client can write. The missing reports reveal that. A transfer ends the leader's term
+ * accepts no connection, and no follower or client can write. The missing reports reveal that. A transfer ends the leader's term
  * whether or not the successor can win, so the leader first asks for a voter that cannot reach it, but does reach a
  * quorum. If there is none, it stays, and no election takes place.
  */

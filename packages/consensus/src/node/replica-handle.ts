@@ -138,7 +138,7 @@ export class ReplicaHandle extends NodeHandle {
     return this.#runtime.checksum(isReported);
   }
 
-  /** What the comparisons have found out about this replica's state. */
+  /** The result of comparing this replica's state with the others. */
   get verdict(): StateVerdict {
     return this.#runtime.stateCheck.verdict;
   }

@@ -206,7 +206,7 @@ export abstract class Keys {
     if (ttlMs === undefined) {
       return (await this.#change({ type: 'put', ...put, ...(lease && { lease: lease.id }) }, options)).revision;
     }
-    // Nobody renews this lease. If the condition fails, it expires without a key.
+    // This lease is never renewed. If the condition fails, it expires without a key.
     const grant = { type: 'grant', lease: newLeaseId(this.#ports.random), ttlMs } as const;
     const { lock, ifRevision, ...callOptions } = options;
     if (lock === undefined && ifRevision === undefined) {

@@ -126,7 +126,7 @@ export function bidiStream<Request>(
         (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
       );
       missed = isCutOff ? missed + 1 : 0;
-      // A fenced member would go on reporting the changes of a state that is known to differ.
+      // A fenced member would keep reporting the changes of a state that is known to differ.
       if (codes.includes('STATE_DIVERGED')) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: corrupt cluster'));
       } else if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= UNREADY_CHECKS_MAX) {

@@ -143,7 +143,7 @@ async function drain({ database, service, markStopping }: OpenedDatabase, flags:
   const { shutdownDelayMs = isLocal ? 0 : SHUTDOWN_DELAY_MS } = flags;
   await markStopping();
   const permitted = database.node.drain({ timeoutMs: SHUTDOWN_WAIT_MS }).catch((error: unknown) => {
-    // The only voter has nobody to ask.
+    // The only voter has no peer to ask.
     if (!(ConsensusError.is(error) && error.code === 'MEMBERSHIP')) {
       print(`node ${flags.id} stops although the other nodes may lack a quorum: ${error}`);
     }

@@ -32,7 +32,7 @@ import type { Backend } from './transaction.ts';
 
 type Endpoint = 'version' | 'pipeline' | 'cursor';
 
-/** What a node sends to the one that has the transaction. */
+/** The request that a node relays to the one that has the transaction. */
 interface Relayed {
   readonly endpoint: Endpoint;
   readonly identity: Identity;

@@ -48,7 +48,7 @@ export interface CorruptSnapshot {
   readonly problem: string;
 }
 
-/** What the comparison between the replicas has found out about a node's state. It is plain JSON data. */
+/** The result of comparing a node's state with the other replicas. It is plain JSON data. */
 export interface StateVerdict {
   /** Set while the node is fenced: the checksum of the majority that its state differed from. */
   readonly divergedFrom: StateChecksum | null;

@@ -17,7 +17,7 @@ import type { PolledQuery, PollResponse, QueryUpdate } from '../../codec/rpc/que
 import { isRemoteError, toRemoteFailure } from '../../codec/rpc/remote-error.ts';
 import type { ReadOptions } from '../reader.ts';
 
-/** What a query needs before it may see a result. */
+/** The conditions for the first result that a query receives in a poll. */
 export interface PollStart {
   /** The result must be as fresh as a read with each of these options. */
   readonly needs: readonly ReadOptions[];

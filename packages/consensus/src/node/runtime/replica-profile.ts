@@ -57,7 +57,7 @@ export interface SharedResourcesOptions extends Pick<Environment, 'clock'> {
   readonly turn: Turn;
   /** Returns false if less than `minFreeDiskBytes` is free. Every replica calls it in its periodic checks. */
   readonly hasDiskSpace: () => boolean;
-  /** Returns true while the host's own node hears from no leader, as when nobody can connect to the host. */
+  /** Returns true while the host's own node hears from no leader, as when no peer can connect to the host. */
   readonly isCutOff: () => boolean;
   /** That of the host's own node. Without it, the replicas stay at version 1. */
   readonly clusterVersion?: ClusterVersion | undefined;

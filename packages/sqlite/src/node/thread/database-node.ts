@@ -1,4 +1,4 @@
-/** What a database asks of its Raft node: reads, proposals, the write lease and the backup. It is not public. */
+/** The calls of a database to its Raft node: reads, proposals, the write lease and the backup. It is not public. */
 
 import { types } from 'node:util';
 import { DEFAULT_CONFIG, type Logger, type RaftMetrics, type ReadOptions } from 'zlayer-consensus';

@@ -17,7 +17,7 @@ export interface RelayedCalls {
   runRelayed(request: string): string | null;
 }
 
-/** What the server for remote SQL sees of this file. Requests and responses are opaque here. */
+/** The interface for the server for remote SQL. Requests and responses are opaque here. */
 export interface Relay {
   /** See `sendRelayed`. */
   send(to: NodeId, request: string, signal: AbortSignal): Promise<string | null>;

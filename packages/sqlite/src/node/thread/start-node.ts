@@ -16,7 +16,7 @@ export type NodeThread = 'worker' | 'application';
 
 export interface StartedNode {
   readonly node: DatabaseNode;
-  /** What the application gets as `database.node`. */
+  /** The object that the application gets as `database.node`. */
   readonly publicNode: ClusterNode<DatabaseMetrics>;
   /** Lets the node become ready. */
   markOpen(): Promise<void>;
