@@ -45,6 +45,7 @@ export const SETUPS: readonly Setup[] = [
   {
     name: '`npm run create -- --groups`',
     summary: 'the chat compiles strictly, and each of its five hosts pushes all 20 messages',
+    isHeavy: true,
     async check(project) {
       await project.run(`npm --prefix ${ROOT} run create -- chat --groups --tarballs ${project.tarballs}`);
       await project.run('npm --prefix chat run check');
