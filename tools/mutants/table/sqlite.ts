@@ -1,6 +1,9 @@
 /** Bugs in replicated SQLite. */
 import type { TestMutant } from '../mutant.ts';
 
+const SHARED_ENTRY_TEST = 'packages/sqlite/test/replica/shared-entry.test.ts';
+const SHARED_ENTRY_RULES = 'the rules of shared entries in docs/internals/sqlite.md';
+
 export const SQLITE_MUTANTS: readonly TestMutant[] = [
   {
     name: 'sqlite-persist-without-flush',
@@ -209,6 +212,188 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
       },
     ],
     test: 'packages/sqlite/test/remote/connection.test.ts',
+  },
+  {
+    name: 'sqlite-shared-failure-undoes-others',
+    bug: 'A transaction that fails undoes the commits below it, as it would in a common SQLite transaction.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'rollBack: () => replica.rollBack()',
+        replace: 'rollBack: () => replica.undo()',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'fail on their own',
+  },
+  {
+    name: 'sqlite-shared-commit-waits-for-open',
+    bug: 'A commit waits for as long as the transaction behind it stays open.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/shared-entry.ts',
+        search: 'after(APPEND_MS, () => this.#append())',
+        replace: 'null',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'do not delay its commit',
+  },
+  {
+    name: 'sqlite-shared-lease-never-passes',
+    bug: 'A transaction that has outlasted its base starts another shared entry, so the lease never passes on.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: " || base?.state === 'confirmed'",
+        replace: '',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'do not delay its commit',
+  },
+  {
+    name: 'sqlite-shared-entry-grows-forever',
+    bug: 'An entry takes transactions for as long as any are queued.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/shared-entry.ts',
+        search: 'this.#joinsUntilMs = nowMs() + JOIN_MS;',
+        replace: '',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'stop joining',
+  },
+  {
+    name: 'sqlite-shared-entry-too-large',
+    bug: 'Transactions begin on top of a batch of any size.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [{ file: 'packages/sqlite/src/replica/replica.ts', search: 'return isSmall && ', replace: 'return ' }],
+    test: SHARED_ENTRY_TEST,
+    titles: 'stop joining',
+  },
+  {
+    name: 'sqlite-shared-rollback-does-not-wait',
+    bug: "The application's error is reported although it rests on a write that is lost.",
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/database/async-transaction.ts',
+        search: 'if (!this.#open.hasDurableBase)',
+        replace: 'if (false)',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'replaced by TIMEOUT',
+  },
+  {
+    name: 'sqlite-shared-commit-hides-indeterminate',
+    bug: 'A commit whose outcome is unknown reports that it was not applied, because its base was not confirmed.',
+    origin: 'the first draft of shared entries',
+    patches: [
+      {
+        file: 'packages/sqlite/src/database/async-transaction.ts',
+        search: 'if (!isClusterError(error))',
+        replace: 'if (true)',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'outcome of each commit unknown',
+  },
+  {
+    name: 'sqlite-shared-reader-sees-pending',
+    bug: 'A read-only transaction begins on top of a batch that is still growing.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'this.isStashable ? this.#stashers : []',
+        replace: 'this.#stashers',
+      },
+      {
+        file: 'packages/sqlite/src/replica/state-machine/sqlite-state-machine.ts',
+        search: '      this.#replica?.stash();\n      return openReadOnly',
+        replace: '      return openReadOnly',
+      },
+      {
+        file: 'packages/sqlite/src/file/replica-file.ts',
+        search: "    if (this.#pending !== null) {\n      throw new RangeError('a batch is pending",
+        replace: "    if (false) {\n      throw new RangeError('a batch is pending",
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'read-only transaction',
+  },
+  {
+    name: 'sqlite-shared-commit-is-requeued',
+    bug: 'The commit of an open transaction is retried after its entry is lost, and succeeds without its writes.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/shared-entry.ts',
+        search: 'this.#owner.waitQueue.reject(this.#commits, error);',
+        replace: '',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'that is lost fails',
+  },
+  {
+    name: 'sqlite-shared-recovery-undoes-one-commit',
+    bug: 'Recovery undoes only the last commit of a batch.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/replica.ts',
+        search: 'file.resume(newest.previousId + newest.previousChecksum)',
+        replace: 'file.resume()',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'after a crash',
+  },
+  {
+    name: 'sqlite-shared-entry-grows-after-shrinking',
+    bug: 'A transaction joins a batch that has shrunk the database.',
+    origin: 'the first draft of shared entries, whose replicas diverged',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/replica.ts',
+        search: ' && written.pageCount >= replaced.pageCount',
+        replace: '',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'shrunk',
+  },
+  {
+    name: 'sqlite-shared-entry-takes-migration',
+    bug: 'A migration joins a shared entry.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      { file: 'packages/sqlite/src/replica/transaction-queue.ts', search: 'mayJoin: !isMigration, ', replace: '' },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'with a migration',
+  },
+  {
+    name: 'sqlite-shared-entry-without-foreign-keys',
+    bug: 'A transaction without foreign keys joins a shared entry.',
+    origin: SHARED_ENTRY_RULES,
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'enforcesForeignKeys && options.mayJoin',
+        replace: 'options.mayJoin',
+      },
+    ],
+    test: SHARED_ENTRY_TEST,
+    titles: 'with a migration',
   },
   {
     name: 'sqlite-client-proposes-pages',

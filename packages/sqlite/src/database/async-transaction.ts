@@ -4,6 +4,7 @@ import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { readPosition } from '../replica/position.ts';
 import { awaitWithTimeout } from '../replica/waiting-transaction.ts';
 import { Connection } from '../sql/connection.ts';
+import { isClusterError } from '../sql/errors.ts';
 import type { View } from '../sql/view.ts';
 import { checkForeignKeys, Transaction } from './transaction.ts';
 
@@ -29,8 +30,11 @@ export interface AsyncTransactionOptions extends CallOptions {
 }
 
 /**
- * An open transaction, returned by `Database.begin`. End it with `commit` or `rollBack`. Every statement throws once it
- * has ended, including after a failed commit or a timeout.
+ * An open transaction, returned by `Database.begin`. End it with `commit`, `abort` or `rollBack`. Every statement throws
+ * once it has ended, including after a failed commit or a timeout.
+ *
+ * Unless it is read-only, it can read writes of this node that are not durable yet. What it has read is final only once
+ * `commit` or `abort` has resolved.
  */
 export class AsyncTransaction extends Transaction {
   readonly #open: OpenTransaction;
@@ -39,6 +43,8 @@ export class AsyncTransaction extends Transaction {
   readonly #options: AsyncTransactionOptions;
   /** The value of `#changes()` at the start, or null if the commit need not check foreign keys. */
   #changesBefore: string | null;
+  /** True once `commit` has been called, which alone reports the outcome from then on. */
+  #isCommitting = false;
 
   /** @internal */
   constructor(open: OpenTransaction, before: View, options: AsyncTransactionOptions) {
@@ -74,6 +80,11 @@ export class AsyncTransaction extends Transaction {
    * @throws IndeterminateError (`INDETERMINATE`): the transaction may or may not be applied
    */
   async commit(): Promise<void> {
+    // A second call would roll back a commit that is waiting for its base.
+    if (this.#isCommitting) {
+      this.assertOpen();
+    }
+    this.#isCommitting = true;
     try {
       // Skip the full scan if nothing changed, as when a migrator finds nothing to do at startup.
       if (this.#changesBefore !== null && this.#changesBefore !== this.#changes()) {
@@ -82,7 +93,11 @@ export class AsyncTransaction extends Transaction {
       this.#connection().finish();
       await awaitWithTimeout(() => this.#open.commit(), this.#options);
     } catch (error) {
-      this.rollBack();
+      this.#open.rollBack();
+      // A violated constraint is a read of the data. An error of the cluster is not, and `INDETERMINATE` must stay.
+      if (!isClusterError(error)) {
+        await this.#awaitBase();
+      }
       throw error;
     }
   }
@@ -92,9 +107,32 @@ export class AsyncTransaction extends Transaction {
     this.#connection();
   }
 
-  /** Rolls the transaction back. Does nothing if it has already ended. */
+  /**
+   * Rolls the transaction back, without waiting for what it has read to be durable. Does nothing if it has already
+   * ended, or after `commit`.
+   */
   rollBack(): void {
-    this.#open.rollBack();
+    if (!this.#isCommitting) {
+      this.#open.rollBack();
+    }
+  }
+
+  /**
+   * Like `rollBack`, but resolves only once everything that the transaction may have read is durable. Await it before
+   * acting on such a read, for example before reporting that a row exists already.
+   * @throws `TIMEOUT`, or the signal's reason: the transaction may have read a write that is not known to be applied
+   */
+  async abort(): Promise<void> {
+    if (!this.#isCommitting) {
+      this.#open.rollBack();
+      await this.#awaitBase();
+    }
+  }
+
+  async #awaitBase(): Promise<void> {
+    if (!this.#open.hasDurableBase) {
+      await awaitWithTimeout(() => this.#open.whenBaseDurable(), this.#options);
+    }
   }
 
   /** Returns a value that changes whenever rows or the schema change. */
@@ -109,13 +147,18 @@ export class AsyncTransaction extends Transaction {
     const { signal } = this.#options;
     const onAbort = (): void => this.#open.lose(signal?.reason);
     signal?.addEventListener('abort', onAbort, { once: true });
+    const runOrAbort = async (): Promise<T> => {
+      try {
+        return await run(this);
+      } catch (error) {
+        await this.abort();
+        throw error;
+      }
+    };
     try {
-      const result = await Promise.race([run(this), this.#open.lost]);
+      const result = await Promise.race([runOrAbort(), this.#open.lost]);
       await this.commit();
       return result;
-    } catch (error) {
-      this.rollBack();
-      throw error;
     } finally {
       signal?.removeEventListener('abort', onAbort);
     }

@@ -4,7 +4,6 @@ import type { CallOptions, ClusterNode, LogIndex, ReadOptions } from 'zlayer-con
 import { BOOLEAN, COUNT, checkOptions, type OptionRules, SIGNAL, STRING } from 'zlayer-consensus/toolkit';
 import { writeBackup } from '../file/database-file.ts';
 import type { DatabaseMetrics, DatabaseNode, DatabaseReader } from '../node/thread/database-node.ts';
-import type { OpenTransaction } from '../replica/open-transaction.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
 import { checkTime } from '../replica/waiting-transaction.ts';
 import type { TableChange, WatchOptions } from '../replica/watch/table-changes.ts';
@@ -41,13 +40,10 @@ export interface DatabaseDefaults {
 export const REMEMBERED_DEFAULT = 100_000;
 
 /** A `SqliteStateMachine`, or a handle that finds the current one of a tenant's database. */
-export interface DatabaseState
-  extends Pick<
-    SqliteStateMachine,
-    'connection' | 'position' | 'transaction' | 'openTransaction' | 'watch' | 'snapshot'
-  > {
-  openReadOnly(limitMs: number, options: CallOptions): OpenTransaction | Promise<OpenTransaction>;
-}
+export type DatabaseState = Pick<
+  SqliteStateMachine,
+  'connection' | 'position' | 'transaction' | 'openTransaction' | 'openReadOnly' | 'watch' | 'snapshot'
+>;
 
 const CALL_OPTIONS: OptionRules<CallOptions> = { signal: SIGNAL, timeoutMs: true };
 const TRANSACTION_OPTIONS: OptionRules<TransactionOptions> = { ...CALL_OPTIONS, id: STRING };
@@ -166,7 +162,8 @@ export abstract class BaseDatabase extends View {
 
   /**
    * Like `transaction`, but for an async function. No other transaction in the cluster runs until its promise settles,
-   * so keep it short, and never await another write inside it.
+   * so keep it short, and never await another write inside it. It can read writes of this node that are not durable yet,
+   * so what it reads is final only once the call has resolved, or has rejected with the error of `run`.
    * @param run called at most once
    * @param options the options of `transaction`, plus `limitMs`, `enforcesForeignKeys`, `readOnly` and `consistency`
    * @returns the result of `run`, once the transaction is durable on a majority
@@ -185,16 +182,29 @@ export abstract class BaseDatabase extends View {
   }
 
   /**
-   * Begins a transaction that the caller must end with `commit` or `rollBack`. Until it ends or `limitMs` expires, it
-   * blocks all writes in the cluster, unless it is read-only.
+   * Begins a transaction that the caller must end with `commit`, `abort` or `rollBack`. Until it ends or `limitMs`
+   * expires, it blocks all writes in the cluster, unless it is read-only.
    * @param options the options of `transactionAsync`, except `id`
    * @returns the open transaction
    * @throws `BUSY`, `TIMEOUT`, `STOPPED`, or the signal's reason
    */
-  async begin(options: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
+  begin(options: AsyncTransactionOptions = {}): Promise<AsyncTransaction> {
+    return this.#begin(options, true);
+  }
+
+  /**
+   * Like `begin`, for a caller that cannot report a failed `abort`. The transaction reads only durable writes, at the cost
+   * of a log entry of its own.
+   * @internal
+   */
+  beginAlone(options: AsyncTransactionOptions): Promise<AsyncTransaction> {
+    return this.#begin(options, false);
+  }
+
+  async #begin(options: AsyncTransactionOptions, mayJoin: boolean): Promise<AsyncTransaction> {
     checkOptions('begin', options, BEGIN_OPTIONS);
     const { signal, limitMs = 5000, timeoutMs = this.#defaults.timeoutMs, enforcesForeignKeys = true } = options;
-    const all = { signal, timeoutMs, enforcesForeignKeys };
+    const all = { signal, timeoutMs, enforcesForeignKeys, mayJoin };
     const { readOnly, consistency = 'linearizable' } = options;
     if (readOnly) {
       await this.read(() => undefined, { consistency, signal, timeoutMs });

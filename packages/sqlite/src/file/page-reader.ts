@@ -50,6 +50,18 @@ export class PageReader {
     return { ...end, frameCount: 0, pageCount: this.#files.databaseBytes() / this.#pageBytes };
   }
 
+  /** True if a page of the commits between `before` and `end` contains `text`. */
+  contains(before: WalEnd, end: WalEnd, text: string): boolean {
+    const page = Buffer.alloc(this.#pageBytes);
+    for (let frame = end.frameCount; frame > before.frameCount; frame -= 1) {
+      this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, page);
+      if (page.includes(text)) {
+        return true;
+      }
+    }
+    return false;
+  }
+
   /** Indexes frames that were already read. */
   indexFrames(frames: readonly WalFrame[]): void {
     for (const { number, head } of frames) {
@@ -118,7 +130,7 @@ export class PageReader {
   }
 }
 
-/** The pages changed by one SQLite commit, which contains any number of application transactions. */
+/** The pages changed by one or more SQLite commits, each with any number of application transactions. */
 export interface Batch {
   readonly written: PageCommit;
   /** The previous contents of those pages. Appending them as a commit undoes the batch. */
@@ -126,25 +138,21 @@ export interface Batch {
 }
 
 export interface ReadBatch extends Batch {
-  /** The WAL frames of the commit. */
+  /** The WAL frames of the commits. */
   readonly frames: readonly WalFrame[];
 }
 
 /**
- * Reads the single commit between `before` and `end`. Returns null unless there is exactly one. `pages` must have
- * indexed the WAL up to `before`, and the database file must contain nothing newer.
+ * Reads the commits between `before` and `end` as one batch. `pages` must have indexed the WAL up to `before`, and the
+ * database file must contain nothing newer.
  */
 export function readBatch(
   pages: PageReader,
   before: WalEnd,
   end: WalEnd,
   arena: BufferArena = new BufferArena(),
-): ReadBatch | null {
+): ReadBatch {
   const frames = pages.readFrames(before.frameCount, end.frameCount, arena);
-  const commitFrame = frames.find(({ head }) => head.pageCount > 0);
-  if (commitFrame?.number !== end.frameCount) {
-    return null;
-  }
   // A page that was spilled from SQLite's cache may appear in several frames, of which the last is current. It may also
   // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
   const written = new Map(frames.map(({ head, bytes }) => [head.pageNumber, bytes]));
@@ -164,6 +172,21 @@ export function readBatch(
     frames,
     written: { pages: pagesAfter.filter(({ number }) => number <= end.pageCount), pageCount: end.pageCount },
     replaced: { pages: pagesBefore, pageCount: before.pageCount },
+  };
+}
+
+/**
+ * Combines consecutive batches. The first must not have shrunk the database: the second would reuse the truncated pages
+ * as new ones, and neither would have their old contents.
+ */
+export function mergeBatches(first: Batch, second: Batch): Batch {
+  const lastOfEach = (pages: readonly Page[], pageCount: number): PageCommit => {
+    const kept = pages.filter(({ number }) => number <= pageCount);
+    return { pages: [...new Map(kept.map((page) => [page.number, page])).values()], pageCount };
+  };
+  return {
+    written: lastOfEach([...first.written.pages, ...second.written.pages], second.written.pageCount),
+    replaced: lastOfEach([...second.replaced.pages, ...first.replaced.pages], first.replaced.pageCount),
   };
 }
 

@@ -37,7 +37,7 @@ import {
   pagesOf,
 } from './page-checksums.ts';
 import { readUsedPages } from './page-layout.ts';
-import { type Batch, batchOf, findFreedPages, PageReader, readBatch } from './page-reader.ts';
+import { type Batch, batchOf, findFreedPages, mergeBatches, PageReader, readBatch } from './page-reader.ts';
 import {
   encodeCommit,
   encodeWalHeader,
@@ -188,6 +188,11 @@ export class ReplicaFile {
     }
   }
 
+  /** True from `begin` until `commit` or `rollBack`. */
+  get hasTransaction(): boolean {
+    return this.#schemaBefore !== null;
+  }
+
   get pageBytes(): number {
     return this.#pageBytes;
   }
@@ -255,9 +260,13 @@ export class ReplicaFile {
     }
   }
 
-  /** Begins a write transaction. Until `commit` or `rollBack`, no other change is allowed. */
-  begin(): DatabaseSync {
-    this.#assertSettled();
+  /**
+   * Begins a write transaction. Until `commit` or `rollBack`, the only other change that is allowed is `confirm`.
+   * @param mayBePending allows it on top of a pending batch, which `commit` then extends unless it has been confirmed.
+   * See `mergeBatches` for the condition.
+   */
+  begin(mayBePending: boolean = false): DatabaseSync {
+    this.#assertSettled(mayBePending);
     this.#assertUntouched();
     if (this.#files.readBackfilled() >= this.#end.frameCount) {
       // The whole WAL is checkpointed, so SQLite may restart it at the next write.
@@ -282,13 +291,19 @@ export class ReplicaFile {
     this.#schema.makeUnique(this.#schemaBefore.version);
     this.#lock.commit();
     this.#schemaBefore = null;
-    const found = this.#takeLock();
-    if (hasSameContent(this.#end, found)) {
-      this.#acceptWalEnd(found);
-    } else {
-      this.#pending = this.#verifyBatch(this.#takeBatch(found, arena));
+    try {
+      const found = this.#takeLock();
+      if (hasSameContent(this.#end, found)) {
+        this.#acceptWalEnd(found);
+      } else {
+        const batch = this.#verifyBatch(this.#takeBatch(found, arena));
+        this.#pending = this.#pending === null ? batch : mergeBatches(this.#pending, batch);
+      }
+      return this.#pending;
+    } catch (error) {
+      // Otherwise confirming the pending batch would also reveal this commit, which is in no entry.
+      throw error instanceof ReplicaFileError ? error : this.#fail('WRITE_FAILED', 'cannot read a commit back', error);
     }
-    return this.#pending;
   }
 
   /** Rolls back the open transaction, if there is one. */
@@ -308,7 +323,7 @@ export class ReplicaFile {
       throw new RangeError('no batch is pending');
     }
     const all = new Map([...this.#pending.written.pages, ...pages].map((page) => [page.number, page]));
-    // Undo and rewrite the batch as a single commit, because recovery can undo only the last commit.
+    // Undo and rewrite the batch as a single commit, because recovery undoes only commits that write the position.
     this.#append(this.#pending.replaced);
     const written = { pages: [...all.values()].filter(({ number }) => number <= pageCount), pageCount };
     const batch = batchOf(this, written);
@@ -338,6 +353,8 @@ export class ReplicaFile {
     if (this.#pending === null) {
       return;
     }
+    // Appending would commit a transaction that is open on top of the batch.
+    this.#assertSettled(true);
     this.#append(this.#pending.replaced);
     this.#pending = null;
     this.#reader.renew();
@@ -456,10 +473,18 @@ export class ReplicaFile {
   /**
    * After a restart, makes the last commit in the WAL pending again, so that it can be confirmed or undone. Returns
    * null if a checkpoint has already overwritten the pages that are needed to undo it.
+   * @param mark includes the commits directly before the last one that have written this text
    */
-  resume(): Batch | null {
+  resume(mark: string | null = null): Batch | null {
     this.#assertSettled();
-    const before = this.#pages.findCommitBefore(this.#end);
+    let before = this.#pages.findCommitBefore(this.#end);
+    while (before !== null && mark !== null) {
+      const earlier = this.#pages.findCommitBefore(before);
+      if (earlier === null || !this.#pages.contains(earlier, before, mark)) {
+        break;
+      }
+      before = earlier;
+    }
     if (before === null || this.#files.readBackfilled() > before.frameCount) {
       return null;
     }
@@ -513,7 +538,9 @@ export class ReplicaFile {
     if (damaged !== undefined) {
       // The hashes must stay as they are, so that the page still counts as damaged.
       this.#writeCommit(batch.replaced);
-      this.#reader.renew();
+      if (this.#pending === null) {
+        this.#reader.renew();
+      }
       throw this.#reportDamage(damaged);
     }
     checksums.update(batch.written);
@@ -616,7 +643,7 @@ export class ReplicaFile {
     }
     const before = { ...this.#end, frameCount: isSame ? this.#end.frameCount : 0 };
     const batch = readBatch(this.#pages, before, found, arena);
-    if (batch === null) {
+    if (batch.frames.find(({ head }) => head.pageCount > 0)?.number !== found.frameCount) {
       throw this.#fail('FOREIGN_WRITE', CHANGED);
     }
     this.#snapshots.preserve(() => batch);
@@ -625,9 +652,9 @@ export class ReplicaFile {
     return batch;
   }
 
-  #assertSettled(): void {
+  #assertSettled(mayBePending: boolean = false): void {
     this.assertUsable();
-    if (this.#pending !== null) {
+    if (this.#pending !== null && !mayBePending) {
       throw new RangeError('a batch is pending: confirm or undo it first');
     }
     if (this.#schemaBefore !== null) {

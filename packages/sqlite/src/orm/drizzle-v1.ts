@@ -75,7 +75,7 @@ export function connectDrizzle<Db extends DrizzleTransactions>(
       await handle.commit();
       return result;
     } catch (error) {
-      handle.rollBack();
+      await handle.abort();
       throw error;
     }
   };

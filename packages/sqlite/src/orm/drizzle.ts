@@ -91,7 +91,7 @@ export function drizzle<Schema extends Record<string, unknown> = Record<string, 
       await handle.commit();
       return result;
     } catch (error) {
-      handle.rollBack();
+      await handle.abort();
       throw error;
     }
   };

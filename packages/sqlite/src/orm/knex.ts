@@ -28,7 +28,9 @@ export type { OrmOptions } from './session.ts';
 interface KnexTransaction {
   readonly readOnly?: boolean;
   begin(connection: unknown): unknown;
-  query(connection: unknown, text: string): unknown;
+  commit(connection: unknown, value: unknown): unknown;
+  rollback(connection: unknown, error: unknown): unknown;
+  query(connection: unknown, text: string, status?: number, value?: unknown): unknown;
 }
 
 const Dialect: typeof Knex.Client = UntypedDialect;
@@ -46,16 +48,31 @@ interface KnexQuery {
 }
 
 const BEGIN_READ_ONLY = 'BEGIN READ ONLY;';
+/** The status with which a query of Knex's `Transaction` rejects the transaction's promise. */
+const REJECTS = 2;
 
 const TRANSACTION_CONTROL = new Map<string, (session: ExclusiveSession) => unknown>([
   ['BEGIN;', (session) => session.begin()],
   [BEGIN_READ_ONLY, (session) => session.begin({ readOnly: true })],
   ['COMMIT;', (session) => session.commit()],
-  ['ROLLBACK', (session) => session.rollBack()],
+  ['ROLLBACK', (session) => session.abort()],
 ]);
 
-/** Knex's SQLite dialect ignores `readOnly`, with a warning. */
 class ReplicatedTransaction extends DialectTransaction {
+  #rollback: unknown = null;
+
+  /** Knex waits only five seconds, and then reports the application's error, which may rest on a lost write. */
+  override rollback(connection: unknown, error: unknown): unknown {
+    this.#rollback ??= this.query(connection, 'ROLLBACK', REJECTS, error);
+    return this.#rollback;
+  }
+
+  /** Knex also commits after a rollback that the application has not awaited. That must not replace its error. */
+  override commit(connection: unknown, value: unknown): unknown {
+    return this.#rollback ?? super.commit(connection, value);
+  }
+
+  /** Knex's SQLite dialect ignores `readOnly`, with a warning. */
   override begin(connection: unknown): unknown {
     return this.readOnly ? this.query(connection, BEGIN_READ_ONLY) : super.begin(connection);
   }

@@ -120,7 +120,7 @@ class ReplicatedDriver extends SqliteDriver {
   override async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
     await ownOf(connection).control(
       () => super.rollbackTransaction(connection),
-      (session) => session.rollBack(),
+      (session) => session.abort(),
     );
   }
 

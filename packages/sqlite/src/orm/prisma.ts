@@ -106,7 +106,8 @@ class Adapter extends Queryable<Session> implements SqlDriverAdapter {
     if (isolationLevel !== 'SERIALIZABLE') {
       throw new DriverAdapterError({ kind: 'InvalidIsolationLevel', level: isolationLevel });
     }
-    return new OpenTransaction(await mapped(() => this.session.begin()), this.formatDate);
+    // Prisma ignores a failed rollback, and reports the application's error, which may rest on a lost write.
+    return new OpenTransaction(await mapped(() => this.session.begin({ mayJoin: false })), this.formatDate);
   }
 
   /** The application owns the database and closes it. */

@@ -44,6 +44,8 @@ interface SessionMode {
 
 export interface BeginOptions {
   readonly readOnly?: boolean | undefined;
+  /** Set it to false if the ORM does not report a failed rollback: see `Database.beginAlone`. Default: true. */
+  readonly mayJoin?: boolean;
 }
 
 export interface ExecuteOptions {
@@ -99,11 +101,12 @@ export class Session implements Executor {
     await this.#database.exec(text);
   }
 
-  async begin({ readOnly }: BeginOptions = {}): Promise<SessionTransaction> {
+  async begin({ readOnly, mayJoin = true }: BeginOptions = {}): Promise<SessionTransaction> {
     const { consistency, limitMs } = this.#options;
     const limits = this.#isMigration ? this.#migrationLimits : { limitMs };
     const options = { ...limits, readOnly, consistency, enforcesForeignKeys: this.#enforcesForeignKeys };
-    return new SessionTransaction(await this.#database.begin(options), this.#enforcesForeignKeys);
+    const transaction = await (mayJoin ? this.#database.begin(options) : this.#database.beginAlone(options));
+    return new SessionTransaction(transaction, this.#enforcesForeignKeys);
   }
 
   get #migrationLimits(): { readonly limitMs: number; readonly timeoutMs: number } {
@@ -208,6 +211,14 @@ export class SessionTransaction implements Executor {
     }
   }
 
+  /** Like `rollBack`. See `AsyncTransaction.abort`. */
+  async abort(): Promise<void> {
+    this.rollBack();
+    if (this.#parent === null) {
+      await this.#transaction.abort();
+    }
+  }
+
   #assertOpen(): void {
     this.#transaction.assertOpen();
     if (this.#parent !== null && this.#parent.#child !== this) {
@@ -267,7 +278,7 @@ export class ExclusiveSession implements Executor {
     if (command === 'begin') {
       await this.begin({ isRaw: true });
     } else if (command === 'rollback') {
-      this.rollBack();
+      await this.abort();
     } else {
       await this.commit();
     }
@@ -316,6 +327,13 @@ export class ExclusiveSession implements Executor {
   rollBack(): void {
     this.#open?.executor.rollBack();
     this.#open = null;
+  }
+
+  /** Like `rollBack`. See `AsyncTransaction.abort`. */
+  async abort(): Promise<void> {
+    const open = this.#open;
+    this.#open = null;
+    await open?.executor.abort();
   }
 
   /** Forgets the previous caller. Knex restores PRAGMA foreign_keys after a transaction without awaiting it. */

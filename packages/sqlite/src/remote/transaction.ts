@@ -109,7 +109,8 @@ export class RemoteTransaction {
     const readBatchId = 'open' in before ? before.open.readStartingBatchId() : null;
     const limitMs = config.transactionLimitMs;
     const limits = isMigration ? { limitMs, timeoutMs: limitMs } : { limitMs };
-    const open = await database.begin({ ...limits, enforcesForeignKeys: this.#enforcesForeignKeys });
+    // Its results go to the client at once, and clients ignore the result of a ROLLBACK.
+    const open = await database.beginAlone({ ...limits, enforcesForeignKeys: this.#enforcesForeignKeys });
     try {
       this.assertIntact();
       if (readBatchId !== null && readBatchId !== open.readStartingBatchId()) {

@@ -9,6 +9,19 @@ import { ReplicaFileError } from '../sql/errors.ts';
 import { after } from '../sql/system/pause.ts';
 import { nothing, type TransactionHandle } from './waiting-transaction.ts';
 
+/** The pending batch on top of which a transaction has begun, and whose writes it can read. See shared-entry.ts. */
+export interface Base {
+  readonly state: 'growing' | 'appended' | 'confirmed' | 'lost';
+  /** Rejects if the batch is lost. */
+  readonly confirmed: Promise<void>;
+}
+
+/** What a transaction begins on. */
+export interface Beginning {
+  readonly base: Base | null;
+  readonly followsEmptyBatch: boolean;
+}
+
 /** Callbacks for the end of the transaction. Each is called at most once. */
 export interface Ending {
   readonly commit: (writer: DatabaseSync) => TransactionHandle<void>;
@@ -26,6 +39,11 @@ export function openReadOnly(file: ReplicaFile, limitMs: number): OpenTransactio
   return open;
 }
 
+/** The error of a transaction whose `Base` is lost. */
+export function baseLostError(): ConsensusError {
+  return new ConsensusError('TIMEOUT', 'the transaction was not applied: it ran on top of one that was not confirmed');
+}
+
 /** The error of a transaction that stayed open for longer than `limitMs`. */
 function limitError(limitMs: number): TimeoutError {
   const outcome = "it was rolled back; raise the option limitMs, or migrationLimitMs if it is an ORM's migration";
@@ -39,6 +57,7 @@ export class OpenTransaction {
   readonly ended: Promise<void>;
   /** True if the latest batch in the file did nothing but take the write lease for this transaction. */
   readonly followsEmptyBatch: boolean;
+  readonly #base: Base | null;
   readonly #onEnded: () => void;
   readonly #writer: DatabaseSync;
   readonly #ending: Ending;
@@ -46,13 +65,14 @@ export class OpenTransaction {
   readonly #onLost: (reason: unknown) => void;
   #endedBy: { readonly reason: unknown } | null = null;
 
-  constructor(writer: DatabaseSync, limitMs: number, ending: Ending, followsEmptyBatch: boolean = false) {
+  constructor(writer: DatabaseSync, limitMs: number, ending: Ending, beginning?: Beginning) {
     const { promise, reject } = Promise.withResolvers<never>();
     // The owner need not await this promise, because `writer` throws the same reason.
     promise.catch(() => undefined);
     [this.lost, this.#onLost] = [promise, reject];
     ({ promise: this.ended, resolve: this.#onEnded } = Promise.withResolvers<void>());
-    this.followsEmptyBatch = followsEmptyBatch;
+    this.followsEmptyBatch = beginning?.followsEmptyBatch ?? false;
+    this.#base = beginning?.base ?? null;
     this.#writer = writer;
     this.#ending = ending;
     this.#cancelTimer = after(limitMs, () => this.lose(limitError(limitMs)));
@@ -66,19 +86,33 @@ export class OpenTransaction {
     return this.#writer;
   }
 
-  /** @throws SQLite's error, for example for a deferred constraint, after rolling the transaction back */
+  /** True unless the transaction may have read writes that are not durable. */
+  get hasDurableBase(): boolean {
+    return this.#base === null || this.#base.state === 'confirmed';
+  }
+
+  /** Resolves once `hasDurableBase`. Rejects with `TIMEOUT` if that will never be. */
+  whenBaseDurable(): TransactionHandle<void> {
+    const { promise: done, resolve, reject: abort } = Promise.withResolvers<void>();
+    (this.#base?.confirmed ?? Promise.resolve()).then(resolve, () => abort(baseLostError()));
+    return { done, abort };
+  }
+
+  /**
+   * If the entry of its base is in flight, the transaction stays open until that is confirmed.
+   * @throws SQLite's error, for example for a deferred constraint, after rolling the transaction back
+   */
   commit(): TransactionHandle<void> {
-    if (this.#endedBy !== null) {
-      throw this.#endedBy.reason;
+    if (this.#base?.state !== 'appended') {
+      return this.#commit();
     }
-    try {
-      const started = this.#ending.commit(this.#writer);
-      this.#end(new TypeError('the transaction was committed'));
-      return started;
-    } catch (error) {
-      this.rollBack();
-      throw error;
-    }
+    let started: TransactionHandle<void> | null = null;
+    // Losing the base ends the transaction.
+    const done = Promise.race([this.#base.confirmed.catch(nothing), this.ended]).then(() => {
+      started = this.#commit();
+      return started.done;
+    });
+    return { done, abort: (reason) => (started === null ? this.lose(reason) : started.abort(reason)) };
   }
 
   /** Does nothing if it has ended. */
@@ -98,6 +132,20 @@ export class OpenTransaction {
     this.#end(reason);
     this.#onLost(reason);
     this.#rollBack();
+  }
+
+  #commit(): TransactionHandle<void> {
+    if (this.#endedBy !== null) {
+      throw this.#endedBy.reason;
+    }
+    try {
+      const started = this.#ending.commit(this.#writer);
+      this.#end(new TypeError('the transaction was committed'));
+      return started;
+    } catch (error) {
+      this.rollBack();
+      throw error;
+    }
   }
 
   #end(reason: unknown): void {

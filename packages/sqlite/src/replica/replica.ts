@@ -11,7 +11,7 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { encodeBatch } from '../file/batch/batch-codec.ts';
-import { isInlineBatch, readPart, splitBatch } from '../file/batch/large-batch.ts';
+import { ENTRY_BYTES_MAX, isInlineBatch, readPart, splitBatch } from '../file/batch/large-batch.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 import { readUsedPages } from '../file/page-layout.ts';
@@ -64,6 +64,17 @@ export type AddPages = (batch: EmptyBatch) => AddedPages;
  */
 export type ApplyOutcome = 'confirmed' | 'applied' | 'undone' | 'rejected' | 'duplicate' | 'staged';
 
+/** This node's batch, from its first commit until it is confirmed or undone. */
+interface PendingBatch {
+  readonly batch: Batch;
+  /** The page count in SQLite's header before the batch. */
+  readonly usedPages: number;
+  readonly after: DatabaseState;
+}
+
+/** Leaves room for the headers of the pages, so that a batch of this size is never sent in parts. */
+const GROWING_BYTES_MAX = 0.9 * ENTRY_BYTES_MAX;
+
 export class Replica {
   readonly #file: ReplicaFile;
   readonly #buffer: ApplyBuffer;
@@ -73,8 +84,9 @@ export class Replica {
   #checksum: Checksum;
   #changedPages: readonly number[] = [];
   #enforcesForeignKeys = true;
-  #pendingId: string | null = null;
-  #pendingPages: readonly number[] = [];
+  #pending: PendingBatch | null = null;
+  /** True once the pending batch has an entry, and so must not change. */
+  #isEncoded = false;
   /** True if the pending batch has been temporarily removed from the file. */
   #isStashed = false;
   #isVerified: boolean;
@@ -136,6 +148,24 @@ export class Replica {
     return !this.#buffer.isEmpty;
   }
 
+  /** True from `begin` until the transaction is committed or rolled back, which `apply` may do. */
+  get hasTransaction(): boolean {
+    return this.#file.hasTransaction;
+  }
+
+  /**
+   * True if a transaction may begin on top of the pending batch. A batch that is sent in parts has to leave the file
+   * first. See `mergeBatches` for one that has shrunk the database.
+   */
+  get mayAdd(): boolean {
+    if (this.#pending === null || this.#isEncoded || this.#isStashed) {
+      return false;
+    }
+    const { written, replaced } = this.#pending.batch;
+    const isSmall = written.pages.length * this.#file.pageBytes < GROWING_BYTES_MAX;
+    return isSmall && written.pageCount >= replaced.pageCount;
+  }
+
   /** The numbers of the pages changed by the latest accepted batch. */
   get changedPages(): readonly number[] {
     return this.#changedPages;
@@ -146,46 +176,70 @@ export class Replica {
    * that only reads or fails must go through the log, which alone determines whether it read the latest state.
    */
   execute(runs: readonly Run[], appliedBefore: Uint8Array, options: ExecuteOptions = {}): Executed {
+    return { outcomes: this.run(runs, appliedBefore, options), entry: this.encode() };
+  }
+
+  /** Like `execute`, but more can be added to the pending batch until `encode`. If this throws, nothing was added. */
+  run(runs: readonly Run[], appliedBefore: Uint8Array, options: ExecuteOptions = {}): readonly Outcome[] {
     const writer = this.begin(options);
     try {
       const outcomes = runTransactions(writer, runs);
-      return { outcomes, entry: this.commit(writer, appliedBefore) };
+      this.add(writer, appliedBefore);
+      return outcomes;
     } catch (error) {
       this.rollBack();
       throw error;
     }
   }
 
-  /** Begins a batch. If another batch is applied before `commit` or `rollBack`, the open transaction is rolled back. */
+  /**
+   * Begins a transaction, on top of the pending batch if `mayAdd`. If another node's batch is applied before `add` or
+   * `rollBack`, the transaction is rolled back.
+   */
   begin({ enforcesForeignKeys = true }: ExecuteOptions = {}): DatabaseSync {
     this.#prepareWrite();
     this.#enforceForeignKeys(enforcesForeignKeys);
-    return this.#file.begin();
+    return this.#file.begin(this.mayAdd);
   }
 
-  /**
-   * Commits the open transaction as a pending batch and returns its entry. If this throws, the caller must roll back.
-   */
-  commit(writer: DatabaseSync, appliedBefore: Uint8Array): Uint8Array {
+  /** Commits the open transaction into the pending batch, or as a new one. If this throws, the caller must roll back. */
+  add(writer: DatabaseSync, appliedBefore: Uint8Array): void {
+    const isFirst = this.#pending === null;
+    if (!isFirst && !this.mayAdd) {
+      throw new RangeError('the batch below the transaction takes no more: wait until it is confirmed');
+    }
     // If SQLite has rolled back, the position update would autocommit without ever reaching the log.
     connectionWithin(Connection.of(writer));
     const id = movePosition(writer, this.#nextPosition(appliedBefore));
-    this.#arena.reset();
-    const entry = this.#propose(id, this.#file.commit(this.#arena));
+    if (isFirst) {
+      this.#arena.reset();
+    }
+    const { usedPages } = this.#pending ?? this.#file.hashes;
+    this.#setPending(id, this.#file.commit(this.#arena), usedPages);
     this.#enforceForeignKeys(true);
-    return entry;
+  }
+
+  /** Returns the entry of the pending batch. It does not use the file, in which a transaction may be open. */
+  encode(): Uint8Array {
+    if (this.#pending === null) {
+      throw new RangeError('no batch is pending');
+    }
+    const { batch, usedPages, after } = this.#pending;
+    this.#isEncoded = true;
+    return encodeBatchEntry({ before: this.state, after, changes: encodeBatch(batch, usedPages, this.#arena) });
   }
 
   /** Like `execute`, but for a batch of raw pages instead of transactions. Imports use it. */
   executeWithPages(addPages: AddPages, appliedBefore: Uint8Array): Executed {
     this.#prepareWrite();
-    const next = this.#nextPosition(appliedBefore);
+    const [next, usedBefore] = [this.#nextPosition(appliedBefore), this.#file.hashes.usedPages];
     const { result: batchId } = this.#file.write((writer) => movePosition(writer, next));
     try {
       const usedPages = readUsedPages(this.#file.readPage(1).bytes);
       const { pageCount, connection } = this.#file;
       const added = addPages({ next, batchId, usedPages, pageCount, connection });
-      return { outcomes: [null], entry: this.#propose(added.batchId, this.#file.extend(added)) };
+      this.#setPending(added.batchId, this.#file.extend(added), usedBefore);
+      return { outcomes: [null], entry: this.encode() };
     } catch (error) {
       this.#file.undo();
       throw error;
@@ -197,10 +251,11 @@ export class Replica {
     this.#enforceForeignKeys(true);
   }
 
-  /** Reverts the pending batch. Call it only if the log will never accept its entry. */
+  /** Reverts the pending batch, with a transaction on top of it. Call it only if the log will never accept its entry. */
   undo(): void {
+    this.rollBack();
     this.#file.undo();
-    this.#pendingId = null;
+    this.#pending = null;
     this.#isStashed = false;
   }
 
@@ -209,7 +264,7 @@ export class Replica {
    * is reapplied from its entry.
    */
   stash(): void {
-    if (this.#pendingId === null) {
+    if (this.#pending === null) {
       return;
     }
     this.#file.undo();
@@ -278,13 +333,13 @@ export class Replica {
     }
     const applied = this.#take(entry);
     if (applied === 'rejected') {
-      if (id !== this.#pendingId) {
+      if (id !== this.#pending?.after.batchId) {
         return 'rejected';
       }
       this.undo();
       return 'undone';
     }
-    this.#pendingId = null;
+    this.#pending = null;
     this.#isStashed = false;
     this.#checksum = entry.after.checksum;
     if (applied === 'applied' && mayWait) {
@@ -328,17 +383,12 @@ export class Replica {
     this.#enforcesForeignKeys = isEnforced;
   }
 
-  #propose(id: string, batch: Batch | null): Uint8Array {
+  #setPending(batchId: string, batch: Batch | null, usedPages: number): void {
     if (batch === null) {
       throw new TypeError('internal error: writing the position changed no pages');
     }
-    this.#pendingId = id;
-    this.#pendingPages = numbersOf(batch.written);
-    const firstBefore =
-      batch.replaced.pages.find(({ number }) => number === 1) ??
-      this.#file.readPage(1, this.#arena.allocate(this.#file.pageBytes));
-    const changes = encodeBatch(batch, readUsedPages(firstBefore.bytes), this.#arena);
-    return encodeBatchEntry({ before: this.state, after: { batchId: id, checksum: this.#file.checksum }, changes });
+    this.#pending = { batch, usedPages, after: { batchId, checksum: this.#file.checksum } };
+    this.#isEncoded = false;
   }
 
   #take({ before, after, changes }: BatchEntry): ApplyOutcome {
@@ -346,10 +396,11 @@ export class Replica {
     if (before.checksum !== this.#checksum) {
       return 'rejected';
     }
-    const isOwn = after.batchId === this.#pendingId;
+    const pending = this.#pending;
+    const isOwn = after.batchId === pending?.after.batchId;
     if (isOwn && !this.#isStashed) {
       this.#file.confirm();
-      this.#changedPages = this.#pendingPages;
+      this.#changedPages = numbersOf(pending.batch.written);
       return 'confirmed';
     }
     this.rollBack();
@@ -362,7 +413,7 @@ export class Replica {
     if (isOwn) {
       return 'confirmed';
     }
-    return this.#pendingId === null ? 'applied' : 'undone';
+    return pending === null ? 'applied' : 'undone';
   }
 
   /**
@@ -391,7 +442,8 @@ function numbersOf({ pages }: PageCommit): readonly number[] {
 function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   const newest = readPosition(file.connection);
   const isVerified = newest.batchId === NO_BATCH_ID || newest.batchId === verifiedBatchId;
-  const batch = isVerified ? null : file.resume();
+  // A batch may consist of several commits. Each has written the position row, in which these two fields are adjacent.
+  const batch = isVerified ? null : file.resume(newest.previousId + newest.previousChecksum);
   if (batch === null) {
     return newest;
   }
@@ -400,7 +452,7 @@ function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   if (previous.batchId === newest.previousId) {
     return previous;
   }
-  // The last commit was not a single batch, but an undo or several coalesced batches. Restore it.
+  // What was undone was not a single batch, but an undo or several coalesced batches. Restore it.
   file.append(batch.written);
   return newest;
 }

@@ -5,6 +5,8 @@
  * The leader reaches the log fastest and would win every conflict, so concurrent writers pass a write token between
  * them (write-token.ts). A node that needs the token for longer than usual first writes a batch that takes the write
  * lease. That batch also makes every batch lose that another node has in flight.
+ *
+ * Transactions that are queued behind an open transaction share its entry (shared-entry.ts).
  */
 
 import type { DatabaseSync } from 'node:sqlite';
@@ -14,8 +16,9 @@ import { ENTRY_BYTES_MAX } from '../file/batch/large-batch.ts';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { after, nowMs } from '../sql/system/pause.ts';
 import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
-import { OpenTransaction } from './open-transaction.ts';
+import { baseLostError, OpenTransaction } from './open-transaction.ts';
 import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
+import { SharedEntry } from './shared-entry.ts';
 import { limitGrowth } from './size-limit.ts';
 import {
   awaitTransaction,
@@ -27,7 +30,7 @@ import {
   WaitQueue,
   type WaitQueueOptions,
 } from './waiting-transaction.ts';
-import { doublingsFor, KEPT_LEASE_MS, LIMIT_MAX_MS, WriteToken } from './write-token.ts';
+import { doublingsFor, KEPT_LEASE_MS, LIMIT_MAX_MS, RENEWAL_INTERVAL_MS, WriteToken } from './write-token.ts';
 
 /** The operations on the replicated log that the queue needs. */
 export interface EntryLog {
@@ -59,6 +62,11 @@ export interface StartOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+export interface OpenOptions extends ExecuteOptions {
+  /** If false, the transaction has an entry of its own, and reads only durable writes. Default: true. */
+  readonly mayJoin?: boolean;
+}
+
 export class TransactionQueue {
   /** Null while the file is being replaced. */
   #replica: Replica | null;
@@ -75,12 +83,12 @@ export class TransactionQueue {
   #needsLease = false;
   /** True if the latest batch took the lease for this node, and no transaction has run under it yet. */
   #hasUnusedLease = false;
-  /** When this node appended its latest batch, if that was the commit of an open transaction. */
+  /** When this node appended its latest batch, if that had transactions and may have kept the lease for an open one. */
   #commitAppendedMs: number | null = null;
   /** True if the latest batch was this node's, and did nothing but take the lease. */
   #isLatestEmpty = false;
-  /** True from the start of a transaction under the lease until its outcome is known. */
-  #isRenewing = false;
+  /** Set from the start of a transaction under the lease until its outcome is known. */
+  #renewals: { readonly sinceMs: number; readonly limitMs: number } | null = null;
   /**
    * The entry in flight that shows whether this node wants the token: an announcement, or a batch that is known to
    * lose.
@@ -91,7 +99,11 @@ export class TransactionQueue {
   #batch: readonly WaitingTransaction[] = [];
   #outcomes: readonly Outcome[] = [];
   #entry: Uint8Array | null = null;
+  /** Set if `#batch` runs under the lease for open transactions. It has no `#entry` while it grows. */
+  #shared: SharedEntry | null = null;
   #open: OpenTransaction | null = null;
+  /** The callers of `whenStashable`. */
+  readonly #stashers = new Set<WaitingTransaction>();
   /**
    * Non-null for one timer tick after a batch is confirmed. Callers often send their next write at once, so the token
    * is not released until then.
@@ -125,7 +137,7 @@ export class TransactionQueue {
       last = { value: run(writer) };
       checkSize();
     };
-    const kind = { ...ORDINARY, isMigration, limitMs: Math.min(timeoutMs, LIMIT_MAX_MS) };
+    const kind = { ...ORDINARY, isMigration, mayJoin: !isMigration, limitMs: Math.min(timeoutMs, LIMIT_MAX_MS) };
     // Safe: the result is read only after `run` has succeeded.
     return this.#add(keepResult, kind, () => (last as unknown as { readonly value: T }).value);
   }
@@ -135,17 +147,38 @@ export class TransactionQueue {
    * end. If this node crashes, the others resume writing when the lease expires.
    * @throws BusyError if the queue is full
    */
-  startOpen(limitMs: number, options: ExecuteOptions = {}): TransactionHandle<OpenTransaction> {
-    return this.#add(nothing, { ...ORDINARY, takesLease: true }, () => this.#begin(limitMs, options));
+  startOpen(limitMs: number, options: OpenOptions = {}): TransactionHandle<OpenTransaction> {
+    const { enforcesForeignKeys = true } = options;
+    // Without foreign keys, a transaction compares its violations with those of the confirmed state.
+    const mayJoin = enforcesForeignKeys && options.mayJoin !== false;
+    const begin = (): OpenTransaction => this.#begin(limitMs, { enforcesForeignKeys, mayJoin });
+    return this.#add(nothing, { ...ORDINARY, takesLease: true, mayJoin }, begin);
   }
 
   /** Queues a batch of raw pages, after which this node has the write lease. */
   startPages(addPages: AddPages): TransactionHandle<void> {
-    return this.#add(nothing, { ...ORDINARY, takesLease: true, addPages }, nothing);
+    return this.#add(nothing, { ...ORDINARY, takesLease: true, mayJoin: false, addPages }, nothing);
   }
 
   get hasOpen(): boolean {
     return this.#open !== null;
+  }
+
+  /** False if the pending batch must stay in the file, because it is growing or has a transaction open on top of it. */
+  get isStashable(): boolean {
+    return this.#shared === null || (this.#entry !== null && this.#open === null);
+  }
+
+  /** Calls `run` as soon as `isStashable`, before the next transaction starts. Resolves with its result. */
+  whenStashable<T>(run: () => T): TransactionHandle<T> {
+    const { done, waiting } = awaitTransaction(nothing, ORDINARY, run);
+    this.#stashers.add(waiting);
+    this.#resumeStashers();
+    const abort = (error: unknown): void => {
+      this.#stashers.delete(waiting);
+      waiting.end({ error });
+    };
+    return { done, abort };
   }
 
   /** Call for every entry, in log order. See `Replica.apply` for `next` and `mayWait`. */
@@ -159,6 +192,10 @@ export class TransactionQueue {
     const waits = mayWait && envelope.wantsToken;
     const hasBatch = envelope.batch.byteLength > 0;
     const applied = hasBatch ? replica.apply(envelope.batch, next && decodeEnvelope(next).batch, waits) : 'rejected';
+    if (!replica.hasTransaction) {
+      // Another node's entry has rolled it back.
+      this.#open?.lose(leaseLostError());
+    }
     // Each part of a large batch shows that its sender is alive. After a restart, the batch that took the lease is a
     // duplicate.
     if (applied === 'staged' || (envelope.holdsLease && (!hasBatch || applied === 'duplicate'))) {
@@ -172,7 +209,7 @@ export class TransactionQueue {
       return applied;
     }
     this.#token.observe(envelope, 'accepted');
-    this.#hasUnusedLease = applied === 'confirmed' && envelope.holdsLease;
+    this.#hasUnusedLease = applied === 'confirmed' && envelope.holdsLease && this.#open === null;
     this.#endBatch(applied === 'confirmed');
     this.#schedule();
     return applied;
@@ -187,6 +224,8 @@ export class TransactionQueue {
       return;
     }
     const batch = this.#batch;
+    this.#open?.lose(baseLostError());
+    this.#shared?.lose(error);
     this.#replica?.undo();
     this.#clearBatch();
     this.#fail(batch, error);
@@ -218,8 +257,10 @@ export class TransactionQueue {
     // A slow batch may be why this node fell behind, which would happen again if its caller retried it without the lease.
     this.#needsLease ||= this.#batch.length > 0 && this.#runMs > this.#slowMs;
     this.#waitQueue.reject(this.#batch, error);
+    this.#shared?.lose(error);
     this.#clearBatch();
     this.#replica = null;
+    this.#schedule();
   }
 
   attach(replica: Replica): void {
@@ -268,10 +309,11 @@ export class TransactionQueue {
   /** Ends the batch in flight, if any: either it was confirmed, or it lost to another node's batch. */
   #endBatch(isConfirmed: boolean): void {
     const [batch, outcomes, own] = [this.#batch, this.#outcomes, this.#entry];
-    const hadLease = this.#isRenewing;
+    const [shared, hadLease] = [this.#shared, this.#renewals !== null];
     this.#isLatestEmpty = isConfirmed && batch.length === 1 && batch[0]?.isBegin === true;
     this.#clearBatch();
     if (isConfirmed) {
+      shared?.confirm();
       this.#waitQueue.onConfirmed();
       this.#needsLease &&= batch.length === 0;
       this.#linger();
@@ -279,12 +321,13 @@ export class TransactionQueue {
         batch[index]?.end(outcome);
       }
     } else {
-      this.#open?.lose(leaseLostError());
-      if (hadLease) {
-        // An open transaction cannot be rerun, and a slow one might lose the lease in every attempt.
+      shared?.lose(leaseLostError());
+      if (hadLease && shared === null) {
+        // A slow transaction might lose the lease in every attempt.
         this.#needsLease = false;
         this.#waitQueue.reject(batch, leaseLostError());
       } else {
+        this.#runMs = shared?.runMs ?? this.#runMs;
         this.#needsLease ||= batch.length > 0 && this.#runMs > this.#slowMs;
         this.#waitQueue.requeue(batch);
       }
@@ -309,20 +352,27 @@ export class TransactionQueue {
     this.#batch = [];
     this.#outcomes = [];
     this.#entry = null;
-    this.#stopRenewing();
+    this.#shared = null;
+    if (this.#open === null) {
+      this.#stopRenewing();
+    }
   }
 
   /** Starts a transaction under the lease, which is renewed until the transaction's outcome is known. */
   #useLease(limitMs: number): void {
     this.#hasUnusedLease = false;
-    this.#isRenewing = true;
+    // Restarting the renewals for each transaction of a shared entry would wake the consensus thread each time.
+    if (this.#renewals?.limitMs === limitMs && nowMs() - this.#renewals.sinceMs < RENEWAL_INTERVAL_MS) {
+      return;
+    }
+    this.#renewals = { sinceMs: nowMs(), limitMs };
     const renewal = { sender: this.#token.ownId, wantsToken: true, holdsLease: true, batch: new Uint8Array(0) };
     this.#log.startRenewing(encodeEnvelope(renewal), limitMs);
   }
 
   #stopRenewing(): void {
-    if (this.#isRenewing) {
-      this.#isRenewing = false;
+    if (this.#renewals !== null) {
+      this.#renewals = null;
       this.#log.stopRenewing();
     }
   }
@@ -336,13 +386,26 @@ export class TransactionQueue {
     // Not `queueMicrotask`, which fake timers replace.
     void Promise.resolve().then(() => {
       this.#isScheduled = false;
+      this.#resumeStashers();
       if (this.#replica !== null && this.#entry === null && this.#open === null) {
         this.#runNext(this.#replica);
       }
     });
   }
 
+  #resumeStashers(): void {
+    for (const waiting of this.isStashable ? this.#stashers : []) {
+      this.#stashers.delete(waiting);
+      waiting.end(null);
+    }
+  }
+
   #runNext(replica: Replica): void {
+    if (this.#shared !== null) {
+      this.#shared.advance({ mayGrow: this.#closedBy === null && !this.#needsLease });
+      this.#schedule();
+      return;
+    }
     this.#cancelTokenTimer?.();
     this.#stopRenewing();
     if (this.#closedBy !== null) {
@@ -396,16 +459,22 @@ export class TransactionQueue {
 
   #execute(replica: Replica, batch: readonly WaitingTransaction[]): void {
     const [first] = batch;
+    // Synchronous transactions start the entry of the open transaction behind them, unless they are known to be slow.
+    const precedesBegin = first?.isAlone === false && !this.#needsLease && this.#waitQueue.hasBegin;
     if (this.#commitAppendedMs !== null) {
-      // A lease that a commit has kept is not renewed, so it may have expired while this thread was blocked. Only an
-      // open transaction uses it, because a batch that loses under the lease is not retried.
-      this.#hasUnusedLease &&= first?.isBegin === true && nowMs() - this.#commitAppendedMs < KEPT_LEASE_MS;
+      // A lease that a commit has kept is not renewed, so it may have expired while this thread was blocked. Only a
+      // shared entry uses it, because any other batch that loses under the lease is not retried.
+      const isShared = first?.isBegin === true || precedesBegin;
+      this.#hasUnusedLease &&= isShared && nowMs() - this.#commitAppendedMs < KEPT_LEASE_MS;
     }
     const hasLease = this.#hasUnusedLease && this.#token.hasLease;
     const takesLease = first?.kind.takesLease === true;
     if (hasLease && first?.isBegin) {
       first.end(null);
       this.#schedule();
+      return;
+    }
+    if (hasLease && precedesBegin && this.#share(replica, (shared) => shared.tryRun(batch))) {
       return;
     }
     try {
@@ -420,7 +489,8 @@ export class TransactionQueue {
       const executed = executeBatch(replica, batch, this.#log.appliedState());
       this.#runMs = nowMs() - startMs;
       if (hasLease || takesLease || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
-        this.#append(batch, executed, takesLease);
+        // Taking the lease for the open transaction behind the batch saves that transaction an entry.
+        this.#append(batch, executed, takesLease || (precedesBegin && !hasLease));
       } else {
         // The batch must be sent in parts, and without the lease it would always lose to smaller batches.
         replica.undo();
@@ -458,7 +528,7 @@ export class TransactionQueue {
     const wantsToken = this.#hasFollowUp || this.#waitQueue.all.length > 0;
     // The entry that opens a transaction leaves the flag set, so that its commit can keep the lease.
     this.#hasFollowUp &&= batch[0]?.isBegin === true;
-    this.#commitAppendedMs = this.#open === null ? null : nowMs();
+    this.#commitAppendedMs = batch[0]?.isAlone === false ? nowMs() : null;
     this.#batch = batch;
     this.#outcomes = outcomes;
     const [sender, commitMs] = [this.#token.ownId, this.#token.onAppend()];
@@ -467,8 +537,37 @@ export class TransactionQueue {
     this.#log.append(this.#entry);
   }
 
+  /** Calls `add` with the entry that is growing, or with a new one. Returns whether the entry has transactions. */
+  #share(replica: Replica, add: (shared: SharedEntry) => void): boolean {
+    const shared = this.#shared ?? this.#newSharedEntry(replica);
+    add(shared);
+    if (shared.transactions.length > 0) {
+      // The entry goes on adding to this array.
+      [this.#shared, this.#batch] = [shared, shared.transactions];
+      this.#isLatestEmpty = false;
+      this.#schedule();
+    }
+    return this.#shared !== null;
+  }
+
+  #newSharedEntry(replica: Replica): SharedEntry {
+    const shared: SharedEntry = new SharedEntry({
+      replica,
+      waitQueue: this.#waitQueue,
+      appliedState: this.#log.appliedState,
+      useLease: (limitMs) => this.#useLease(limitMs),
+      append: (entry) => {
+        // Keeping the lease saves the next open transaction the entry that would take it.
+        const expectsBegin = this.#waitQueue.all.length > 0 ? this.#waitQueue.hasBegin : this.#hasFollowUp;
+        const holdsLease = this.#open !== null || (expectsBegin && !this.#token.isWantedByOthers);
+        this.#append(shared.transactions, { outcomes: shared.outcomes, entry }, holdsLease);
+      },
+    });
+    return shared;
+  }
+
   /** Opens a transaction. This node must have the write lease. */
-  #begin(limitMs: number, options: ExecuteOptions): OpenTransaction {
+  #begin(limitMs: number, options: Required<OpenOptions>): OpenTransaction {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('cannot begin a transaction while the database file is being replaced');
@@ -477,15 +576,16 @@ export class TransactionQueue {
       throw this.#closedBy;
     }
     this.#useLease(limitMs);
+    const base = this.#shared;
     const writer = replica.begin(options);
     const checkSize = limitGrowth(writer, this.#maxBytes);
     const commit = (): TransactionHandle<void> => {
       checkSize();
-      const entry = replica.commit(writer, this.#log.appliedState());
       const { started, waiting } = this.#make(nothing, ORDINARY, nothing);
-      // Keeping the lease saves the next open transaction the entry that would take it.
-      const expectsBegin = this.#waitQueue.all[0]?.isBegin ?? this.#hasFollowUp;
-      this.#append([waiting], { outcomes: [null], entry }, expectsBegin && !this.#token.isWantedByOthers);
+      // A transaction that has outlasted its base is alone in the next entry. Otherwise a series of slow ones would keep
+      // other nodes, read-only transactions and checkpoints waiting forever.
+      const isLast = !options.mayJoin || base?.state === 'confirmed';
+      this.#share(replica, (shared) => shared.commit(writer, waiting, { isLast }));
       return started;
     };
     const onEnd = (): void => {
@@ -493,7 +593,7 @@ export class TransactionQueue {
       this.#schedule();
     };
     const ending = { commit, rollBack: () => replica.rollBack(), onEnd };
-    this.#open = new OpenTransaction(writer, limitMs, ending, this.#isLatestEmpty);
+    this.#open = new OpenTransaction(writer, limitMs, ending, { base, followsEmptyBatch: this.#isLatestEmpty });
     return this.#open;
   }
 }

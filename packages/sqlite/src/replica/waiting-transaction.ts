@@ -21,13 +21,21 @@ export interface Kind {
   readonly isMigration: boolean;
   /** If true, it runs in its own batch, which takes the write lease. */
   readonly takesLease: boolean;
+  /** If true, it may run on top of a pending batch, and share its entry: see shared-entry.ts. */
+  readonly mayJoin: boolean;
   /** How long the lease is renewed if the transaction runs under it. */
   readonly limitMs: number;
   /** Set for a batch of raw pages. */
   readonly addPages: AddPages | null;
 }
 
-export const ORDINARY: Kind = { isMigration: false, takesLease: false, limitMs: LIMIT_MAX_MS, addPages: null };
+export const ORDINARY: Kind = {
+  isMigration: false,
+  takesLease: false,
+  mayJoin: true,
+  limitMs: LIMIT_MAX_MS,
+  addPages: null,
+};
 
 const ABORTED_IN_FLIGHT = 'the transaction timed out or was aborted while in flight, and may still be applied';
 
@@ -111,6 +119,11 @@ export class WaitQueue {
 
   get all(): readonly WaitingTransaction[] {
     return this.#all;
+  }
+
+  /** True if an open transaction is waiting to begin. */
+  get hasBegin(): boolean {
+    return this.#all.some(({ isBegin }) => isBegin);
   }
 
   add(waiting: WaitingTransaction): void {

@@ -12,8 +12,8 @@ import { type DatabaseMetrics, DatabaseReader, type ReadableState } from '../nod
 import { receiveMetrics } from '../node/thread/node-proxy.ts';
 import type { OpenTransaction } from '../replica/open-transaction.ts';
 import { indexOf, positionOf, readOffset } from '../replica/position-offset.ts';
-import type { ExecuteOptions } from '../replica/replica.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
+import type { OpenOptions } from '../replica/transaction-queue.ts';
 import { checkWatchable, type TableChange, type WatchOptions } from '../replica/watch/table-changes.ts';
 import type { Connection } from '../sql/connection.ts';
 import { View } from '../sql/view.ts';
@@ -102,14 +102,16 @@ export class TenantHandle implements DatabaseState, ReadableState {
     return this.#run('write', options, ({ state }, limit) => state.transaction(run, limit));
   }
 
-  openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
+  openTransaction(limitMs: number, options: CallOptions & OpenOptions): Promise<OpenTransaction> {
     return this.#run('write', options, async ({ state }, limit) =>
       this.#track(await state.openTransaction(limitMs, { ...options, ...limit })),
     );
   }
 
   openReadOnly(limitMs: number, options: CallOptions): Promise<OpenTransaction> {
-    return this.#run('stale-read', options, async ({ state }) => this.#track(state.openReadOnly(limitMs)));
+    return this.#run('stale-read', options, async ({ state }, limit) =>
+      this.#track(await state.openReadOnly(limitMs, limit)),
+    );
   }
 
   snapshot(): ReturnType<SqliteStateMachine['snapshot']> {

@@ -7,7 +7,11 @@ import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { decodeEnvelope, encodeEnvelope } from '../../src/replica/envelope.ts';
 import type { OpenTransaction } from '../../src/replica/open-transaction.ts';
 import { type ApplyOutcome, Replica } from '../../src/replica/replica.ts';
-import { TransactionQueue, type TransactionQueueOptions } from '../../src/replica/transaction-queue.ts';
+import {
+  type OpenOptions,
+  TransactionQueue,
+  type TransactionQueueOptions,
+} from '../../src/replica/transaction-queue.ts';
 import type { TransactionHandle } from '../../src/replica/waiting-transaction.ts';
 import { Connection } from '../../src/sql/connection.ts';
 import type { Sql } from '../../src/sql/sql.ts';
@@ -53,8 +57,8 @@ export class SharedLogNode {
     return this.start((writer) => Connection.of(writer).all(query));
   }
 
-  startOpen(limitMs: number): TransactionHandle<OpenTransaction> {
-    return this.#queue.startOpen(limitMs);
+  startOpen(limitMs: number, options: OpenOptions = {}): TransactionHandle<OpenTransaction> {
+    return this.#queue.startOpen(limitMs, options);
   }
 
   /** Appends a renewal of the lease, as the consensus thread would. Returns false if none is being renewed. */

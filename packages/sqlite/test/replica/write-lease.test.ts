@@ -12,6 +12,7 @@ import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-lo
 
 const INSERT = sql`INSERT INTO account (balance) VALUES (1)`;
 const HOUR_MS = 3_600_000;
+const ALONE = { mayJoin: false };
 
 async function openTwo(t: TestContext, blocksRenewals = false) {
   const nodes = await openNodes(t, 2, 100, blocksRenewals);
@@ -128,10 +129,10 @@ describe('the write lease', () => {
     assert.equal(await hasLease, true);
   });
 
-  test('is kept across consecutive transactions, which then cost one entry each', async (t) => {
+  test('is kept across queued transactions that do not share entries, which then cost one each', async (t) => {
     const { nodes, holder } = await openTwo(t);
     const before = holder.logLength;
-    const all = Array.from({ length: 40 }, async () => (await holder.startOpen(HOUR_MS).done).commit().done);
+    const all = Array.from({ length: 40 }, async () => (await holder.startOpen(HOUR_MS, ALONE).done).commit().done);
     await applyAll(nodes);
     await Promise.all(all);
     assert.equal(holder.logLength - before, 41);
@@ -193,10 +194,10 @@ describe('the write lease', () => {
   });
 
   for (const end of ['commit', 'rollBack'] as const) {
-    test(`passes to a waiting node at the next ${end}, although more transactions are queued`, async (t) => {
+    test(`passes to a waiting node at the next ${end}, although a transaction that cannot join is queued`, async (t) => {
       const { nodes, holder, other, begin } = await openTwo(t);
       const first = await begin();
-      const second = holder.startOpen(HOUR_MS).done;
+      const second = holder.startOpen(HOUR_MS, ALONE).done;
       other.send(INSERT);
       await setImmediate();
       await applyAll(nodes);

@@ -39,8 +39,8 @@ import { View } from '../../sql/view.ts';
 import { decodeEnvelope, encodeEnvelope } from '../envelope.ts';
 import { type OpenTransaction, openReadOnly } from '../open-transaction.ts';
 import { indexOf, positionOf, readOffset } from '../position-offset.ts';
-import { type AddPages, type ApplyOutcome, type ExecuteOptions, Replica } from '../replica.ts';
-import type { EntryLog, StartOptions, TransactionQueueOptions } from '../transaction-queue.ts';
+import { type AddPages, type ApplyOutcome, Replica } from '../replica.ts';
+import type { EntryLog, OpenOptions, StartOptions, TransactionQueueOptions } from '../transaction-queue.ts';
 import { TransactionQueue } from '../transaction-queue.ts';
 import { awaitWithTimeout, checkTime } from '../waiting-transaction.ts';
 import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
@@ -219,19 +219,22 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   /** Opens a transaction that blocks all other writes in the cluster for up to `limitMs`. */
-  async openTransaction(limitMs: number, options: CallOptions & ExecuteOptions): Promise<OpenTransaction> {
+  async openTransaction(limitMs: number, options: CallOptions & OpenOptions): Promise<OpenTransaction> {
     checkTime('limitMs', limitMs, LIMIT_MAX_MS);
     return await awaitWithTimeout(() => this.#queue.startOpen(limitMs, options), options);
   }
 
   /** Opens a transaction that reads the applied state for up to `limitMs`, while writes continue. */
-  openReadOnly(limitMs: number): OpenTransaction {
+  async openReadOnly(limitMs: number, options: CallOptions = {}): Promise<OpenTransaction> {
     checkTime('limitMs', limitMs, LIMIT_MAX_MS);
-    // Throws if the node has stopped.
-    void this.connection;
-    this.#flush.now();
-    this.#replica?.stash();
-    return openReadOnly(this.#openFile(), limitMs);
+    const open = (): OpenTransaction => {
+      // Throws if the node has stopped.
+      void this.connection;
+      this.#flush.now();
+      this.#replica?.stash();
+      return openReadOnly(this.#openFile(), limitMs);
+    };
+    return await awaitWithTimeout(() => this.#queue.whenStashable(open), options);
   }
 
   /** Replicates a batch of raw pages, after which this node has the write lease. */
@@ -534,7 +537,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   };
 
   #limitWal(file: ReplicaFile): void {
-    if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen) {
+    if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen && this.#queue.isStashable) {
       this.#replica?.stash();
       file.checkpoint();
       this.#checkpoints.recordCheckpoint(file.walFrames);
