@@ -35,4 +35,5 @@ export { diskStateMachine } from './state-machine/disk-state-machine.ts';
 export { memoryStateMachine } from './state-machine/memory-state-machine.ts';
 export type { StepwiseReader } from './state-machine/stepwise-reader.ts';
 export type { Watch } from './watch/change-feed.ts';
-export { eventBytes, type KeyEvent, type WatchedRevision, type WatchRequest } from './watch/watcher.ts';
+export { eventBytes, type KeyEvent } from './watch/events.ts';
+export type { WatchedRevision, WatchRequest } from './watch/watcher.ts';

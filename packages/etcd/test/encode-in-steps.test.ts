@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Outbox } from '../src/grpc/outbox.ts';
-import { BINARY, type Chunks, encodeInSteps, type Format, JSON_TEXT } from '../src/wire/encode-in-steps.ts';
+import {
+  BINARY,
+  type Chunks,
+  encodeInSteps,
+  type Format,
+  JSON_TEXT,
+  SharedElements,
+} from '../src/wire/encode-in-steps.ts';
 import { toJson } from '../src/wire/json.ts';
 import { methodsOf } from '../src/wire/schema.ts';
 
@@ -29,6 +36,29 @@ test('encodes a large message in slices, with the same result in both formats', 
     [1000, 1000, 500, 1000, 1000, 500],
   );
   assert.deepEqual(parse(await encodeInSteps(JSON_TEXT, codec.type, LARGE)), toJson(codec, LARGE));
+});
+
+test('encodes shared elements once for all messages, with the same result in both formats', async (t) => {
+  const { response } = methodsOf('etcdserverpb.Watch').get('Watch') ?? assert.fail();
+  const events = kvs.map((kv) => ({ kv }));
+  const shared = [events.slice(0, 2), events.slice(2)].map((part) => new SharedElements(part));
+  const elements = t.mock.fn(BINARY.elements);
+  const format: Format = { ...BINARY, elements };
+  const check = async (watchId: number): Promise<void> => {
+    const [plain, message] = [events, shared].map((own) => ({ watchId, events: own }));
+    const chunks = await encodeInSteps(format, response.type, Object(message));
+    assert.deepEqual(response.decode(Buffer.concat(chunks)), response.decode(response.encode(Object(plain))));
+    assert.deepEqual(
+      parse(await encodeInSteps(JSON_TEXT, response.type, Object(message))),
+      toJson(response, Object(plain)),
+    );
+  };
+  await Promise.all([1, 2].map(check));
+  await check(3);
+  assert.deepEqual(
+    elements.mock.calls.map((call) => call.arguments[2].length),
+    [2, 1000, 1000, 498],
+  );
 });
 
 test('lets neither a small message nor the end of a call overtake a large message', async () => {

@@ -48,11 +48,11 @@ test('reports no progress beyond the undelivered events of a lagging watch', asy
   await Promise.all([1, 2, 3].map(() => client.call('KV.Put', { key })));
   const watch = client.openStream('Watch.Watch');
   watch.write({ createRequest: { key, startRevision: 2n } });
-  const replies = await watch.drop(1).take(3).toArray();
+  const replies = await watch.drop(1).take(1).toArray();
   watch.on('error', () => undefined).cancel();
   assert.deepEqual(
-    replies.map(({ header }) => header.revision),
-    [2n, 3n, 4n],
+    replies.map(({ header, events }) => [header.revision, events.length]),
+    [[4n, 3]],
   );
 });
 

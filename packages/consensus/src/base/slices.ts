@@ -13,6 +13,8 @@ const SLICE_MAX_MS = 10;
 export class Slices {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #timers: Pick<Timers, 'scheduleImmediate'>;
+  /** The callers of `whenInBudget` that have not been resumed, in order. */
+  readonly #waiting = new Set<() => void>();
   #endMs: number;
 
   constructor(clock: Pick<Clock, 'nowMs'>, timers: Pick<Timers, 'scheduleImmediate'>) {
@@ -49,5 +51,27 @@ export class Slices {
   /** Yields to the event loop, and resolves in a new slice. */
   yield(): Promise<void> {
     return new Promise((resolve) => this.yieldThen(resolve));
+  }
+
+  /**
+   * Lets any number of concurrent tasks share one slice per turn of the event loop. Each calls this before a step of work,
+   * and they are resumed in call order: in this turn while the slice lasts, and otherwise in a later one.
+   */
+  whenInBudget(): Promise<void> {
+    return new Promise((resolve) => {
+      if (this.#waiting.add(resolve).size === 1) {
+        void this.#admitWaiting();
+      }
+    });
+  }
+
+  /** Resumes the callers one at a time, so that the time of each counts before the slice is checked again. */
+  async #admitWaiting(): Promise<void> {
+    for (const resolve of this.#waiting) {
+      await (this.isOver ? this.yield() : null);
+      resolve();
+      await null;
+      this.#waiting.delete(resolve);
+    }
   }
 }

@@ -102,8 +102,6 @@ export class WatchSet<Source> {
   readonly #idle = new Map<Topic<Source>, number>();
   /** The topics whose subscribers have yet to be notified. */
   readonly #changed = new Set<Topic<Source>>();
-  /** The work that is waiting for its share of the budget, in order. */
-  readonly #waiting = new Set<() => void>();
   readonly #closing = new AbortController();
   #delivering: Promise<void> | null = null;
   #dropTimer: TimerHandle | null = null;
@@ -204,14 +202,7 @@ export class WatchSet<Source> {
 
   /** Resolves in this turn of the event loop if the budget that all watches share allows it, and otherwise in a later one. */
   whenInBudget(): Promise<void> {
-    if (this.#waiting.size === 0 && !this.#slices.isOver) {
-      return Promise.resolve();
-    }
-    return new Promise((resolve) => {
-      if (this.#waiting.add(resolve).size === 1) {
-        void this.#admitWaiting();
-      }
-    });
+    return this.#slices.whenInBudget();
   }
 
   /** Waits until all results are delivered, and then pauses in proportion to the time since `startedMs`. */
@@ -232,16 +223,6 @@ export class WatchSet<Source> {
   watch<Result>(subscribe: Subscribe, signal: AbortSignal | undefined, timeoutMs: number | null): Watch<Result> {
     this.signal.throwIfAborted();
     return new Watcher<Result>({ set: this, timers: this.#deps.timers, subscribe, signal, timeoutMs });
-  }
-
-  /** Resumes the waiting callers one at a time, so that the time of each counts before the budget is checked again. */
-  async #admitWaiting(): Promise<void> {
-    for (const resolve of this.#waiting) {
-      await (this.#slices.isOver ? this.#slices.yield() : null);
-      resolve();
-      await null;
-      this.#waiting.delete(resolve);
-    }
   }
 
   #create(key: unknown, source: Source): Topic<Source> {

@@ -62,15 +62,20 @@ export function itemOf({ key, value, ...rest }: KeyValue): Item {
 export async function* itemsOf(watched: AsyncIterable<WatchedRevision>): AsyncGenerator<WatchedItems, void, undefined> {
   for await (const { events, ...rest } of watched) {
     const converted = events.map((event): ItemEvent => {
-      const previous = event.previous && itemOf(event.previous);
+      const previous = event.previous && copyOf(event.previous);
       if (event.type === 'delete') {
         return { type: 'delete', key: textOf(event.key), item: null, previous };
       }
-      const item = itemOf(event.keyValue);
+      const item = copyOf(event.keyValue);
       return { type: 'put', key: item.key, item, previous };
     });
     yield { ...rest, events: converted };
   }
+}
+
+/** Watches share their events, and the application may modify an item. */
+function copyOf(keyValue: KeyValue): Item {
+  return itemOf({ ...keyValue, value: new Uint8Array(keyValue.value) });
 }
 
 function textOf(key: Uint8Array): string {

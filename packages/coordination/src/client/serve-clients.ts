@@ -4,7 +4,8 @@ import type { RangeRequest, Request, Response, TransactionRequest } from '../cor
 import type { LeaseClock } from '../lease/lease-clock.ts';
 import type { CoordinationStateMachine } from '../state-machine/coordination-state-machine.ts';
 import type { Ports } from '../system/system-ports.ts';
-import { eventBytes, type WatchedRevision, type WatchRequest } from '../watch/watcher.ts';
+import { eventBytes } from '../watch/events.ts';
+import type { WatchedRevision, WatchRequest } from '../watch/watcher.ts';
 import type { LockQueues } from './lock-queue.ts';
 
 /** The calls that a node handles outside the log. */
@@ -43,8 +44,7 @@ interface ServedNode extends Pick<Ports, 'timers'> {
 /** The calls that change nothing, for which the role `read` is sufficient. */
 const READ_CALLS: ReadonlySet<ClientCall['type']> = new Set(['revision', 'lease-left', 'when-first', 'watch']);
 
-/** The limits of the response to a `watch` poll. It ends with the event that reaches the limit on bytes. */
-const REVISIONS_MAX = 100;
+/** The response to a `watch` poll has the revisions that are queued, and ends with the event that reaches this size. */
 const WATCH_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Returns a renewer that renews leases locally on the leader, and otherwise forwards them to the leader. */
@@ -122,7 +122,7 @@ function assertReady(node: ServedNode['node']): void {
 }
 
 async function pollWatch(
-  { state, timers }: ServedNode,
+  { state }: ServedNode,
   { request, skippedEvents = 0 }: WatchPoll,
   timedOut: Promise<null>,
 ): Promise<WatchBatch> {
@@ -131,31 +131,28 @@ async function pollWatch(
   let nextRevision = request.fromRevision;
   let freeBytes = WATCH_BYTES_MAX;
   try {
-    // Wait for the first revision, then add only those that are available in the same tick.
-    for (let wait = timedOut; revisions.length < REVISIONS_MAX && freeBytes > 0; wait = nextTurn(timers)) {
-      const next = watch.next();
-      next.catch(() => undefined);
-      const result = await Promise.race([next, wait]);
-      if (result === null || result.done === true) {
-        nextRevision = Math.max(nextRevision, (watch.idleRevision ?? 0) + 1);
-        break;
-      }
-      const { revision, events } = result.value;
+    const first = watch.next();
+    first.catch(() => undefined);
+    const result = await Promise.race([first, timedOut]);
+    if (result === null || result.done === true) {
+      return { revisions, nextRevision: Math.max(nextRevision, (watch.idleRevision ?? 0) + 1) };
+    }
+    for (let next: WatchedRevision | null = result.value; next !== null; next = watch.takeQueued(freeBytes)) {
+      const { revision, events } = next;
       const start = revision === request.fromRevision ? skippedEvents : 0;
       let end = start;
       for (let event = events[end]; event !== undefined && freeBytes > 0; event = events[end]) {
         freeBytes -= eventBytes(event);
         end += 1;
       }
-      revisions.push({ ...result.value, events: events.slice(start, end) });
+      revisions.push({ ...next, events: events.slice(start, end) });
       nextRevision = end < events.length ? revision : revision + 1;
+      if (freeBytes <= 0) {
+        break;
+      }
     }
   } finally {
     void watch.return?.();
   }
   return { revisions, nextRevision };
-}
-
-function nextTurn(timers: Ports['timers']): Promise<null> {
-  return new Promise((resolve) => timers.scheduleImmediate(() => resolve(null)));
 }

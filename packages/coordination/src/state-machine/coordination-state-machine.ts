@@ -81,8 +81,11 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   /** Set while a recovery is applied. Only then may a compaction name a future revision, to which the store skips. */
   #bumpRevision: number | undefined;
 
-  constructor(makeMachine: (apply: Apply) => TablesMachine, { timers }: Pick<Ports, 'timers'> = SYSTEM_PORTS) {
-    this.#feed = new ChangeFeed({ timers, readState: (read) => this.#read(read) });
+  constructor(
+    makeMachine: (apply: Apply) => TablesMachine,
+    { clock, timers }: Pick<Ports, 'clock' | 'timers'> = SYSTEM_PORTS,
+  ) {
+    this.#feed = new ChangeFeed({ clock, timers, readState: (read) => this.#read(read) });
     this.stepwise = new StepwiseReader({ timers, readState: (read) => this.#read(read) });
     const onApplied: OnApplied = (applied, request, response) => {
       if (request.type === 'import') {

@@ -3,6 +3,7 @@
  * reads one bounded chunk. A client that reconnects resumes all of its watches at once; a separate scan for each would
  * block the node.
  */
+import type { Slices } from 'zlayer-consensus/toolkit';
 import type { Change } from '../core/rows.ts';
 import type { ChangeKey, StateReader } from '../core/state.ts';
 import { RevisionCompactedError } from '../errors.ts';
@@ -17,6 +18,8 @@ const BYTES_PER_KEY = 4096;
 const WATCHERS_PER_KEY = 10;
 
 export interface CatchUpDeps extends Pick<Ports, 'timers'> {
+  /** The budget that it shares with the readers of the watches. */
+  readonly slices: Slices;
   readState<T>(read: (state: StateReader) => T): T;
 }
 
@@ -85,8 +88,13 @@ export class CatchUpReader {
       return;
     }
     this.#isScheduled = true;
-    this.#deps.timers.scheduleImmediate(() => {
+    this.#deps.timers.scheduleImmediate(async () => {
+      // The readers that are ahead in the queue empty theirs meanwhile, and then share this scan.
+      await this.#deps.slices.whenInBudget();
       this.#isScheduled = false;
+      if (this.#behind.size === 0) {
+        return;
+      }
       const served = this.#takeNext();
       try {
         this.#deps.readState((state) => this.#offerChunk(state, served));

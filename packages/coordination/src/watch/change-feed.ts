@@ -4,11 +4,16 @@
  * As in etcd, a watcher is either synced or catching up. A synced watcher is notified as each request is applied. A
  * watcher that is consumed too slowly, starts at an old revision or is interrupted by a snapshot installation reads the
  * stored history until it has caught up.
+ *
+ * An applied request only queues its events. All readers, and the reads of the history, share one budget per turn of the event
+ * loop, so that watches slow each other down and not the node.
  */
+import { Slices } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { SingleResponse } from '../core/requests.ts';
 import type { StateReader } from '../core/state.ts';
 import { CoordinationError } from '../errors.ts';
+import type { Ports } from '../system/system-ports.ts';
 import { type CatchUpDeps, CatchUpReader } from './catch-up-reader.ts';
 import { type WatchedRevision, Watcher, type WatchRequest } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
@@ -26,10 +31,15 @@ export interface Watch extends AsyncIterableIterator<WatchedRevision> {
    * resume from the revision after it, even if its keys have not changed for a long time.
    */
   readonly idleRevision: number | null;
+  /** Returns the next revision without waiting, or `null` unless it is queued and its `eventBytes` are at most `bytesMax`. */
+  takeQueued(bytesMax: number): WatchedRevision | null;
 }
 
+type ChangeFeedDeps = Omit<CatchUpDeps, 'slices'> & Pick<Ports, 'clock'>;
+
 export class ChangeFeed {
-  readonly #deps: CatchUpDeps;
+  readonly #deps: ChangeFeedDeps;
+  readonly #slices: Slices;
   readonly #catchUp: CatchUpReader;
   /** The watchers that have caught up, and that `onApplied` notifies directly. */
   readonly #synced = new WatcherIndex();
@@ -41,9 +51,10 @@ export class ChangeFeed {
   #knownRevision: number | null = null;
   #isClosed = false;
 
-  constructor(deps: CatchUpDeps) {
+  constructor(deps: ChangeFeedDeps) {
     this.#deps = deps;
-    this.#catchUp = new CatchUpReader(deps, (watcher) => this.#synced.add(watcher));
+    this.#slices = new Slices(deps.clock, deps.timers);
+    this.#catchUp = new CatchUpReader({ ...deps, slices: this.#slices }, (watcher) => this.#synced.add(watcher));
   }
 
   /** The current revision of the store; `null` after `close`. */
@@ -80,6 +91,7 @@ export class ChangeFeed {
       watcher.isReaderWaiting && this.#synced.has(watcher) ? this.newestRevision : null;
     return {
       next: () => revisions.next(),
+      takeQueued: (bytesMax) => watcher.take(this.#requireRevision(), bytesMax),
       // `return()` on a generator that has not started skips its `finally` block, so clean up here.
       return: () => {
         end();
@@ -149,9 +161,13 @@ export class ChangeFeed {
   async *#deliver(watcher: Watcher, end: () => void): AsyncGenerator<WatchedRevision, void, undefined> {
     try {
       while (!watcher.isEnded) {
-        const next = watcher.take(this.#requireRevision());
-        if (next !== null) {
-          yield next;
+        this.#requireRevision();
+        if (watcher.hasQueued()) {
+          await this.#slices.whenInBudget();
+          const next = watcher.isEnded ? null : watcher.take(this.#requireRevision());
+          if (next !== null) {
+            yield next;
+          }
           continue;
         }
         if (!this.#synced.has(watcher)) {

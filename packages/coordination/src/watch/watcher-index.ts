@@ -1,7 +1,8 @@
 /** Indexes watchers by key and by prefix, so that a change costs time only for the watchers that it affects. */
-import type { Change, KeyText, Row } from '../core/rows.ts';
+import type { Change, KeyText } from '../core/rows.ts';
 import type { StateReader } from '../core/state.ts';
-import type { PreviousRows, Watcher, WatchScope } from './watcher.ts';
+import { EventSelector } from './events.ts';
+import type { Watcher, WatchScope } from './watcher.ts';
 
 type Groups = Map<KeyText, Set<Watcher>>;
 
@@ -55,10 +56,10 @@ export class WatcherIndex {
 
   /** Offers a revision to the affected watchers and removes those whose queue is full. Returns the number affected. */
   offer(state: StateReader, revision: number, changes: readonly Change[]): number {
-    const rowOf = previousRowsOf(state, revision);
+    const selector = new EventSelector(state, revision);
     const affected = this.affectedBy(changes);
     for (const [watcher, own] of affected) {
-      if (!watcher.offer(revision, own, rowOf)) {
+      if (!watcher.offer(revision, own, selector)) {
         this.delete(watcher);
       }
     }
@@ -67,10 +68,10 @@ export class WatcherIndex {
 
   /** Offers a part of their next revision to all watchers. */
   offerPart(state: StateReader, revision: number, changes: readonly Change[]): void {
-    const rowOf = previousRowsOf(state, revision);
+    const selector = new EventSelector(state, revision);
     const affected = this.affectedBy(changes);
     for (const watcher of this.#all) {
-      watcher.offerPart(changes.length, affected.get(watcher) ?? [], rowOf);
+      watcher.offerPart(changes.length, affected.get(watcher) ?? [], selector);
     }
   }
 
@@ -111,18 +112,4 @@ export class WatcherIndex {
     this.#byPrefix.set(text.length, groups);
     return groups;
   }
-}
-
-/** Memoizes `rowOf`, because many watchers may need the previous value of the same key. */
-function previousRowsOf(state: StateReader, revision: number): PreviousRows {
-  if (!state.hasPreviousOf(revision)) {
-    return () => undefined;
-  }
-  const known = new Map<string, Row>();
-  return (head) => {
-    const change = `${head[2]} ${head[0]}`;
-    const row = known.get(change) ?? state.rowOf(head);
-    known.set(change, row);
-    return row;
-  };
 }

@@ -1,22 +1,8 @@
 /** The state of one watch: its position in the history and its queue of undelivered events. */
 import type { DeferredDeletion } from '../core/deferred-deletion.ts';
-import type { KeyRange, KeyValue } from '../core/requests.ts';
-import {
-  type Change,
-  type Head,
-  headBefore,
-  isPrefix,
-  isSingleKey,
-  isWithin,
-  type KeyText,
-  keyBytes,
-  keyValueOf,
-  overlaps,
-  type Row,
-  rowAfter,
-  type Span,
-  spanOf,
-} from '../core/rows.ts';
+import type { KeyRange } from '../core/requests.ts';
+import { type Change, isPrefix, isSingleKey, type KeyText, overlaps, type Span, spanOf } from '../core/rows.ts';
+import { EventFilter, type EventSelector, type KeyEvent, NO_EVENTS, type Selection } from './events.ts';
 
 /** The keys and events to watch. */
 export interface WatchRequest extends KeyRange {
@@ -33,26 +19,13 @@ export interface WatchRequest extends KeyRange {
   readonly withProgress?: boolean;
 }
 
-/** A change to one key. `previous` is `null` if the key did not exist or `withPrevious` was not set. */
-export type KeyEvent =
-  | { readonly type: 'put'; readonly keyValue: KeyValue; readonly previous: KeyValue | null }
-  | { readonly type: 'delete'; readonly key: Uint8Array; readonly previous: KeyValue | null };
-
 /** All changes of one revision to the watched keys, in the order in which they were made. */
 export interface WatchedRevision {
   readonly revision: number;
   /** The store's revision at the time of delivery. The difference to `revision` is the reader's lag. */
   readonly newestRevision: number;
+  /** Shared by all watches, so neither the list nor its events may be modified. */
   readonly events: readonly KeyEvent[];
-}
-
-/** An upper bound for the size of an event without its keys and values. */
-const EVENT_BYTES = 100;
-
-/** Estimates the size of an event in a message, in bytes. */
-export function eventBytes(event: KeyEvent): number {
-  const sizeOf = (pair: KeyValue | null): number => (pair === null ? 0 : pair.key.byteLength + pair.value.byteLength);
-  return EVENT_BYTES + (event.type === 'put' ? sizeOf(event.keyValue) : event.key.byteLength) + sizeOf(event.previous);
 }
 
 /** The limits of a watcher's queue. An empty queue accepts one revision of any size. */
@@ -60,21 +33,9 @@ const QUEUED_REVISIONS_MAX = 100;
 const QUEUED_BYTES_MAX = 1024 * 1024;
 const PROGRESS_REVISIONS = 1000;
 
-/** Loads the row that a change has replaced. Returns `undefined` if it is no longer stored. */
-export type PreviousRows = (head: Head) => Row | undefined;
-
-/** `after` is `undefined` for a deletion. `before` is `undefined` if the event has no `previous`. */
-interface KeyChange {
-  readonly key: KeyText;
-  readonly before: Row | undefined;
-  readonly after: Row | undefined;
-}
-
 interface QueuedRevision {
   readonly revision: number;
-  readonly bytes: number;
-  /** Copies the keys and values, which watchers share until then. */
-  readonly events: () => readonly KeyEvent[];
+  readonly selection: Selection;
 }
 
 /** The changes that can match a watcher: those of one key, of a prefix, or any. */
@@ -86,21 +47,22 @@ export interface WatchScope {
 
 export class Watcher {
   readonly scope: WatchScope;
-  readonly #request: WatchRequest;
-  readonly #span: Span;
+  readonly #filter: EventFilter;
+  readonly #wantsProgress: boolean;
   readonly #queue: QueuedRevision[] = [];
   #queuedBytes = 0;
   #nextRevision: number;
   /** The part of the next revision that has been offered, if it is offered in parts. */
-  #partial: { changeCount: number; bytes: number; readonly events: KeyEvent[] } | null = null;
+  #partial = NO_EVENTS;
+  #nextChange = 0;
   #wake: (() => void) | null = null;
   #failure: { readonly error: unknown } | null = null;
   #isEnded = false;
 
   constructor(request: WatchRequest, nextRevision: number) {
-    this.#request = request;
-    this.#span = spanOf(request);
-    this.scope = scopeOf(this.#span, request);
+    this.#filter = new EventFilter(spanOf(request), request.only, request.withPrevious === true);
+    this.#wantsProgress = request.withProgress === true;
+    this.scope = scopeOf(this.#filter.span, request);
     this.#nextRevision = nextRevision;
   }
 
@@ -111,13 +73,13 @@ export class Watcher {
 
   /** The sub-revision of the next change to offer. */
   get nextChange(): number {
-    return this.#partial?.changeCount ?? 0;
+    return this.#nextChange;
   }
 
   /** True if the revision still lacks changes that may match. */
   mustWaitFor(revision: number, deletions: readonly DeferredDeletion[]): boolean {
-    const isWanted = revision >= this.#nextRevision && this.#request.only !== 'put';
-    return isWanted && deletions.some((each) => each.revision === revision && overlaps(each.span, this.#span));
+    const isWanted = revision >= this.#nextRevision && this.#filter.only !== 'put';
+    return isWanted && deletions.some((each) => each.revision === revision && overlaps(each.span, this.#filter.span));
   }
 
   /** True if the reader has emptied the queue and is waiting for more. */
@@ -134,7 +96,7 @@ export class Watcher {
     this.wake();
   }
 
-  /** Makes `take` throw `error` once the queue is empty. */
+  /** Makes `hasQueued` throw `error` once the queue is empty. */
   fail(error: unknown): void {
     this.#failure = { error };
     this.wake();
@@ -149,52 +111,56 @@ export class Watcher {
    * Queues the matching changes of a revision. Revisions must be offered in order. Returns `false` if the queue is
    * full.
    */
-  offer(revision: number, all: readonly Change[], rowOf: PreviousRows): boolean {
+  offer(revision: number, own: readonly Change[], selector: EventSelector): boolean {
     if (revision < this.#nextRevision) {
       return true;
     }
     this.#nextRevision = revision;
-    const changes = this.#matching(all, rowOf);
-    if (changes.length > 0 || this.#isProgressDue) {
+    const selection = selector.select(this.#filter, own);
+    if (!selection.isEmpty || this.#isProgressDue) {
       if (this.#isFull) {
         return false;
       }
-      this.#enqueue(sizeOf(changes), () => changes.map(eventOf));
+      this.#enqueue(selection);
     }
     this.#nextRevision = revision + 1;
     return true;
   }
 
   /** Offers the next `changeCount` changes of the next revision, of which only `own` may match. */
-  offerPart(changeCount: number, own: readonly Change[], rowOf: PreviousRows): void {
-    const changes = this.#matching(own, rowOf);
-    this.#partial ??= { changeCount: 0, bytes: 0, events: [] };
-    this.#partial.changeCount += changeCount;
-    this.#partial.bytes += sizeOf(changes);
-    this.#partial.events.push(...changes.map(eventOf));
+  offerPart(changeCount: number, own: readonly Change[], selector: EventSelector): void {
+    this.#partial = selector.select(this.#filter, own, this.#partial);
+    this.#nextChange += changeCount;
   }
 
   /** Queues the revision that was offered in parts. Returns `false` if the queue is full afterwards. */
   endParts(): boolean {
-    const { bytes = 0, events = [] } = this.#partial ?? {};
-    if (events.length > 0 || this.#isProgressDue) {
-      this.#enqueue(bytes, () => events);
+    if (!this.#partial.isEmpty || this.#isProgressDue) {
+      this.#enqueue(this.#partial);
     }
-    this.#partial = null;
+    this.#partial = NO_EVENTS;
+    this.#nextChange = 0;
     this.#nextRevision += 1;
     return !this.#isFull;
   }
 
-  take(newestRevision: number): WatchedRevision | null {
-    const next = this.#queue.shift();
-    if (next === undefined && this.#failure !== null) {
+  /** Returns true if a revision is queued. @throws the error of `fail` otherwise */
+  hasQueued(): boolean {
+    if (this.#queue.length === 0 && this.#failure !== null) {
       throw this.#failure.error;
     }
-    if (next === undefined) {
+    return this.#queue.length > 0;
+  }
+
+  /** Returns the next queued revision, or `null` if there is none or its `eventBytes` exceed `bytesMax`. */
+  take(newestRevision: number, bytesMax: number = Number.POSITIVE_INFINITY): WatchedRevision | null {
+    const [next] = this.#queue;
+    if (next === undefined || next.selection.bytes > bytesMax || this.#isEnded) {
       return null;
     }
-    this.#queuedBytes -= next.bytes;
-    return { revision: next.revision, newestRevision, events: next.events() };
+    this.#queue.shift();
+    this.#queuedBytes -= next.selection.bytes;
+    return { revision: next.revision, newestRevision, events: next.selection.events };
   }
 
   /** Resolves when the queue is not empty, or at the next `wake`. */
@@ -217,33 +183,14 @@ export class Watcher {
   }
 
   get #isProgressDue(): boolean {
-    return this.#request.withProgress === true && this.#nextRevision % PROGRESS_REVISIONS === 0;
+    return this.#wantsProgress && this.#nextRevision % PROGRESS_REVISIONS === 0;
   }
 
-  /** Selects from the changes of the next revision. */
-  #matching(all: readonly Change[], rowOf: PreviousRows): readonly KeyChange[] {
-    const { only, withPrevious = false } = this.#request;
-    return all
-      .filter(([key, value]) => isWithin(key, this.#span) && only !== (value === null ? 'put' : 'delete'))
-      .map((change) => {
-        const before = withPrevious ? headBefore(change) : undefined;
-        return { key: change[0], before: before && rowOf(before), after: rowAfter(change, this.#nextRevision) };
-      });
-  }
-
-  #enqueue(bytes: number, events: QueuedRevision['events']): void {
-    this.#queue.push({ revision: this.#nextRevision, bytes, events });
-    this.#queuedBytes += bytes;
+  #enqueue(selection: Selection): void {
+    this.#queue.push({ revision: this.#nextRevision, selection });
+    this.#queuedBytes += selection.bytes;
     this.wake();
   }
-}
-
-function eventOf({ key, before, after }: KeyChange): KeyEvent {
-  const previous = before === undefined ? null : keyValueOf(key, before);
-  if (after === undefined) {
-    return { type: 'delete', key: keyBytes(key), previous };
-  }
-  return { type: 'put', keyValue: keyValueOf(key, after), previous };
 }
 
 function scopeOf(span: Span, { withProgress }: WatchRequest): WatchScope {
@@ -255,9 +202,4 @@ function scopeOf(span: Span, { withProgress }: WatchRequest): WatchScope {
     return { type: 'key', text };
   }
   return { type: isPrefix(span) ? 'prefix' : 'other', text };
-}
-
-function sizeOf(changes: readonly KeyChange[]): number {
-  const bytes = (row: Row | undefined): number => row?.[0].byteLength ?? 0;
-  return changes.reduce((sum, { key, before, after }) => sum + key.length + bytes(before) + bytes(after), 0);
 }

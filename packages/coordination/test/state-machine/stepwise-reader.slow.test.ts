@@ -24,6 +24,7 @@ const ALL_OLD = { ...RANGE, field: 'modRevision', is: '<', operand: 2 * KEYS } a
 class Store {
   readonly tables = new MemoryTables();
   readonly #deps = {
+    clock: new FakeTime(),
     timers: new FakeTime({ immediates: 'real' }),
     readState: <T>(read: (state: StateReader) => T): T => read(new StateReader(this.#limited())),
   };

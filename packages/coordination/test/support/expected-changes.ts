@@ -1,7 +1,8 @@
 /** The events that a watch must deliver, according to the reference model. */
 import assert from 'node:assert/strict';
 import type { RevisionCompactedError } from '../../src/errors.ts';
-import type { KeyEvent, WatchedRevision, WatchRequest } from '../../src/watch/watcher.ts';
+import type { KeyEvent } from '../../src/watch/events.ts';
+import type { WatchedRevision, WatchRequest } from '../../src/watch/watcher.ts';
 import type { ReferenceStore } from './reference-store.ts';
 
 export class ExpectedChanges {

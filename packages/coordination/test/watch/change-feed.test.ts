@@ -2,16 +2,22 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
+import type { SingleRequest } from '../../src/core/requests.ts';
 import { StateReader } from '../../src/core/state.ts';
 import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import { ChangeFeed } from '../../src/watch/change-feed.ts';
 import { applyRequest } from '../support/apply-request.ts';
 import { bytes, put } from '../support/bytes.ts';
 
+function fakePorts(): { clock: FakeTime; timers: FakeTime } {
+  const time = new FakeTime({ immediates: 'real' });
+  return { clock: time, timers: time };
+}
+
 test('unregisters a watch that ends before its first read', async () => {
   const tables = new MemoryTables();
   const feed = new ChangeFeed({
-    timers: new FakeTime({ immediates: 'real' }),
+    ...fakePorts(),
     readState: (read) => read(new StateReader(tables)),
   });
   /** Counts how often the feed reads the state to deliver a change. */
@@ -40,7 +46,7 @@ test('unregisters a watch that ends before its first read', async () => {
 test('ends a pending watch on return() and does not register it again', async () => {
   const tables = new MemoryTables();
   const feed = new ChangeFeed({
-    timers: new FakeTime({ immediates: 'real' }),
+    ...fakePorts(),
     readState: (read) => read(new StateReader(tables)),
   });
   const watched = feed.watch({ key: bytes('a') }, {});
@@ -65,7 +71,7 @@ describe('watches that start at a past revision', () => {
       }
     }
     const feed = new ChangeFeed({
-      timers: new FakeTime({ immediates: 'real' }),
+      ...fakePorts(),
       readState: (query) => query(new CountingReader(tables)),
     });
     return { tables, feed, read };
@@ -101,5 +107,77 @@ describe('watches that start at a past revision', () => {
     const stopped = feed.watch({ key: bytes('none'), fromRevision: 5 }, {}).next();
     feed.close();
     await assert.rejects(stopped, { code: 'CLOSED' });
+  });
+});
+
+describe('many watches', () => {
+  const EVERYTHING = { key: bytes('a'), end: bytes('z') };
+
+  /** Opens 100 watches of all keys. Each reader uses 1 ms per revision, and records the turn in which it ran. */
+  function openWatches() {
+    const tables = new MemoryTables();
+    let nowMs = 0;
+    let turn = 0;
+    const feed = new ChangeFeed({
+      clock: { nowMs: () => nowMs, wallMs: () => 0 },
+      timers: {
+        setTimer: () => assert.fail(),
+        scheduleImmediate: (callback) =>
+          void setImmediate().then(() => {
+            turn += 1;
+            callback();
+          }),
+      },
+      readState: (read) => read(new StateReader(tables)),
+    });
+    const apply = (request: SingleRequest): void => {
+      const response = applyRequest(tables, request);
+      feed.onApplied(new StateReader(tables), response);
+    };
+    const read = (fromRevision: number) =>
+      Promise.all(
+        Array.from({ length: 100 }, async () => {
+          const { value } = await feed.watch({ ...EVERYTHING, fromRevision }, {}).next();
+          nowMs += 1;
+          return { turn, events: value.events };
+        }),
+      );
+    return { apply, read, feed };
+  }
+
+  for (const [name, keyCount, keysPerStep] of [
+    ['a deletion', 10, undefined],
+    ['a deletion in steps', 2500, 1000],
+  ] as const) {
+    test(`receive one list for ${name}, and only a few of them in each turn`, async () => {
+      const { apply, read } = openWatches();
+      for (let count = 0; count < keyCount; count += 1) {
+        apply(put(`key ${count}`, ''));
+      }
+      const reading = read(keyCount + 2);
+      apply({ type: 'delete', ...EVERYTHING, ...(keysPerStep && { keysPerStep }) });
+      apply({ type: 'sweep' });
+      apply({ type: 'sweep' });
+      const results = await reading;
+      assert.deepEqual(
+        [...new Set(results.map(({ events }) => events))].map(({ length }) => length),
+        [keyCount],
+      );
+      const readersByTurn = [...Map.groupBy(results, ({ turn }) => turn).values()].map(({ length }) => length);
+      assert.ok(Math.max(...readersByTurn) <= 12, `${readersByTurn} readers in the turns`);
+    });
+  }
+
+  test('take the queued revisions without waiting, up to a size', async () => {
+    const { apply, feed } = openWatches();
+    const watch = feed.watch(EVERYTHING, {});
+    for (const value of ['', '', 'x'.repeat(1000)]) {
+      apply(put('b', value));
+    }
+    assert.equal((await watch.next()).value.revision, 2);
+    assert.deepEqual(
+      [500, 500, 2000, 2000].map((bytesMax) => watch.takeQueued(bytesMax)?.revision),
+      [3, undefined, 4, undefined],
+    );
   });
 });

@@ -1,11 +1,18 @@
 /** `etcdserverpb.Watch`. One call multiplexes any number of watches, each identified by its watch ID. */
 
 import { RevisionCompactedError } from 'zlayer-coordination';
-import { eventBytes, type KeyEvent, type Watch, type WatchRequest } from 'zlayer-coordination/store';
+import {
+  eventBytes,
+  type KeyEvent,
+  type Watch,
+  type WatchedRevision,
+  type WatchRequest,
+} from 'zlayer-coordination/store';
 import type { Service } from '../grpc/grpc-server.ts';
 import { rejection, statusOf } from '../grpc/status.ts';
 import { keyRange, revisionOf } from '../member/kv/convert.ts';
 import type { Member } from '../member/member.ts';
+import { SharedElements } from '../wire/encode-in-steps.ts';
 import type { WatchCreateMessage, WatchMessage } from '../wire/messages.ts';
 import { every } from '../wire/system/timers.ts';
 import { type BidiCall, bidiStream, type Listener } from './methods.ts';
@@ -111,15 +118,18 @@ class WatchStream implements Listener<WatchMessage> {
 
   async #deliver(id: bigint, open: OpenWatch): Promise<void> {
     try {
-      for await (const { revision, events } of open.watched) {
+      for await (const first of open.watched) {
         open.hadEvents = true;
-        // Use the event's revision, not the current one: after a reconnect, `etcd3` resumes from the header's revision.
+        const { revision, fragments } = withQueued(first, open);
+        // Use the last event's revision, not the current one: after a reconnect, `etcd3` resumes from the header's revision.
         const header = this.#member.header(revision);
+        const isSplit = open.acceptsFragments && bytesOf(fragments) > FRAGMENT_BYTES;
+        const responses = isSplit ? fragments.map((fragment) => [fragment]) : [fragments];
         // Send all fragments together. The Go client cannot reassemble fragments interleaved with those of another
         // watch.
-        const sent = (open.acceptsFragments ? fragmentsOf(events) : [events]).map((part, index, { length }) => {
-          const messages = part.map((event) => eventMessage(event, revision, revision !== open.compactedStart));
-          return this.#call.send({ header, watchId: id, events: messages, fragment: index < length - 1 });
+        const sent = responses.map((own, index) => {
+          const events = own.map(({ messages }) => messages);
+          return this.#call.send({ header, watchId: id, events, fragment: index < responses.length - 1 });
         });
         await Promise.all(sent);
       }
@@ -205,20 +215,64 @@ function watchRequest(
 /** Well below the 4 MiB message limit of most clients. */
 const FRAGMENT_BYTES = 1024 * 1024;
 
-/** Splits the events of one revision into non-empty fragments, for clients that reassemble them. */
-function fragmentsOf(events: readonly KeyEvent[]): readonly (readonly KeyEvent[])[] {
-  const fragments: KeyEvent[][] = [];
-  let bytesLeft = 0;
-  for (const event of events) {
-    const bytes = eventBytes(event);
-    if (bytes > bytesLeft) {
-      fragments.push([]);
-      bytesLeft = FRAGMENT_BYTES;
-    }
-    fragments.at(-1)?.push(event);
-    bytesLeft -= bytes;
+/** A response takes further revisions up to this size. Each costs far less than a response of its own, on both sides. */
+const JOINED_BYTES = 64 * 1024;
+
+/** Consecutive events of one revision, in etcd's form. */
+interface Fragment {
+  readonly messages: SharedElements;
+  readonly bytes: number;
+}
+
+/** Equal watches receive the same list of events, which is therefore converted and encoded only once. */
+const knownFragments = new WeakMap<readonly KeyEvent[], readonly Fragment[]>();
+
+/**
+ * Returns the events of `first` and of the revisions that are queued behind it, and the last of those revisions. etcd joins
+ * revisions like this for a watcher that catches up. Nothing waits for a response to fill.
+ */
+function withQueued(first: WatchedRevision, open: OpenWatch): { revision: number; fragments: readonly Fragment[] } {
+  const fragments: Fragment[] = [];
+  let { revision } = first;
+  let bytesLeft = JOINED_BYTES;
+  for (let next: WatchedRevision | null = first; next !== null; next = open.watched.takeQueued(bytesLeft)) {
+    revision = next.revision;
+    const own = revision === open.compactedStart ? fragmentsOf(next, false) : sharedFragmentsOf(next);
+    fragments.push(...own);
+    bytesLeft -= bytesOf(own);
+  }
+  return { revision, fragments };
+}
+
+function sharedFragmentsOf(watched: WatchedRevision): readonly Fragment[] {
+  let fragments = knownFragments.get(watched.events);
+  if (fragments === undefined) {
+    fragments = fragmentsOf(watched, true);
+    knownFragments.set(watched.events, fragments);
   }
   return fragments;
+}
+
+/** Splits the events of one revision into non-empty fragments, which some clients receive in separate responses. */
+function fragmentsOf({ revision, events }: WatchedRevision, withPrevious: boolean): readonly Fragment[] {
+  const fragments: Fragment[] = [];
+  let messages: object[] = [];
+  let bytes = 0;
+  for (const event of events) {
+    const ownBytes = eventBytes(event);
+    if (bytes > 0 && bytes + ownBytes > FRAGMENT_BYTES) {
+      fragments.push({ messages: new SharedElements(messages), bytes });
+      messages = [];
+      bytes = 0;
+    }
+    messages.push(eventMessage(event, revision, withPrevious));
+    bytes += ownBytes;
+  }
+  return [...fragments, { messages: new SharedElements(messages), bytes }];
+}
+
+function bytesOf(fragments: readonly Fragment[]): number {
+  return fragments.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
 /** Converts an event to etcd's form, in which a deletion carries its revision as `modRevision`. */

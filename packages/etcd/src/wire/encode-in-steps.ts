@@ -2,6 +2,7 @@
  * Encodes a message with very many keys, events, leases or bytes in slices, and yields to the event loop
  * between them.
  */
+import { isPromise } from 'node:util/types';
 import protobuf, { type Field, type Type } from 'protobufjs';
 import { KEYS_PER_STEP } from 'zlayer-coordination/store';
 import { toJson } from './json.ts';
@@ -68,33 +69,90 @@ function withCommas(parts: readonly Chunks[]): Chunks {
   return parts.flatMap((part, index) => (index === 0 ? part : [text(','), ...part]));
 }
 
-/** Returns a promise only if the message takes more than one step. */
+/** Elements of a repeated field that many messages contain. They are encoded only once in each format. */
+export class SharedElements {
+  readonly #elements: readonly unknown[];
+  readonly #encoded = new Map<Format, readonly Chunks[] | Promise<readonly Chunks[]>>();
+
+  constructor(elements: readonly unknown[]) {
+    this.#elements = elements;
+  }
+
+  /** Returns a promise only while the encoding, which takes several steps, is in progress. */
+  encode(format: Format, type: Type, field: Field): readonly Chunks[] | Promise<readonly Chunks[]> {
+    let parts = this.#encoded.get(format);
+    if (parts === undefined) {
+      // A message may have many lists, so only a fraction of a step is encoded at once.
+      parts =
+        costOf(type, { [field.name]: this.#elements }) <= KEYS_PER_STEP / 10
+          ? [format.elements(type, field, this.#elements)]
+          : encodeField(format, type, field, this.#elements).then((encoded) => {
+              this.#encoded.set(format, encoded);
+              return encoded;
+            });
+      this.#encoded.set(format, parts);
+    }
+    return parts;
+  }
+}
+
+/**
+ * Returns a promise only if the message takes more than one step. One repeated field of the message may consist of
+ * `SharedElements`, none of them empty; its other fields must then be small.
+ */
 export function encodeInSteps(format: Format, type: Type, message: object): Chunks | Promise<Chunks> {
+  const shared = growingFieldsOf(type).find((field) => elementsOf(field, message)[0] instanceof SharedElements);
+  if (shared !== undefined) {
+    return encodeWithShared(format, type, shared, message);
+  }
   return costOf(type, message) <= KEYS_PER_STEP ? format.message(type, message) : encodeLarge(format, type, message);
+}
+
+function encodeWithShared(format: Format, type: Type, field: Field, message: object): Chunks | Promise<Chunks> {
+  // Safe: see `encodeInSteps`.
+  const lists = elementsOf(field, message) as readonly SharedElements[];
+  const encoded: Chunks[] = [];
+  for (const list of lists) {
+    const parts = list.encode(format, type, field);
+    if (isPromise(parts)) {
+      return parts.then(nextTurn).then(() => encodeWithShared(format, type, field, message));
+    }
+    encoded.push(...parts);
+  }
+  const chunks = format.join(
+    format.message(type, { ...message, [field.name]: undefined }),
+    new Map([[field, encoded]]),
+  );
+  // Copying a small message is cheaper than a write for each chunk.
+  return byteLengthOf(chunks) <= KEYS_PER_STEP * BYTES_PER_KEY ? [Buffer.concat(chunks)] : chunks;
 }
 
 async function encodeLarge(format: Format, type: Type, message: object): Promise<Chunks> {
   const rest: Record<string, unknown> = { ...message };
   const fields = new Map<Field, readonly Chunks[]>();
   for (const field of growingFieldsOf(type)) {
-    const elements = elementsOf(field, message);
-    const inner = growingTypeOf(field);
-    const parts: Chunks[] = [];
-    for (let first = 0, end = 0; first < elements.length; first = end) {
-      end = inner === null ? endOfSlice(elements, first) : first + 1;
-      parts.push(
-        inner === null
-          ? format.elements(type, field, elements.slice(first, end))
-          : format.element(field, await encodeInSteps(format, inner, Object(elements[first]))),
-      );
-      await nextTurn();
-    }
+    const parts = await encodeField(format, type, field, elementsOf(field, message));
     if (parts.length > 0) {
       fields.set(field, parts);
       rest[field.name] = undefined;
     }
   }
   return format.join(format.message(type, rest), fields);
+}
+
+async function encodeField(format: Format, type: Type, field: Field, elements: readonly unknown[]): Promise<Chunks[]> {
+  const inner = growingTypeOf(field);
+  const parts: Chunks[] = [];
+  for (let first = 0, end = 0; first < elements.length; first = end) {
+    end = inner === null ? endOfSlice(elements, first) : first + 1;
+    parts.push(
+      inner === null
+        ? format.elements(type, field, elements.slice(first, end))
+        : format.element(field, await encodeInSteps(format, inner, Object(elements[first]))),
+    );
+    await nextTurn();
+  }
+  return parts;
 }
 
 /** Returns the end of the elements from `first` that one step encodes. */

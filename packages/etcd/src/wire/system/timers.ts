@@ -1,6 +1,7 @@
 /** The real timers and randomness, isolated from the rest of the package. */
 import { randomBytes } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
+import { Slices, systemClock, systemTimers } from 'zlayer-consensus/toolkit';
 
 /** Calls `callback` periodically without keeping the process alive. Returns a function that stops the timer. */
 export function every(intervalMs: number, callback: () => void): () => void {
@@ -14,9 +15,12 @@ export function after(delayMs: number, callback: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
-/** Yields to the event loop. */
+const slices = new Slices(systemClock, systemTimers);
+
+/** Yields to the event loop. All callers share one budget per turn, so a thousand long calls block it no longer than one. */
 export async function nextTurn(): Promise<void> {
   await setImmediate();
+  await slices.whenInBudget();
 }
 
 /**
