@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { DEFAULT_CONFIG } from '../../src/base/config.ts';
+import { ChecksumAbandonedError } from '../../src/base/ports/state-machine.ts';
 import { Bank, type Machine } from '../support/bank.ts';
 import { addressOf } from '../support/cluster.ts';
 import type { FakeTime } from '../support/fake-time.ts';
@@ -203,6 +204,26 @@ describe('checksums', () => {
     const before = [count, bank.node(1).metrics().lastLogIndex];
     await bank.time.advance(30_000);
     assert.deepEqual([count, bank.node(1).metrics().lastLogIndex], before);
+  });
+
+  test('that would keep requests waiting are reported in health, and compared at snapshots', async (t) => {
+    const bank = await new Bank(t, { snapshotLogsSinceLast: 10 }).form([1, 1, 5], (machine) => ({
+      async checksum(mayPause) {
+        const result = await (machine.checksum?.() ?? assert.fail());
+        return mayPause
+          ? { ...result, pauseReason: 'a reason' }
+          : Promise.reject(new ChecksumAbandonedError({ sizeBytes: 2 ** 21, pauseReason: 'a reason' }));
+      },
+    }));
+    await bank.pay();
+    await bank.time.advance(15_000);
+    assert.deepEqual([bank.codes(1), bank.codes(3)], ['CHECKSUMS_DEFERRED', 'CHECKSUMS_DEFERRED']);
+    assert.match(bank.node(1).health().reasons[0]?.message ?? '', /a reason.*Maps/);
+    assert.equal(bank.node(1).health().ready, true);
+    for (let count = 0; count < 10; count += 1) {
+      await bank.pay();
+    }
+    await bank.expect(3, 'CHECKSUMS_DEFERRED,STATE_DIVERGED');
   });
 
   test('that fail are reported in health until one succeeds', async (t) => {

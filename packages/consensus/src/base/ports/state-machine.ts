@@ -24,6 +24,22 @@ export interface ContentChecksum {
 export interface SizedChecksum extends ContentChecksum {
   /** The approximate size of the state. A state of up to 1 MiB is compared within seconds, whatever that costs. */
   readonly sizeBytes: number;
+  /** Set if the state is larger than that and cannot be hashed while requests are applied. The node's health reports it. */
+  readonly pauseReason?: string | undefined;
+}
+
+/** See `SizedChecksum.sizeBytes`. */
+export const SMALL_STATE_BYTES: number = 1024 * 1024;
+
+/** Rejects a checksum that was not allowed to keep a request waiting. */
+export class ChecksumAbandonedError extends Error {
+  /** What is known about the state nevertheless. */
+  readonly state: Omit<SizedChecksum, keyof ContentChecksum>;
+
+  constructor(state: ChecksumAbandonedError['state']) {
+    super('the checksum was abandoned, because a request was waiting');
+    this.state = state;
+  }
 }
 
 /** The inclusive range of request versions that a release of the application can apply. */
@@ -224,8 +240,9 @@ export interface StateMachine<Request, Response, View = unknown> {
    * The nodes compare their checksums, and a replay after a crash must reproduce the last one. It is called up to a few
    * times per second, for about 2% of the time. Without this method, a replay is not compared, and nodes compare only
    * `StateSnapshot.checksum`.
+   * @param mayPause False unless requests are waiting anyway, as during a replay or for a snapshot with a `pauseReason`.
    */
-  checksum?(): Promise<SizedChecksum>;
+  checksum?(mayPause?: boolean): Promise<SizedChecksum>;
   /**
    * For a durable state that buffers its changes: writes none of them until the returned function is called, and drops
    * them if it is closed first. The node calls this before it replays its log, so that a refused start changes nothing.

@@ -16,6 +16,9 @@
  *
  * The period is chosen so that checksums take about 2% of the time.
  *
+ * A checksum of a large state does not keep a request waiting. If the state cannot be hashed while requests are applied, the
+ * checksum is abandoned when one arrives, and the nodes compare at their common snapshots, which pause requests anyway.
+ *
  * The replicas of a host share those 2%, so they cannot keep to common positions. They compute a checksum after new
  * requests whenever the budget allows it, and only save it. They compare those at a common snapshot, and their host
  * compares one before they hibernate.
@@ -24,7 +27,7 @@
 import type { Environment } from '../../base/environment.ts';
 import type { Clock } from '../../base/ports/clock.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
-import type { StateChecksum } from '../../base/ports/state-machine.ts';
+import { ChecksumAbandonedError, SMALL_STATE_BYTES, type StateChecksum } from '../../base/ports/state-machine.ts';
 import { isError } from '../../base/realm.ts';
 import type { Entry } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
@@ -38,7 +41,7 @@ const PERIOD_MIN_MS = 256;
 const COST_FACTOR = 50;
 
 /** A small state is compared within seconds, even if a busy machine makes its checksum look expensive. */
-const SMALL_STATE = Object.freeze({ bytes: 1024 * 1024, periodMaxMs: 2048 });
+const SMALL_STATE_PERIOD_MAX_MS = 2048;
 
 /** The time that the replicas of a host have spent on checksums. */
 export interface ChecksumBudget {
@@ -67,6 +70,7 @@ export abstract class ChecksumScheduler {
   #computed: Promise<void> | null = null;
   #latest: StateChecksum | null = null;
   #hasFailed = false;
+  #isDeferred = false;
   /** Counts the calls of `discard`, so that a checksum that was started earlier can be dropped. */
   #generation = 0;
   #unsaved: StateChecksum | null = null;
@@ -101,11 +105,16 @@ export abstract class ChecksumScheduler {
     return this.#checkedIndex;
   }
 
+  /** True if the last checksum could not be computed while requests are applied. */
+  protected get isDeferred(): boolean {
+    return this.#isDeferred;
+  }
+
   /** Computes and saves the checksum of the current state. Resolves with `null` if that is not possible now. */
   async current(applier: { readonly isAtRest: boolean }): Promise<StateChecksum | null> {
     await this.#computed;
     if (applier.isAtRest) {
-      this.start(false);
+      this.start({ isCompared: false });
       await this.#computed;
     }
     return this.#latest?.at.index === this.#deps.group.applyQueue.applied.index ? this.#latest : null;
@@ -123,22 +132,27 @@ export abstract class ChecksumScheduler {
   }
 
   /** Starts a checksum of the current state, unless one is in progress. Must be called between two entries. */
-  protected start(isCompared = true): void {
+  protected start({ isCompared = true, mayPause = false }: { isCompared?: boolean; mayPause?: boolean } = {}): void {
     const { group, stateMachine } = this.#deps;
     const { applied, isStateWrong } = group.applyQueue;
     const { checksum } = stateMachine;
     if (checksum !== undefined && !this.#isComputing && !isStateWrong && applied.index !== this.#checkedIndex) {
       this.#checkedIndex = applied.index;
-      this.#computed = this.#compute(checksum, isCompared).catch(this.#env.fail);
+      this.#computed = this.#compute(() => checksum(mayPause), isCompared).catch(this.#env.fail);
     }
   }
 
-  async #compute(checksum: NonNullable<ReplicatedState['checksum']>, isCompared: boolean): Promise<void> {
+  async #compute(
+    checksum: () => ReturnType<NonNullable<ReplicatedState['checksum']>>,
+    isCompared: boolean,
+  ): Promise<void> {
     const { clock, stopSignal } = this.#env;
     const generation = this.#generation;
     const startedMs = clock.nowMs();
     this.#isComputing = true;
-    const result = await checksum().catch((error: unknown) => ({ error }));
+    const result = await checksum().catch((error: unknown) =>
+      error instanceof ChecksumAbandonedError ? { ...error.state, checksum: null } : { error },
+    );
     this.#isComputing = false;
     if (stopSignal.aborted || generation !== this.#generation) {
       return;
@@ -148,8 +162,10 @@ export abstract class ChecksumScheduler {
       this.#onFailure(result.error);
       return;
     }
-    this.#hasFailed = false;
-    this.#deps.health.withdraw('CHECKSUMS_FAIL');
+    this.#onAttemptEnd(result.pauseReason);
+    if (result.checksum === null) {
+      return;
+    }
     this.#latest = result.checksum;
     if (isCompared) {
       this.#deps.onChecksum(result.checksum);
@@ -158,10 +174,28 @@ export abstract class ChecksumScheduler {
   }
 
   #charge(startedMs: number, sizeBytes: number): void {
-    const limitMs = sizeBytes <= SMALL_STATE.bytes ? SMALL_STATE.periodMaxMs : Number.POSITIVE_INFINITY;
+    const limitMs = sizeBytes <= SMALL_STATE_BYTES ? SMALL_STATE_PERIOD_MAX_MS : Number.POSITIVE_INFINITY;
     const chargeMs = Math.min(COST_FACTOR * (this.#env.clock.nowMs() - startedMs), limitMs);
     this.#paidMs = Math.max(this.#paidMs, startedMs) + chargeMs;
     this.#periodMs = 2 ** Math.ceil(Math.log2(Math.max(chargeMs, PERIOD_MIN_MS)));
+  }
+
+  /** Reports a checksum that was completed or abandoned. */
+  #onAttemptEnd(pauseReason: string | undefined): void {
+    const { health } = this.#deps;
+    this.#hasFailed = false;
+    this.#isDeferred = pauseReason !== undefined;
+    health.withdraw('CHECKSUMS_FAIL');
+    if (pauseReason === undefined) {
+      health.withdraw('CHECKSUMS_DEFERRED');
+    } else {
+      health.state(
+        'CHECKSUMS_DEFERRED',
+        `node ${this.#env.nodeId} cannot compute the checksum of its state while it applies requests (${pauseReason}), ` +
+          'so the state is compared only at snapshots and when it is idle. Keep large collections in Maps, and let a ' +
+          'request read only a few of their entries',
+      );
+    }
   }
 
   /**
@@ -248,7 +282,10 @@ export class PeriodicChecksums extends ChecksumScheduler {
   }
 
   onCommonSnapshot(): void {
-    // The periods supply the common positions.
+    // Otherwise the periods supply the common positions.
+    if (this.isDeferred) {
+      this.start({ mayPause: true });
+    }
   }
 }
 
@@ -278,14 +315,14 @@ export class BudgetedChecksums extends ChecksumScheduler {
     const nowMs = this.#clock.nowMs();
     const isAffordable = nowMs >= this.paidMs && budget.paidMs - nowMs <= PERIOD_MIN_MS;
     if (this.#deps.stateMachine.lastRequestIndex > this.checkedIndex && isAffordable && isAtRest) {
-      this.start(false);
+      this.start({ isCompared: false });
       // A small state is hashed within that call. For a larger one, the replica's own `paidMs` covers the rest.
-      const chargeMs = Math.min(COST_FACTOR * (this.#clock.nowMs() - nowMs), SMALL_STATE.periodMaxMs);
+      const chargeMs = Math.min(COST_FACTOR * (this.#clock.nowMs() - nowMs), SMALL_STATE_PERIOD_MAX_MS);
       budget.paidMs = Math.max(budget.paidMs, nowMs) + chargeMs;
     }
   }
 
   onCommonSnapshot(): void {
-    this.start();
+    this.start({ mayPause: true });
   }
 }

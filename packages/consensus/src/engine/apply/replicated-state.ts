@@ -11,6 +11,7 @@ import {
   type AppliedState,
   FIRST_VERSION,
   type RequestVersions,
+  type SizedChecksum,
   type StateChecksum,
   type StateMachine,
   type StateRecord,
@@ -59,7 +60,9 @@ export class ReplicatedState {
   /** See `RuntimeDeps.requiredVersion`. */
   readonly requiredVersion: (() => number) | undefined;
   /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
-  readonly checksum?: () => Promise<{ readonly checksum: StateChecksum; readonly sizeBytes: number }>;
+  readonly checksum?: (
+    mayPause?: boolean,
+  ) => Promise<{ readonly checksum: StateChecksum } & Omit<SizedChecksum, keyof StateChecksum>>;
   /** The index of the last request that was passed to `apply` since the state was opened or restored; otherwise 0. */
   lastRequestIndex: LogIndex = 0;
   /** How often a snapshot has replaced the state, which may then differ at the same position. */
@@ -94,14 +97,15 @@ export class ReplicatedState {
     this.tryMigration = machine.tryMigration?.bind(machine);
     const checksum = machine.checksum?.bind(machine);
     if (checksum !== undefined) {
-      this.checksum = async () => {
+      this.checksum = async (mayPause) => {
         const at = this.#applied.lastApplied;
         const sessionsCrc = checksumOfSessions({
           sessions: this.#table.sessions(),
           others: this.#table.otherRecords(),
         });
-        const state = await checksum();
-        return { checksum: { at, ...checksumWithSessions(state, sessionsCrc) }, sizeBytes: state.sizeBytes };
+        const state = await checksum(mayPause);
+        const { sizeBytes, pauseReason } = state;
+        return { checksum: { at, ...checksumWithSessions(state, sessionsCrc) }, sizeBytes, pauseReason };
       };
     }
     if (machine.snapshotFormat?.verify !== undefined) {

@@ -63,7 +63,7 @@ export class ReplayCheck {
   async compare(refuse: (error: ReplayDiffersError) => void): Promise<void> {
     const { expected } = this;
     // The previous process could compute a checksum here, so a failure to do so is a difference too.
-    const own = await this.#deps.stateMachine.checksum?.().then(
+    const own = await this.#deps.stateMachine.checksum?.(true).then(
       ({ checksum }) => checksum,
       (error: unknown) => ({ ...expected, value: `unavailable (${String(error)})` }),
     );

@@ -13,11 +13,15 @@
 
 import { types } from 'node:util';
 import { SnapshotError } from '../../../base/errors.ts';
+import { containerTypeOf } from '../../../codec/value/value-format.ts';
 import { ObjectMap } from '../../../codec/value/value-writer.ts';
-import { copyContent, type Inspected, inspect, objectsIn } from './state-containers.ts';
+import { copyContent, type Inspected, inspect, isObject, objectsIn } from './state-containers.ts';
 
 type AnyMap = Map<unknown, unknown>;
 type Method = (this: AnyMap, ...args: unknown[]) => unknown;
+
+/** The members of some containers, which the caller has listed already. For 10^5 properties, that takes 100 ms. */
+export type KnownMembers = ReadonlyMap<unknown, readonly unknown[]>;
 
 /** The objects in a smaller `Map` are copied together with it. */
 const GUARDED_SIZE_MIN = 64;
@@ -43,7 +47,7 @@ export class CopyOnWrite {
   #pausing = { reason: '', snapshots: 0 };
 
   /** Starts to preserve `state`. If that is not possible, returns the reason, and applies must pause instead. */
-  preserve(state: unknown): StateCopy | string {
+  preserve(state: unknown, known?: KnownMembers): StateCopy | string {
     if (this.#pausing.snapshots > 0) {
       this.#pausing.snapshots -= 1;
       return this.#pausing.reason;
@@ -60,7 +64,7 @@ export class CopyOnWrite {
       }
     });
     this.#copies = [...this.#copies, copy];
-    copy.add(state);
+    copy.add(state, known);
     isStarted = true;
     return copy.failure === null ? copy : `outside of its large Maps, the state has ${copy.failure}`;
   }
@@ -121,13 +125,13 @@ export class StateCopy {
   }
 
   /** Copies `value`, and everything that can be reached from it without reading from a guarded `Map`. Never throws. */
-  add(value: unknown): void {
+  add(value: unknown, known?: KnownMembers): void {
     const copies = this.#copies;
     if (typeof value !== 'object' || value === null || copies === null || copies.get(value) !== undefined) {
       return;
     }
     try {
-      if (!this.#tryAdd(value, copies)) {
+      if (!this.#tryAdd(value, copies, known)) {
         this.#fail(`more than ${COPIED_OBJECTS_MAX} objects or the equivalent in binary data`);
       }
     } catch (error) {
@@ -148,21 +152,23 @@ export class StateCopy {
     }
   }
 
-  #tryAdd(root: object, copies: ObjectMap<Inspected>): boolean {
+  #tryAdd(root: object, copies: ObjectMap<Inspected>, known?: KnownMembers): boolean {
     // A Set's iterator also visits what is added meanwhile.
     const reached = new Set([root]);
     for (const value of reached) {
-      const original = inspect(value);
-      // The encoder rejects an object with a fault, so it needs neither its content nor its members.
-      if (original.fault !== null) {
-        copies.add(value, original);
-        continue;
-      }
-      const isGuarded = original.type === 'map' && isGuardable(value as AnyMap);
-      for (const member of isGuarded ? [] : objectsIn(original)) {
+      const type = containerTypeOf(value);
+      const isGuarded = type === 'map' && isGuardable(value as AnyMap);
+      // This comes first, because it takes far less time to find that an object is too large than to inspect it.
+      for (const member of isGuarded ? [] : (known?.get(value)?.filter(isObject) ?? objectsIn(value, type))) {
         if (copies.get(member) === undefined && reached.add(member).size > this.#objectsLeft) {
           return false;
         }
+      }
+      const original = inspect(value);
+      // The encoder rejects an object with a fault, so it does not need its content.
+      if (original.fault !== null) {
+        copies.add(value, original);
+        continue;
       }
       if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
         this.#objectsLeft -= Math.floor(value.byteLength / BYTES_PER_OBJECT);

@@ -13,11 +13,13 @@ import {
 import type { Clock, Timers } from '../../../base/ports/clock.ts';
 import {
   type AppliedState,
+  ChecksumAbandonedError,
   type Command,
   type Commands,
   FIRST_VERSION,
   type RequestVersions,
   type SizedChecksum,
+  SMALL_STATE_BYTES,
   type SnapshotFormat,
   type StateMachine,
   type StateSnapshot,
@@ -41,6 +43,7 @@ import { decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID, type StateHeader } fro
 import {
   customStateViews,
   MemStateSnapshot,
+  type MemStateView,
   plainStateViews,
   restoreState,
   type StateBuilder,
@@ -163,8 +166,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   /**
    * Computes a checksum from the values in the state. Shared objects, frozen objects and the order of an object's
    * properties make no difference. Absent with the `snapshot` option, which may encode equal states differently.
+   *
+   * Applies wait for it in the cases in which they wait for a snapshot. If `mayPause` is false and the state is larger than
+   * 1 MiB, it rejects instead, as soon as an apply is waiting.
    */
-  readonly checksum?: () => Promise<SizedChecksum>;
+  readonly checksum?: (mayPause?: boolean) => Promise<SizedChecksum>;
   readonly #options: MemStateMachineOptions<State, Request, Response>;
   readonly #apply: (state: State, request: Request, context: ApplyContext) => unknown;
   readonly #guardsQueries: boolean;
@@ -173,8 +179,8 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
   readonly #views: StateViews<State>;
   readonly #builder: StateBuilder;
   readonly #copyOnWrite = new CopyOnWrite();
-  /** True if the last checksum took more than `UNSLICED_STEPS_MAX` steps. */
-  #isLarge = false;
+  /** The size of the part of the state that the last checksum has covered. Before the first, it may be any size. */
+  #hashedBytes = Number.POSITIVE_INFINITY;
   #isOpen = false;
   /** Set by `open`. */
   #initial: Pick<StateHeader, 'initial'> = {};
@@ -210,7 +216,7 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
       const kind = kindOfState(this.#state);
       this.#views = plainStateViews(kind, this.#copyOnWrite);
       this.#builder = { kind };
-      this.checksum = () => this.#checksum();
+      this.checksum = (mayPause = true) => this.#checksum(mayPause);
     }
   }
 
@@ -323,37 +329,49 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     }
   }
 
-  async #checksum(): Promise<SizedChecksum> {
+  async #checksum(mayPause: boolean): Promise<SizedChecksum> {
     this.#checkUsable('checksum');
-    const state = this.#state;
-    if (!this.#isLarge) {
-      const hasher = new ValueHasher(state);
-      const hash = hasher.run(UNSLICED_STEPS_MAX);
-      if (hash !== null) {
-        return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
-      }
+    const hasher = new ValueHasher(this.#state);
+    const hash = hasher.run(UNSLICED_STEPS_MAX);
+    if (hash !== null) {
+      this.#hashedBytes = hasher.sizeBytes;
+      return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
     }
-    const view = plainStateViews('value', this.#copyOnWrite)(state, this.#applies.hold());
+    const view = plainStateViews('value', this.#copyOnWrite, hasher.openContainers)(this.#state, this.#applies.hold());
+    hasher.copy = view.copy;
     try {
-      return await this.#hashInSlices(new ValueHasher(state, view.copy));
+      return await this.#hashInSlices(hasher, view, mayPause);
     } finally {
       view.release();
     }
   }
 
-  async #hashInSlices(hasher: ValueHasher): Promise<SizedChecksum> {
+  /** An abandoned checksum continues up to the size of a small state, so that the next one knows if it is one. */
+  async #hashInSlices(hasher: ValueHasher, view: MemStateView, mayPause: boolean): Promise<SizedChecksum> {
     const slices = this.#slices();
-    for (let steps = STEPS_PER_CHECK; ; steps += STEPS_PER_CHECK) {
-      const hash = hasher.run(STEPS_PER_CHECK);
-      if (hash !== null) {
-        this.#isLarge = steps > UNSLICED_STEPS_MAX;
-        return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes: hasher.sizeBytes };
+    let hash: number | null = null;
+    let isAbandoned = false;
+    // Preserving the state has used this turn.
+    await slices.yield();
+    while (hash === null && !(isAbandoned && hasher.sizeBytes > SMALL_STATE_BYTES)) {
+      this.#checkOpen('checksum');
+      const isSmall = Math.max(this.#hashedBytes, hasher.sizeBytes) <= SMALL_STATE_BYTES;
+      if (view.pauseReason !== undefined && !mayPause && !isSmall && this.#applies.isWaiting) {
+        isAbandoned = true;
+        view.release();
       }
-      if (slices.isOver) {
+      hash = hasher.run(STEPS_PER_CHECK);
+      if (hash === null && slices.isOver) {
         await slices.yield();
-        this.#checkOpen('checksum');
       }
     }
+    const { sizeBytes } = hasher;
+    this.#hashedBytes = sizeBytes;
+    const pauseReason = sizeBytes > SMALL_STATE_BYTES ? view.pauseReason : undefined;
+    if (hash === null || isAbandoned) {
+      throw new ChecksumAbandonedError({ sizeBytes, pauseReason });
+    }
+    return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes, ...(pauseReason && { pauseReason }) };
   }
 
   #applyAll(commands: Commands<Request, Response>): void {
@@ -473,6 +491,11 @@ class ApplyGate {
 
   get isHeld(): boolean {
     return this.#holds.size > 0;
+  }
+
+  /** True if an apply is queued. */
+  get isWaiting(): boolean {
+    return this.#waiting.length > 0;
   }
 
   /** Pauses applies until the returned function is called. That function is idempotent. */

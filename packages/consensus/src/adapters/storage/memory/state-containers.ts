@@ -106,9 +106,12 @@ function copyLeaf(value: object): object {
   return Type === ArrayBuffer ? buffer : new Type(buffer);
 }
 
-/** The keys and values of a container that are objects. */
-export function objectsIn({ type, content }: Inspected): object[] {
-  const isObject = (member: unknown): member is object => typeof member === 'object' && member !== null;
+export function isObject(value: unknown): value is object {
+  return typeof value === 'object' && value !== null;
+}
+
+/** The keys and values of a container that are objects. Calls no getters. */
+export function objectsIn(content: object, type: ContainerType | null): object[] {
   switch (type) {
     case 'map':
       return [...Map.prototype.keys.call(content), ...Map.prototype.values.call(content)].filter(isObject);
@@ -120,7 +123,9 @@ export function objectsIn({ type, content }: Inspected): object[] {
     }
     case 'object':
     case 'dictionary':
-      return Object.values(content).filter(isObject);
+      return Object.keys(content)
+        .map((name): unknown => Object.getOwnPropertyDescriptor(content, name)?.value)
+        .filter(isObject);
     case null:
       return [];
   }

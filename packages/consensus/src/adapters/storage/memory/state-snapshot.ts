@@ -9,7 +9,7 @@ import type { Slices } from '../../../base/slices.ts';
 import { ValueFault } from '../../../codec/value/value-writer.ts';
 import { isSameLogId, logId } from '../../../core/ids.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
-import type { CopyOnWrite, StateCopy } from './copy-on-write.ts';
+import type { CopyOnWrite, KnownMembers, StateCopy } from './copy-on-write.ts';
 import {
   FrameEncoder,
   kindOfState,
@@ -23,7 +23,7 @@ import {
 type Position = Pick<SnapshotMeta, 'lastLogId'>;
 
 /** The data that a snapshot encodes. */
-interface MemStateView {
+export interface MemStateView {
   readonly kind: StateKind;
   /** `null` if the parts do not change until the view is released. */
   readonly copy: StateCopy | null;
@@ -140,10 +140,14 @@ export class MemStateSnapshot implements StateSnapshot {
 export type StateViews<State> = (state: State, release: () => void) => MemStateView;
 
 /** Views of a state that consists of plain data. */
-export function plainStateViews(kind: PlainStateKind, copyOnWrite: CopyOnWrite): StateViews<unknown> {
+export function plainStateViews(
+  kind: PlainStateKind,
+  copyOnWrite: CopyOnWrite,
+  known?: KnownMembers,
+): StateViews<unknown> {
   return (state, release) => {
     const parts = (): unknown[] => [state];
-    const copy = copyOnWrite.preserve(state);
+    const copy = copyOnWrite.preserve(state, known);
     if (typeof copy === 'string') {
       return { kind, copy: null, pauseReason: copy, parts, release };
     }

@@ -17,8 +17,8 @@ import { types } from 'node:util';
 import { crcOf, crcOfText } from '../../../codec/crc.ts';
 import { bytesOf, containerTypeOf, hasHoles, nameOfClass } from '../../../codec/value/value-format.ts';
 import { ObjectMap } from '../../../codec/value/value-writer.ts';
-import type { StateCopy } from './copy-on-write.ts';
-import { listMembers } from './state-containers.ts';
+import type { KnownMembers, StateCopy } from './copy-on-write.ts';
+import { isObject, listMembers } from './state-containers.ts';
 
 /** The initial hash for each kind of value. Changing this file's results requires a new `ContentChecksum.method`. */
 const SEED = {
@@ -50,6 +50,7 @@ const float = new DataView(new ArrayBuffer(8));
 
 /** An object that has been reached. */
 interface Visit {
+  readonly value: object | null;
   /** Its position in the stack while its members are hashed; -1 once `hash` is final. */
   depth: number;
   hash: number;
@@ -66,17 +67,21 @@ const NO_MEMBERS: readonly unknown[] = [];
 export class ValueHasher {
   /** A lower bound for the encoded size of what has been hashed. */
   sizeBytes = 0;
-  readonly #copy: StateCopy | null;
+  /** Preserves the value while it is modified. It may be set between two calls of `run`, before any modification. */
+  copy: StateCopy | null = null;
   readonly #root: Visit;
   readonly #stack: Visit[];
   readonly #visits = new ObjectMap<Visit>();
   #stepsLeft = 0;
 
-  /** @param copy Preserves the value while it is modified; `null` if it does not change until the hash is complete. */
-  constructor(value: unknown, copy: StateCopy | null = null) {
-    this.#copy = copy;
-    this.#root = { depth: 0, hash: 0, members: [value], names: null, count: 0 };
+  constructor(value: unknown) {
+    this.#root = { value: null, depth: 0, hash: 0, members: [value], names: null, count: 0 };
     this.#stack = [this.#root];
+  }
+
+  /** The members of the containers that are being hashed. */
+  get openContainers(): KnownMembers {
+    return new Map(this.#stack.map(({ value, members }) => [value, members]));
   }
 
   /**
@@ -147,22 +152,26 @@ export class ValueHasher {
 
   /** Lists the members at once, because `apply` may modify the object before they have all been hashed. */
   #open(value: object): Visit {
-    const copied = this.#copy?.get(value);
+    const copied = this.copy?.get(value);
     if (copied !== undefined && copied.fault !== null) {
       throw new TypeError(`the state contains ${copied.fault}`);
     }
     const content = copied?.content ?? value;
     const type = copied === undefined ? containerTypeOf(value) : copied.type;
     if (type === null) {
-      return { depth: -1, hash: this.#leaf(content), members: NO_MEMBERS, names: null, count: 0 };
+      return { value, depth: -1, hash: this.#leaf(content), members: NO_MEMBERS, names: null, count: 0 };
     }
     const depth = this.#stack.length;
     const isSparse = Array.isArray(content) && hasHoles(content);
     if (type === 'object' || type === 'dictionary' || isSparse) {
       const hash = isSparse ? mix(SEED.array, content.length) : SEED.object;
-      return { depth, hash, members: Object.values(content), names: Object.keys(content), count: 0 };
+      const names = Object.keys(content);
+      // `Object.values` would sort the properties of a large object once more.
+      const members =
+        names.length > FLAT_MEMBERS_MAX ? names.map((name) => Reflect.get(content, name)) : Object.values(content);
+      return { value, depth, hash, members, names, count: 0 };
     }
-    return { depth, hash: SEED[type], members: listMembers(content, type), names: null, count: 0 };
+    return { value, depth, hash: SEED[type], members: listMembers(content, type), names: null, count: 0 };
   }
 
   #leaf(value: object): number {
@@ -212,10 +221,6 @@ export class ValueHasher {
  */
 export function hashOfValue(value: unknown): number {
   return new ValueHasher(value).run(Number.POSITIVE_INFINITY) ?? 0;
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null;
 }
 
 function hashOfText(text: string): number {

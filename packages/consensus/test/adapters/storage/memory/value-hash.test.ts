@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hashOfValue } from '../../../../src/adapters/storage/memory/value-hash.ts';
+import { ChecksumAbandonedError } from '../../../../src/base/ports/state-machine.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
 import { open, put } from './mem-state-support.ts';
 
@@ -100,4 +101,49 @@ test('the checksum of a large state is that at its start, and does not pause app
   assert.deepEqual(driven.apply([put(1, null, null)]), [null]);
   const result = await time.run(Promise.resolve(computing));
   assert.equal(Number(result?.checksum.value.split(' ')[0]), hashOfValue(initialState()));
+});
+
+/** Opens a state that copy-on-write cannot preserve, with a text of the given length. Each request sets that length. */
+async function openUnpreserved(textLength: number) {
+  const time = new FakeTime();
+  const rows = Array.from({ length: 51_000 }, () => ({}));
+  const driven = await open({
+    initialState: () => ({ text: 'x'.repeat(textLength), rows }),
+    apply: (state, [length]) => {
+      state.text = 'x'.repeat(Number(length));
+      return null;
+    },
+    clock: time,
+    timers: time,
+  });
+  let index = 0;
+  /** Returns the result of a checksum during which a request arrives, or its error. */
+  const checksumBeside = async (length: number, mayPause = false) => {
+    index += 1;
+    const computing = driven.replicated.checksum?.(mayPause).catch((error: unknown) => error);
+    const [result] = await time.run(Promise.all([computing, driven.apply([put(index, length, null)])]));
+    return Object(result);
+  };
+  return { checksumBeside, checksumAlone: () => time.run(Promise.resolve(driven.replicated.checksum?.(false))) };
+}
+
+test('a large state that cannot be preserved keeps no request waiting, unless it may pause', async () => {
+  const { checksumBeside, checksumAlone } = await openUnpreserved(2 ** 20);
+  const abandoned = await checksumBeside(2 ** 20);
+  assert.ok(abandoned instanceof ChecksumAbandonedError);
+  assert.match(abandoned.state.pauseReason ?? '', /outside of its large Maps/);
+  const idle = await checksumAlone();
+  assert.equal(idle?.pauseReason, abandoned.state.pauseReason);
+  assert.deepEqual(await checksumBeside(0, true), idle);
+});
+
+test('a state of up to 1 MiB is hashed whatever its shape, also after it was larger', async () => {
+  const { checksumBeside, checksumAlone } = await openUnpreserved(2 ** 20);
+  await checksumBeside(1);
+  await checksumBeside(1);
+  const expected = await checksumBeside(1);
+  assert.deepEqual(
+    [expected.checksum.value, expected.pauseReason],
+    [(await checksumAlone())?.checksum.value, undefined],
+  );
 });
