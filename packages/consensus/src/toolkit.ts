@@ -69,6 +69,8 @@ export {
   checkOptions,
   DURATION,
   FUNCTION,
+  MAX_BYTES,
+  maxBytesOf,
   type OptionRules,
   POSITIVE,
   type Rule,

@@ -215,15 +215,15 @@ export class BusyError extends ConsensusError {
 
 /**
  * The write was rejected because `nodes` have less than `minFreeBytes` of free disk space, and the other voters are not
- * a majority. Reads still work.
+ * a majority. If `nodes` is empty, the state of a group is above its `maxBytes` instead. Reads still work.
  */
 export class NoSpaceError extends ConsensusError {
   readonly nodes: readonly NodeId[];
   readonly minFreeBytes: number;
 
-  constructor(nodes: readonly NodeId[], minFreeBytes: number) {
+  constructor(nodes: readonly NodeId[], minFreeBytes: number, message?: string) {
     const cause = `nodes ${nodes.join(', ')} have less than ${minFreeBytes} bytes free (minFreeDiskBytes)`;
-    super('NO_SPACE', `write rejected: ${cause}; free up disk space or replace these nodes`);
+    super('NO_SPACE', message ?? `write rejected: ${cause}; free up disk space or replace these nodes`);
     this.nodes = nodes;
     this.minFreeBytes = minFreeBytes;
   }

@@ -156,3 +156,22 @@ export function checkObject(name: string, value: unknown): asserts value is obje
 function isObject(value: unknown): boolean {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
+
+/** The option `maxBytes` of a kind of groups: a limit, or a function that returns it for a group's key. */
+export const MAX_BYTES: Rule<number | CallableFunction> = rule(
+  'a positive number, or a function',
+  (value) => typeof value === 'function' || isLimit(value),
+);
+
+/** @throws TypeError if a function returns anything but a limit */
+export function maxBytesOf(maxBytes: number | ((key: string) => number), key: string): number {
+  const limit = typeof maxBytes === 'function' ? maxBytes(key) : maxBytes;
+  if (!isLimit(limit)) {
+    throw new TypeError(`maxBytes must return a positive number, not ${describeValue(limit)}`);
+  }
+  return limit;
+}
+
+function isLimit(value: unknown): value is number {
+  return typeof value === 'number' && value > 0;
+}

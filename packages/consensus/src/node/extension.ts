@@ -31,8 +31,11 @@ export interface Extension {
   /** Called when the process of a member seems to have ended. See `PeerEvents.onGone`. */
   readonly onPeerGone?: (peer: NodeId) => void;
 
-  /** Called on the leader before it appends a request. Throws a `ConsensusError` to reject it. */
-  readonly checkProposal?: () => void;
+  /**
+   * Called on the leader before it appends a request. Throws a `ConsensusError` to reject it.
+   * @param isVersionChange - True for the library's own requests that activate a version or record its failure.
+   */
+  readonly checkProposal?: (requestBytes: number, isVersionChange: boolean) => void;
   /** Accepts requests even with less than `minFreeDiskBytes` free, because they may be what frees up space. */
   readonly ignoresDiskSpace?: boolean;
   /** Work that runs while the node leads, such as timers, effects and the autopilot. */
@@ -80,9 +83,9 @@ export class Extensions {
 
   #set(added: readonly Extension[]): void {
     const checks = added.flatMap(({ checkProposal }) => checkProposal ?? []);
-    const checkProposal = (): void => {
+    const checkProposal = (requestBytes: number, isVersionChange: boolean): void => {
       for (const check of checks) {
-        check();
+        check(requestBytes, isVersionChange);
       }
     };
     this.#added = added;

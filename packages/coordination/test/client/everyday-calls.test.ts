@@ -202,9 +202,10 @@ for (const subject of ['a node', 'a client'] as const) {
 test('gives each watch its own copy of a value', async (t) => {
   const { keys } = await start(t, 'a node');
   const reading = [keys.watch('a'), keys.watch('a')].map(async (watch) => {
-    const { value } = await watch.next();
-    await watch.return();
-    return value?.events[0]?.item?.value;
+    for await (const { events } of watch) {
+      return events[0]?.item?.value;
+    }
+    return assert.fail();
   });
   await keys.put('a', 'one');
   const [first, second] = await Promise.all(reading);

@@ -3,7 +3,7 @@
 import { rm } from 'node:fs/promises';
 import type { ConsensusNode } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
-import { ApplyGuard, describeValue } from 'zlayer-consensus/toolkit';
+import { ApplyGuard, describeValue, maxBytesOf } from 'zlayer-consensus/toolkit';
 import { saveReplacedState } from '../backup/replaced-state.ts';
 import { Restores } from '../backup/restores.ts';
 import { READ_SNAPSHOT, SnapshotSource } from '../backup/snapshot-source.ts';
@@ -14,6 +14,7 @@ import type { SharedLog } from '../log/shared-log.ts';
 import { NoGroupError } from '../replicas/errors.ts';
 import { ProgressService } from '../replicas/progress.ts';
 import { type ReplicaDirectory, Replicas } from '../replicas/replicas.ts';
+import { defaultMaxBytes } from '../replicas/size-limit.ts';
 import { GroupHandle } from '../routing/group.ts';
 import { GroupWatches } from '../routing/group-watches.ts';
 import { type Kind, type Kinds, versionsOf } from '../routing/kinds.ts';
@@ -167,6 +168,7 @@ function checkDeclaredVersions(kind: Kind, stateMachine: Pick<Kind, 'versions'>)
 function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => LocalReplicaDeps): ReplicaDirectory {
   const { node, log, settings } = deps;
   const { nodeId, clock, random, logger } = handleOf(node).env;
+  const maxBytes = defaultMaxBytes();
   const guard = new ApplyGuard({
     mode: process.env['NODE_ENV'] === 'production' ? 'off' : 'report',
     clock,
@@ -191,6 +193,7 @@ function createDirectory(deps: HostDeps, catalogue: Catalogue, parts: () => Loca
         replicaCount: record.replicas.length,
         firstVersion: Math.max(record.firstVersion, definition?.versions?.min ?? 1),
         requiredVersion: () => catalogue.activeVersion(kind),
+        maxBytes: () => maxBytesOf(definition?.maxBytes ?? maxBytes, record.key),
         async instantiate() {
           if (definition === undefined) {
             throw new Error(`this host does not have the kind '${kind}'; add it to the option kinds`);

@@ -17,6 +17,7 @@ import {
   abortable,
   checkOptions,
   gracePeriodMs,
+  MAX_BYTES,
   type OptionRules,
   POSITIVE,
   required,
@@ -102,6 +103,9 @@ export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Pro
   const [needsDirectory] = Object.entries(options.kinds).find(([, kind]) => kind.needsDirectory) ?? [];
   if (directory === undefined && needsDirectory !== undefined) {
     throw new TypeError(`the kind '${needsDirectory}' stores files, so startHost requires the option \`directory\``);
+  }
+  for (const [name, { maxBytes }] of Object.entries(options.kinds)) {
+    checkOptions(`the kind '${name}'`, { maxBytes }, { maxBytes: MAX_BYTES });
   }
   const [startInThread, ...others] = new Set(Object.values(options.kinds).map((kind) => kind.startInThread));
   // With `listen`, peers reach the host through the application's event loop, so a worker must not keep leading without it.

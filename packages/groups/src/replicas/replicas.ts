@@ -41,6 +41,7 @@ import type { KindInstance } from './replica.ts';
 import { memberOf, Replica } from './replica.ts';
 import { type ReplicaId, SharedNetwork } from './shared-network.ts';
 import { SharedTurn } from './shared-turn.ts';
+import { limitSize } from './size-limit.ts';
 import { STATE_CHECKSUM } from './state-comparison.ts';
 import { TimerWheel } from './timer-wheel.ts';
 import { WakeTimes } from './wake-times.ts';
@@ -58,6 +59,8 @@ export interface ReplicaSpec {
   readonly firstVersion: number;
   /** Returns the active request version of the group's kind. */
   readonly requiredVersion: () => number;
+  /** Returns the limit for a state in memory. @throws TypeError, which keeps the replica from starting */
+  readonly maxBytes: () => number;
   instantiate(): KindInstance | Promise<KindInstance>;
 }
 
@@ -530,6 +533,7 @@ export class Replicas {
       beforeHibernate: () => this.#beforeHibernate(id),
     });
     try {
+      await limitSize(handle, instance.stateMachine, spec);
       const replica = new Replica(id, handle, instance);
       if (handle.appStatus() !== null) {
         replica.wakeAtMs = this.#deps.log.summary(group)?.wakeAtMs ?? null;

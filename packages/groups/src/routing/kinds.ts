@@ -5,7 +5,7 @@ import type { AppHost } from 'zlayer-consensus/app';
 import type { RequestVersions } from 'zlayer-consensus/ports';
 import type { ApplyContext, Synchronous } from 'zlayer-consensus/storage/memory';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
-import { checkMigrations, checkOptions, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
+import { checkMigrations, checkOptions, MAX_BYTES, required, SYNC_FUNCTION } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../catalogue/names.ts';
 import type { KindInstance } from '../replicas/replica.ts';
 import type { ReplicaContext } from './local-replica.ts';
@@ -16,6 +16,8 @@ export interface Kind<View = unknown, Calls = unknown> {
   instantiate(host: AppHost, replica: ReplicaContext): KindInstance<View> | Promise<KindInstance<View>>;
   /** The request versions of the state machine, which the host registers at its start. Default: version 1 only. */
   readonly versions?: RequestVersions | undefined;
+  /** See `MemoryKindOptions.maxBytes`. To set it for an application, pass `{ ...app, maxBytes }` as the kind. */
+  readonly maxBytes?: MemoryKindOptions<never, never, never, never, never>['maxBytes'];
   /** If true, a host without a data directory does not start. */
   readonly needsDirectory?: boolean;
   /** Lets the scrub verify the files that the kind keeps in a replica's `directory`. */
@@ -59,7 +61,7 @@ export type HandleOf<Of extends Kind> = Of extends OpenableKind<infer Handle> ? 
 /** The kinds of a cluster, by name. Names have at most 64 letters, digits, `_` and `-`, and must stay the same. */
 export type Kinds = Readonly<Record<string, Kind>>;
 
-/** The options of `memoryKind`. All but `query` are as for `startNode`. */
+/** The options of `memoryKind`. All but `query` and `maxBytes` are as for `startNode`. */
 export interface MemoryKindOptions<State, Request, Response, Query, Result>
   extends Omit<MemoryStateOptions<State, Request, Response>, 'apply'> {
   /** As for `startNode`. `context.group` names the group; after a restore under another key, it has the new key. */
@@ -72,6 +74,11 @@ export interface MemoryKindOptions<State, Request, Response, Query, Result>
   readonly query?:
     | ((state: DeepReadonly<State>, query: Query, context: { readonly group: GroupName }) => Result)
     | undefined;
+  /**
+   * The estimated memory of a group's state, in bytes, above which its writes fail with `NO_SPACE`. A function receives the
+   * group's key whenever its replica wakes or rejects a write, and may return `Infinity`. Default: an eighth of the heap's limit.
+   */
+  readonly maxBytes?: number | ((key: string) => number) | undefined;
 }
 
 /** The calls of a group whose kind is from `memoryKind`. */
@@ -80,6 +87,7 @@ export interface MemoryCalls<Request, Response, Query, Result> {
    * Replicates a request and resolves with the result of `apply`. It creates the group if that does not exist.
    * @throws the errors of `ConsensusNode.propose`
    * @throws `BUSY` (`maxGroups`) or `MEMBERSHIP` if the group cannot be created, `NO_REPLICA` if all replicas have failed
+   * @throws `NO_SPACE` if the state is above `maxBytes`
    */
   propose(request: Request, options?: CallOptions): Promise<Response>;
   /**
@@ -120,11 +128,13 @@ export function memoryKind<State, Request, Response, Query = never, Result = nev
     versions: true,
     migrations: true,
     query: SYNC_FUNCTION,
+    maxBytes: MAX_BYTES,
   });
   checkMigrations(options.migrations, options.versions);
-  const { query = rejectQuery, ...state } = options;
+  const { query = rejectQuery, maxBytes, ...state } = options;
   return {
     versions: options.versions,
+    maxBytes,
     instantiate({ guard, clock, timers }, { kind, key }) {
       const group = Object.freeze({ kind, key });
       const apply = (

@@ -282,7 +282,9 @@ export class Router {
     if (!ConsensusError.is(error)) {
       throw error;
     }
-    if (error.code === 'NO_REPLICA' || error.code === 'NO_SPACE') {
+    // Another host may have more disk space, but the same state.
+    const isAboveLimit = error instanceof NoSpaceError && error.nodes.length === 0;
+    if (error.code === 'NO_REPLICA' || (error.code === 'NO_SPACE' && !isAboveLimit)) {
       attempts.failed.set(host, error);
     } else if (!isAboutReplica(error) && !(isMaintenance(access) && isTransient(error))) {
       throw error;

@@ -7,7 +7,7 @@
 // First, because it checks the version of Node.js.
 import '../sql/system/node-sqlite.ts';
 
-import { checkOptions, describeValue, POSITIVE, rule } from 'zlayer-consensus/toolkit';
+import { checkOptions, MAX_BYTES, maxBytesOf, POSITIVE } from 'zlayer-consensus/toolkit';
 import type { OpenableKind } from 'zlayer-groups';
 import { REMEMBERED_DEFAULT } from '../database/database.ts';
 import { MIGRATIONS, type Migrations, readMigrations } from '../database/migrations.ts';
@@ -57,7 +57,7 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Tenant
   checkOptions('sqliteKind', options, {
     migrations: MIGRATIONS,
     maxIdempotencyKeys: POSITIVE,
-    maxBytes: rule('a positive number, or a function', (value) => typeof value === 'function' || isLimit(value)),
+    maxBytes: MAX_BYTES,
     ...USER_CODE_OPTIONS,
   });
   const { migrations: given = {}, maxIdempotencyKeys = REMEMBERED_DEFAULT, maxBytes, ...code } = options;
@@ -65,7 +65,7 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Tenant
   checkUserCode(code);
   const kind: OpenableKind<TenantDatabase> & TenantKind = {
     code,
-    maxBytesOf: (tenant) => limitOf(maxBytes, tenant),
+    maxBytesOf: (tenant) => maxBytesOf(maxBytes ?? Number.POSITIVE_INFINITY, tenant),
     needsDirectory: true,
     startInThread: startHostThread,
     files: {
@@ -87,17 +87,4 @@ export function sqliteKind(options: SqliteKindOptions = {}): OpenableKind<Tenant
     },
   };
   return kind;
-}
-
-function isLimit(value: unknown): value is number {
-  return typeof value === 'number' && value > 0;
-}
-
-/** @throws TypeError, which keeps the replica from starting, if the function returns anything but a limit */
-function limitOf(maxBytes: SqliteKindOptions['maxBytes'], tenant: string): number {
-  const limit = typeof maxBytes === 'function' ? maxBytes(tenant) : (maxBytes ?? Number.POSITIVE_INFINITY);
-  if (!isLimit(limit)) {
-    throw new TypeError(`maxBytes must return a positive number, not ${describeValue(limit)}`);
-  }
-  return limit;
 }

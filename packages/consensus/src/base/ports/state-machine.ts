@@ -244,6 +244,11 @@ export interface StateMachine<Request, Response, View = unknown> {
    */
   checksum?(mayPause?: boolean): Promise<SizedChecksum>;
   /**
+   * For a state in memory: estimates how much it takes, or stops counting above `limitBytes`. `apply` may be called before it
+   * resolves. A host of groups needs it to enforce `maxBytes`.
+   */
+  estimateBytes?(limitBytes: number): Promise<number>;
+  /**
    * For a durable state that buffers its changes: writes none of them until the returned function is called, and drops
    * them if it is closed first. The node calls this before it replays its log, so that a refused start changes nothing.
    */

@@ -279,6 +279,7 @@ function membersOf(machine: AnyStateMachine): AnyStateMachine {
     records: machine.records?.bind(machine),
     read: machine.read?.bind(machine),
     checksum: machine.checksum?.bind(machine),
+    estimateBytes: machine.estimateBytes?.bind(machine),
     holdWrites: machine.holdWrites?.bind(machine),
     checkFiles: machine.checkFiles?.bind(machine),
   };

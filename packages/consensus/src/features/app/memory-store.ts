@@ -50,6 +50,7 @@ export function memoryStore<State>(initialState: () => State, logic: AppLogic, h
     read: (query) => (guardsQueries ? runGuarded(current.state, query) : query(current.state)),
     snapshot: (applied) => machine.snapshot(applied),
     ...(machine.checksum && { checksum: machine.checksum }),
+    estimateBytes: (limitBytes) => machine.estimateBytes(limitBytes),
     restore: async (...snapshot) => {
       await machine.restore(...snapshot);
       if (!types.isMap(Object(machine.state).tables)) {

@@ -40,6 +40,7 @@ import type { SnapshotMeta } from '../../../core/message.ts';
 import { CopyOnWrite } from './copy-on-write.ts';
 import { runGuarded } from './query-guard.ts';
 import { decodeSnapshot, kindOfState, MEM_STATE_CODEC_ID, type StateHeader } from './state-format.ts';
+import { estimateBytes } from './state-size.ts';
 import {
   customStateViews,
   MemStateSnapshot,
@@ -251,6 +252,11 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
    */
   apply(commands: Commands<Request, Response>): void | Promise<void> {
     return this.#applies.isHeld ? this.#applies.wait(() => this.#applyAll(commands)) : this.#applyAll(commands);
+  }
+
+  /** Counts what can be reached through properties, `Map`s and `Set`s, in time slices. */
+  estimateBytes(limitBytes: number): Promise<number> {
+    return estimateBytes(this.#state, limitBytes, this.#slices());
   }
 
   activationRequest(fromVersion: number, toVersion: number): unknown {

@@ -1,0 +1,57 @@
+/** Estimates the memory that a state occupies, with the sizes that objects have in V8 without pointer compression. */
+
+import { types } from 'node:util';
+import type { Slices } from '../../../base/slices.ts';
+import { hasHoles } from '../../../codec/value/value-format.ts';
+import { ObjectMap } from '../../../codec/value/value-writer.ts';
+import { isObject } from './state-containers.ts';
+
+/** An object or an array without members, a string without characters, and a reference with its share of a hash table. */
+const BYTES = Object.freeze({ object: 48, string: 16, member: 16 });
+
+/** Objects of one shape share their property names. An object with more names is a dictionary, whose names are data. */
+const SHARED_NAMES_MAX = 32;
+
+/** The number of values between two readings of the clock. */
+const VALUES_PER_CHECK = 1000;
+
+/**
+ * Visits the state in time slices, and stops once it has counted more than `limitBytes`. The state may change meanwhile. A
+ * character counts as one byte, and a string counts wherever it occurs, as it does after a snapshot was restored.
+ */
+export async function estimateBytes(state: unknown, limitBytes: number, slices: Slices): Promise<number> {
+  const visited = new ObjectMap<number>();
+  const stack: Iterator<unknown>[] = [[state].values()];
+  let bytes = 0;
+  for (let count = 1, members = stack.at(-1); members !== undefined && bytes <= limitBytes; members = stack.at(-1)) {
+    const { done, value } = members.next();
+    if (done === true) {
+      stack.pop();
+      continue;
+    }
+    bytes += BYTES.member + (typeof value === 'string' ? BYTES.string + value.length : 0);
+    if (isObject(value) && visited.get(value) === undefined) {
+      visited.add(value, 0);
+      const isBinary = ArrayBuffer.isView(value) || types.isArrayBuffer(value);
+      bytes += BYTES.object + (isBinary ? value.byteLength : 0);
+      stack.push(...(isBinary ? [] : membersOf(value)));
+    }
+    count += 1;
+    if (count % VALUES_PER_CHECK === 0 && slices.isOver) {
+      await slices.yield();
+    }
+  }
+  return bytes;
+}
+
+function membersOf(value: object): readonly Iterator<unknown>[] {
+  if (types.isMap(value)) {
+    return [value.keys(), value.values()];
+  }
+  if (types.isSet(value) || (Array.isArray(value) && !hasHoles(value))) {
+    return [value.values()];
+  }
+  const names = Object.keys(value);
+  const values = names.map((name) => Reflect.get(value, name)).values();
+  return names.length > SHARED_NAMES_MAX ? [names.values(), values] : [values];
+}
