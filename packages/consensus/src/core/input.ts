@@ -98,6 +98,8 @@ export type Input =
   | { readonly type: 'heartbeat' }
   /** Purges the log up to `upToIndex`, but not beyond the latest snapshot. */
   | { readonly type: 'purge'; readonly upToIndex: LogIndex }
+  /** Postpones purging the entries from `fromIndex` on, until the next such input. `Infinity` retains none. */
+  | { readonly type: 'retain-log'; readonly fromIndex: LogIndex }
   /** Steps down without a successor, for example because the disk has stalled. */
   | { readonly type: 'step-down' }
   /** An operator accepts that committed entries may be lost: clear the loss mark. */

@@ -14,6 +14,7 @@ import {
   purgeWhenSent,
   rejectSnapshot,
   rejectSnapshotOffer,
+  retainLog,
 } from './handler/install-snapshot.ts';
 import { handleMessage } from './handler/message.ts';
 import { handlePropose } from './handler/propose.ts';
@@ -57,6 +58,7 @@ type ControlInput = Extract<
       | 'switch'
       | 'defer-elections'
       | 'purge'
+      | 'retain-log'
       | 'accept-log-loss'
       | 'accept-clock-jump'
       | HibernationInput['type'];
@@ -394,6 +396,9 @@ export class RaftCore {
         break;
       case 'purge':
         purge(core, input.upToIndex);
+        break;
+      case 'retain-log':
+        retainLog(core, input.fromIndex);
         break;
       case 'accept-log-loss':
         clearLossMark(core);

@@ -68,6 +68,8 @@ export interface CoreState {
   hasAppliedRequests: boolean;
   /** The newest snapshot. Neither it nor the purged index exceeds `applied` (I5). */
   snapshot: LogId;
+  /** Set by the input `retain-log`. `postponedIndex` is the index up to which a purge was wanted meanwhile, or 0. */
+  retained: { readonly fromIndex: LogIndex; postponedIndex: LogIndex } | null;
   /** The snapshot that is being installed, until the write `seq` is durable. */
   installing: { readonly meta: SnapshotMeta; readonly seq: number } | null;
   /**
@@ -173,6 +175,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     applied: init.applied,
     hasAppliedRequests: false,
     snapshot: init.snapshot,
+    retained: null,
     installing: null,
     verifiedIndex: commitIndex,
     isMatched: true,

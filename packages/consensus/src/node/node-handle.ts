@@ -229,4 +229,9 @@ export class NodeHandle {
   readLog(fromIndex: LogIndex, limit: TimeLimit): Promise<AppliedBatch> {
     return readLog(this.#runtime, fromIndex, limit);
   }
+
+  /** Keeps the entries from `fromIndex` on for `readLog`, until the next call. A snapshot from the leader replaces them. */
+  retainLog(fromIndex: LogIndex): void {
+    this.#runtime.group.post({ type: 'retain-log', fromIndex });
+  }
 }

@@ -153,8 +153,18 @@ function firstToKeep({ state, options }: Core): LogIndex {
   return Math.min(tail(maxInSnapshotLogToKeep), ...needed.filter((index) => index >= earliest));
 }
 
+/** Keeps the entries from `fromIndex` on for a reader of the log, and purges those that were kept only for it. */
+export function retainLog(core: Core, fromIndex: LogIndex): void {
+  const postponedIndex = core.state.retained?.postponedIndex ?? 0;
+  core.state.retained = { fromIndex, postponedIndex: 0 };
+  if (postponedIndex > 0) {
+    purgeWhenSent(core, postponedIndex);
+  }
+}
+
 /**
- * Purges the log up to `wantedIndex`, but not beyond the latest snapshot or a snapshot that is being sent to a peer.
+ * Purges the log up to `wantedIndex`, but not beyond the latest snapshot, a snapshot that is being sent to a peer, or the
+ * entries that `retainLog` keeps.
  */
 export function purge(core: Core, wantedIndex: LogIndex): void {
   const { state, out } = core;
@@ -165,6 +175,10 @@ export function purge(core: Core, wantedIndex: LogIndex): void {
         index = Math.min(index, progress.snapshotIndex);
       }
     }
+  }
+  if (state.retained !== null && index >= state.retained.fromIndex) {
+    state.retained.postponedIndex = Math.max(state.retained.postponedIndex, index);
+    index = state.retained.fromIndex - 1;
   }
   const upTo = index > state.log.purged.index ? state.log.logIdAt(index) : null;
   if (upTo === null) {

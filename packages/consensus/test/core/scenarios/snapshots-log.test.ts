@@ -52,6 +52,20 @@ describe('a local snapshot', () => {
     assert.deepEqual(leader.step({ type: 'purge', upToIndex: 3 }), []);
     assert.deepEqual(indexesOf(leader), [6, 7, 8, 9, 10, 11, 12]);
   });
+
+  test('keeps the entries that a reader retains, and purges them once it has passed them', () => {
+    const leader = new CoreCluster({ voters: [1], options: { maxInSnapshotLogToKeep: 1 } }).elect(1);
+    for (let number = 0; number < 5; number += 1) {
+      leader.propose(`${number}`);
+    }
+    leader.step({ type: 'retain-log', fromIndex: 3 });
+    leader.buildSnapshot();
+    assert.deepEqual(indexesOf(leader), [3, 4, 5, 6]);
+    leader.step({ type: 'retain-log', fromIndex: 4 });
+    assert.deepEqual(indexesOf(leader), [4, 5, 6]);
+    leader.step({ type: 'retain-log', fromIndex: Number.POSITIVE_INFINITY });
+    assert.deepEqual(indexesOf(leader), [6]);
+  });
 });
 
 describe('the log before a local snapshot', () => {
