@@ -435,7 +435,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/sqlite/src/backup/chain.ts',
-        search: 'routes.get(nameOf(segment.from))',
+        search: 'routes.get(nameOf(from))',
         replace: '[...routes.values()].at(-1)',
       },
     ],
@@ -466,6 +466,40 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
       },
     ],
     test: 'packages/sqlite/test/backup/model.slow.test.ts',
+  },
+  {
+    name: 'sqlite-merge-not-read-back',
+    bug: 'Segments are deleted although the one that replaces them is corrupt.',
+    origin: 'a merge, after which the store has only one copy',
+    patches: [
+      {
+        file: 'packages/sqlite/src/backup/merge.ts',
+        search: 'await getObject(store, segmentKey(merged), signal);',
+        replace: '',
+      },
+    ],
+    test: 'packages/sqlite/test/backup/merge.test.ts',
+    titles: 'does not arrive intact',
+  },
+  {
+    name: 'sqlite-merge-breaks-chain',
+    bug: 'A segment that begins within a merged one cannot be restored.',
+    origin: 'two leaders that merge at the same time',
+    patches: [
+      { file: 'packages/sqlite/src/backup/chain.ts', search: 'entryOf(segment, mergedTo)', replace: 'segment.from' },
+    ],
+    test: 'packages/sqlite/test/backup/merge.test.ts',
+    titles: 'overlapping runs',
+  },
+  {
+    name: 'sqlite-backup-log-not-retained',
+    bug: 'The log is compacted beyond what a working backup has stored.',
+    origin: 'a large write, which left a gap',
+    patches: [
+      { file: 'packages/sqlite/src/backup/log-source.ts', search: 'this.#retainLog(neededIndex);', replace: '' },
+    ],
+    test: 'packages/sqlite/test/backup/continuous-backup.slow.test.ts',
+    titles: 'exceeds the tail',
   },
   {
     name: 'sqlite-restore-by-log-time',

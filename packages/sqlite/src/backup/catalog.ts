@@ -10,6 +10,7 @@ import {
   partsPrefix,
   type Segment,
   type Snapshot,
+  segmentKey,
   snapshotKey,
 } from './format.ts';
 import type { BackupStore } from './store.ts';
@@ -40,7 +41,7 @@ export async function readObjects(
   const folder = scope.clusterId === undefined ? '' : `${scope.clusterId}/`;
   const snapshots = await readSnapshots(scope, folder);
   const parts = new Set(await list(scope, `pages/${folder}`));
-  const segments = await readSegments(scope, [`log/${folder}`]);
+  const segments = await readAllSegments(scope, [`log/${folder}`], snapshots);
   const incomplete = snapshots.filter((snapshot) => !partKeys(snapshot).every((key) => parts.has(key)));
   const unusable = new Set([...incomplete.map(snapshotKey), ...(ignoresMarks ? [] : await readMarks(scope, folder))]);
   const clusterIds = new Set([...snapshots, ...segments].map(({ clusterId }) => clusterId));
@@ -54,9 +55,16 @@ export async function readObjects(
 
 /**
  * Returns the chain that begins with the newest `snapshotCount` complete snapshots. It lists no older segments, and none
- * that begin after the hour of `untilTimeMs`.
+ * that begin after the hour of `untilTimeMs`. With `known`, it uses those segments, and lists none.
  */
-export async function readRecentChain(scope: ClusterScope, snapshotCount: number, untilTimeMs: number): Promise<Chain> {
+export async function readRecentChain(
+  scope: ClusterScope,
+  {
+    snapshotCount,
+    untilTimeMs,
+    known,
+  }: { readonly snapshotCount: number; readonly untilTimeMs: number; readonly known?: readonly Segment[] | undefined },
+): Promise<Chain> {
   const { clusterId } = scope;
   const unusable = new Set(await readMarks(scope, `${clusterId}/`));
   const snapshots: Snapshot[] = [];
@@ -74,10 +82,8 @@ export async function readRecentChain(scope: ClusterScope, snapshotCount: number
   const firstHour = completeCount > 0 ? hourOf(snapshots[0]?.point.timeMs ?? 0) : 0;
   const length = Math.max(1, hourOf(untilTimeMs) - firstHour + 1);
   const hours = length > HOURS_MAX ? [''] : Array.from({ length }, (_, at) => `${firstHour + at}/`);
-  const segments = await readSegments(
-    scope,
-    hours.map((hour) => `log/${clusterId}/${hour}`),
-  );
+  const prefixes = hours.map((hour) => `log/${clusterId}/${hour}`);
+  const segments = known ?? (await readAllSegments(scope, prefixes, snapshots));
   return new Chain({ snapshots, segments, unusable });
 }
 
@@ -159,7 +165,26 @@ async function readMarks(scope: Scope, folder: string): Promise<readonly string[
   return marks.map((key) => key.slice(DAMAGED.length));
 }
 
-async function readSegments(scope: Scope, prefixes: readonly string[]): Promise<readonly Segment[]> {
+/**
+ * A listing is not atomic. It can pass the place of a merged segment before that is stored, and reach its inputs after
+ * they have been deleted. So a listing with a gap is repeated.
+ */
+async function readAllSegments(
+  scope: Scope,
+  prefixes: readonly string[],
+  snapshots: readonly Snapshot[],
+): Promise<readonly Segment[]> {
+  const segments = await readSegments(scope, prefixes);
+  const ends = new Set([...snapshots.map(({ point }) => point.index), ...segments.map(({ to }) => to.index)]);
+  const firstIndex = snapshots[0]?.point.index ?? Number.POSITIVE_INFINITY;
+  if (segments.every(({ from }) => from.index < firstIndex || ends.has(from.index))) {
+    return segments;
+  }
+  const both = [...segments, ...(await readSegments(scope, prefixes))];
+  return [...new Map(both.map((segment) => [segmentKey(segment), segment])).values()];
+}
+
+export async function readSegments(scope: Scope, prefixes: readonly string[]): Promise<readonly Segment[]> {
   const keys: string[][] = [];
   for (let at = 0; at < prefixes.length; at += LISTINGS_MAX) {
     keys.push(...(await Promise.all(prefixes.slice(at, at + LISTINGS_MAX).map((prefix) => list(scope, prefix)))));

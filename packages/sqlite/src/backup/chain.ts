@@ -2,8 +2,11 @@
  * Which states the objects of one cluster can restore, according to their names. A state can be restored if it has a
  * complete snapshot, or if a segment leads to it from such a state. A segment continues only the exact index and checksum
  * that it names, so a chain cannot join two histories, and the order in which objects are listed does not matter.
+ *
+ * The exception is a state within a merged segment, which no name shows any more. A segment that begins there continues
+ * at the end of the merged one, and a restore verifies that it does.
  */
-import { type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
+import { isMerged, type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
 
 export interface Objects {
   readonly snapshots: readonly Snapshot[];
@@ -47,11 +50,16 @@ export class Chain {
         routes.set(nameOf(snapshot.point), route);
       }
     }
+    /** The furthest end of a merged segment that can be restored. */
+    let mergedTo: Point | null = null;
     for (const segment of segments.toSorted((left, right) => left.from.index - right.from.index)) {
-      const before =
-        unusable.size > 0 && unusable.has(segmentKey(segment)) ? undefined : routes.get(nameOf(segment.from));
+      const from = routes.has(nameOf(segment.from)) ? segment.from : entryOf(segment, mergedTo);
+      const before = unusable.size > 0 && unusable.has(segmentKey(segment)) ? undefined : routes.get(nameOf(from));
       const route = before === undefined ? null : { snapshot: before.snapshot, last: { segment, before } };
-      spans.push({ from: segment.from, to: segment.to, clockOffsetMs: segment.clockOffsetMs, route });
+      spans.push({ from, to: segment.to, clockOffsetMs: segment.clockOffsetMs, route });
+      if (route !== null && isMerged(segment) && segment.to.index > (mergedTo?.index ?? -1)) {
+        mergedTo = segment.to;
+      }
       if (route !== null && startOf(route) > startOf(routes.get(nameOf(segment.to)) ?? null)) {
         routes.set(nameOf(segment.to), route);
       }
@@ -90,6 +98,11 @@ export function segmentsOf(route: Route): readonly Segment[] {
     segments.push(last.segment);
   }
   return segments.reverse();
+}
+
+/** Returns `point` if it lies within the segment, and otherwise the beginning of the segment. */
+function entryOf({ from, to }: Segment, point: Point | null): Point {
+  return point !== null && from.index < point.index && point.index < to.index ? point : from;
 }
 
 function startOf(route: Route | null): number {

@@ -78,7 +78,9 @@ export class ContinuousBackup {
     const { log, state } = this.#deps;
     const previous = this.#uploader;
     const before = previous?.leadership;
-    const reported = await log.report(previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null });
+    const reported = await log.report(
+      previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null, neededIndex: null },
+    );
     const leadership = reported ?? (before && { ...before, isLeader: false });
     const isUnchanged = leadership?.term === before?.term && leadership?.isLeader === before?.isLeader;
     if (

@@ -16,12 +16,14 @@
  *
  * Committed entries are the same on all nodes, and each segment and snapshot has a random ID. So a deposed leader can
  * only add correct objects, and the store needs neither locks nor conditional writes. `HOUR` is that of the first point,
- * so that the recent segments can be listed without the older ones.
+ * so that the recent segments can be listed without the older ones. If the ID of a segment has nine digits, the first is
+ * its `Level`.
  */
 import { crc32 } from 'node:zlib';
 import { CorruptionError, type LogIndex } from 'zlayer-consensus';
 import { rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import type { Checksum } from '../file/page-checksums.ts';
+import { randomId } from '../sql/system/random-id.ts';
 import type { BackupStore } from './store.ts';
 
 /** The state of the database after an entry of the log. */
@@ -53,6 +55,12 @@ export interface LoggedBatch {
   readonly timeMs: number;
   readonly batch: Uint8Array;
 }
+
+/** 0: as read from the log. 1 and 2: merged (see merge.ts). 3: as read from the log, and too large to be merged. */
+export type Level = 0 | 1 | 2 | 3;
+
+/** A segment ends with the entry or input that takes it beyond this size. */
+export const SEGMENT_BYTES: number = 4 * 1024 * 1024;
 
 const FORMAT_VERSION = 1;
 const CHECKSUM_BYTES = 4;
@@ -95,6 +103,19 @@ export function forkNumberOf(clusterId: string, id: string): number {
 
 export function hourOf(timeMs: number): number {
   return Math.floor(timeMs / HOUR_MS);
+}
+
+export function newSegmentId(level: Level): string {
+  return `${level}${randomId(4)}`;
+}
+
+/** Release 0.1.0 wrote IDs of eight digits. */
+export function levelOf({ id }: Segment): number {
+  return id.length === 9 ? Number(id[0]) : 0;
+}
+
+export function isMerged(segment: Segment): boolean {
+  return levelOf(segment) === 1 || levelOf(segment) === 2;
 }
 
 export function segmentKey({ clusterId, from, to, id, clockOffsetMs }: Segment): string {
@@ -197,12 +218,18 @@ export function encodeBatches(batches: readonly LoggedBatch[]): Uint8Array {
   return body;
 }
 
-/** Decodes a body whose checksum has been verified. */
-export function* decodeBatches(body: Buffer): Generator<LoggedBatch, void> {
+/** Decodes a body whose checksum has been verified. Yields the batches after `afterIndex`, up to `lastIndex`. */
+export function* decodeBatches(
+  body: Buffer,
+  afterIndex: LogIndex = 0,
+  lastIndex: LogIndex = Number.POSITIVE_INFINITY,
+): Generator<LoggedBatch, void> {
   for (let at = 0; at < body.byteLength; ) {
     const end = at + BATCH_HEAD_BYTES + body.readUInt32BE(at + 16);
-    const batch = body.subarray(at + BATCH_HEAD_BYTES, end);
-    yield { index: body.readDoubleBE(at), timeMs: body.readDoubleBE(at + 8), batch };
+    const index = body.readDoubleBE(at);
+    if (index > afterIndex && index <= lastIndex) {
+      yield { index, timeMs: body.readDoubleBE(at + 8), batch: body.subarray(at + BATCH_HEAD_BYTES, end) };
+    }
     at = end;
   }
 }

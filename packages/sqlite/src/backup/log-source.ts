@@ -8,10 +8,10 @@ import { decodeBatchEntry } from '../replica/batch-entry.ts';
 import { decodeEnvelope } from '../replica/envelope.ts';
 import { NO_BATCH_ID } from '../replica/position.ts';
 import { nowMs } from '../sql/system/pause.ts';
-import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point } from './format.ts';
+import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point, SEGMENT_BYTES } from './format.ts';
 
-/** A segment ends with the entry that takes it beyond this size. */
-const SEGMENT_BYTES = 4 * 1024 * 1024;
+/** A follower keeps what it has applied in the last one to two of these periods. */
+const RECENT_MS = 60_000;
 
 /** The current term, and whether this node leads in it. */
 export interface Leadership {
@@ -27,6 +27,8 @@ export interface BackupStatus {
   readonly problem: string | null;
   /** Why expired objects remain in the store; null if they are deleted. */
   readonly retentionProblem: string | null;
+  /** The log must keep its entries from this index on, because the store may lack them. Null on a follower. */
+  readonly neededIndex: LogIndex | null;
 }
 
 export type LogRead =
@@ -140,6 +142,8 @@ export class LogSource {
   readonly #node: NodeHandle;
   /** Null until the first report, and so on a node without continuous backup. */
   #completeAtMs: number | null = null;
+  /** The index that was applied at `atMs`, and the one from which the log is kept. */
+  #recent = { atMs: nowMs(), index: 0, keptIndex: 0 };
   /** The health codes that have been stated. */
   readonly #warnings = new Set<string>();
 
@@ -156,19 +160,34 @@ export class LogSource {
   }
 
   /** Returns null until this node has applied everything that earlier leaders committed. */
-  report({ lagMs, problem, retentionProblem }: BackupStatus): Leadership | null {
+  report({ lagMs, problem, retentionProblem, neededIndex }: BackupStatus): Leadership | null {
     const { appliedLogId, identity, isLeader, status, stopped } = this.#node;
     this.#completeAtMs = nowMs() - lagMs;
+    this.#retainLog(neededIndex);
     this.#warn('BACKUP_FAILS', 'the continuous backup fails, and is being retried', problem);
     this.#warn(
       'BACKUP_RETENTION_FAILS',
-      'the backup keeps growing, because it cannot delete objects',
+      'the backup keeps growing, because it cannot merge or delete objects',
       retentionProblem,
     );
     const { term } = status;
     const { clusterId } = identity;
     const isCurrent = appliedLogId.term === term && stopped === null;
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
+  }
+
+  /**
+   * One large write can exceed the tail of the log that a compaction keeps. So the leader keeps what it has not stored. A
+   * follower keeps its recent entries, in case the leader fails before it has stored them.
+   */
+  #retainLog(neededIndex: LogIndex | null): void {
+    const { index } = this.#node.appliedLogId;
+    if (neededIndex !== null) {
+      this.#recent = { atMs: nowMs(), index, keptIndex: neededIndex };
+    } else if (nowMs() - this.#recent.atMs >= RECENT_MS) {
+      this.#recent = { atMs: nowMs(), index, keptIndex: this.#recent.index };
+    }
+    this.#node.retainLog(this.#recent.keptIndex);
   }
 
   #warn(code: string, what: string, problem: string | null): void {

@@ -12,15 +12,27 @@ const BYTES_MAX = 8 * 1024 * 1024;
 /** The number of segments that are read at the same time. */
 const DOWNLOADS_MAX = 8;
 
+export interface ReadBackResult {
+  /** The keys of the objects that are missing or corrupt. */
+  readonly damaged: readonly string[];
+  /** True if it has read every object of the route. */
+  readonly isComplete: boolean;
+}
+
+/** Makes every listing show that a segment or snapshot is corrupt. */
+export function markDamaged({ store, signal }: Scope, key: string): Promise<void> {
+  return putObject(store, DAMAGED + key, new Uint8Array(0), signal);
+}
+
 export class ReadBack {
   /** The objects that the current pass has read. */
   #done = new Set<string>();
 
   /**
-   * Marks the corrupt objects that it finds, so that a listing shows the gap, and resolves with their keys. It deletes
-   * none, because a fault on the way to the store would then destroy the backup.
+   * Marks the corrupt objects that it finds, so that a listing shows the gap. It deletes none, because a fault on the way
+   * to the store would then destroy the backup.
    */
-  async run({ store, signal }: Scope, route: Route): Promise<readonly string[]> {
+  async run({ store, signal }: Scope, route: Route): Promise<ReadBackResult> {
     const keys = [snapshotKey(route.snapshot), ...partKeys(route.snapshot), ...segmentsOf(route).map(segmentKey)];
     const [done, rest] = [keys.filter((key) => this.#done.has(key)), keys.filter((key) => !this.#done.has(key))];
     const queue = [...rest, ...done].slice(0, OBJECTS_MAX);
@@ -42,9 +54,9 @@ export class ReadBack {
       read.push(...group);
     }
     for (const key of new Set(damaged.map((each) => (each.startsWith('log/') ? each : snapshotKey(route.snapshot))))) {
-      await putObject(store, DAMAGED + key, new Uint8Array(0), signal);
+      await markDamaged({ store, signal }, key);
     }
     this.#done = new Set(read.length > rest.length ? read.slice(rest.length) : [...done, ...read]);
-    return damaged;
+    return { damaged, isComplete: read.length === keys.length };
   }
 }

@@ -28,6 +28,7 @@ import {
   segmentKey,
   snapshotKey,
 } from './format.ts';
+import { SegmentReader } from './merge.ts';
 import { END, type Moment, momentIn, planRecovery, type RecoveryPlan, type Target } from './recovery-plan.ts';
 import { type BackupStore, RETRY_PAUSE_MS, resolveStore, withRetries } from './store.ts';
 
@@ -226,7 +227,8 @@ function targetOf({ time, position }: RecoverOptions): Target {
 }
 
 async function* readSnapshot(recovery: Recovery): AsyncGenerator<Uint8Array, void> {
-  for await (const body of download(recovery, 'snapshot', partKeys(recovery.snapshot))) {
+  const reads = partKeys(recovery.snapshot).map((key) => () => getObject(recovery.store, key, recovery.signal));
+  for await (const body of download(recovery, 'snapshot', reads)) {
     yield await decompress(body);
   }
 }
@@ -246,11 +248,13 @@ async function applySegments(file: ReplicaFile, recovery: Recovery): Promise<Omi
   verify(snapshotKey(snapshot), snapshot.point);
   let reached: Omit<Point, 'checksum'> = snapshot.point;
   const remaining = segments.values();
-  for await (const body of download(recovery, 'log', segments.map(segmentKey))) {
+  const reader = new SegmentReader({ ...recovery, clusterId: snapshot.clusterId });
+  const reads = segments.map((segment) => () => reader.read(segment));
+  for await (const body of download(recovery, 'log', reads)) {
     const { value: segment } = remaining.next();
     const isWanted = (entry: Omit<Point, 'checksum'>): boolean =>
       segment !== segments.at(-1) || momentOf(entry)[limit.unit] <= limit.value;
-    for (const { batch, ...entry } of [...decodeBatches(body)].filter(isWanted)) {
+    for (const { batch, ...entry } of [...decodeBatches(body, reached.index, segment?.to.index)].filter(isWanted)) {
       if (replica.apply(batch, null, true) === 'rejected') {
         throw new CorruptionError(
           `the backup is corrupt: the batch at index ${entry.index} does not follow the previous one`,
@@ -274,22 +278,22 @@ async function applySegments(file: ReplicaFile, recovery: Recovery): Promise<Omi
 
 /** Yields the bodies of objects in order, while the following ones are being downloaded. */
 async function* download(
-  { store, signal, onProgress }: Recovery,
+  { signal, onProgress }: Recovery,
   step: RecoveryProgress['step'],
-  keys: readonly string[],
+  reads: readonly (() => Promise<Buffer>)[],
 ): AsyncGenerator<Buffer, void> {
-  const start = (key: string): Promise<Buffer> => {
-    const body = getObject(store, key, signal);
+  const start = (read: () => Promise<Buffer>): Promise<Buffer> => {
+    const body = read();
     // A failure is thrown when its turn comes. Until then it must not be an unhandled rejection.
     body.catch(() => undefined);
     return body;
   };
-  const pending = keys.slice(0, DOWNLOADS_MAX).map(start);
+  const pending = reads.slice(0, DOWNLOADS_MAX).map(start);
   for (let done = 1, next = pending.shift(); next !== undefined; done += 1, next = pending.shift()) {
     yield await next;
-    onProgress?.({ step, done, total: keys.length });
+    onProgress?.({ step, done, total: reads.length });
     signal.throwIfAborted();
-    pending.push(...keys.slice(done + DOWNLOADS_MAX - 1, done + DOWNLOADS_MAX).map(start));
+    pending.push(...reads.slice(done + DOWNLOADS_MAX - 1, done + DOWNLOADS_MAX).map(start));
   }
 }
 

@@ -18,7 +18,7 @@ export interface Moment {
 
 export interface RecoveryPlan {
   readonly snapshot: Snapshot;
-  /** In log order. Each begins where the previous one ends. */
+  /** In log order. Each begins where the previous one ends, or before that. */
   readonly segments: readonly Segment[];
   /** The last moment to restore from the last segment. The earlier ones are applied whole. */
   readonly limit: Target;

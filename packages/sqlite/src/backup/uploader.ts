@@ -5,27 +5,39 @@
  */
 import { promisify } from 'node:util';
 import { constants, gzip } from 'node:zlib';
-import { type Logger, StorageError } from 'zlayer-consensus';
+import { type Logger, type LogIndex, StorageError } from 'zlayer-consensus';
 import { randomId } from '../sql/system/random-id.ts';
 import { type ClusterScope, deleteExpired, readRecentChain, readSnapshots } from './catalog.ts';
-import type { Chain } from './chain.ts';
+import { type Chain, segmentsOf } from './chain.ts';
 import {
+  DamagedObjectError,
   forkId,
   forkNumberOf,
+  newSegmentId,
   type Point,
   partKey,
   putObject,
+  type Segment,
   type Snapshot,
   segmentKey,
   snapshotKey,
 } from './format.ts';
 import type { BackupStatus, Leadership, RemoteLogSource } from './log-source.ts';
+import { findRun, LARGE_BYTES, MERGE_COUNT, type Run, storeMerged } from './merge.ts';
 import type { BackupConfig } from './options.ts';
-import { ReadBack } from './read-back.ts';
+import { markDamaged, ReadBack } from './read-back.ts';
 import { type BackupStore, RETRY_PAUSE_MS, type RetryOptions, withRetries } from './store.ts';
 
 export const CHECK_INTERVAL_MS = 60_000;
 const PART_BYTES = 4 * 1024 * 1024;
+/**
+ * A snapshot is due once a restore would read this many segments, and `SEGMENTS_PER_PART` for each part of the snapshot.
+ * Merged segments have about a quarter of a part's size or more, so the log is then several times the database.
+ */
+const SEGMENTS_MAX = 2000;
+const SEGMENTS_PER_PART = 16;
+/** For how long a leader that does not catch up keeps its log for the backup. Otherwise a slow store would fill its disk. */
+export const RETAIN_MAX_MS = 600_000;
 const BEHIND = 'it is more than a minute behind, because the store is slow or the first snapshot is not complete';
 
 const compress = promisify(gzip);
@@ -51,6 +63,8 @@ export interface UploaderDeps {
     nowMs(): number;
     pause(durationMs: number, signal?: AbortSignal): Promise<void>;
   };
+  /** Tests lower `MERGE_COUNT` and `SEGMENTS_MAX` with it. */
+  readonly tuning?: { readonly mergeCount?: number; readonly segmentsMax?: number };
 }
 
 /** The chain that is being written. */
@@ -59,12 +73,14 @@ interface Cursor {
   /** Where the next segment begins. Null until the first snapshot of a period has been opened. */
   point: Point | null;
   /** The newest complete snapshot that the chain passes. Without one, its segments cannot be restored. */
-  snapshot: Point | null;
+  snapshot: Pick<Snapshot, 'point' | 'partCount'> | null;
+  /** The segments that lead from that snapshot to `point`. */
+  segments: Segment[];
   clockOffsetMs: number;
 }
 
 /** `gap` lasts from a break in the chain until a new snapshot is complete. */
-type Task = 'log' | 'check' | 'snapshot' | 'expire' | 'gap';
+type Task = 'log' | 'check' | 'snapshot' | 'merge' | 'expire' | 'gap';
 
 /** Writes the backup during one term, either as the leader or as a follower. */
 export class Uploader {
@@ -75,9 +91,12 @@ export class Uploader {
   readonly #stopping = new AbortController();
   readonly #readBack = new ReadBack();
   #cursor: Cursor | null = null;
-  /** Null unless a snapshot is being written, or expired objects are being deleted. Never rejects. */
+  /** Null unless a snapshot is being written, or objects are being merged or deleted. Never rejects. */
   #background: Promise<void> | null = null;
+  #isMerging = false;
   #completeAtMs: number;
+  /** When the latest step began that stored all that this node had applied, even without a complete snapshot. */
+  #caughtUpAtMs: number;
   /** On a follower, the index that the store must reach before it can tell whether the leader has left a gap. */
   #fillIndex: number | null = null;
   readonly #problems = new Map<Task, string>();
@@ -89,6 +108,7 @@ export class Uploader {
     const firstPauseMs = Math.min(deps.config.intervalMs, RETRY_PAUSE_MS);
     this.#store = withRetries(deps.config.store, { firstPauseMs, pause: deps.clock.pause, failures: this.#failures });
     this.#completeAtMs = deps.clock.nowMs();
+    this.#caughtUpAtMs = this.#completeAtMs;
   }
 
   get status(): BackupStatus {
@@ -96,14 +116,24 @@ export class Uploader {
     // If the store hangs, no task fails, so the lag must be reported as a problem too.
     const isBehind = this.leadership.isLeader && lagMs > CHECK_INTERVAL_MS + this.#deps.config.intervalMs;
     const all = [
-      ...[...this.#problems].map(([task, text]) => ({ isRetention: task === 'expire', text })),
+      ...[...this.#problems].map(([task, text]) => ({ isRetention: task === 'expire' || task === 'merge', text })),
       ...[...this.#failures].map(({ method, error }) => ({ isRetention: method === 'delete', text: String(error) })),
     ];
     return {
       lagMs,
       problem: all.find(({ isRetention }) => !isRetention)?.text ?? (isBehind ? BEHIND : null),
       retentionProblem: all.find(({ isRetention }) => isRetention)?.text ?? null,
+      neededIndex: this.#neededIndex,
     };
+  }
+
+  /** Infinite if the store is down or too slow. The log is then compacted as usual, even if that leaves a gap. */
+  get #neededIndex(): LogIndex | null {
+    if (!this.leadership.isLeader) {
+      return null;
+    }
+    const isStalled = this.#problems.has('log') || this.#deps.clock.nowMs() - this.#caughtUpAtMs > RETAIN_MAX_MS;
+    return isStalled ? Number.POSITIVE_INFINITY : (this.#cursor?.point?.index ?? 0) + 1;
   }
 
   /** The ID under which the backup is being written; null until the store has been read. */
@@ -133,9 +163,10 @@ export class Uploader {
       }
     }
     // Last, so that it does not delay the first segment of a new leader.
-    if (this.#cursor?.snapshot) {
+    if (this.#cursor?.snapshot && !this.#isMerging) {
       await this.#runIfDue('check', () => this.#check({ readsBack: true }));
     }
+    this.#startMerge();
   }
 
   /**
@@ -174,7 +205,8 @@ export class Uploader {
     const { log, source, logger } = this.#deps;
     const before = newId === undefined ? this.#cursor : null;
     let clusterId = newId ?? before?.clusterId ?? (await this.#findClusterId());
-    const read = (): Promise<Chain> => (readsBack ? this.#readVerifiedChain(clusterId) : this.#readChain(clusterId, 1));
+    const read = (): Promise<Chain> =>
+      readsBack ? this.#readVerifiedChain(clusterId, before) : this.#readChain(clusterId, 1);
     let chain = await read();
     while (this.leadership.isLeader && (chain.spans.at(-1)?.to.index ?? 0) > source.point().index) {
       // A later leader may have written these objects. If so, this node now applies their entries.
@@ -189,8 +221,9 @@ export class Uploader {
       logger.warn({}, 'the store has lost objects of the backup; storing them again, or a new snapshot');
       this.#problems.set('gap', 'the store has lost objects, and the latest transactions cannot be restored');
     }
-    const [point, snapshot] = [end?.to ?? null, end?.route?.snapshot.point ?? null];
-    this.#cursor = { clusterId, point, snapshot, clockOffsetMs: end?.clockOffsetMs ?? 0 };
+    const [point, snapshot] = [end?.to ?? null, end?.route?.snapshot ?? null];
+    const segments = end?.route ? [...segmentsOf(end.route)] : [];
+    this.#cursor = { clusterId, point, snapshot, segments, clockOffsetMs: end?.clockOffsetMs ?? 0 };
     if (readsBack) {
       this.#postpone('check', CHECK_INTERVAL_MS);
     }
@@ -238,7 +271,7 @@ export class Uploader {
           // The new ID may have segments of yet another history, whose snapshot was lost or never completed.
           await this.#check({ readsBack: false, newId: this.#fork(cursor.clusterId) });
         } else {
-          this.#cursor = { ...cursor, point: null, snapshot: null };
+          this.#cursor = { ...cursor, point: null, snapshot: null, segments: [] };
         }
         return;
       }
@@ -247,6 +280,7 @@ export class Uploader {
         this.#runInBackground(this.#snapshotAndExpire(cursor, opened));
         opened = null;
       }
+      this.#caughtUpAtMs = startMs;
       if (cursor.snapshot !== null) {
         this.#completeAtMs = startMs;
         this.#problems.delete('gap');
@@ -266,34 +300,86 @@ export class Uploader {
         return read.type;
       }
       const { clusterId, clockOffsetMs } = cursor;
-      const key = segmentKey({ clusterId, from, to: read.to, id: randomId(4), clockOffsetMs });
-      await putObject(this.#store, key, read.body, this.#stopping.signal);
+      const id = newSegmentId(read.body.byteLength < LARGE_BYTES ? 0 : 3);
+      const segment = { clusterId, from, to: read.to, id, clockOffsetMs };
+      await putObject(this.#store, segmentKey(segment), read.body, this.#stopping.signal);
+      cursor.segments.push(segment);
       cursor.point = read.to;
     }
     return cursor.point?.index === until.index && cursor.point.checksum !== until.checksum ? 'diverged' : 'stored';
   }
 
-  #isSnapshotDue({ snapshot }: Cursor): boolean {
+  #isSnapshotDue({ snapshot, segments }: Cursor): boolean {
     if (!this.leadership.isLeader || this.#background !== null || !this.#isDue('snapshot')) {
       return false;
     }
     const { timeMs, checksum } = this.#deps.source.point();
-    return (
-      snapshot === null ||
-      (checksum !== snapshot.checksum && timeMs - snapshot.timeMs >= this.#deps.config.snapshotIntervalMs)
-    );
+    if (snapshot === null) {
+      return true;
+    }
+    const { config, tuning: { segmentsMax = SEGMENTS_MAX } = {} } = this.#deps;
+    const isOld = timeMs - snapshot.point.timeMs >= config.snapshotIntervalMs;
+    // Segments that have piled up during a slow upload of a snapshot must not cause the next one.
+    const isLong =
+      segments.length >= Math.max(segmentsMax, SEGMENTS_PER_PART * snapshot.partCount) && this.#findRun() === null;
+    return checksum !== snapshot.point.checksum && (isOld || isLong);
+  }
+
+  #findRun(): Run | null {
+    return findRun(this.#cursor?.segments ?? [], this.#deps.tuning?.mergeCount ?? MERGE_COUNT);
+  }
+
+  /** Never while a snapshot is being written, because a segment must end there. */
+  #startMerge(): void {
+    const cursor = this.#cursor;
+    const run = this.#background === null && this.#isDue('merge') ? this.#findRun() : null;
+    if (run !== null && cursor?.snapshot) {
+      this.#isMerging = true;
+      const merging = this.#runIfDue('merge', () => this.#merge(cursor, run));
+      this.#runInBackground(
+        merging.finally(() => {
+          this.#isMerging = false;
+        }),
+      );
+    }
+  }
+
+  async #merge(cursor: Cursor, run: Run): Promise<void> {
+    const scope = this.#scope(cursor.clusterId);
+    try {
+      const { merged, inputs } = await storeMerged(scope, run);
+      cursor.segments = cursor.segments.toSpliced(
+        cursor.segments.findIndex((each) => inputs.includes(each)),
+        inputs.length,
+        merged,
+      );
+      await this.#store.delete(inputs.map(segmentKey), scope.signal);
+      this.#schedule.delete('merge');
+    } catch (error) {
+      if (!(error instanceof DamagedObjectError)) {
+        throw error;
+      }
+      // The check repairs the chain, or reports that it cannot.
+      this.#deps.logger.warn({}, error.message);
+      await markDamaged(scope, error.key);
+      this.#schedule.delete('check');
+      this.#backOff('merge');
+    }
   }
 
   async #snapshotAndExpire(cursor: Cursor, opened: SourceSnapshot): Promise<void> {
-    const { clusterId } = cursor;
-    const isStored = await this.#attempt('snapshot', () => this.#storeSnapshot(cursor, opened));
+    const { clusterId, clockOffsetMs } = cursor;
+    const { point, positionOffset } = opened;
+    const snapshot = { clusterId, point, id: randomId(8), positionOffset, partCount: 0, clockOffsetMs };
+    const isStored = await this.#attempt('snapshot', () => this.#storeSnapshot(snapshot, opened));
     if (!isStored) {
       return this.#backOff('snapshot');
     }
     this.#schedule.delete('snapshot');
     // A check may have replaced the cursor meanwhile. A new cursor without a snapshot is not on this chain.
     if (this.#cursor?.clusterId === clusterId && (this.#cursor === cursor || this.#cursor.snapshot !== null)) {
-      this.#cursor.snapshot = opened.point;
+      this.#cursor.snapshot = snapshot;
+      this.#cursor.segments = this.#cursor.segments.filter(({ from }) => from.index >= point.index);
     }
     this.#schedule.delete('expire');
     await this.#expire(cursor);
@@ -309,13 +395,12 @@ export class Uploader {
     });
   }
 
-  async #storeSnapshot({ clusterId, clockOffsetMs }: Cursor, opened: SourceSnapshot): Promise<void> {
+  /** Counts the parts in `snapshot`. */
+  async #storeSnapshot(snapshot: Snapshot & { partCount: number }, opened: SourceSnapshot): Promise<void> {
     const { signal } = this.#stopping;
     const close = (): void => void opened.close();
     signal.addEventListener('abort', close);
     try {
-      const { point, positionOffset } = opened;
-      const snapshot = { clusterId, point, id: randomId(8), positionOffset, partCount: 0, clockOffsetMs };
       for await (const part of joinChunks(opened.chunks())) {
         const body = await compress(part, { level: constants.Z_BEST_SPEED });
         await putObject(this.#store, partKey(snapshot, snapshot.partCount), body, signal);
@@ -341,7 +426,7 @@ export class Uploader {
     const hasApplied = until !== undefined && until.index <= this.#deps.source.point().index;
     if (before !== undefined && hasApplied) {
       await this.#storeSegments(
-        { clusterId, point: before.to, snapshot: null, clockOffsetMs: before.clockOffsetMs },
+        { clusterId, point: before.to, snapshot: null, segments: [], clockOffsetMs: before.clockOffsetMs },
         until,
       );
     }
@@ -353,28 +438,35 @@ export class Uploader {
     }
   }
 
-  /** Repeats the read-back after it has found a corrupt object, because the chain then takes another route. */
-  async #readVerifiedChain(clusterId: string): Promise<Chain> {
-    const known = new Set<string>();
-    for (;;) {
-      const chain = await this.#readChain(clusterId, 1);
-      const route = chain.end?.route;
-      const damaged = route ? await this.#readBack.run(this.#scope(clusterId), route) : [];
+  /**
+   * Repeats the read-back after it has found a corrupt object, because the chain then takes another route. It lists the
+   * segments unless it has read all that `cursor` knows.
+   */
+  async #readVerifiedChain(clusterId: string, cursor: Cursor | null): Promise<Chain> {
+    const found = new Set<string>();
+    for (let known = cursor?.clusterId === clusterId ? cursor.segments : undefined; ; known = undefined) {
+      const chain = await this.#readChain(clusterId, 1, known);
+      const { route, to } = chain.end ?? {};
+      if (known !== undefined && to?.index !== cursor?.point?.index) {
+        continue;
+      }
+      const { damaged = [], isComplete = false } = route ? await this.#readBack.run(this.#scope(clusterId), route) : {};
       if (damaged.length === 0) {
-        return chain;
+        return known === undefined || isComplete ? chain : await this.#readChain(clusterId, 1);
       }
       for (const key of damaged) {
-        if (known.has(key)) {
+        if (found.has(key)) {
           throw new StorageError(`${key} is corrupt, and the store does not list the mark that says so`);
         }
-        known.add(key);
+        found.add(key);
         this.#deps.logger.warn({}, `the backup is corrupt: ${key} is missing or does not match its checksum`);
       }
     }
   }
 
-  #readChain(clusterId: string, snapshotCount: number): Promise<Chain> {
-    return readRecentChain(this.#scope(clusterId), snapshotCount, this.#deps.source.point().timeMs);
+  #readChain(clusterId: string, snapshotCount: number, known?: readonly Segment[]): Promise<Chain> {
+    const untilTimeMs = this.#deps.source.point().timeMs;
+    return readRecentChain(this.#scope(clusterId), { snapshotCount, untilTimeMs, known });
   }
 
   #scope(clusterId: string): ClusterScope {

@@ -115,6 +115,26 @@ test('writes continue while the store is down, which is reported, and the backup
   assert.deepEqual(await recoverIds(t, { store, position: first }), [1]);
 });
 
+test('a write that exceeds the tail of the log leaves no gap while the store is slow', async (t) => {
+  const store = new MemoryStore();
+  const config = { ...CONFIG, snapshotLogBytesSinceLast: 50_000 };
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1, { config });
+  await untilStored(store, await insert(database, 1));
+  const [called, responds] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  store.before = () => [called.resolve(), responds.promise][1];
+  await Promise.all([insert(database, 2), called.promise]);
+  const large = await insert(database, 3, 3_000_000);
+  let count = 3;
+  while (database.node.metrics().snapshot.index <= large + 3) {
+    await insert(database, ++count, 30_000);
+  }
+  responds.resolve();
+  await untilStored(store, database.position);
+  assert.equal((await listBackups(store)).length, 1);
+  assert.deepEqual(await recoverIds(t, { store, position: large }), [1, 2, 3]);
+  await until(() => database.node.metrics().purged.index >= large);
+});
+
 test('an outage does not keep the log from being compacted, and leaves a gap that is reported', async (t) => {
   const store = new MemoryStore();
   const warnings: string[] = [];

@@ -126,6 +126,7 @@ export class BackupModel {
   readonly #tally: Tally;
   readonly #store: FaultyStore;
   readonly #config: UploaderDeps['config'];
+  readonly #tuning: NonNullable<UploaderDeps['tuning']>;
   /** By log index. */
   #log: Entry[];
   /** The current log, and those that reverted disks have abandoned. */
@@ -146,6 +147,7 @@ export class BackupModel {
       this.#random.pick([1, 9000, 99 * HOUR_MS]),
     ];
     this.#config = { store: this.#store, intervalMs: 500, snapshotIntervalMs, retentionMs };
+    this.#tuning = { mergeCount: this.#random.pick([2, 2, 3, 64]) };
     this.#log = [{ timeMs: this.#logTimeMs, batch: null, state: tree.root }];
     this.#histories = [this.#log];
     this.#elect();
@@ -165,11 +167,16 @@ export class BackupModel {
     assert.equal(this.#leader.uploader.status.problem, null, 'the backup does not recover');
     await this.#restoreCorrectedTime();
     await this.#restoreAtRandom();
+    if ([...this.#store.objects.keys()].some((key) => /_[12][\da-f]{8}_/.test(key))) {
+      this.#count('stores with merged segments');
+    }
   }
 
   async #act(kind: number): Promise<void> {
     if (kind < 28) {
       this.#write();
+      // Otherwise few chains would be long enough to be merged.
+      await this.#step(this.#leader, this.#random.below(2));
     } else if (kind < 54) {
       await this.#step(this.#leader);
     } else if (kind < 62) {
@@ -283,6 +290,7 @@ export class BackupModel {
     };
     const deps: UploaderDeps = {
       config: this.#config,
+      tuning: this.#tuning,
       logger: SILENT,
       clock: { nowMs: () => this.#nowMs, pause: async (durationMs) => this.#advance(durationMs) },
       source: { point, snapshot },

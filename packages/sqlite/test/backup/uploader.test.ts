@@ -24,7 +24,7 @@ test('a leader reports a store that never responds', async () => {
     { clusterId: 'cluster', term: 1, isLeader: true },
   );
   await Promise.all([uploader.step(), called.promise]);
-  assert.deepEqual(uploader.status, { lagMs: 0, problem: null, retentionProblem: null });
+  assert.deepEqual(uploader.status, { lagMs: 0, problem: null, retentionProblem: null, neededIndex: 2 });
   nowMs = 2 * CHECK_INTERVAL_MS;
   await uploader.step();
   assert.match(String(uploader.status.problem), /more than a minute behind/);

@@ -1,0 +1,154 @@
+/**
+ * Replaces runs of small segments with larger ones, as the compaction levels of Litestream do. The number of objects that
+ * a check, the retention and a restore handle then grows with the size of the log, and hardly with its duration.
+ *
+ * A merged segment is an ordinary one with the batches of its inputs, so every moment stays restorable. The inputs are
+ * deleted only after it has been read back. No index is therefore ever without a segment, whatever a deposed leader merges
+ * at the same time. See chain.ts for segments that overlap as a result.
+ */
+import { type ClusterScope, readSegments } from './catalog.ts';
+import {
+  DamagedObjectError,
+  decodeBatches,
+  encodeBatches,
+  getObject,
+  isMerged,
+  type LoggedBatch,
+  levelOf,
+  newSegmentId,
+  putObject,
+  SEGMENT_BYTES,
+  type Segment,
+  segmentKey,
+} from './format.ts';
+
+/** How many segments of one level make one of the next. By default, that takes 32 seconds and then 34 minutes. */
+export const MERGE_COUNT = 64;
+/** A segment of this size is not merged again. */
+export const LARGE_BYTES: number = SEGMENT_BYTES / 4;
+/** The times in a segment share one clock offset. The estimate of the offset varies slightly even if no clock is set. */
+const OFFSET_TOLERANCE_MS = 10;
+const DOWNLOADS_MAX = 8;
+
+/** Consecutive segments, and the level of the one that replaces them. */
+export interface Run {
+  readonly segments: readonly Segment[];
+  readonly level: 1 | 2;
+}
+
+/** Returns the next run of a route to merge. The newest `count` segments stay, because a new leader may continue there. */
+export function findRun(route: readonly Segment[], count: number): Run | null {
+  const settled = route.slice(0, -count);
+  for (const level of [1, 2] as const) {
+    let run: Segment[] = [];
+    for (const segment of settled) {
+      const isInput = levelOf(segment) < level;
+      const stepMs = Math.abs(segment.clockOffsetMs - (run[0] ?? segment).clockOffsetMs);
+      if (!isInput || stepMs > OFFSET_TOLERANCE_MS) {
+        // This run cannot grow any more.
+        if (run.length > 1) {
+          return { segments: run.slice(0, count), level };
+        }
+        run = [];
+      }
+      run.push(...(isInput ? [segment] : []));
+      if (run.length >= count && levelOf(segment) === level - 1) {
+        return { segments: run.slice(0, count), level };
+      }
+    }
+  }
+  return null;
+}
+
+/**
+ * Stores a segment that replaces the first `inputs` of a run: at least two, and as many as fit. The caller deletes those.
+ * @throws DamagedObjectError
+ */
+export async function storeMerged(
+  { store, signal }: ClusterScope,
+  { segments, level }: Run,
+): Promise<{ readonly merged: Segment; readonly inputs: readonly Segment[] }> {
+  const [inputs, batches] = [[] as Segment[], [] as LoggedBatch[][]];
+  let bytes = 0;
+  while (inputs.length < segments.length && (bytes < SEGMENT_BYTES || inputs.length < 2)) {
+    const group = segments.slice(inputs.length, inputs.length + DOWNLOADS_MAX);
+    const read = async (segment: Segment) => ({ segment, body: await getObject(store, segmentKey(segment), signal) });
+    for (const { segment, body } of await Promise.all(group.map(read))) {
+      if (bytes < SEGMENT_BYTES || inputs.length < 2) {
+        // An input may overlap the one before it.
+        batches.push([...decodeBatches(body, inputs.at(-1)?.to.index)]);
+        inputs.push(segment);
+        bytes += body.byteLength;
+      }
+    }
+  }
+  const [first, last] = [inputs[0], inputs.at(-1)];
+  const hasGap = inputs.some(({ from }, at) => from.index > (inputs[at - 1]?.to ?? from).index);
+  if (first === undefined || last === undefined || hasGap) {
+    throw new RangeError('a run must consist of consecutive segments');
+  }
+  // With the largest offset, a restore by time never includes a later transaction because of the merge.
+  const clockOffsetMs = Math.max(...inputs.map((each) => each.clockOffsetMs));
+  const merged = { ...first, to: last.to, id: newSegmentId(bytes >= LARGE_BYTES ? 2 : level), clockOffsetMs };
+  await putObject(store, segmentKey(merged), encodeBatches(batches.flat()), signal);
+  await getObject(store, segmentKey(merged), signal);
+  return { merged, inputs };
+}
+
+interface ReadSegment {
+  readonly segment: Segment;
+  readonly body: Buffer;
+}
+
+/** Reads the segments of a restore, which the leader may merge and delete after they have been listed. */
+export class SegmentReader {
+  readonly #scope: ClusterScope;
+  /** The latest replacement, which usually also contains the next segment. */
+  #latest: Promise<ReadSegment | null> = Promise.resolve(null);
+
+  constructor(scope: ClusterScope) {
+    this.#scope = scope;
+  }
+
+  /**
+   * Resolves with a body that has the batches of `segment`, and possibly others.
+   * @throws DamagedObjectError
+   */
+  async read(segment: Segment): Promise<Buffer> {
+    try {
+      return await getObject(this.#scope.store, segmentKey(segment), this.#scope.signal);
+    } catch (error) {
+      if (!(error instanceof DamagedObjectError)) {
+        throw error;
+      }
+      this.#latest = this.#latest.then((known) =>
+        known !== null && contains(known.segment, segment) ? known : this.#findReplacement(segment),
+      );
+      return (await this.#latest)?.body ?? Promise.reject(error);
+    }
+  }
+
+  /** A replacement may itself be merged before it is read. */
+  async #findReplacement(missing: Segment): Promise<ReadSegment | null> {
+    const { store, clusterId, signal } = this.#scope;
+    for (const tried = new Set([segmentKey(missing)]); ; ) {
+      const listed = await readSegments(this.#scope, [`log/${clusterId}/`]);
+      const segment = listed.find((each) => isMerged(each) && contains(each, missing) && !tried.has(segmentKey(each)));
+      if (segment === undefined) {
+        return null;
+      }
+      tried.add(segmentKey(segment));
+      try {
+        return { segment, body: await getObject(store, segmentKey(segment), signal) };
+      } catch (error) {
+        if (!(error instanceof DamagedObjectError)) {
+          throw error;
+        }
+      }
+    }
+  }
+}
+
+function contains(outer: Segment, inner: Segment): boolean {
+  return outer.from.index <= inner.from.index && inner.to.index <= outer.to.index;
+}

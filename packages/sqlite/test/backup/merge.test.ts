@@ -1,0 +1,189 @@
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { isMerged, parseSegmentKey, type Segment } from '../../src/backup/format.ts';
+import { readSegment } from '../../src/backup/log-source.ts';
+import { findRun, MERGE_COUNT, storeMerged } from '../../src/backup/merge.ts';
+import { CHECK_INTERVAL_MS, RETAIN_MAX_MS, Uploader, type UploaderDeps } from '../../src/backup/uploader.ts';
+import { listBackups } from '../../src/index.ts';
+import { SILENT } from '../support/databases.ts';
+import { newPath } from '../support/replica.ts';
+import { StateTree, type Successor } from './state-tree.ts';
+import { MemoryStore, recoverIds } from './support.ts';
+
+const INTERVAL_MS = 500;
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
+
+/** A leader whose log gets one entry per step. The first `writeCount` insert an item, and the others have no batch. */
+async function startLeader(t: TestContext, writeCount: number, tuning: UploaderDeps['tuning'] = {}) {
+  const [tree, store] = [new StateTree(newPath(t)), new MemoryStore()];
+  const writes: Successor[] = [{ entry: new Uint8Array(0), state: tree.root }];
+  const stateAt = (index: number) => writes[Math.min(index, writes.length - 1)]?.state ?? assert.fail();
+  upTo(writeCount).map((index) => writes.push(tree.next(stateAt(index - 1))));
+  const node = { index: 0, nowMs: 0, clockOffsetMs: 0 };
+  const point = () => ({ index: node.index, timeMs: node.index * INTERVAL_MS, checksum: stateAt(node.index).checksum });
+  const read = async (index: number) => ({
+    batches: writes.slice(index, index + 1).map(({ entry }) => ({ index, timeMs: index * INTERVAL_MS, batch: entry })),
+    nextIndex: index + 1,
+  });
+  const snapshot = async () => {
+    const chunks = ReadableStream.from([stateAt(node.index).copy]);
+    return { point: point(), positionOffset: 0, chunks: () => chunks, close: async () => undefined };
+  };
+  const uploader = new Uploader(
+    {
+      config: { store, intervalMs: INTERVAL_MS, snapshotIntervalMs: 1e9, retentionMs: 1e9 },
+      log: {
+        read: (from, until) => readSegment(read, from, until),
+        clockOffsetMs: async () => node.clockOffsetMs,
+        waitUntilFresh: async () => undefined,
+      },
+      source: { point, snapshot },
+      logger: SILENT,
+      clock: { nowMs: () => node.nowMs, pause: async () => undefined },
+      tuning,
+    },
+    { clusterId: 'shop', term: 1, isLeader: true },
+  );
+  const run = async (stepCount: number, entriesPerStep = 1): Promise<void> => {
+    for (let step = 0; step < stepCount; step += 1) {
+      node.index += entriesPerStep;
+      node.nowMs += INTERVAL_MS;
+      await uploader.step();
+      await uploader.whenIdle();
+    }
+  };
+  const segments = (): Segment[] =>
+    store
+      .keysIn('log/')
+      .flatMap((key) => parseSegmentKey(key) ?? [])
+      .sort((left, right) => left.from.index - right.from.index);
+  await run(1);
+  return { store, node, uploader, run, segments };
+}
+
+test('the number of segments hardly grows with time, and every moment stays restorable', async (t) => {
+  const { store, run, segments } = await startLeader(t, 12, { mergeCount: 8 });
+  await run(650);
+  assert.ok(segments().length <= 650 / 64 + 3 * 8, `${segments().length} segments`);
+  assert.equal(store.keysIn('snapshots/').length, 1);
+  assert.deepEqual(await recoverIds(t, { store, position: 5 }), upTo(5));
+  assert.deepEqual(await recoverIds(t, { store, time: new Date(7 * INTERVAL_MS + 1) }), upTo(7));
+  assert.deepEqual(await recoverIds(t, { store }), upTo(12));
+});
+
+test('a day of segments leaves fewer than 250, also with some large ones among them', () => {
+  const point = { index: 0, timeMs: 0, checksum: '' };
+  const at = (level: number): Segment => ({
+    clusterId: '',
+    from: point,
+    to: point,
+    id: `${level}00000000`,
+    clockOffsetMs: 0,
+  });
+  const route: Segment[] = [];
+  for (let step = 0; step < 172_800; step += 16) {
+    route.push(...upTo(16).map(() => at(0)), ...(step % 16_000 === 0 ? [at(3)] : []));
+    const { segments = [], level = 0 } = findRun(route, MERGE_COUNT) ?? {};
+    route.splice(
+      route.indexOf(segments[0] ?? at(0)),
+      segments.length,
+      ...segments.slice(0, 1).map(() => at(level)),
+    );
+    assert.ok(route.length < 280);
+  }
+  assert.ok(route.length < 250, `${route.length} segments`);
+});
+
+test('segments that cannot be merged lead to a snapshot', async (t) => {
+  const { store, node, run } = await startLeader(t, 20, { mergeCount: 2, segmentsMax: 16 });
+  for (let step = 0; step < 18; step += 1) {
+    node.clockOffsetMs += 1000;
+    await run(1);
+  }
+  assert.equal(store.keysIn('snapshots/').length, 2);
+});
+
+test('a restore continues when its segments are merged after it has listed them', async (t) => {
+  const { store, run } = await startLeader(t, 12, { mergeCount: 3 });
+  await run(4);
+  const get = store.get.bind(store);
+  store.get = async (key) => {
+    store.get = get;
+    await run(20);
+    return await get(key);
+  };
+  assert.deepEqual(await recoverIds(t, { store, position: 4 }), upTo(4));
+});
+
+test('a listing that has missed both a merged segment and its inputs is repeated', async (t) => {
+  const { store, run } = await startLeader(t, 8, { mergeCount: 3 });
+  await run(7);
+  const list = store.list.bind(store);
+  store.list = async function* (prefix) {
+    store.list = prefix.startsWith('log/') ? list : store.list;
+    for await (const key of list(prefix)) {
+      const segment = parseSegmentKey(key);
+      yield* segment !== null && isMerged(segment) ? [] : [key];
+    }
+  };
+  assert.deepEqual(await recoverIds(t, { store }), upTo(8));
+});
+
+test('two leaders that merge overlapping runs lose nothing', async (t) => {
+  const { store, run, segments } = await startLeader(t, 8);
+  await run(7);
+  const [all, keys] = [segments(), store.keysIn('log/')];
+  for (const inputs of [all.slice(0, 4), all.slice(2)]) {
+    await storeMerged({ store, clusterId: 'shop' }, { segments: inputs, level: 1 });
+  }
+  await store.delete(keys);
+  assert.equal((await listBackups(store)).length, 1);
+  for (const position of [4, 6, 8]) {
+    assert.deepEqual(await recoverIds(t, { store, position }), upTo(position));
+  }
+});
+
+test('the inputs stay if the merged segment does not arrive intact', async (t) => {
+  const { store, run } = await startLeader(t, 8, { mergeCount: 2 });
+  const put = store.put.bind(store);
+  store.put = (key, bytes) => put(key, /^log.*_1[\da-f]{8}_/.test(key) ? bytes.subarray(1) : bytes);
+  await run(7);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(8));
+});
+
+test('a check lists the segments only if it cannot read them all, and finds a lost one either way', async (t) => {
+  for (const [count, lists] of [
+    [20, false],
+    [600, true],
+  ] as const) {
+    const { store, node, uploader, run } = await startLeader(t, 2, { mergeCount: 1000 });
+    await run(count);
+    const listed: string[] = [];
+    store.before = (method, key) => listed.push(`${method} ${key}`);
+    const check = (): Promise<void> => {
+      node.nowMs += CHECK_INTERVAL_MS;
+      return run(1, 0);
+    };
+    await check();
+    assert.equal(
+      listed.some((call) => call.startsWith('list log/')),
+      lists,
+    );
+    store.objects.delete(store.keysIn('log/')[10] ?? '');
+    await check();
+    assert.match(String(uploader.status.problem), /lost objects/);
+  }
+});
+
+test('the leader keeps its log for a slow store, but not forever, and not for one that is down', async (t) => {
+  const { store, node, uploader, run } = await startLeader(t, 2);
+  await run(2);
+  assert.equal(uploader.status.neededIndex, 4);
+  node.nowMs += RETAIN_MAX_MS + 1;
+  assert.equal(uploader.status.neededIndex, Number.POSITIVE_INFINITY);
+  await run(1);
+  assert.equal(uploader.status.neededIndex, 5);
+  store.before = () => assert.fail('down');
+  await run(1);
+  assert.equal(uploader.status.neededIndex, Number.POSITIVE_INFINITY);
+});
