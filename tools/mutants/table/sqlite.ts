@@ -409,6 +409,20 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     test: 'packages/sqlite/test/remote/raw-pages.test.ts',
   },
   {
+    name: 'sqlite-batch-skips-deferred-check',
+    bug: "A remote batch that violates a deferred constraint succeeds, because another caller's write satisfies it.",
+    origin: 'SQLite, which checks deferred constraints at COMMIT and not at RELEASE',
+    patches: [
+      {
+        file: 'packages/sqlite/src/remote/whole-batch.ts',
+        search: 'hasDeferredViolations(acquired())',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/sqlite/test/remote/whole-batch.test.ts',
+    titles: 'deferred constraint',
+  },
+  {
     name: 'sqlite-relayed-transaction-survives-refusal',
     bug: 'A transaction can still commit after another node has refused one of its requests.',
     origin: 'PostgreSQL: a transaction with a failed statement can only be rolled back',

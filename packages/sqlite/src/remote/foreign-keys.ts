@@ -60,6 +60,11 @@ export function withoutForeignKeys<T>(connection: Connection, run: () => T): T {
   }
 }
 
+/** True if a COMMIT would fail because of a deferred foreign key. It needs the extension limits.c. */
+export function hasDeferredViolations(connection: Connection): boolean {
+  return connection.prepareOwn('SELECT zlayer_violations() AS found').get()?.['found'] !== 0;
+}
+
 function areEnforced(connection: Connection): boolean {
   // Not a cached statement, because SQLite reads the setting while it compiles the pragma.
   return connection.database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'] === 1;

@@ -9,10 +9,12 @@ import { type Caller, checkAccess } from 'zlayer-consensus/toolkit';
 import type { Connection } from '../sql/connection.ts';
 import { View } from '../sql/view.ts';
 import { withoutForeignKeys } from './foreign-keys.ts';
+import { needsExtension } from './options.ts';
 import { NO_RESULT, RemoteError, type Statement, type WireResult } from './protocol.ts';
 import { type ParsedStatement, parseStatement } from './sql-text.ts';
 import { bindValues, checkedText, describeColumns, type Executed, runStatement } from './statement.ts';
 import { type Backend, RemoteTransaction } from './transaction.ts';
+import { type InnerStatement, runWholeBatch } from './whole-batch.ts';
 
 /** One HTTP request. */
 export interface Exchange {
@@ -38,6 +40,13 @@ export interface ExecuteOptions {
   readonly isAlone: boolean;
   /** True if the stream ends before it runs another statement. */
   readonly isLast: boolean;
+}
+
+/** The outcome of the first steps of a batch. */
+export interface FirstSteps {
+  readonly results: readonly WireResult[];
+  /** The error of the step that follows them, which is BEGIN or COMMIT; null if they include the COMMIT. */
+  readonly error: unknown;
 }
 
 export class RemoteSession {
@@ -118,6 +127,60 @@ export class RemoteSession {
         authorize(exchange, command.type === 'read' ? (this.#transaction?.role ?? 'read') : 'write', text);
         return await this.#run(parsed, statement, exchange);
     }
+  }
+
+  /**
+   * Runs the statements from the first, if that is a BEGIN, up to its COMMIT, as one synchronous transaction: see
+   * whole-batch.ts. Resolves with null if they must be executed one by one.
+   * @param statements each with its text; each is due if those before it succeed
+   */
+  async tryWhole(
+    statements: readonly (readonly [Statement, string])[],
+    exchange: Exchange,
+  ): Promise<FirstSteps | null> {
+    const { config, isMigration } = this.#backend;
+    const isPlain = this.#transaction === null && this.#enforcesForeignKeys && !isMigration && !exchange.hasFailedBegin;
+    // An error recurs when its statement is executed.
+    const inner = isPlain && needsExtension(config) && (await this.#findInner(statements, exchange).catch(() => null));
+    if (!inner) {
+      return null;
+    }
+    this.#hasFailedCommit = false;
+    try {
+      const before = { results: [], counts: this.#counts, bytesLeft: exchange.bytesLeft };
+      const outcome = await runWholeBatch(this.#backend, inner, before);
+      if (outcome === null) {
+        return null;
+      }
+      const { results, counts, bytesLeft, commitError } = outcome;
+      [this.#counts, exchange.bytesLeft, this.#hasFailedCommit] = [counts, bytesLeft, commitError !== null];
+      return { results: [NO_RESULT, ...results, ...(commitError === null ? [NO_RESULT] : [])], error: commitError };
+    } catch (error) {
+      exchange.hasFailedBegin = true;
+      return { results: [], error };
+    }
+  }
+
+  /** Returns the statements between BEGIN and COMMIT, if they only read and change rows, and the caller may write. */
+  async #findInner(
+    statements: readonly (readonly [Statement, string])[],
+    exchange: Exchange,
+  ): Promise<readonly InnerStatement[] | null> {
+    const inner: InnerStatement[] = [];
+    for (const [index, [statement, text]] of statements.entries()) {
+      const parsed = await this.#parse(text, exchange);
+      const { command } = parsed;
+      if (index > 0 && command.type === 'commit') {
+        return inner;
+      }
+      const isBegin = command.type === 'begin' && command.mode !== 'read';
+      if (index === 0 ? !isBegin : parsed.opensTransaction || (command.type !== 'read' && command.type !== 'change')) {
+        return null;
+      }
+      authorize(exchange, 'write', text);
+      inner.push(...(index === 0 ? [] : [{ parsed, statement }]));
+    }
+    return null;
   }
 
   async describe(text: string, exchange: Exchange): Promise<object> {

@@ -9,8 +9,14 @@ import { encodeValue, RemoteError, type Statement, type WireColumn, type WireRes
 import { findOwnTable, type ParsedStatement, withTable } from './sql-text.ts';
 import { isInterrupt, withLimits } from './statement-limits.ts';
 
-/** The first two change the connection that all callers share, and the others give access to native code. */
-const FORBIDDEN_FUNCTIONS = ['zlayer_limit', 'zlayer_foreign_keys', 'load_extension', 'fts3_tokenizer'];
+/** The first three belong to the connection that all callers share, and the others give access to native code. */
+const FORBIDDEN_FUNCTIONS = [
+  'zlayer_limit',
+  'zlayer_foreign_keys',
+  'zlayer_violations',
+  'load_extension',
+  'fts3_tokenizer',
+];
 /**
  * The first holds what the application's idempotent transactions returned, which may be in no table, such as a token
  * that is stored only as a hash. The second, if SQLite was built with it, would show the pages of the first.

@@ -4,6 +4,7 @@ import { isError } from 'zlayer-consensus/toolkit';
 import { isClusterError } from '../sql/errors.ts';
 import {
   type Condition,
+  NO_RESULT,
   RemoteError,
   type SqlSource,
   type Statement,
@@ -71,10 +72,19 @@ export class Stream {
   /** `isLast`, here and below: the stream ends before another request runs SQL. */
   async runBatch(steps: readonly Step[], exchange: Exchange, isLast: boolean = false): Promise<WireBatchResult> {
     const batch = { step_results: [] as (WireResult | null)[], step_errors: [] as (WireError | null)[] };
-    for (const [index, { condition, statement }] of steps.entries()) {
+    const first = await this.session.tryWhole(this.#dueInTransaction(steps), exchange);
+    for (const result of first?.results ?? []) {
+      batch.step_results.push(result);
+      batch.step_errors.push(null);
+    }
+    if (first !== null && first.error !== null) {
+      batch.step_results.push(null);
+      batch.step_errors.push(countError(first.error, exchange));
+    }
+    for (const [index, { condition, statement }] of [...steps.entries()].slice(batch.step_results.length)) {
       let [result, error]: [WireResult | null, WireError | null] = [null, null];
       try {
-        const isDue = condition === null || this.#holds(condition, batch);
+        const isDue = condition === null || holds(condition, batch, this.session.isAutocommit);
         result = isDue ? await this.#execute(statement, exchange, placeOf(index, steps, isLast)) : null;
       } catch (thrown) {
         error = countError(thrown, exchange);
@@ -83,6 +93,20 @@ export class Stream {
       batch.step_errors.push(error);
     }
     return batch;
+  }
+
+  /** Returns the first steps that are due if the very first begins a transaction, and each of them succeeds. */
+  #dueInTransaction(steps: readonly Step[]): readonly (readonly [Statement, string])[] {
+    const assumed = { step_results: steps.map(() => NO_RESULT), step_errors: steps.map(() => null) };
+    const due: (readonly [Statement, string])[] = [];
+    for (const { condition, statement } of steps) {
+      const text = typeof statement.source === 'string' ? statement.source : this.#stored.get(statement.source);
+      if (text === undefined || (condition !== null && !holds(condition, assumed, due.length === 0))) {
+        break;
+      }
+      due.push([statement, text]);
+    }
+    return due;
   }
 
   /** Returns the fields of the response, except its type. */
@@ -128,23 +152,6 @@ export class Stream {
     }
   }
 
-  #holds(condition: Condition, batch: WireBatchResult): boolean {
-    switch (condition.type) {
-      case 'ok':
-        return batch.step_results[condition.step] !== null;
-      case 'error':
-        return batch.step_errors[condition.step] !== null;
-      case 'not':
-        return !this.#holds(condition.condition, batch);
-      case 'and':
-        return condition.conditions.every((inner) => this.#holds(inner, batch));
-      case 'or':
-        return condition.conditions.some((inner) => this.#holds(inner, batch));
-      case 'is_autocommit':
-        return this.session.isAutocommit;
-    }
-  }
-
   #store(id: number, text: string): void {
     if (this.#stored.has(id)) {
       throw new RemoteError('PROTOCOL', `sql_id ${id} is already in use`);
@@ -174,6 +181,23 @@ export class Stream {
 }
 
 type Place = Omit<ExecuteOptions, 'text'>;
+
+function holds(condition: Condition, batch: WireBatchResult, isAutocommit: boolean): boolean {
+  switch (condition.type) {
+    case 'ok':
+      return batch.step_results[condition.step] !== null;
+    case 'error':
+      return batch.step_errors[condition.step] !== null;
+    case 'not':
+      return !holds(condition.condition, batch, isAutocommit);
+    case 'and':
+      return condition.conditions.every((inner) => holds(inner, batch, isAutocommit));
+    case 'or':
+      return condition.conditions.some((inner) => holds(inner, batch, isAutocommit));
+    case 'is_autocommit':
+      return isAutocommit;
+  }
+}
 
 /** The place of a statement in its batch or script. */
 function placeOf(index: number, { length }: readonly unknown[], isLast: boolean): Place {

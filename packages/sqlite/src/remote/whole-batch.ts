@@ -1,0 +1,105 @@
+/**
+ * Runs a batch that begins and commits its own transaction as one synchronous transaction. It then needs no write lease,
+ * and shares a SQLite commit and a log entry with the writes of other callers.
+ *
+ * Only success is reported from here. A batch in which anything fails is rolled back, and the stream runs it again
+ * statement by statement, so its errors and conditions have one implementation.
+ */
+import type { StatementResultingChanges } from 'node:sqlite';
+import { isClusterError } from '../sql/errors.ts';
+import { nowMs } from '../sql/system/pause.ts';
+import { View } from '../sql/view.ts';
+import { hasDeferredViolations } from './foreign-keys.ts';
+import type { Statement, WireResult } from './protocol.ts';
+import type { ParsedStatement } from './sql-text.ts';
+import { bindValues, checkedText, runStatement } from './statement.ts';
+import type { Backend } from './transaction.ts';
+
+/** A batch that takes longer runs statement by statement, which lets the event loop turn in between. */
+const WHOLE_MAX_MS = 100;
+
+/** A query, INSERT, UPDATE or DELETE between BEGIN and COMMIT, for which the caller is authorized. */
+export interface InnerStatement {
+  readonly parsed: ParsedStatement;
+  readonly statement: Statement;
+}
+
+/** What each statement leaves for the next. */
+export interface Progress {
+  readonly results: readonly WireResult[];
+  readonly counts: StatementResultingChanges | null;
+  readonly bytesLeft: number;
+}
+
+export interface WholeOutcome extends Progress {
+  /** Set if the statements have run, but it is unknown whether they were committed. */
+  readonly commitError: unknown;
+}
+
+class UnfitError extends Error {}
+
+/**
+ * Resolves with null if nothing was applied, and the batch must run statement by statement.
+ * @throws the errors of `Database.transaction` after which nothing was applied
+ */
+export async function runWholeBatch(
+  backend: Backend,
+  statements: readonly InnerStatement[],
+  before: Progress,
+): Promise<WholeOutcome | null> {
+  const { database, turns } = backend;
+  // The queue repeats a transaction whose entry loses, or whose SQLite commit another one has failed.
+  const latest: { progress: Progress | null; isUnfit: boolean } = { progress: null, isUnfit: false };
+  const run = (view: View): Progress | null => {
+    latest.progress = null;
+    try {
+      latest.progress = latest.isUnfit ? null : turns.tryRun(() => runAll(backend, view, statements, before));
+    } catch {
+      latest.isUnfit = true;
+    }
+    if (latest.isUnfit) {
+      throw new UnfitError();
+    }
+    return latest.progress;
+  };
+  try {
+    return { ...(await turns.repeat(() => database.transaction(run))), commitError: null };
+  } catch (error) {
+    if (error instanceof UnfitError) {
+      return null;
+    }
+    if (isClusterError(error) && error.retry === 'unsafe' && latest.progress !== null) {
+      return { ...latest.progress, commitError: error };
+    }
+    throw error;
+  }
+}
+
+function runAll({ config }: Backend, view: View, statements: readonly InnerStatement[], before: Progress): Progress {
+  const endMs = nowMs() + Math.min(WHOLE_MAX_MS, config.statementLimitMs, config.transactionLimitMs);
+  const acquired = View.connectionOf(view).acquire({ allowsSavepoints: false });
+  // SQLite checks only at its commit. Another transaction in that commit must neither mend nor hide a violation.
+  const checkDeferred = (): void => {
+    if (hasDeferredViolations(acquired())) {
+      throw new UnfitError();
+    }
+  };
+  checkDeferred();
+  const results: WireResult[] = [];
+  let { counts, bytesLeft } = before;
+  for (const { parsed, statement } of statements) {
+    const [connection, statementLimitMs] = [acquired(), Math.ceil(endMs - nowMs())];
+    if (statementLimitMs <= 0) {
+      throw new UnfitError();
+    }
+    const query = { text: checkedText(parsed), ...bindValues(parsed, statement), readsBigInts: true };
+    const kind = { isChange: parsed.command.type === 'change', dropsTable: false, wantsRows: statement.wantsRows };
+    const options = { ...kind, config: { ...config, statementLimitMs }, bytesLeft };
+    const executed = connection.counters.continueFrom(counts, () => runStatement(connection, query, options));
+    results.push(executed.result);
+    counts = executed.counts ?? counts;
+    bytesLeft -= executed.bytes;
+  }
+  checkDeferred();
+  return { results, counts, bytesLeft };
+}

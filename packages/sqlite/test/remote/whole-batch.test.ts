@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict';
+import { describe, type TestContext, test } from 'node:test';
+import { BusyError, IndeterminateError } from 'zlayer-consensus';
+import { countTo, NEEDS_EXTENSION, post, SLOW_ROWS, serveAlone, textsIn } from './support.ts';
+
+const CHILD = 'CREATE TABLE child (parent REFERENCES item DEFERRABLE INITIALLY DEFERRED)';
+const insert = (text: string): string => `INSERT INTO item (text) VALUES ('${text}')`;
+
+async function serve(t: TestContext) {
+  const served = await serveAlone(t);
+  await served.database.exec(CHILD);
+  return { ...served, leases: t.mock.method(served.database, 'beginAlone').mock };
+}
+
+describe('a batch with its own BEGIN and COMMIT', NEEDS_EXTENSION, () => {
+  test('needs no lease, and has the results and counters of its own statements', async (t) => {
+    const { client, database, leases } = await serve(t);
+    const query = 'SELECT text FROM item WHERE id = last_insert_rowid()';
+    const texts = ['a', 'b', 'c'];
+    const results = await Promise.all(texts.map((text) => client.batch([insert(text), query], 'write')));
+    assert.deepEqual(
+      results.map(([inserted, selected]) => [inserted?.rowsAffected, selected?.rows[0]?.[0]]),
+      texts.map((text) => [1, text]),
+    );
+    assert.deepEqual([(await textsIn(database)).sort(), leases.callCount()], [texts, 0]);
+  });
+
+  test('is applied once if it has a savepoint or is slow, and not at all if a statement fails', async (t) => {
+    const { client, database, leases } = await serve(t);
+    await client.batch([insert('a'), 'SAVEPOINT one', insert('b'), 'ROLLBACK TO one'], 'write');
+    await client.batch([insert('c'), countTo(SLOW_ROWS / 4)], 'write');
+    for (const failure of ['INSERT INTO item (id) VALUES (1)', 'INSERT OR ROLLBACK INTO item (id) VALUES (1)']) {
+      await assert.rejects(client.batch([insert('d'), failure], 'write'), { code: 'SQLITE_CONSTRAINT' });
+    }
+    assert.deepEqual(await textsIn(database), ['a', 'c']);
+    assert.ok(leases.callCount() >= 3);
+  });
+
+  test('fails for its deferred constraint, even if a later write in the same commit would satisfy it', async (t) => {
+    const { client, database } = await serve(t);
+    const transaction = database.transaction.bind(database);
+    const withParent: typeof transaction = (run, options) => {
+      const done = transaction(run, options);
+      void transaction((next) => next.exec('INSERT INTO item (id) VALUES (7); DELETE FROM child; DELETE FROM item'));
+      return done;
+    };
+    t.mock.method(database, 'transaction', withParent, { times: 1 });
+    await assert.rejects(client.batch(['INSERT INTO child VALUES (7)'], 'write'), /FOREIGN KEY/);
+    await client.batch(['INSERT INTO child VALUES (8)', 'INSERT INTO item (id) VALUES (8)'], 'write');
+  });
+
+  test('reports an unknown outcome at COMMIT and a refusal at BEGIN, and is not repeated', async (t) => {
+    const { url, database } = await serve(t);
+    const steps = ['BEGIN', insert('a'), 'COMMIT', 'ROLLBACK'].map((sql) => ({ stmt: { sql } }));
+    const send = async (): Promise<unknown> => {
+      const body = JSON.stringify({ baton: null, requests: [{ type: 'batch', batch: { steps } }, { type: 'close' }] });
+      const { results } = await post(`${url}/v3/pipeline`, body);
+      return Object(results?.[0]?.response?.result).step_errors.map((error: unknown) => Object(error).code ?? 'OK');
+    };
+    const transaction = database.transaction.bind(database);
+    const unknown: typeof transaction = (run) =>
+      transaction(run).then(() => Promise.reject(new IndeterminateError('?')));
+    const { mock } = t.mock.method(database, 'transaction', unknown);
+    assert.deepEqual(await send(), ['OK', 'OK', 'INDETERMINATE', 'OK']);
+    mock.mockImplementation(() => Promise.reject(new BusyError('transactions', 'full')));
+    assert.deepEqual(await send(), ['BUSY', 'TRANSACTION_ABORTED', 'TRANSACTION_ABORTED', 'SQLITE_ERROR']);
+    assert.deepEqual(await textsIn(database), ['a']);
+  });
+});
