@@ -6,11 +6,12 @@
  * deleted the index, which it does when the last connection of any process closes.
  */
 import type * as nodeFs from 'node:fs';
-import { BACKFILLED_AT, decodeIndexHeader, INDEX_HEADER_BYTES, type WalEnd } from './wal-format.ts';
+import { addIndexEntries, BACKFILLED_AT, decodeIndexHeader, encodeIndexHeader, INDEX_BLOCK_BYTES, INDEX_HEADER_BYTES, indexRangeOf, type WalEnd } from './wal-format.ts';
 
 /** The `node:fs` functions in use. Tests replace them to inject faults. */
 export interface FileSystemCalls
-  extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'closeSync'> {
+  extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'ftruncateSync' | 'closeSync'> {
+  readonly statfsSync: (path: string) => { readonly bavail: number; readonly bsize: number };
   readonly writeSync: (
     descriptor: number,
     bytes: Uint8Array,
@@ -20,10 +21,14 @@ export interface FileSystemCalls
   ) => number;
 }
 
-const NO_INDEX: Uint8Array = new Uint8Array(INDEX_HEADER_BYTES);
+/** Shared by all files of the thread. */
+const indexBlock = new Uint8Array(INDEX_BLOCK_BYTES);
+/** SQLite maps the index in whole memory pages, which have up to 64 KiB, and only a writer extends it for that. */
+const INDEX_GROWTH_BYTES = 65_536;
 
 export class OpenFiles {
   readonly #fs: FileSystemCalls;
+  readonly #path: string;
   readonly #database: number;
   readonly #wal: number;
   readonly #index: number;
@@ -38,6 +43,7 @@ export class OpenFiles {
   /** SQLite must already have opened the database in WAL mode and read from it, so that all three files exist. */
   constructor(path: string, fs: FileSystemCalls) {
     this.#fs = fs;
+    this.#path = path;
     this.#database = fs.openSync(path, 'r');
     this.#wal = fs.openSync(`${path}-wal`, 'r+');
     this.#backgroundWal = fs.openSync(`${path}-wal`, 'r+');
@@ -46,6 +52,16 @@ export class OpenFiles {
 
   databaseBytes(): number {
     return this.#fs.fstatSync(this.#database).size;
+  }
+
+  walBytes(): number {
+    return this.#fs.fstatSync(this.#wal).size;
+  }
+
+  /** The free space on the disk. */
+  freeBytes(): number {
+    const { bavail, bsize } = this.#fs.statfsSync(this.#path);
+    return bavail * bsize;
   }
 
   /** Fills and returns `bytes`. Bytes beyond the end of the file are zero. */
@@ -65,9 +81,11 @@ export class OpenFiles {
   }
 
   writeWal(offset: number, bytes: Uint8Array): void {
-    for (let done = 0; done < bytes.byteLength; ) {
-      done += this.#fs.writeSync(this.#wal, bytes, done, bytes.byteLength - done, offset + done);
-    }
+    this.#write(this.#wal, offset, bytes);
+  }
+
+  truncateWal(byteCount: number): void {
+    this.#fs.ftruncateSync(this.#wal, byteCount);
   }
 
   syncWal(): void {
@@ -91,9 +109,28 @@ export class OpenFiles {
     return new DataView(this.#readOrZero(this.#index, BACKFILLED_AT, this.#header).buffer).getUint32(0, true);
   }
 
-  /** Forces the next reader to rebuild the index from the WAL. */
-  invalidateIndex(): void {
-    this.#fs.writeSync(this.#index, NO_INDEX, 0, NO_INDEX.byteLength, 0);
+  /**
+   * Adds a commit to the index, as SQLite does. The caller must hold the write lock. Readers ignore the new entries until
+   * the header has changed, and retry while its two copies differ.
+   * @param pageNumbers those of the frames of the commit, the last of which is at `end`
+   */
+  extendIndex(pageNumbers: readonly number[], end: WalEnd, pageBytes: number): void {
+    const firstFrame = end.frameCount - pageNumbers.length + 1;
+    for (let done = 0; done < pageNumbers.length; ) {
+      const range = indexRangeOf(firstFrame + done);
+      const keptCount = firstFrame + done - range.firstFrame;
+      const added = pageNumbers.slice(done, done + range.frameCount - keptCount);
+      if (keptCount === 0 && range.firstFrame > 1) {
+        this.#growIndex(range.offset + range.byteCount);
+      }
+      const bytes = this.#readOrZero(this.#index, range.offset, indexBlock.subarray(0, range.byteCount));
+      addIndexEntries(bytes, keptCount, added);
+      this.#write(this.#index, range.offset, bytes);
+      done += added.length;
+    }
+    const header = encodeIndexHeader(this.#readOrZero(this.#index, 0, this.#header), end, pageBytes);
+    this.#write(this.#index, header.byteLength, header);
+    this.#write(this.#index, 0, header);
   }
 
   /**
@@ -112,6 +149,19 @@ export class OpenFiles {
       close();
     } else {
       void this.#syncing.then(close);
+    }
+  }
+
+  /** Writes zeros, because a full disk would end the process that first touches a hole in a mapped file. */
+  #growIndex(byteCount: number): void {
+    const { size } = this.#fs.fstatSync(this.#index);
+    const missing = Math.ceil(byteCount / INDEX_GROWTH_BYTES) * INDEX_GROWTH_BYTES - size;
+    this.#write(this.#index, size, new Uint8Array(Math.max(0, missing)));
+  }
+
+  #write(descriptor: number, offset: number, bytes: Uint8Array): void {
+    for (let done = 0; done < bytes.byteLength; ) {
+      done += this.#fs.writeSync(descriptor, bytes, done, bytes.byteLength - done, offset + done);
     }
   }
 

@@ -172,7 +172,7 @@ export class ReplicaFile {
     return this.#reader.connection;
   }
 
-  /** Number of frames in the WAL. The cost of `append` and of opening the file grows with it. */
+  /** Number of frames in the WAL. The cost of opening the file grows with it. */
   get walFrames(): number {
     return this.#end.frameCount;
   }
@@ -565,19 +565,20 @@ export class ReplicaFile {
     this.#checksums.update(commit);
   }
 
-  /** Writes a commit to the WAL in SQLite's format, then makes SQLite rebuild its index to find the commit. */
+  /** Writes a commit to the WAL and its index, in SQLite's formats. */
   #writeCommit(commit: PageCommit): void {
     this.#assertUntouched();
     this.#snapshots.preserve(() => batchOf(this, commit));
     const { frameCount, salt, checksum } = this.#end.frameCount === 0 ? this.#restartWal() : this.#end;
     this.#frames.reset();
     const frames = encodeCommit(commit, salt, checksum, this.#frames);
-    this.#writeWal(frameOffset(frameCount + 1, this.#pageBytes), frames.bytes);
-    this.#files.invalidateIndex();
-    this.#lock.commit();
-    const found = this.#takeLock();
+    this.#writeWal(() => this.#files.writeWal(frameOffset(frameCount + 1, this.#pageBytes), frames.bytes));
     const { pageCount, pages } = commit;
     const end = { frameCount: frameCount + pages.length, pageCount, salt, checksum: frames.checksum };
+    const pageNumbers = pages.map(({ number }) => number);
+    this.#writeWal(() => this.#files.extendIndex(pageNumbers, end, this.#pageBytes));
+    this.#lock.commit();
+    const found = this.#takeLock();
     this.#pages.indexCommit(frameCount + 1, pages);
     this.#end = end;
     this.#acceptWalEnd(found);
@@ -588,15 +589,15 @@ export class ReplicaFile {
     const { salt1, salt2 } = this.#end.salt;
     const salt = salt1 === 0 && salt2 === 0 ? this.#lock.randomSalt() : this.#end.salt;
     const { bytes, checksum } = encodeWalHeader(this.#pageBytes, salt);
-    this.#writeWal(0, bytes);
+    this.#writeWal(() => this.#files.writeWal(0, bytes));
     // Otherwise a power failure could leave new frames behind the old header: https://sqlite.org/src/info/ff5be73dee
     this.sync();
     return { ...this.#end, salt, checksum };
   }
 
-  #writeWal(offset: number, bytes: Uint8Array): void {
+  #writeWal(write: () => void): void {
     try {
-      this.#files.writeWal(offset, bytes);
+      write();
     } catch (error) {
       throw this.#fail('WRITE_FAILED', "cannot write the database's write-ahead log", error);
     }

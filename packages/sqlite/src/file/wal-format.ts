@@ -90,7 +90,10 @@ export function encodeWalHeader(pageBytes: number, salt: WalSalt): EncodedWal {
   return { bytes, checksum };
 }
 
-/** Encodes the frames of one commit, continuing from `checksum`. Requires at least one page, all of the same size. */
+/**
+ * Encodes the frames of one commit, continuing from `checksum`. Requires at least one page, all of the same size. With a
+ * page count of 0, the frames are the beginning of a commit.
+ */
 export function encodeCommit(
   commit: PageCommit,
   salt: WalSalt,
@@ -147,12 +150,12 @@ function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
 }
 
 /**
- * The header of the WAL index (the `-shm` file) identifies the latest commit for all connections. This package only
- * reads it, or overwrites it with zeros. Zeros make the next reader rebuild the index from the WAL, as after a crash
- * (see "The WAL-Index File Format" and "Recovery" in SQLite's documentation).
+ * The header of the WAL index (the `-shm` file) identifies the latest commit for all connections. The rest of the index
+ * maps page numbers to frames (see "The WAL-Index File Format" in SQLite's documentation).
  *
  * ```text
  *    0  version: 3007000 : u32
+ *    8  number of commits, modulo 2^32 : u32
  *   12  1 if initialized : u8
  *   13  1 if the WAL has big-endian checksums : u8
  *   14  page size, 1 for 65536 : u16
@@ -163,6 +166,14 @@ function addWords(words: Int32Array, { s0, s1 }: WalChecksum): WalChecksum {
  *   40  checksum of the preceding 40 bytes : u64
  *   48  second copy of bytes 0 to 47
  *   96  number of checkpointed frames : u32
+ *  100  read marks and locks, up to byte 136
+ * ```
+ *
+ * The file consists of blocks of 32 KiB. The header takes the place of the first 34 page numbers of the first block.
+ *
+ * ```text
+ *       0  the page number of each of 4,096 consecutive frames : u32
+ *   16384  a hash table with linear probing: 8,192 positions in that list, from 1, or 0 for an empty slot : u16
  * ```
  *
  * Integers are in native byte order, which is little-endian on all supported platforms.
@@ -174,6 +185,12 @@ const INDEX_VERSION = 3_007_000;
 
 export const INDEX_HEADER_BYTES: number = 2 * COPY_BYTES;
 export const BACKFILLED_AT = 96;
+export const INDEX_BLOCK_BYTES = 32_768;
+
+const BLOCK_FRAMES = 4096;
+const HEADER_FRAMES = 34;
+const HASH_SLOTS = 8192;
+const HASH_FACTOR = 383;
 
 /** The end of the WAL, which identifies a state of the database. */
 export interface WalEnd {
@@ -208,6 +225,68 @@ export function decodeIndexHeader(bytes: Uint8Array): WalEnd | null {
     checksum: { s0: view.getUint32(24, true), s1: view.getUint32(28, true) },
     salt: { salt1: view.getUint32(32), salt2: view.getUint32(36) },
   };
+}
+
+/** Returns one copy of the header that follows the header `previous` after a commit. */
+export function encodeIndexHeader(previous: Uint8Array, end: WalEnd, pageBytes: number): Uint8Array {
+  const bytes = previous.slice(0, COPY_BYTES);
+  const view = new DataView(bytes.buffer);
+  view.setUint32(8, view.getUint32(8, true) + 1, true);
+  view.setUint16(14, pageBytes === 65_536 ? 1 : pageBytes, true);
+  view.setUint32(16, end.frameCount, true);
+  view.setUint32(20, end.pageCount, true);
+  view.setUint32(24, end.checksum.s0, true);
+  view.setUint32(28, end.checksum.s1, true);
+  view.setUint32(32, end.salt.salt1);
+  view.setUint32(36, end.salt.salt2);
+  const sum = addWords(new Int32Array(bytes.buffer, 0, CHECKED_BYTES / 4), NO_CHECKSUM);
+  view.setUint32(40, sum.s0, true);
+  view.setUint32(44, sum.s1, true);
+  return bytes;
+}
+
+/** The part of one block of the index that has the entry of a frame. */
+export interface IndexRange {
+  /** Where it begins in the file. It ends with the block. */
+  readonly offset: number;
+  readonly byteCount: number;
+  readonly firstFrame: number;
+  readonly frameCount: number;
+}
+
+export function indexRangeOf(frameNumber: number): IndexRange {
+  const block = Math.floor((frameNumber - 1 + HEADER_FRAMES) / BLOCK_FRAMES);
+  const skipped = block === 0 ? HEADER_FRAMES : 0;
+  return {
+    offset: block * INDEX_BLOCK_BYTES + 4 * skipped,
+    byteCount: INDEX_BLOCK_BYTES - 4 * skipped,
+    firstFrame: block * BLOCK_FRAMES - HEADER_FRAMES + skipped + 1,
+    frameCount: BLOCK_FRAMES - skipped,
+  };
+}
+
+/**
+ * Adds entries to the bytes of an `IndexRange`, after its first `keptCount` entries. Like `walIndexAppend` in SQLite's
+ * wal.c, it first removes those that a restarted WAL or an unfinished transaction has left.
+ */
+export function addIndexEntries(bytes: Uint8Array, keptCount: number, pageNumbers: readonly number[]): void {
+  const numbers = new Uint32Array(bytes.buffer, bytes.byteOffset, (bytes.byteLength - 2 * HASH_SLOTS) / 4);
+  const slots = new Uint16Array(bytes.buffer, bytes.byteOffset + numbers.byteLength, HASH_SLOTS);
+  if (keptCount === 0 || numbers[keptCount] !== 0) {
+    numbers.fill(0, keptCount);
+    slots.set(slots.map((position) => (position > keptCount ? 0 : position)));
+  }
+  for (const [index, pageNumber] of pageNumbers.entries()) {
+    let slot = (pageNumber * HASH_FACTOR) % HASH_SLOTS;
+    for (let probes = 0; slots[slot] !== 0; probes += 1) {
+      if (probes === HASH_SLOTS) {
+        throw new RangeError('the WAL index is corrupt: a hash table is full');
+      }
+      slot = (slot + 1) % HASH_SLOTS;
+    }
+    numbers[keptCount + index] = pageNumber;
+    slots[slot] = keptCount + index + 1;
+  }
 }
 
 /** True if nothing was committed between the two states, although the WAL may have been restarted. */

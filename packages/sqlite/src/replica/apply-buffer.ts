@@ -1,7 +1,7 @@
 /**
- * Coalesces consecutive batches from other nodes into one WAL commit. Each appended commit makes SQLite reread the
- * whole WAL, and most batches change the same few pages. Applying them one at a time, a lagging node would barely catch
- * up.
+ * Coalesces consecutive batches from other nodes into one WAL commit. Each appended commit empties the page caches of
+ * all connections, and most batches change the same few pages. Applying them one at a time, a lagging node would barely
+ * catch up.
  */
 import type { PageSource } from '../file/batch/batch-codec.ts';
 import { decodeAnyBatch } from '../file/batch/large-batch.ts';

@@ -2,15 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CheckpointPolicy } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
-test('a checkpoint is due sooner on a node that appends many small batches', () => {
+test('a checkpoint is due after a number of frames, counted from the last attempt', () => {
   const plan = new CheckpointPolicy();
   assert.deepEqual([plan.isDue(1999), plan.isDue(2000)], [false, true]);
-  for (let frames = 2; frames <= 250; frames += 2) {
-    plan.recordAppend(frames);
-  }
-  assert.equal(plan.isDue(250), true);
   plan.recordCheckpoint(2000);
-  assert.equal(plan.isDue(2002), false);
+  assert.deepEqual([plan.isDue(3999), plan.isDue(4000)], [false, true]);
 });
 
 test('background syncs are due at fixed intervals, counted from the last checkpoint', () => {

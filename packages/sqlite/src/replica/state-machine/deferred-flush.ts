@@ -1,5 +1,5 @@
 /**
- * Delays writing other nodes' batches to the file, because each appended commit makes SQLite reread the whole WAL.
+ * Delays writing other nodes' batches to the file, because each appended commit empties SQLite's page caches.
  * While another node keeps writing, its batches are verified immediately but buffered. They are flushed when this
  * process needs the file, or after a short delay for the benefit of other programs.
  *

@@ -107,10 +107,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #scrubbing: Promise<void> | null = null;
   readonly #checkpoints = new CheckpointPolicy();
   readonly #flush: DeferredFlush = new DeferredFlush({
-    flush: () => {
-      this.#replica?.flush();
-      this.#checkpoints.recordAppend(this.#openFile().walFrames);
-    },
+    flush: () => this.#replica?.flush(),
     onFailure: () => this.#queue.requestEntry(),
   });
   /** Null unless there is a watcher, or there recently was one. */
@@ -380,14 +377,10 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
     const file = this.#openFile();
-    const { walFrames } = file;
     // Watchers need the file's pointer map after each batch, so batches are not buffered while there are any.
     const applied = this.#changes === null ? this.#queue.apply(batch, next, true) : this.#queue.apply(batch);
     if (this.#replica?.isAheadOfFile) {
       this.#flush.schedule();
-    }
-    if (file.walFrames !== walFrames) {
-      this.#checkpoints.recordAppend(file.walFrames);
     }
     if (this.#changes === null || applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
       return applied;
@@ -600,28 +593,18 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 }
 
 /**
- * Decides when to checkpoint. A checkpoint costs three disk syncs, but postponing it is not free either: each appended
- * commit makes SQLite reread the whole WAL. So a checkpoint is due when the frames reread since the last one have cost
- * about as much as the syncs, or when the WAL is long.
+ * A checkpoint costs three disk syncs, and is due after this many new frames. They are counted from the last attempt,
+ * because a reader of an old state can prevent the WAL from restarting.
  */
-const READ_FRAMES_MAX = 10_000;
-const LOG_FRAMES_MAX = 2000;
-/** Minimum number of new frames between attempts. A reader of an old state can prevent the WAL from restarting. */
-const NEW_FRAMES_MIN = 250;
+const CHECKPOINT_FRAMES = 2000;
 /** The WAL sync is the slowest of the three, so the WAL is synced in the background after this many new frames. */
 const SYNC_FRAMES = 400;
 
 export class CheckpointPolicy {
-  #readFrames = 0;
   #leftFrames = 0;
   #syncedFrames = 0;
 
-  recordAppend(walFrames: number): void {
-    this.#readFrames += walFrames;
-  }
-
   recordCheckpoint(walFrames: number): void {
-    this.#readFrames = 0;
     this.#leftFrames = walFrames;
     this.#syncedFrames = walFrames;
   }
@@ -634,6 +617,6 @@ export class CheckpointPolicy {
   }
 
   isDue(walFrames: number): boolean {
-    return walFrames - this.#leftFrames >= (this.#readFrames < READ_FRAMES_MAX ? LOG_FRAMES_MAX : NEW_FRAMES_MIN);
+    return walFrames - this.#leftFrames >= CHECKPOINT_FRAMES;
   }
 }
