@@ -3,6 +3,7 @@
 import { UsageError } from '../shared/command.ts';
 import { etcd } from './packages/etcd.ts';
 import { sqlite, sqliteBackup, sqliteRemote } from './packages/sqlite.ts';
+import { sqliteLarge } from './packages/sqlite-large.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
 import { hostileStreams } from './scenarios/hostile-streams.ts';
 import { memoryGrowth } from './scenarios/memory-growth.ts';
@@ -26,6 +27,7 @@ export const SCENARIOS: readonly Scenario[] = [
   sqlite,
   sqliteBackup,
   sqliteRemote,
+  sqliteLarge,
 ];
 
 /** @throws UsageError if no scenario has this name */

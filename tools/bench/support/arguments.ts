@@ -16,6 +16,7 @@ interface Options {
   readonly peers?: true;
   readonly case: readonly string[];
   readonly seconds?: number;
+  readonly megabytes?: number;
   readonly repeats?: number;
   readonly inFlight: readonly number[];
   readonly quick?: true;
@@ -52,6 +53,7 @@ export function parseArguments(argv: readonly string[]): BenchArguments {
     .option('--peers', 'compare with etcd and, if Go is installed, with hashicorp/raft')
     .addOption(repeatable('--case <text>', 'run only the cases whose name contains this', String))
     .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }))
+    .option('--megabytes <n>', 'size of the database of sqlite-large (default: 250)', integer({ min: 10 }))
     .option('--repeats <n>', 'samples per measurement (default: 5, or 2 with --quick)', integer({ min: 1 }))
     .addOption(repeatable('--in-flight <n>', 'run only this concurrency level', integer({ min: 1 })))
     .option('--quick', 'use small workloads, only to check that the benchmarks run')
@@ -65,6 +67,7 @@ export function parseArguments(argv: readonly string[]): BenchArguments {
     only: named.length === 0 && peers ? ['peers'] : named,
     cases: values.case,
     seconds: values.seconds ?? null,
+    megabytes: values.megabytes,
     hasPeers: peers,
     isQuick: quick,
     repeats: values.repeats ?? (quick ? 2 : 5),

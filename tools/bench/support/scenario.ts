@@ -13,6 +13,8 @@ export interface ScenarioSettings {
   readonly cases: readonly string[];
   /** The duration of each load; `null` for the scenario's default. */
   readonly seconds: number | null;
+  /** The size of the data; absent for the scenario's default. */
+  readonly megabytes?: number | undefined;
   /** Whether to measure other Raft implementations too. */
   readonly hasPeers: boolean;
 }
