@@ -16,6 +16,7 @@ import { REPLICATION_MUTANTS } from './table/replication.ts';
 import { SESSION_MUTANTS } from './table/sessions.ts';
 import { SNAPSHOT_MUTANTS } from './table/snapshots.ts';
 import { SQLITE_MUTANTS } from './table/sqlite.ts';
+import { SQLITE_LARGE_MUTANTS } from './table/sqlite-large.ts';
 import { STORE_MUTANTS } from './table/stores.ts';
 import { WATCH_MUTANTS } from './table/watches.ts';
 
@@ -33,6 +34,7 @@ export const MUTANTS: readonly AnyMutant[] = [
   ...DEPLOYMENT_MUTANTS,
   ...GROUP_MUTANTS,
   ...SQLITE_MUTANTS,
+  ...SQLITE_LARGE_MUTANTS,
   ...COORDINATION_MUTANTS,
   ...ETCD_MUTANTS,
   ...LMDB_MUTANTS,

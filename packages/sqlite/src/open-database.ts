@@ -149,7 +149,9 @@ async function openLocally(
   if (backupConfig !== null) {
     nodeOptions.config = { ...config, maxInSnapshotLogToKeep: config?.maxInSnapshotLogToKeep ?? BACKUP_LOG_ENTRIES };
   }
-  const state = new SqliteStateMachine(join(directory, 'db'), code);
+  const state = new SqliteStateMachine(join(directory, 'db'), code, {
+    minFreeDiskBytes: resolveConfig(config).minFreeDiskBytes,
+  });
   const started = await startDatabaseNode(nodeOptions, state, thread);
   const { node } = started;
   state.connect(node);

@@ -138,7 +138,7 @@ describe('the WAL', () => {
     };
   }
 
-  test('is restarted by syncing the header, writing the frames, and then invalidating the index', (t) => {
+  test('is restarted by syncing the header, writing the frames, and then extending the index', (t) => {
     const calls: string[] = [];
     const { file } = openReplica(t, { fileSystem: record(calls) });
     const { written } = change(file, INSERT);
@@ -147,7 +147,8 @@ describe('the WAL', () => {
     calls.length = 0;
     file.append(written);
     const frameBytes = written.pages.length * (24 + 4096);
-    assert.deepEqual(calls, ['write 32 bytes at 0', 'sync', `write ${frameBytes} bytes at 32`, 'write 96 bytes at 0']);
+    const index = ['write 32632 bytes at 136', 'write 48 bytes at 48', 'write 48 bytes at 0'];
+    assert.deepEqual(calls, ['write 32 bytes at 0', 'sync', `write ${frameBytes} bytes at 32`, ...index]);
     assert.deepEqual(readTexts(file), ['a']);
     file.close();
   });

@@ -105,9 +105,9 @@ describe('a flipped bit', () => {
 
   test('in a staged page is not taken for an overwritten part, which would make one node reject the batch', (t) => {
     const [path, intact] = createTwo(t);
-    const entries = use(intact, (replica) =>
-      replica.split(execute(replica, 'INSERT INTO large VALUES (randomblob(2e6))')),
-    );
+    const entries = use(intact, (replica) => [
+      ...replica.split(execute(replica, 'INSERT INTO large VALUES (randomblob(2e6))')),
+    ]);
     use(path, (replica) => entries.slice(0, -1).map((part) => replica.apply(part)));
     flipBit(path, (file) => file.byteLength - 10 * PAGE_BYTES);
     use(path, (replica) => assert.throws(() => entries.slice(-1).map((last) => replica.apply(last)), DAMAGED));

@@ -77,8 +77,8 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/sqlite/src/replica/apply-buffer.ts',
-        search: 'formatChecksum(state.sum) !== expected',
-        replace: 'false',
+        search: 'checkApplied(formatChecksum(state.sum), expected);',
+        replace: '',
       },
     ],
     test: 'packages/sqlite/test/page-checksums.test.ts',

@@ -11,9 +11,13 @@ const RETAINED_BYTES_MAX = 8 * 1024 * 1024;
 const BATCHES_MIN = 32;
 
 export class BufferArena {
-  #buffer = new ArrayBuffer(0);
+  #buffer: ArrayBuffer;
   #allocatedBytes = 0;
   #batchCount = 0;
+
+  constructor(byteCount: number = 0) {
+    this.#buffer = new ArrayBuffer(byteCount);
+  }
 
   /** Returns bytes with arbitrary content, which the caller owns until `reset`. */
   allocate(byteCount: number): Uint8Array {

@@ -11,6 +11,7 @@ import { nowMs, pause } from '../sql/system/pause.ts';
 import { encodeCopyEnd } from './copy-format.ts';
 import { type Checksum, pagesOf } from './page-checksums.ts';
 import type { Batch, PageReader } from './page-reader.ts';
+import { inSteps, runSteps, type Steps } from './steps.ts';
 import type { Page } from './wal-format.ts';
 
 export const CHUNK_BYTES: number = 1024 * 1024;
@@ -54,17 +55,23 @@ export class FileSnapshot {
    * truncated pages.
    */
   preserve({ written, replaced }: Batch): void {
-    try {
-      for (const page of replaced.pages) {
-        this.#preserve(page.number, () => page);
-      }
-      for (; this.#minPageCount > written.pageCount; this.#minPageCount -= 1) {
-        this.#preserve(this.#minPageCount, (number) => this.#options.pages.readPage(number));
-      }
-    } catch (error) {
-      // The disk may be full. That fails the snapshot, but not the batch.
-      this.end(error);
+    for (const page of replaced.pages) {
+      this.#preserve(page.number, page);
     }
+    runSteps(this.preserveInSteps([], written.pageCount));
+  }
+
+  /** Like `preserve`, before a commit is appended that writes these pages and results in `pageCount`. */
+  *preserveInSteps(pageNumbers: readonly number[], pageCount: number): Steps<void> {
+    const length = Math.max(0, this.#minPageCount - pageCount);
+    const truncated = Array.from({ length }, (_, index) => pageCount + 1 + index);
+    for (const numbers of inSteps(pageNumbers.concat(truncated))) {
+      for (const number of numbers) {
+        this.#preserve(number);
+      }
+      yield;
+    }
+    this.#minPageCount -= length;
   }
 
   /**
@@ -111,13 +118,19 @@ export class FileSnapshot {
     this.#options.onClose();
   }
 
-  #preserve(number: number, read: (number: number) => Page): void {
-    if (number < this.#nextPage || number > this.#options.pageCount || this.#spillOffsets.has(number)) {
+  #preserve(number: number, page?: Page): void {
+    const { pages, pageCount, pageBytes } = this.#options;
+    if (!this.#isOpen || number < this.#nextPage || number > pageCount || this.#spillOffsets.has(number)) {
       return;
     }
-    writeFileSync(this.#descriptor, read(number).bytes);
-    this.#spillOffsets.set(number, this.#spillBytes);
-    this.#spillBytes += this.#options.pageBytes;
+    try {
+      writeFileSync(this.#descriptor, (page ?? pages.readPage(number)).bytes);
+      this.#spillOffsets.set(number, this.#spillBytes);
+      this.#spillBytes += pageBytes;
+    } catch (error) {
+      // The disk may be full. That fails the snapshot, but not the batch.
+      this.end(error);
+    }
   }
 }
 
@@ -141,14 +154,17 @@ export class FileSnapshots {
     return snapshot;
   }
 
-  /** Notifies all snapshots of a batch. `readBatch` is called only if a snapshot is open. */
-  preserve(readBatch: () => Batch): void {
-    if (this.#all.size === 0) {
-      return;
-    }
-    const batch = readBatch();
+  /** See `FileSnapshot.preserve`. */
+  preserve(batch: Batch): void {
     for (const snapshot of this.#all) {
       snapshot.preserve(batch);
+    }
+  }
+
+  /** See `FileSnapshot.preserveInSteps`. It includes the snapshots that are opened between its steps. */
+  *preserveInSteps(pageNumbers: readonly number[], pageCount: number): Steps<void> {
+    for (const snapshot of this.#all) {
+      yield* snapshot.preserveInSteps(pageNumbers, pageCount);
     }
   }
 

@@ -6,11 +6,23 @@
  * deleted the index, which it does when the last connection of any process closes.
  */
 import type * as nodeFs from 'node:fs';
-import { addIndexEntries, BACKFILLED_AT, decodeIndexHeader, encodeIndexHeader, INDEX_BLOCK_BYTES, INDEX_HEADER_BYTES, indexRangeOf, type WalEnd } from './wal-format.ts';
+import {
+  addIndexEntries,
+  BACKFILLED_AT,
+  decodeIndexHeader,
+  encodeIndexHeader,
+  INDEX_BLOCK_BYTES,
+  INDEX_HEADER_BYTES,
+  indexRangeOf,
+  type WalEnd,
+} from './wal-format.ts';
 
 /** The `node:fs` functions in use. Tests replace them to inject faults. */
 export interface FileSystemCalls
-  extends Pick<typeof nodeFs, 'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'ftruncateSync' | 'closeSync'> {
+  extends Pick<
+    typeof nodeFs,
+    'openSync' | 'readSync' | 'fdatasync' | 'fdatasyncSync' | 'fstatSync' | 'ftruncateSync' | 'closeSync'
+  > {
   readonly statfsSync: (path: string) => { readonly bavail: number; readonly bsize: number };
   readonly writeSync: (
     descriptor: number,

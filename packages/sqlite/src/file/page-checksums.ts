@@ -12,6 +12,7 @@ import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync 
 import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { lockPageOf, readUsedPages } from './page-layout.ts';
+import { inSteps } from './steps.ts';
 import type { Page, PageCommit } from './wal-format.ts';
 
 /** 16 hexadecimal digits. */
@@ -79,9 +80,14 @@ export class PageChecksums implements HashedState {
   }
 
   /** Records new contents of pages. */
-  update(commit: PageCommit): void {
-    const pages = withHashes(commit.pages);
-    ({ sum: this.#sum, usedPages: this.#usedPages } = stateAfter(this, { pages, pageCount: commit.pageCount }));
+  update({ pages, pageCount }: PageCommit): void {
+    for (const some of inSteps(pages)) {
+      this.#record(withHashes(some), pageCount);
+    }
+  }
+
+  #record(pages: readonly Required<Page>[], pageCount: number): void {
+    ({ sum: this.#sum, usedPages: this.#usedPages } = stateAfter(this, { pages, pageCount }));
     for (const { number, hash } of pages) {
       if (number > this.#hashes.length) {
         const larger = new BigUint64Array(Math.max(number, 2 * this.#hashes.length));
@@ -104,6 +110,10 @@ export class PageChecksums implements HashedState {
   clone(): PageChecksums {
     const copy = new PageChecksums(this.#hashes.slice());
     [copy.#sum, copy.#usedPages] = [this.#sum, this.#usedPages];
+    copy.#lastUnsavedPage = this.#lastUnsavedPage;
+    for (const block of this.#unsavedBlocks) {
+      copy.#unsavedBlocks.add(block);
+    }
     return copy;
   }
 
@@ -146,6 +156,14 @@ export function damagedPageError(pageNumber: number, cause?: unknown): ReplicaFi
   return new ReplicaFileError('DIVERGED', `page ${pageNumber} of the database is damaged: ${problem}`, cause);
 }
 
+/** @throws ReplicaFileError `DIVERGED` unless applying a batch has resulted in the checksum that its entry names */
+export function checkApplied(found: Checksum, expected: Checksum): void {
+  if (found !== expected) {
+    const result = `the checksum ${found} in place of ${expected}`;
+    throw new ReplicaFileError('DIVERGED', `a page of the database is damaged: applying a batch gives ${result}`);
+  }
+}
+
 /** Splits consecutive pages, which begin with page `first`. */
 export function pagesOf(first: number, chunk: Uint8Array, pageBytes: number): readonly Page[] {
   return Array.from({ length: Math.floor(chunk.byteLength / pageBytes) }, (_, index) => ({
@@ -155,7 +173,7 @@ export function pagesOf(first: number, chunk: Uint8Array, pageBytes: number): re
 }
 
 export function withHashes(pages: readonly Page[]): readonly Required<Page>[] {
-  return pages.map((page) => ({ number: page.number, bytes: page.bytes, hash: page.hash ?? hashPage(page) }));
+  return pages.map(({ number, bytes, hash }) => ({ number, bytes, hash: hash ?? hashPage({ number, bytes }) }));
 }
 
 /** Returns what a commit makes of `state`, without changing it. */

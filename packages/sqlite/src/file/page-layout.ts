@@ -29,6 +29,11 @@ export function readPageBytes(header: Uint8Array): number | null {
   return pageBytes >= 512 && Number.isInteger(Math.log2(pageBytes)) ? pageBytes : null;
 }
 
+/** True for a leaf page of a table (type 13) that has one cell. It does not recognize page 1. */
+export function isSingleRowLeaf(page: Uint8Array): boolean {
+  return page[0] === 13 && page[3] === 0 && page[4] === 1;
+}
+
 /** Returns the number of the lock-byte page, which never holds data. */
 export function lockPageOf(pageBytes: number): number {
   return LOCK_BYTE / pageBytes + 1;

@@ -1,7 +1,8 @@
 /** Reads the latest version of a page from the WAL or the database file, and extracts batches from the WAL. */
 import { BufferArena } from './buffer-arena.ts';
 import type { OpenFiles } from './open-files.ts';
-import { FREE_PAGE, lockPageOf, mapPageOf, POINTER_BYTES } from './page-layout.ts';
+import { FREE_PAGE, isSingleRowLeaf, lockPageOf, mapPageOf, POINTER_BYTES } from './page-layout.ts';
+import { RESIDENT_PAGES_MAX, STEP_PAGES } from './steps.ts';
 import {
   decodeFrameHead,
   FRAME_HEADER_BYTES,
@@ -14,8 +15,43 @@ import {
 
 export interface WalFrame {
   readonly number: number;
-  readonly head: WalFrameHead;
-  readonly bytes: Uint8Array;
+  readonly isCommit: boolean;
+  readonly page: Page;
+}
+
+/** The buffers through which the pages of a large batch pass. Garbage collection would free new ones too late. */
+class PageRing {
+  readonly #buffers: Uint8Array[] = [];
+  #count = 0;
+
+  next(pageBytes: number): Uint8Array {
+    this.#count = (this.#count + 1) % (2 * STEP_PAGES);
+    const buffer = this.#buffers[this.#count] ?? new Uint8Array(pageBytes);
+    this.#buffers[this.#count] = buffer;
+    return buffer;
+  }
+}
+
+/**
+ * A page of a large batch. Each use of `bytes` reads it again, so the page is valid only until the next checkpoint. The
+ * bytes are valid for one step (steps.ts).
+ */
+class StoredPage implements Page {
+  readonly number: number;
+  readonly #frame: number | undefined;
+  readonly #pages: PageReader;
+  readonly #ring: PageRing;
+
+  constructor(number: number, frame: number | undefined, pages: PageReader, ring: PageRing) {
+    this.number = number;
+    this.#frame = frame;
+    this.#pages = pages;
+    this.#ring = ring;
+  }
+
+  get bytes(): Uint8Array {
+    return this.#pages.readVersion(this.number, this.#frame, this.#ring.next(this.#pages.pageBytes));
+  }
 }
 
 export class PageReader {
@@ -50,28 +86,24 @@ export class PageReader {
     return { ...end, frameCount: 0, pageCount: this.#files.databaseBytes() / this.#pageBytes };
   }
 
-  /** True if a page of the commits between `before` and `end` contains `text`. */
+  /**
+   * True if the commits between `before` and `end` have written a table whose only row contains `text`. The same text in
+   * a staged part of a large batch does not count.
+   */
   contains(before: WalEnd, end: WalEnd, text: string): boolean {
     const page = Buffer.alloc(this.#pageBytes);
     for (let frame = end.frameCount; frame > before.frameCount; frame -= 1) {
       this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, page);
-      if (page.includes(text)) {
+      if (isSingleRowLeaf(page) && page.includes(text)) {
         return true;
       }
     }
     return false;
   }
 
-  /** Indexes frames that were already read. */
-  indexFrames(frames: readonly WalFrame[]): void {
-    for (const { number, head } of frames) {
-      this.#frameOfPage.set(head.pageNumber, number);
-    }
-  }
-
-  /** Indexes a commit whose pages were written to consecutive frames, beginning at `firstFrame`. */
-  indexCommit(firstFrame: number, pages: readonly Page[]): void {
-    for (const [index, { number }] of pages.entries()) {
+  /** Indexes consecutive frames with these pages, beginning at `firstFrame`. */
+  indexFrames(firstFrame: number, pageNumbers: readonly number[]): void {
+    for (const [index, number] of pageNumbers.entries()) {
       this.#frameOfPage.set(number, firstFrame + index);
     }
   }
@@ -86,18 +118,23 @@ export class PageReader {
     this.#frameOfPage.clear();
   }
 
-  /** Reads the frames after `afterFrame`, up to and including `lastFrame`. */
-  readFrames(afterFrame: number, lastFrame: number, arena: BufferArena): readonly WalFrame[] {
-    const frameBytes = FRAME_HEADER_BYTES + this.#pageBytes;
+  /** Reads the frames after `afterFrame`, up to and including `lastFrame`. With a ring, the pages stay on disk. */
+  readFrames(afterFrame: number, lastFrame: number, memory: BufferArena | PageRing): readonly WalFrame[] {
+    const [length, frameBytes] = [lastFrame - afterFrame, FRAME_HEADER_BYTES + this.#pageBytes];
+    if (memory instanceof PageRing) {
+      return Array.from({ length }, (_, index) => {
+        const number = afterFrame + 1 + index;
+        const { pageNumber, pageCount } = this.#readHead(number);
+        return { number, isCommit: pageCount > 0, page: new StoredPage(pageNumber, number, this, memory) };
+      });
+    }
     const offset = frameOffset(afterFrame + 1, this.#pageBytes);
-    const bytes = this.#files.readWal(offset, arena.allocate((lastFrame - afterFrame) * frameBytes));
-    return Array.from({ length: lastFrame - afterFrame }, (_, index) => {
+    const bytes = this.#files.readWal(offset, memory.allocate(length * frameBytes));
+    return Array.from({ length }, (_, index) => {
       const at = index * frameBytes;
-      return {
-        number: afterFrame + 1 + index,
-        head: decodeFrameHead(bytes, at),
-        bytes: bytes.subarray(at + FRAME_HEADER_BYTES, at + frameBytes),
-      };
+      const { pageNumber, pageCount } = decodeFrameHead(bytes, at);
+      const page = { number: pageNumber, bytes: bytes.subarray(at + FRAME_HEADER_BYTES, at + frameBytes) };
+      return { number: afterFrame + 1 + index, isCommit: pageCount > 0, page };
     });
   }
 
@@ -105,21 +142,34 @@ export class PageReader {
     return this.#pageBytes;
   }
 
-  readPage(pageNumber: number, into: Uint8Array = new Uint8Array(this.#pageBytes)): Page {
-    const frame = this.#frameOfPage.get(pageNumber);
-    const bytes =
-      frame === undefined
-        ? this.#files.readDatabase((pageNumber - 1) * this.#pageBytes, into)
-        : this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, into);
-    return { number: pageNumber, bytes };
+  readPage(pageNumber: number, into?: Uint8Array): Page {
+    return { number: pageNumber, bytes: this.readVersion(pageNumber, this.#frameOfPage.get(pageNumber), into) };
+  }
+
+  /** Like `readPage`. With a ring, the page stays on disk. */
+  takePage(pageNumber: number, memory: BufferArena | PageRing): Page {
+    return memory instanceof PageRing
+      ? new StoredPage(pageNumber, this.#frameOfPage.get(pageNumber), this, memory)
+      : this.readPage(pageNumber, memory.allocate(this.#pageBytes));
+  }
+
+  /** Reads a page from a frame, or without one from the database file. */
+  readVersion(
+    pageNumber: number,
+    frame: number | undefined,
+    into: Uint8Array = new Uint8Array(this.#pageBytes),
+  ): Uint8Array {
+    return frame === undefined
+      ? this.#files.readDatabase((pageNumber - 1) * this.#pageBytes, into)
+      : this.#files.readWal(frameOffset(frame, this.#pageBytes) + FRAME_HEADER_BYTES, into);
   }
 
   /** Reads `count` consecutive pages, beginning at page `first`, into one buffer. */
   readPages(first: number, count: number): Uint8Array {
     const bytes = this.#files.readDatabase((first - 1) * this.#pageBytes, new Uint8Array(count * this.#pageBytes));
-    for (const number of this.#frameOfPage.keys()) {
-      if (number >= first && number < first + count) {
-        bytes.set(this.readPage(number).bytes, (number - first) * this.#pageBytes);
+    for (let index = 0; index < count; index += 1) {
+      if (this.#frameOfPage.has(first + index)) {
+        this.readPage(first + index, bytes.subarray(index * this.#pageBytes, (index + 1) * this.#pageBytes));
       }
     }
     return bytes;
@@ -137,6 +187,11 @@ export interface Batch {
   readonly replaced: PageCommit;
 }
 
+/** True if the pages of a batch are read from the disk as they are used, which a checkpoint ends. */
+export function staysOnDisk({ written }: Batch): boolean {
+  return written.pages.some((page) => page instanceof StoredPage);
+}
+
 export interface ReadBatch extends Batch {
   /** The WAL frames of the commits. */
   readonly frames: readonly WalFrame[];
@@ -152,22 +207,24 @@ export function readBatch(
   end: WalEnd,
   arena: BufferArena = new BufferArena(),
 ): ReadBatch {
-  const frames = pages.readFrames(before.frameCount, end.frameCount, arena);
+  const pagesMax = Math.max(end.frameCount - before.frameCount, end.pageCount - before.pageCount);
+  const memory = pagesMax > RESIDENT_PAGES_MAX ? new PageRing() : arena;
+  const frames = pages.readFrames(before.frameCount, end.frameCount, memory);
   // A page that was spilled from SQLite's cache may appear in several frames, of which the last is current. It may also
   // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
-  const written = new Map(frames.map(({ head, bytes }) => [head.pageNumber, bytes]));
-  const pagesAfter = Array.from(written, ([number, bytes]) => ({ number, bytes }));
+  const written = new Map(frames.map(({ page }) => [page.number, page]));
+  const pagesAfter = [...written.values()];
   // SQLite does not write a page that one transaction has added and freed. It still needs a hash, and the same contents on
   // all nodes. The lock-byte page needs neither.
   for (let number = before.pageCount + 1; number <= end.pageCount; number += 1) {
     if (!written.has(number) && number !== lockPageOf(pages.pageBytes)) {
-      pagesAfter.push(pages.readPage(number, arena.allocate(pages.pageBytes)));
+      pagesAfter.push(pages.takePage(number, memory));
     }
   }
   const known = [...written.keys()].filter((number) => number <= before.pageCount);
   // A commit needs at least one page, even if undoing the batch only shrinks the database.
   const replaced = known.length > 0 ? known : [1];
-  const pagesBefore = replaced.map((number) => pages.readPage(number, arena.allocate(pages.pageBytes)));
+  const pagesBefore = replaced.map((number) => pages.takePage(number, memory));
   return {
     frames,
     written: { pages: pagesAfter.filter(({ number }) => number <= end.pageCount), pageCount: end.pageCount },
@@ -204,12 +261,15 @@ export function batchOf(
 export function findFreedPages({ written, replaced }: Batch): readonly number[] {
   const length = Math.max(0, replaced.pageCount - written.pageCount);
   const freed = Array.from({ length }, (_, index) => written.pageCount + 1 + index);
-  const after = new Map(written.pages.map(({ number, bytes }) => [number, bytes]));
+  const after = new Map(written.pages.map((page) => [page.number, page]));
   // The header counts the free pages, so a batch that frees one writes it.
-  const firstPage = after.get(1);
-  for (const { number, bytes: before } of replaced.pages) {
-    const map = after.get(number);
-    if (map !== undefined && firstPage !== undefined && number > 1 && mapPageOf(number, firstPage) === number) {
+  const firstPage = after.get(1)?.bytes.slice();
+  for (const page of replaced.pages) {
+    const { number } = page;
+    const isMap = firstPage !== undefined && number > 1 && mapPageOf(number, firstPage) === number;
+    const map = isMap ? after.get(number)?.bytes : undefined;
+    if (map !== undefined) {
+      const before = page.bytes;
       for (let at = 0; at + POINTER_BYTES <= map.byteLength; at += POINTER_BYTES) {
         if (map[at] === FREE_PAGE && before[at] !== FREE_PAGE) {
           freed.push(number + 1 + at / POINTER_BYTES);

@@ -20,7 +20,7 @@
 import * as nodeFs from 'node:fs';
 import { endianness } from 'node:os';
 import type { DatabaseSync } from 'node:sqlite';
-import { BusyError } from 'zlayer-consensus';
+import { BusyError, ConsensusError } from 'zlayer-consensus';
 import type { Connection } from '../sql/connection.ts';
 import { CHANGED, LOCKED, ReplicaFileError, type ReplicaFileErrorCode } from '../sql/errors.ts';
 import type { UserCode } from '../sql/user-code.ts';
@@ -30,6 +30,7 @@ import { CHUNK_BYTES, type FileSnapshot, FileSnapshots } from './file-snapshot.t
 import { type FileSystemCalls, OpenFiles } from './open-files.ts';
 import {
   type Checksum,
+  checkApplied,
   checksumsPathOf,
   damagedPageError,
   type HashedState,
@@ -38,6 +39,8 @@ import {
 } from './page-checksums.ts';
 import { readUsedPages } from './page-layout.ts';
 import { type Batch, batchOf, findFreedPages, mergeBatches, PageReader, readBatch } from './page-reader.ts';
+import { inSteps, RESIDENT_PAGES_MAX, runSteps, STEP_PAGES, type Steps } from './steps.ts';
+import { checkpointInThread } from './system/checkpoint-thread.ts';
 import {
   encodeCommit,
   encodeWalHeader,
@@ -46,6 +49,7 @@ import {
   isSameWal,
   type Page,
   type PageCommit,
+  type PageStream,
   type WalEnd,
 } from './wal-format.ts';
 
@@ -54,6 +58,8 @@ export interface ReplicaFileOptions {
   readonly busyTimeoutMs?: number;
   /** Installed on every connection. Default: none. */
   readonly code?: UserCode;
+  /** The free disk space that a large batch must leave. Default: 0. */
+  readonly minFreeDiskBytes?: number | undefined;
   /** Default: `node:fs`. */
   readonly fileSystem?: FileSystemCalls;
   /** The result of `writeCopy`, if the file is that copy. Default: the hashes that were saved with the file. */
@@ -74,7 +80,7 @@ export interface Reader {
   readonly close: () => void;
 }
 
-interface Source extends Pick<ReplicaFileOptions, 'checksums' | 'onDamage'> {
+interface Source extends Pick<ReplicaFileOptions, 'checksums' | 'onDamage' | 'minFreeDiskBytes'> {
   readonly path: string;
   readonly newReader: () => ReadTransaction;
 }
@@ -85,8 +91,12 @@ export const BUSY_TIMEOUT_MS = 5000;
 /** Each reader has its own file descriptors and page cache. */
 export const READERS_MAX = 128;
 
+/** A large batch is on the disk three more times: in the file of its parts or in the WAL, in the log, and staged. */
+const DISK_FACTOR = 3;
+
 export class ReplicaFile {
-  readonly #path: string;
+  readonly path: string;
+  readonly #minFreeDiskBytes: number;
   readonly #onDamage: ReplicaFileOptions['onDamage'];
   readonly #newReader: () => ReadTransaction;
   /** For each open `Reader`, the function that makes its owner close it. */
@@ -97,6 +107,8 @@ export class ReplicaFile {
   readonly #schema: SchemaVersion;
   readonly #pageBytes: number;
   readonly #pages: PageReader;
+  /** A buffer for a page that is only verified. */
+  readonly #page: Uint8Array;
   /** The latest commit made through this object. Any other commit in the WAL index is a foreign write. */
   #end: WalEnd;
   /** The hashes of the latest pages, including those of a pending batch. */
@@ -106,11 +118,13 @@ export class ReplicaFile {
   readonly #frames = new BufferArena();
   /** The schema version at `begin`. Null unless a transaction is open. */
   #schemaBefore: { readonly version: unknown } | null = null;
+  #isAppending = false;
   #failure: ReplicaFileError | null = null;
 
   private constructor(source: Source, lock: WriteLock, reader: ReadTransaction, files: OpenFiles) {
-    const { path, newReader, checksums, onDamage } = source;
-    this.#path = path;
+    const { path, newReader, checksums, onDamage, minFreeDiskBytes = 0 } = source;
+    this.#minFreeDiskBytes = minFreeDiskBytes;
+    this.path = path;
     this.#onDamage = onDamage;
     this.#newReader = newReader;
     this.#snapshots = new FileSnapshots(path);
@@ -119,12 +133,14 @@ export class ReplicaFile {
     this.#files = files;
     this.#schema = new SchemaVersion(lock.database);
     this.#pageBytes = lock.readPageBytes();
+    this.#page = new Uint8Array(this.#pageBytes);
     this.#end = this.#readEnd();
     this.#pages = new PageReader(files, this.#pageBytes);
     this.#pages.indexWal(0, this.#end.frameCount);
     this.#checksums = checksums ?? this.#loadChecksums() ?? this.#hashAllPages();
     // Another process may have committed between the reader's first read and taking the lock.
     reader.renew();
+    this.#trimWal();
   }
 
   /**
@@ -177,6 +193,11 @@ export class ReplicaFile {
     return this.#end.frameCount;
   }
 
+  /** Number of frames that no checkpoint has copied yet. */
+  get uncopiedFrames(): number {
+    return this.#end.frameCount - this.#files.readBackfilled();
+  }
+
   /** False after a write failure, a lost lock or a foreign write. Every change throws from then on. */
   get isUsable(): boolean {
     return this.#failure === null;
@@ -221,8 +242,8 @@ export class ReplicaFile {
    * Reads a page as `readPage` does.
    * @throws ReplicaFileError `DIVERGED` if it is damaged
    */
-  readVerifiedPage(pageNumber: number): Page {
-    return this.#verify(this.readPage(pageNumber));
+  readVerifiedPage(pageNumber: number, into?: Uint8Array): Page {
+    return this.#verify(this.readPage(pageNumber, into));
   }
 
   /**
@@ -282,6 +303,7 @@ export class ReplicaFile {
    * unless the file has become unusable. The batch's pages are allocated in `arena`, which must not be reset while it
    * is pending.
    * @throws ReplicaFileError `DIVERGED` if the batch was built on a damaged page; it has then been undone
+   * @throws ConsensusError see `assertSpaceFor`
    */
   commit(arena?: BufferArena): Batch | null {
     this.assertUsable();
@@ -289,6 +311,8 @@ export class ReplicaFile {
       throw new RangeError('no transaction is open');
     }
     this.#schema.makeUnique(this.#schemaBefore.version);
+    // After the commit, even undoing the batch needs space.
+    this.assertSpaceFor(this.#uncommittedBytes);
     this.#lock.commit();
     this.#schemaBefore = null;
     try {
@@ -314,6 +338,22 @@ export class ReplicaFile {
     this.#schemaBefore = null;
     this.#lock.rollBack();
     this.#acceptWalEnd(this.#takeLock());
+    this.#trimWal();
+  }
+
+  /** @throws ConsensusError `NO_SPACE` unless this node can replicate a batch whose pages have `byteCount` bytes */
+  assertSpaceFor(byteCount: number): void {
+    if (byteCount <= CHUNK_BYTES) {
+      return;
+    }
+    const [freeBytes, neededBytes] = [this.#files.freeBytes(), DISK_FACTOR * byteCount + this.#minFreeDiskBytes];
+    if (freeBytes < neededBytes) {
+      const need = `${neededBytes} bytes of free disk space, including minFreeDiskBytes, but ${freeBytes} are free`;
+      throw new ConsensusError(
+        'NO_SPACE',
+        `the transaction was not applied: replicating its ${byteCount} bytes needs ${need}; free up space, or split it`,
+      );
+    }
   }
 
   /** Adds or replaces pages in the pending batch, bypassing SQLite. */
@@ -368,6 +408,43 @@ export class ReplicaFile {
   }
 
   /**
+   * Like `append`, for a batch of any size, and returns the numbers of its pages. Between the steps, the file can only be
+   * read, and is unchanged: the frames have no effect until the last step writes the commit frame.
+   * @throws ReplicaFileError `DIVERGED` unless the database would then have the checksum `expected`
+   */
+  *appendInSteps({ read, pageCount }: PageStream, expected: Checksum): Steps<readonly number[]> {
+    this.#assertSettled();
+    const [checksums, pageNumbers] = [this.#checksums.clone(), [] as number[]];
+    const [pageArena, frameArena] = [this.#newStepArena(), this.#newStepArena()];
+    let [end, last] = [this.#beginFrames(), [] as readonly Page[]];
+    this.#isAppending = true;
+    try {
+      for (let pages = read(STEP_PAGES, pageArena); pages.length > 0; pages = read(STEP_PAGES, pageArena)) {
+        this.#assertUntouched();
+        end = this.#writeFrames(end, { pages, pageCount: 0 }, frameArena);
+        checksums.update({ pages, pageCount });
+        pageNumbers.push(...pages.map(({ number }) => number));
+        last = pages.slice(-1).map(({ number, bytes }) => ({ number, bytes: bytes.slice() }));
+        pageArena.reset();
+        this.syncInBackground();
+        yield;
+      }
+      checkApplied(checksums.checksum, expected);
+      yield* this.#snapshots.preserveInSteps(pageNumbers, pageCount);
+    } finally {
+      this.#isAppending = false;
+    }
+    this.assertUsable();
+    this.#assertUntouched();
+    // The commit frame repeats the last page.
+    end = this.#writeFrames(end, { pages: last, pageCount }, frameArena);
+    this.#publish(pageNumbers.concat(last.map(({ number }) => number)), end);
+    this.#checksums = checksums;
+    this.#reader.renew();
+    return pageNumbers;
+  }
+
+  /**
    * Makes the WAL durable. A failure is permanent: the kernel drops the dirty pages, so a retry would falsely succeed.
    */
   sync(): void {
@@ -390,7 +467,7 @@ export class ReplicaFile {
    */
   checkpoint(): boolean {
     this.#assertSettled();
-    this.#checksums.save(this.#path);
+    this.#checksums.save(this.path);
     this.#reader.release();
     this.#lock.commit();
     try {
@@ -399,6 +476,16 @@ export class ReplicaFile {
       this.#acceptWalEnd(this.#takeLock());
       this.#reader.renew();
     }
+  }
+
+  /**
+   * Copies the WAL into the database file on another thread, so that `checkpoint` has little left to do. The file can be
+   * used meanwhile, but not closed. The read connection keeps later pending batches from being copied.
+   */
+  async checkpointInBackground(): Promise<void> {
+    this.#assertSettled();
+    this.#checksums.save(this.path);
+    await checkpointInThread(this.path);
   }
 
   /**
@@ -497,14 +584,14 @@ export class ReplicaFile {
   /** A full disk or a removed directory must not prevent closing. Without the hashes, the next start computes them. */
   #saveChecksumsOrRemove(): void {
     try {
-      this.#checksums.save(this.#path);
+      this.#checksums.save(this.path);
     } catch {
-      nodeFs.rmSync(checksumsPathOf(this.#path), { force: true });
+      nodeFs.rmSync(checksumsPathOf(this.path), { force: true });
     }
   }
 
   #loadChecksums(): PageChecksums | null {
-    const checksums = PageChecksums.load(this.#path);
+    const checksums = PageChecksums.load(this.path);
     const { pageCount } = this;
     checksums?.setUsedPages(Math.min(readUsedPages(this.readPage(1).bytes), pageCount));
     for (const number of this.#pages.walPages) {
@@ -534,7 +621,7 @@ export class ReplicaFile {
     const checksums = this.#checksums;
     const damaged =
       batch.replaced.pages.find((page) => !checksums.matches(page))?.number ??
-      findFreedPages(batch).find((number) => !checksums.matches(this.readPage(number)));
+      findFreedPages(batch).find((number) => !checksums.matches(this.readPage(number, this.#page)));
     if (damaged !== undefined) {
       // The hashes must stay as they are, so that the page still counts as damaged.
       this.#writeCommit(batch.replaced);
@@ -566,22 +653,58 @@ export class ReplicaFile {
   }
 
   /** Writes a commit to the WAL and its index, in SQLite's formats. */
-  #writeCommit(commit: PageCommit): void {
-    this.#assertUntouched();
-    this.#snapshots.preserve(() => batchOf(this, commit));
-    const { frameCount, salt, checksum } = this.#end.frameCount === 0 ? this.#restartWal() : this.#end;
-    this.#frames.reset();
-    const frames = encodeCommit(commit, salt, checksum, this.#frames);
-    this.#writeWal(() => this.#files.writeWal(frameOffset(frameCount + 1, this.#pageBytes), frames.bytes));
-    const { pageCount, pages } = commit;
-    const end = { frameCount: frameCount + pages.length, pageCount, salt, checksum: frames.checksum };
+  #writeCommit({ pages, pageCount }: PageCommit): void {
     const pageNumbers = pages.map(({ number }) => number);
+    let end = this.#beginFrames();
+    runSteps(this.#snapshots.preserveInSteps(pageNumbers, pageCount));
+    const arena = pages.length > RESIDENT_PAGES_MAX ? this.#newStepArena() : this.#frames;
+    let left = pages.length;
+    for (const some of inSteps(pages)) {
+      left -= some.length;
+      end = this.#writeFrames(end, { pages: some, pageCount: left === 0 ? pageCount : 0 }, arena);
+    }
+    this.#publish(pageNumbers, end);
+  }
+
+  #newStepArena(): BufferArena {
+    return new BufferArena(frameOffset(STEP_PAGES + 1, this.#pageBytes));
+  }
+
+  /** Returns the end of the WAL, from which `#writeFrames` continues. */
+  #beginFrames(): WalEnd {
+    this.#assertUntouched();
+    return this.#end.frameCount === 0 ? this.#restartWal() : this.#end;
+  }
+
+  /** Writes frames after `end`, and returns the new end. With a page count of 0, they do not complete a commit. */
+  #writeFrames({ frameCount, salt, checksum }: WalEnd, commit: PageCommit, arena: BufferArena): WalEnd {
+    arena.reset();
+    const frames = encodeCommit(commit, salt, checksum, arena);
+    this.#writeWal(() => this.#files.writeWal(frameOffset(frameCount + 1, this.#pageBytes), frames.bytes));
+    const { pages, pageCount } = commit;
+    return { frameCount: frameCount + pages.length, pageCount, salt, checksum: frames.checksum };
+  }
+
+  /** Makes the commit that has been written up to `end` the latest one. */
+  #publish(pageNumbers: readonly number[], end: WalEnd): void {
     this.#writeWal(() => this.#files.extendIndex(pageNumbers, end, this.#pageBytes));
     this.#lock.commit();
     const found = this.#takeLock();
-    this.#pages.indexCommit(frameCount + 1, pages);
+    this.#pages.indexFrames(end.frameCount - pageNumbers.length + 1, pageNumbers);
     this.#end = end;
     this.#acceptWalEnd(found);
+  }
+
+  /** The size of the WAL file beyond its last commit, such as the pages that SQLite has spilled from its cache. */
+  get #uncommittedBytes(): number {
+    return this.#files.walBytes() - frameOffset(this.#end.frameCount + 1, this.#pageBytes);
+  }
+
+  /** SQLite keeps the space of a transaction that did not commit, even if that has filled the disk. */
+  #trimWal(): void {
+    if (this.#uncommittedBytes > CHUNK_BYTES) {
+      this.#writeWal(() => this.#files.truncateWal(frameOffset(this.#end.frameCount + 1, this.#pageBytes)));
+    }
   }
 
   /** Writes the header of a restarted WAL, using the salt that SQLite chose for it. */
@@ -599,7 +722,7 @@ export class ReplicaFile {
     try {
       write();
     } catch (error) {
-      throw this.#fail('WRITE_FAILED', "cannot write the database's write-ahead log", error);
+      throw this.#fail('WRITE_FAILED', `cannot write the database's write-ahead log (${error})`, error);
     }
   }
 
@@ -644,12 +767,16 @@ export class ReplicaFile {
     }
     const before = { ...this.#end, frameCount: isSame ? this.#end.frameCount : 0 };
     const batch = readBatch(this.#pages, before, found, arena);
-    if (batch.frames.find(({ head }) => head.pageCount > 0)?.number !== found.frameCount) {
+    if (batch.frames.find(({ isCommit }) => isCommit)?.number !== found.frameCount) {
       throw this.#fail('FOREIGN_WRITE', CHANGED);
     }
-    this.#snapshots.preserve(() => batch);
-    this.#pages.indexFrames(batch.frames);
+    this.#snapshots.preserve(batch);
+    const pageNumbers = batch.frames.map(({ page }) => page.number);
+    this.#pages.indexFrames(before.frameCount + 1, pageNumbers);
     this.#end = found;
+    if (!isSame) {
+      this.#trimWal();
+    }
     return batch;
   }
 
@@ -660,6 +787,9 @@ export class ReplicaFile {
     }
     if (this.#schemaBefore !== null) {
       throw new RangeError('a transaction is open: commit it or roll it back first');
+    }
+    if (this.#isAppending) {
+      throw new RangeError('a batch is being appended: run its remaining steps first');
     }
   }
 

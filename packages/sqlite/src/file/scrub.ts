@@ -5,6 +5,7 @@ import { randomId } from '../sql/system/random-id.ts';
 import { PAGE_BYTES } from './database-file.ts';
 import { CHUNK_BYTES } from './file-snapshot.ts';
 import { type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';
+import { runSteps, type Steps } from './steps.ts';
 
 export const CHUNK_PAGES: number = CHUNK_BYTES / PAGE_BYTES;
 
@@ -49,20 +50,14 @@ export async function scrubContinuously(
 
 /** Returns the checksum of a database that has no WAL, and that no connection of this process has open. */
 export function hashClosedFile(path: string): Checksum {
-  const steps = hashInSteps(path);
-  for (;;) {
-    const { done, value } = steps.next();
-    if (done === true) {
-      return value;
-    }
-  }
+  return runSteps(hashInSteps(path));
 }
 
 /**
  * Like `hashClosedFile`, one chunk per step. It holds no descriptor between steps, because closing one after SQLite has
  * opened the file would release SQLite's locks.
  */
-export function* hashInSteps(path: string): Generator<void, Checksum> {
+export function* hashInSteps(path: string): Steps<Checksum> {
   const checksums = new PageChecksums();
   const pageCount = Math.floor(statSync(path).size / PAGE_BYTES);
   const chunk = new Uint8Array(CHUNK_BYTES);

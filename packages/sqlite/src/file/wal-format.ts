@@ -42,6 +42,15 @@ export interface PageCommit {
   readonly pageCount: number;
 }
 
+/** A commit whose pages are computed as they are read, in ascending order. */
+export interface PageStream {
+  readonly pageCount: number;
+  /** The number of pages that the commit writes; at least 1. */
+  readonly length: number;
+  /** Returns the next `countMax` pages or the remaining ones, allocated in `arena`. */
+  readonly read: (countMax: number, arena: BufferArena) => readonly Page[];
+}
+
 /** SQLite's cumulative checksum, which consists of two interdependent sums. */
 export interface WalChecksum {
   readonly s0: number;

@@ -4,12 +4,17 @@
  * catch up.
  */
 import type { PageSource } from '../file/batch/batch-codec.ts';
-import { decodeAnyBatch } from '../file/batch/large-batch.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
-import { type Checksum, formatChecksum, type HashedState, stateAfter, withHashes } from '../file/page-checksums.ts';
+import {
+  type Checksum,
+  checkApplied,
+  formatChecksum,
+  type HashedState,
+  stateAfter,
+  withHashes,
+} from '../file/page-checksums.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
-import type { Page, PageCommit } from '../file/wal-format.ts';
-import { ReplicaFileError } from '../sql/errors.ts';
+import type { Page, PageStream } from '../file/wal-format.ts';
 
 /** The buffer is flushed once it holds this many pages. */
 const PAGES_MAX = 1024;
@@ -48,34 +53,29 @@ export class ApplyBuffer implements PageSource {
     return { number: pageNumber, bytes: into };
   }
 
-  readVerifiedPage(pageNumber: number): Page {
-    return this.#pages.has(pageNumber) ? this.readPage(pageNumber) : this.#file.readVerifiedPage(pageNumber);
+  readVerifiedPage(pageNumber: number, into?: Uint8Array): Page {
+    return this.#pages.has(pageNumber)
+      ? this.readPage(pageNumber, into)
+      : this.#file.readVerifiedPage(pageNumber, into);
   }
 
   /**
-   * Atomically adds a batch. Returns the result of `decodeAnyBatch`, whose pages are valid until the next call.
+   * Atomically adds a batch. Returns the numbers of its pages.
    * @throws ReplicaFileError `DIVERGED` unless the database then has the checksum `expected`
    */
-  add(changes: Uint8Array, expected: Checksum): PageCommit | null {
+  add({ read, length, pageCount }: PageStream, expected: Checksum): readonly number[] {
     if (this.#pages.size >= PAGES_MAX) {
       this.append();
     }
     if (this.isEmpty) {
       this.#arena.reset();
     }
-    const commit = decodeAnyBatch(changes, this, this.#arena);
-    if (commit === null) {
-      return null;
-    }
-    const [pages, { pageCount }] = [withHashes(commit.pages), commit];
+    const pages = withHashes(read(length, this.#arena));
     const { hashes } = this.#file;
     const { sum, usedPages } = this.#state ?? hashes;
     const hashOf = (number: number): bigint => this.#pages.get(number)?.hash ?? hashes.hashOf(number);
     const state = stateAfter({ sum, usedPages, hashOf }, { pages, pageCount });
-    if (formatChecksum(state.sum) !== expected) {
-      const found = `the checksum ${formatChecksum(state.sum)} in place of ${expected}`;
-      throw new ReplicaFileError('DIVERGED', `a page of the database is damaged: applying a batch gives ${found}`);
-    }
+    checkApplied(formatChecksum(state.sum), expected);
     // The batch shrinks the database, and a commit cannot contain pages beyond its end.
     if (pageCount < this.pageCount) {
       this.append();
@@ -85,7 +85,7 @@ export class ApplyBuffer implements PageSource {
     }
     this.#pageCount = pageCount;
     this.#state = state;
-    return commit;
+    return pages.map(({ number }) => number);
   }
 
   /** Appends the buffered pages to the file. If that fails, they remain buffered. */

@@ -11,6 +11,7 @@
  *
  * A part of a large batch has no ID, and leaves the checksum as it is.
  */
+import { isInlineBatch } from '../file/batch/large-batch.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 
 /** Identifies the contents of a database. */
@@ -33,6 +34,11 @@ export function encodeBatchEntry({ before, after, changes }: BatchEntry): Uint8A
     Buffer.from(before.batchId + before.checksum + after.batchId + after.checksum, 'hex'),
     changes,
   ]);
+}
+
+/** True unless the entry contains its batch, or is empty. See `Replica.split`. */
+export function needsParts(entry: Uint8Array): boolean {
+  return !isInlineBatch(entry.subarray(2 * STATE_BYTES));
 }
 
 export function decodeBatchEntry(entry: Uint8Array): BatchEntry {

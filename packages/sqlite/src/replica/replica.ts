@@ -10,14 +10,23 @@
  * pages, so a node that arrives at another checksum is the one that is damaged.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { encodeBatch } from '../file/batch/batch-codec.ts';
-import { ENTRY_BYTES_MAX, isInlineBatch, readPart, splitBatch } from '../file/batch/large-batch.ts';
+import { ConsensusError } from 'zlayer-consensus';
+import { ENTRY_BYTES_MAX, encodeBatch } from '../file/batch/batch-codec.ts';
+import {
+  decodeAnyBatch,
+  inlineOrPlaceholder,
+  isInlineBatch,
+  isPart,
+  readPart,
+  SplitBatch,
+} from '../file/batch/large-batch.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
 import type { Checksum } from '../file/page-checksums.ts';
 import { readUsedPages } from '../file/page-layout.ts';
-import type { Batch } from '../file/page-reader.ts';
+import { type Batch, staysOnDisk } from '../file/page-reader.ts';
 import type { ReplicaFile } from '../file/replica-file.ts';
-import type { PageCommit } from '../file/wal-format.ts';
+import { RESIDENT_PAGES_MAX, runSteps, type Steps } from '../file/steps.ts';
+import type { PageCommit, PageStream } from '../file/wal-format.ts';
 import { Connection, connectionWithin } from '../sql/connection.ts';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { ApplyBuffer } from './apply-buffer.ts';
@@ -26,7 +35,7 @@ import { movePosition, type NextPosition, NO_BATCH_ID, type Position, readPositi
 
 export interface Executed {
   readonly outcomes: readonly Outcome[];
-  /** Append this to the log, repeatedly if necessary, until `apply` has confirmed or undone the batch. */
+  /** Append this to the log, repeatedly if necessary, until `apply` has confirmed or undone the batch. See `split`. */
   readonly entry: Uint8Array;
 }
 
@@ -219,14 +228,15 @@ export class Replica {
     this.#enforceForeignKeys(true);
   }
 
-  /** Returns the entry of the pending batch. It does not use the file, in which a transaction may be open. */
+  /** Returns the entry of the pending batch; see also `split`. A transaction may be open on top of it. */
   encode(): Uint8Array {
     if (this.#pending === null) {
       throw new RangeError('no batch is pending');
     }
     const { batch, usedPages, after } = this.#pending;
     this.#isEncoded = true;
-    return encodeBatchEntry({ before: this.state, after, changes: encodeBatch(batch, usedPages, this.#arena) });
+    const changes = inlineOrPlaceholder(this.#hasLostPages ? [] : encodeBatch(batch, usedPages, this.#arena));
+    return encodeBatchEntry({ before: this.state, after, changes });
   }
 
   /** Like `execute`, but for a batch of raw pages instead of transactions. Imports use it. */
@@ -254,7 +264,7 @@ export class Replica {
   /** Reverts the pending batch, with a transaction on top of it. Call it only if the log will never accept its entry. */
   undo(): void {
     this.rollBack();
-    this.#file.undo();
+    this.stash();
     this.#pending = null;
     this.#isStashed = false;
   }
@@ -264,25 +274,44 @@ export class Replica {
    * is reapplied from its entry.
    */
   stash(): void {
-    if (this.#pending === null) {
+    if (this.#pending === null || this.#isStashed) {
       return;
     }
     this.#file.undo();
     this.#isStashed = true;
+    // Frees the space of a large batch before it is executed again, or staged.
+    if (staysOnDisk(this.#pending.batch)) {
+      this.#file.checkpoint();
+    }
   }
 
   /**
-   * Splits the oversized entry of the pending batch into several entries. The last one must be appended after all
-   * others.
+   * Stashes the pending batch, and yields the entries that replace its `entry`: its parts, and then one that must be
+   * appended after all others. Read the first at once, and the others as they are needed.
+   * @throws ConsensusError `NO_SPACE`, `PAYLOAD_TOO_LARGE` or `TIMEOUT`; the error of the file system
    */
-  split(entry: Uint8Array): readonly Uint8Array[] {
-    this.stash();
-    const { before, after, changes } = decodeBatchEntry(entry);
-    const { parts, reference } = splitBatch(changes, this.#file);
-    return [
-      ...parts.map((part) => encodeBatchEntry({ before, after: { ...before, batchId: NO_BATCH_ID }, changes: part })),
-      encodeBatchEntry({ before, after, changes: reference }),
-    ];
+  *split(entry: Uint8Array): Generator<Uint8Array, void> {
+    if (this.#pending === null || this.#hasLostPages) {
+      throw new ConsensusError('TIMEOUT', 'the transaction was not applied: another node wrote before it was sent');
+    }
+    const { batch, usedPages } = this.#pending;
+    const { path, pageBytes } = this.#file;
+    const { before, after } = decodeBatchEntry(entry);
+    let split: SplitBatch | null = null;
+    try {
+      try {
+        this.#file.assertSpaceFor(batch.written.pages.length * pageBytes);
+        split = new SplitBatch(encodeBatch(batch, usedPages), { path, pageBytes, pageCount: batch.replaced.pageCount });
+      } finally {
+        this.stash();
+      }
+      for (const part of split.parts()) {
+        yield encodeBatchEntry({ before, after: { ...before, batchId: NO_BATCH_ID }, changes: part });
+      }
+    } finally {
+      split?.close();
+    }
+    yield encodeBatchEntry({ before, after, changes: split.reference });
   }
 
   /**
@@ -292,9 +321,14 @@ export class Replica {
    * @param mayWait allows another node's batch to stay buffered until `flush`.
    */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
+    return runSteps(this.applyInSteps(entry, next, mayWait));
+  }
+
+  /** Like `apply`. Between the steps, the replica is as before the entry, but it has no transaction and cannot begin one. */
+  *applyInSteps(entry: Uint8Array, next: Uint8Array | null, mayWait: boolean): Steps<ApplyOutcome> {
     try {
       const decoded = decodeBatchEntry(entry);
-      return this.#apply(decoded, mayWait || (next !== null && follows(decodeBatchEntry(next), decoded)));
+      return yield* this.#apply(decoded, mayWait || (next !== null && follows(decodeBatchEntry(next), decoded)));
     } catch (error) {
       this.flush();
       throw error;
@@ -306,7 +340,7 @@ export class Replica {
     this.#buffer.append();
   }
 
-  #apply(entry: BatchEntry, mayWait: boolean): ApplyOutcome {
+  *#apply(entry: BatchEntry, mayWait: boolean): Steps<ApplyOutcome> {
     const [before, id] = [entry.before.batchId, entry.after.batchId];
     if (id === this.#position.batchId) {
       if (!this.#isVerified) {
@@ -315,7 +349,6 @@ export class Replica {
       this.#isVerified = true;
       return 'duplicate';
     }
-    const part = readPart(entry.changes, this.#buffer);
     if (before !== this.#position.batchId) {
       if (before === this.#position.previousId && isInlineBatch(entry.changes)) {
         this.#assertVerified();
@@ -324,14 +357,15 @@ export class Replica {
     }
     // Otherwise this node alone would accept a batch that it executed on top of one that no other node has.
     this.#assertVerified();
-    if (part !== null) {
+    if (isPart(entry.changes)) {
       this.rollBack();
       this.stash();
       this.flush();
-      this.#file.append(part);
+      yield* this.#add(readPart(entry.changes, this.#file), this.#checksum);
+      this.flush();
       return 'staged';
     }
-    const applied = this.#take(entry);
+    const applied = yield* this.#take(entry);
     if (applied === 'rejected') {
       if (id !== this.#pending?.after.batchId) {
         return 'rejected';
@@ -354,6 +388,11 @@ export class Replica {
       this.#position = readPosition(this.#file.connection);
     }
     return applied;
+  }
+
+  /** True if the pages of the pending batch can no longer be read. */
+  get #hasLostPages(): boolean {
+    return this.#pending !== null && this.#isStashed && staysOnDisk(this.#pending.batch);
   }
 
   #prepareWrite(): void {
@@ -391,7 +430,7 @@ export class Replica {
     this.#isEncoded = false;
   }
 
-  #take({ before, after, changes }: BatchEntry): ApplyOutcome {
+  *#take({ before, after, changes }: BatchEntry): Steps<ApplyOutcome> {
     // The batch was executed on a damaged file, which its writer had not yet verified after a crash.
     if (before.checksum !== this.#checksum) {
       return 'rejected';
@@ -405,15 +444,24 @@ export class Replica {
     }
     this.rollBack();
     this.stash();
-    const commit = this.#buffer.add(changes, after.checksum);
-    if (commit === null) {
+    const pages = yield* decodeAnyBatch(changes, this.#buffer);
+    if (pages === null) {
       return 'rejected';
     }
-    this.#changedPages = numbersOf(commit);
+    this.#changedPages = yield* this.#add(pages, after.checksum);
     if (isOwn) {
       return 'confirmed';
     }
-    return pending === null ? 'applied' : 'undone';
+    return this.#pending === null ? 'applied' : 'undone';
+  }
+
+  /** Buffers the pages, or writes them to the file if there are too many for that. Returns their numbers. */
+  *#add(pages: PageStream, expected: Checksum): Steps<readonly number[]> {
+    if (pages.length <= RESIDENT_PAGES_MAX) {
+      return this.#buffer.add(pages, expected);
+    }
+    this.flush();
+    return yield* this.#file.appendInSteps(pages, expected);
   }
 
   /**
@@ -449,12 +497,21 @@ function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   }
   file.undo();
   const previous = readPosition(file.connection);
-  if (previous.batchId === newest.previousId) {
+  if (previous.batchId === newest.previousId && hasChecksum(file, newest.previousChecksum)) {
     return previous;
   }
-  // What was undone was not a single batch, but an undo or several coalesced batches. Restore it.
+  // What was undone was not a single batch, but an undo or several coalesced batches. Or an interrupted checkpoint has
+  // overwritten its previous pages, which it does only for a batch that is in the log. Restore it.
   file.append(batch.written);
   return newest;
+}
+
+function hasChecksum(file: ReplicaFile, expected: Checksum): boolean {
+  // A power failure may have left the saved hashes outdated.
+  if (file.checksum !== expected) {
+    file.rehash();
+  }
+  return file.checksum === expected;
 }
 
 export type Run = (writer: DatabaseSync) => void;

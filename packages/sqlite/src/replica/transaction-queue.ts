@@ -12,9 +12,10 @@
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, IndeterminateError, NoSpaceError } from 'zlayer-consensus';
 import { isError, releaseBuffer } from 'zlayer-consensus/toolkit';
-import { ENTRY_BYTES_MAX } from '../file/batch/large-batch.ts';
+import { runSteps, type Steps } from '../file/steps.ts';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { after, nowMs } from '../sql/system/pause.ts';
+import { needsParts } from './batch-entry.ts';
 import { decodeEnvelope, encodeEnvelope } from './envelope.ts';
 import { baseLostError, OpenTransaction } from './open-transaction.ts';
 import type { AddPages, ApplyOutcome, Executed, ExecuteOptions, Outcome, Replica, Run } from './replica.ts';
@@ -111,6 +112,8 @@ export class TransactionQueue {
   #cancelLinger: (() => void) | null = null;
   #hasFollowUp = false;
   #isScheduled = false;
+  /** True between the steps of `applyInSteps`, where no transaction can run. */
+  #isApplying = false;
   #closedBy: Error | null = null;
   #onDrained: (() => void) | null = null;
 
@@ -183,6 +186,11 @@ export class TransactionQueue {
 
   /** Call for every entry, in log order. See `Replica.apply` for `next` and `mayWait`. */
   apply(entry: Uint8Array, next: Uint8Array | null = null, mayWait: boolean = false): ApplyOutcome {
+    return runSteps(this.applyInSteps(entry, next, mayWait));
+  }
+
+  /** Like `apply`. New transactions wait until the last step. */
+  *applyInSteps(entry: Uint8Array, next: Uint8Array | null, mayWait: boolean): Steps<ApplyOutcome> {
     const replica = this.#replica;
     if (replica === null) {
       throw new TypeError('cannot apply an entry while the database file is being replaced');
@@ -191,7 +199,11 @@ export class TransactionQueue {
     // Buffer the batch only if its sender is about to write another one.
     const waits = mayWait && envelope.wantsToken;
     const hasBatch = envelope.batch.byteLength > 0;
-    const applied = hasBatch ? replica.apply(envelope.batch, next && decodeEnvelope(next).batch, waits) : 'rejected';
+    const applied = hasBatch
+      ? yield* this.#excludingTransactions(
+          replica.applyInSteps(envelope.batch, next && decodeEnvelope(next).batch, waits),
+        )
+      : 'rejected';
     if (!replica.hasTransaction) {
       // Another node's entry has rolled it back.
       this.#open?.lose(leaseLostError());
@@ -286,6 +298,26 @@ export class TransactionQueue {
     this.#waitQueue.reject(this.#waitQueue.all, error);
   }
 
+  *#excludingTransactions(steps: Steps<ApplyOutcome>): Steps<ApplyOutcome> {
+    try {
+      for (;;) {
+        const step = steps.next();
+        if (step.done === true) {
+          return step.value;
+        }
+        // The replica has rolled it back, and its further statements would write over the frames of the batch.
+        this.#open?.lose(leaseLostError());
+        this.#isApplying = true;
+        yield;
+      }
+    } finally {
+      if (this.#isApplying) {
+        this.#isApplying = false;
+        this.#schedule();
+      }
+    }
+  }
+
   #add<T>(run: Run, kind: Kind, result: () => T): TransactionHandle<T> {
     if (this.#closedBy !== null) {
       throw this.#closedBy;
@@ -332,7 +364,7 @@ export class TransactionQueue {
         this.#waitQueue.requeue(batch);
       }
       // The losing entry doubles as a request for the token, so no separate announcement is needed.
-      this.#announcement ??= own !== null && own.byteLength <= ENTRY_BYTES_MAX ? own : null;
+      this.#announcement ??= own !== null && !needsParts(decodeEnvelope(own).batch) ? own : null;
     }
   }
 
@@ -387,7 +419,7 @@ export class TransactionQueue {
     void Promise.resolve().then(() => {
       this.#isScheduled = false;
       this.#resumeStashers();
-      if (this.#replica !== null && this.#entry === null && this.#open === null) {
+      if (this.#replica !== null && this.#entry === null && this.#open === null && !this.#isApplying) {
         this.#runNext(this.#replica);
       }
     });
@@ -488,7 +520,7 @@ export class TransactionQueue {
       const startMs = nowMs();
       const executed = executeBatch(replica, batch, this.#log.appliedState());
       this.#runMs = nowMs() - startMs;
-      if (hasLease || takesLease || executed.entry.byteLength <= ENTRY_BYTES_MAX) {
+      if (hasLease || takesLease || !needsParts(executed.entry)) {
         // Taking the lease for the open transaction behind the batch saves that transaction an entry.
         this.#append(batch, executed, takesLease || (precedesBegin && !hasLease));
       } else {

@@ -36,7 +36,10 @@ export class TenantState implements FileOwner {
     call: Call<ReplicaCalls>,
     queueOptions: TransactionQueueOptions = {},
   ) {
-    const state = new SqliteStateMachine(file.path, file.code, queueOptions);
+    const state = new SqliteStateMachine(file.path, file.code, {
+      ...queueOptions,
+      minFreeDiskBytes: local.config.minFreeDiskBytes,
+    });
     this.state = state;
     this.#local = local;
     this.#call = call;

@@ -42,9 +42,9 @@ test('a segment leaves out a large batch that was rejected because another one o
     [first, second].flatMap((replica) => log.map((entry) => replica.apply(entry))),
     ['applied', 'confirmed'],
   );
-  const [lost = [], won = []] = [first, second].map((replica) =>
-    replica.split(execute(replica, 'CREATE TABLE large AS SELECT randomblob(2.5e6)')),
-  );
+  const [lost = [], won = []] = [first, second].map((replica) => [
+    ...replica.split(execute(replica, 'CREATE TABLE large AS SELECT randomblob(2.5e6)')),
+  ]);
   const append = (entries: readonly Uint8Array[]): unknown =>
     entries.map((entry) => log.push(entry) && second.apply(entry)).at(-1);
   append([...lost.slice(0, -1), ...won.slice(0, -1)]);

@@ -7,11 +7,13 @@ import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { Random } from '../../../../test/support/random.ts';
-import { decodeBatch, encodeBatch } from '../../src/file/batch/batch-codec.ts';
+import { decodeBatch } from '../../src/file/batch/batch-codec.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import type { Batch } from '../../src/file/page-reader.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { runSteps } from '../../src/file/steps.ts';
 import type { PageCommit } from '../../src/file/wal-format.ts';
+import { decodeWhole, encodeWhole } from '../support/replica.ts';
 import { type Connection, type ConnectionThread, LocalConnection } from './connections.ts';
 import {
   type Contents,
@@ -173,7 +175,10 @@ export class Model {
       });
       assert.ok(batch !== null);
       this.#fingerprints.set(contents.nonce, fingerprintOf(contents));
-      return { node, batch, contents, checksum: node.file.checksum };
+      // The pages of a large batch can be read only until the next checkpoint.
+      const pages = batch.written.pages.map(({ number, bytes }) => ({ number, bytes: bytes.slice() }));
+      const written = { ...batch.written, pages };
+      return { node, batch: { ...batch, written }, contents, checksum: node.file.checksum };
     } catch (error) {
       if (!(error instanceof DeliberateRollback)) {
         throw error;
@@ -194,7 +199,11 @@ export class Model {
     if (isConfirmed) {
       this.#count('replicated');
       const other = this.#other(node).file;
-      other.append(decodeBatch(encodeBatch(batch), other));
+      if (pending.contents.nonce % 2 === 0) {
+        other.append(decodeWhole(encodeWhole(batch), other));
+      } else {
+        runSteps(other.appendInSteps(decodeBatch(encodeWhole(batch), other), pending.checksum));
+      }
       node.file.confirm();
       this.#confirm(pending);
     } else {

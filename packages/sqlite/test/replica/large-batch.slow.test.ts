@@ -52,6 +52,17 @@ describe('a batch that is too large for one entry', () => {
     }
   });
 
+  test('is not sent if it has left the file before it was encoded', (t) => {
+    const path = newPath(t);
+    createDatabaseFile(path);
+    const file = ReplicaFile.open(path);
+    const replica = Replica.open(file);
+    replica.run([(writer) => writer.exec('CREATE TABLE large AS SELECT zeroblob(5e6)')], NOTHING);
+    replica.stash();
+    assert.throws(() => [...replica.split(replica.encode())], { code: 'TIMEOUT' });
+    file.close();
+  });
+
   test('is rejected by all nodes and undone by its writer if a part is missing', (t) => {
     const replicas = [newPath(t), newPath(t)].map((path) => {
       createDatabaseFile(path);
@@ -65,7 +76,7 @@ describe('a batch that is too large for one entry', () => {
     assert.deepEqual(applyAll([origin.replica.execute([create], NOTHING).entry]), ['confirmed', 'applied']);
     const [, ...incomplete] = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
     assert.deepEqual(applyAll(incomplete).slice(-4), ['staged', 'staged', 'undone', 'rejected']);
-    const complete = origin.replica.split(origin.replica.execute([fill], NOTHING).entry);
+    const complete = [...origin.replica.split(origin.replica.execute([fill], NOTHING).entry)];
     assert.deepEqual(applyAll(complete).slice(-4), ['staged', 'staged', 'confirmed', 'applied']);
     // This batch was executed before a part extended the file, and it discards that part.
     const small = other.replica.execute([(writer) => writer.exec("INSERT INTO item VALUES (0, '')")], NOTHING).entry;

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
+import { inlineOrPlaceholder } from '../../src/file/batch/large-batch.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
+import { decodeBatchEntry, encodeBatchEntry } from '../../src/replica/batch-entry.ts';
 import type { Run } from '../../src/replica/replica.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import { newPath, openReplica, readTexts } from '../support/replica.ts';
@@ -94,7 +96,7 @@ describe('consecutive batches', () => {
     const { file, replica, entries, paths } = fallBehind(t);
     const origin = ReplicaFile.open(paths.origin);
     const writer = Replica.open(origin);
-    const large = writer.split(writer.execute([insert('large')], NOTHING).entry);
+    const large = [...writer.split(writer.execute([insert('large')], NOTHING).entry)];
     for (const entry of [...entries, ...large]) {
       if (replica.apply(entry, null, true) === 'staged') {
         assert.deepEqual(readTexts(file), TEXTS);
@@ -166,7 +168,8 @@ describe('a node that crashed with a pending batch', () => {
     const file = ReplicaFile.open(path);
     const replica = Replica.recover(file);
     // A large batch whose parts were overwritten is rejected on all nodes, so it proves nothing.
-    assert.equal(replica.apply(replica.split(first).at(-1) ?? NOTHING), 'rejected');
+    const changes = inlineOrPlaceholder([]);
+    assert.equal(replica.apply(encodeBatchEntry({ ...decodeBatchEntry(first), changes })), 'rejected');
     const { entry } = replica.execute([insert('acknowledged, and on no other node')], NOTHING);
     assert.throws(() => replica.apply(entry), { code: 'DIVERGED' });
     file.close();

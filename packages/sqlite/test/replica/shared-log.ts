@@ -125,7 +125,7 @@ export class SharedLogNode {
     const appliedState = (): Uint8Array => Buffer.from(Uint32Array.of(this.#applied).buffer);
     const append = (entry: Uint8Array): void => {
       const sent = decodeEnvelope(entry);
-      const batches = this.hasParts && sent.batch.byteLength > 0 ? replica.split(sent.batch) : [sent.batch];
+      const batches = this.hasParts && sent.batch.byteLength > 0 ? [...replica.split(sent.batch)] : [sent.batch];
       this.#log.push(...batches.map((batch) => encodeEnvelope({ ...sent, batch })));
     };
     const setRenewal = (renewal: Uint8Array | null = null): void => {

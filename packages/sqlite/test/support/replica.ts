@@ -3,9 +3,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { decodeBatch, encodeBatch } from '../../src/file/batch/batch-codec.ts';
+import { BufferArena } from '../../src/file/buffer-arena.ts';
 import { createDatabaseFile } from '../../src/file/database-file.ts';
 import type { Batch } from '../../src/file/page-reader.ts';
 import { ReplicaFile, type ReplicaFileOptions } from '../../src/file/replica-file.ts';
+import type { PageCommit } from '../../src/file/wal-format.ts';
 
 /** Returns the path of a nonexistent file in a new temporary directory. */
 export function newPath(t: TestContext): string {
@@ -31,6 +34,15 @@ export function change(file: ReplicaFile, sql: string): Batch {
     throw new Error(`changed nothing: ${sql}`);
   }
   return batch;
+}
+
+export function encodeWhole(batch: Batch): Uint8Array {
+  return Buffer.concat(Array.from(encodeBatch(batch), (chunk) => Buffer.from(chunk)));
+}
+
+export function decodeWhole(bytes: Uint8Array, file: ReplicaFile): PageCommit {
+  const { read, length, pageCount } = decodeBatch(bytes, file);
+  return { pages: read(length, new BufferArena()), pageCount };
 }
 
 /** Returns the `text` column as the application sees it. */

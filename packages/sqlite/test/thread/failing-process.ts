@@ -13,7 +13,7 @@ const fail = (): never => {
 const logger = { debug: fail, info: fail, warn: fail, error: fail };
 const database = await openDatabase({ ...JSON.parse(options), ...(what === 'logger' && { logger }) });
 if (what === 'node') {
-  mock.method(SqliteStateMachine.prototype, 'applySteps', fail);
+  mock.method(SqliteStateMachine.prototype, 'applyInTurns', fail);
 } else if (what === 'thread') {
   // An invalid `ThreadRpc` message crashes the worker.
   (await thread).postMessage(null);

@@ -99,7 +99,7 @@ describe('the node of a database', () => {
 
   test('frees the copies of a large batch immediately, and syncs the WAL in the background', async (t) => {
     const database = await openAlone(t, IN_THIS_THREAD);
-    const apply = t.mock.method(SqliteStateMachine.prototype, 'applySteps');
+    const apply = t.mock.method(SqliteStateMachine.prototype, 'applyInTurns');
     const validate = t.mock.method(InPlaceState.prototype, 'validate');
     const syncInBackground = t.mock.method(ReplicaFile.prototype, 'syncInBackground');
     await database.run(sql`INSERT INTO item (text) VALUES (hex(randomblob(1000000)))`);

@@ -113,7 +113,7 @@ export class FileView {
     const latest = new PageReader(this.#files, this.pageBytes);
     let end = this.#files.readIndex();
     for (; end === null; end = this.#files.readIndex()) {
-      // The node has appended a commit. A read makes SQLite rebuild the index.
+      // The node is writing the header of the index. A read waits for that, and repairs a damaged header.
       const other = new DatabaseSync(this.#path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
       other.exec('SELECT count(*) FROM sqlite_schema');
       other.close();

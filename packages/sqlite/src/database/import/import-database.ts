@@ -6,7 +6,7 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import type { Logger } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
-import { ENTRY_BYTES_MAX } from '../../file/batch/large-batch.ts';
+import { ENTRY_BYTES_MAX } from '../../file/batch/batch-codec.ts';
 import { PAGE_BYTES } from '../../file/database-file.ts';
 import { ReplicaFile } from '../../file/replica-file.ts';
 import type { Page, PageCommit } from '../../file/wal-format.ts';

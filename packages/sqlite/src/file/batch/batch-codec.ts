@@ -18,17 +18,22 @@
  *
  * Fields without a type are unsigned LEB128 varints. A page that SQLite did not use before is diffed against zeros.
  */
-import { isError } from 'zlayer-consensus/toolkit';
+import { isError, releaseBuffer } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../../sql/errors.ts';
 import { BufferArena } from '../buffer-arena.ts';
 import { readUsedPages } from '../page-layout.ts';
 import type { Batch } from '../page-reader.ts';
-import type { Page, PageCommit } from '../wal-format.ts';
+import type { Page, PageStream } from '../wal-format.ts';
+
+/** Maximum size of one entry, excluding its headers. It is below the library's default `maxRequestBytes`. */
+export const ENTRY_BYTES_MAX: number = 1024 * 1024;
 
 const FORMAT_VERSION = 1;
 const PAGE_BYTES_MAX = 65_536;
 /** SQLite's maximum page count: https://sqlite.org/limits.html. */
 const PAGES_MAX = 4_294_967_294;
+
+const firstPage = new Uint8Array(PAGE_BYTES_MAX);
 
 /** The database to which a batch is applied. */
 export interface PageSource {
@@ -41,42 +46,68 @@ export interface PageSource {
 /**
  * Encodes a batch. `usedPages` is the page count in SQLite's header before the batch. The file can be longer, because
  * imports and large batches stage pages beyond that count.
+ * @returns chunks, each valid until the next is read; all but the last have more than `ENTRY_BYTES_MAX`
  */
-export function encodeBatch(
+export function* encodeBatch(
   { written, replaced }: Batch,
   usedPages: number = replaced.pageCount,
   arena: BufferArena = new BufferArena(),
-): Uint8Array {
-  const known = replaced.pages.filter(({ number }) => number <= usedPages);
-  const before = new Map(known.map(({ number, bytes }) => [number, bytes]));
+): Generator<Uint8Array, void> {
+  const before = new Map(replaced.pages.filter(({ number }) => number <= usedPages).map((page) => [page.number, page]));
   const pages = written.pages.toSorted((left, right) => left.number - right.number);
   const pageBytes = pages[0]?.bytes.byteLength ?? 0;
   const nothing = arena.allocate(pageBytes).fill(0);
-  const writer = new VarintWriter(arena.allocate(pages.length * pageBytes));
+  const writer = new VarintWriter(arena.allocate(Math.min(pages.length * pageBytes, 2 * ENTRY_BYTES_MAX)));
   for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
     writer.number(value);
   }
   let previous = 0;
   for (const { number, bytes } of pages) {
+    if (writer.byteLength > ENTRY_BYTES_MAX) {
+      yield writer.take();
+    }
     writer.number(number - previous);
-    writeChanges(writer, findChanges(before.get(number) ?? nothing, bytes));
+    writeChanges(writer, findChanges(before.get(number)?.bytes ?? nothing, bytes));
     previous = number;
   }
-  return writer.finish();
+  yield writer.take();
 }
 
 /**
- * Computes the pages that result from applying an encoded batch to `database`, without changing the database.
- * @throws ReplicaFileError `INVALID_BATCH` if the bytes are not a valid batch; `DIVERGED` if `database` has another size
- * than the one on which the batch was executed
+ * Computes the pages that result from applying an encoded batch to `database`, without changing the database. It must
+ * not change until all pages have been read.
+ * @param more the chunks that follow `bytes`; all but the last must be longer than any encoded page
+ * @throws ReplicaFileError `INVALID_BATCH`, also from `read`, if the bytes are not a valid batch; `DIVERGED` if
+ * `database` has another size than the one on which the batch was executed
  */
-export function decodeBatch(
-  bytes: Uint8Array,
-  database: PageSource,
-  arena: BufferArena = new BufferArena(),
-): PageCommit {
+export function decodeBatch(bytes: Uint8Array, database: PageSource, more?: Iterator<Uint8Array, void>): PageStream {
+  const reader = new VarintReader(bytes, more);
+  const { usedPages, pageCount, length } = decoding(() => readHead(reader, database));
+  const { pageBytes } = database;
+  let [left, previous] = [length, 0];
+  const read = (countMax: number, arena: BufferArena): readonly Page[] => {
+    const pages: Page[] = [];
+    for (; left > 0 && pages.length < countMax; left -= 1) {
+      const number = previous + reader.number(pageCount - previous);
+      if (number === previous) {
+        throw new RangeError(`page ${number} appears twice`);
+      }
+      const into = arena.allocate(pageBytes);
+      const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
+      pages.push({ number, bytes: applyChanges(before, readChanges(reader, pageBytes)) });
+      previous = number;
+    }
+    if (left === 0) {
+      reader.finish();
+    }
+    return pages;
+  };
+  return { pageCount, length, read: (countMax, arena) => decoding(() => read(countMax, arena)) };
+}
+
+function decoding<T>(read: () => T): T {
   try {
-    return readBatch(new VarintReader(bytes), database, arena);
+    return read();
   } catch (error) {
     if (!isError(error, RangeError)) {
       throw error;
@@ -85,34 +116,23 @@ export function decodeBatch(
   }
 }
 
-function readBatch(reader: VarintReader, database: PageSource, arena: BufferArena): PageCommit {
+function readHead(reader: VarintReader, database: PageSource): Record<'usedPages' | 'pageCount' | 'length', number> {
   const version = reader.number(PAGES_MAX);
   if (version !== FORMAT_VERSION) {
     throw new RangeError(`unknown format version ${version}`);
   }
   const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
-  const usedPages = readUsedPages(database.readPage(1, arena.allocate(database.pageBytes)).bytes);
+  const usedPages = readUsedPages(database.readPage(1, firstPage.subarray(0, database.pageBytes)).bytes);
   if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
     const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
     throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, but the batch expects ${there}`);
   }
   const pageCount = reader.number(PAGES_MAX);
-  const pages: Page[] = [];
-  for (let left = reader.number(pageCount), previous = 0; left > 0; left -= 1) {
-    const number = previous + reader.number(pageCount - previous);
-    if (number === previous) {
-      throw new RangeError(`page ${number} appears twice`);
-    }
-    const into = arena.allocate(pageBytes);
-    const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
-    pages.push({ number, bytes: applyChanges(before, readChanges(reader, pageBytes)) });
-    previous = number;
-  }
-  reader.finish();
-  if (pages.length === 0) {
+  const length = reader.number(pageCount);
+  if (length === 0) {
     throw new RangeError('the batch contains no pages');
   }
-  return { pages, pageCount };
+  return { usedPages, pageCount, length };
 }
 
 function writeChanges(writer: VarintWriter, changes: readonly PageChange[]): void {
@@ -241,9 +261,15 @@ class VarintWriter {
     this.#length += bytes.byteLength;
   }
 
-  /** Returns a view of the bytes written so far. */
-  finish(): Uint8Array {
-    return this.#bytes.subarray(0, this.#length);
+  get byteLength(): number {
+    return this.#length;
+  }
+
+  /** Returns a view of the bytes written since the last call. Later writes overwrite them. */
+  take(): Uint8Array {
+    const bytes = this.#bytes.subarray(0, this.#length);
+    this.#length = 0;
+    return bytes;
   }
 
   #put(byte: number): void {
@@ -263,11 +289,14 @@ class VarintWriter {
 
 /** Reads the output of `VarintWriter`. Throws a RangeError on truncated or invalid input. */
 class VarintReader {
-  readonly #bytes: Uint8Array;
+  #bytes: Uint8Array;
   #offset = 0;
+  readonly #more: Iterator<Uint8Array, void> | undefined;
+  readonly #joined: Uint8Array[] = [];
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, more?: Iterator<Uint8Array, void>) {
     this.#bytes = bytes;
+    this.#more = more;
   }
 
   /** Reads a varint. Throws if it exceeds `max`. */
@@ -286,11 +315,13 @@ class VarintReader {
 
   /** Returns a view of the next `byteCount` bytes. */
   bytes(byteCount: number): Uint8Array {
-    return this.#bytes.subarray(this.#pass(byteCount), this.#offset);
+    const start = this.#pass(byteCount);
+    return this.#bytes.subarray(start, this.#offset);
   }
 
   /** Throws if unread bytes remain. */
   finish(): void {
+    this.#load();
     const rest = this.#bytes.byteLength - this.#offset;
     if (rest > 0) {
       throw new RangeError(`${rest} unexpected trailing bytes`);
@@ -298,16 +329,30 @@ class VarintReader {
   }
 
   #byte(): number {
-    return this.#bytes[this.#pass(1)] ?? 0;
+    const at = this.#pass(1);
+    return this.#bytes[at] ?? 0;
   }
 
   /** Advances by `byteCount` bytes and returns the previous offset. */
   #pass(byteCount: number): number {
-    const start = this.#offset;
-    if (start + byteCount > this.#bytes.byteLength) {
-      throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${start + byteCount}`);
+    while (this.#offset + byteCount > this.#bytes.byteLength) {
+      if (!this.#load()) {
+        throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${this.#offset + byteCount}`);
+      }
     }
     this.#offset += byteCount;
-    return start;
+    return this.#offset - byteCount;
+  }
+
+  /** Joins the unread bytes with the next chunk, if there is one. Views stay valid until the call after the next. */
+  #load(): boolean {
+    const chunk = this.#more?.next().value;
+    if (chunk !== undefined) {
+      this.#bytes = Buffer.concat([this.#bytes.subarray(this.#offset), chunk]);
+      this.#joined.push(this.#bytes);
+      this.#joined.splice(0, this.#joined.length - 2).forEach(releaseBuffer);
+      this.#offset = 0;
+    }
+    return chunk !== undefined;
   }
 }

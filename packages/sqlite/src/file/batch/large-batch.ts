@@ -1,6 +1,7 @@
 /**
  * Splits a batch that is too large for one log entry. The batch is sent in parts, which every node stages in pages
  * beyond the end of the database, where SQLite ignores them. A final entry refers to the staged bytes and applies them.
+ * Staged pages belong to the file like all others, so restarts, copies and backups between two parts keep them.
  *
  * ```text
  *   part       0  2 : u8
@@ -12,65 +13,116 @@
  *              9  CRC-32 of the batch : u32
  * ```
  */
+import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from 'node:fs';
 import { crc32 } from 'node:zlib';
+import { PayloadTooLargeError, StorageError } from 'zlayer-consensus';
+import { fileModeFor } from 'zlayer-consensus/toolkit';
 import type { BufferArena } from '../buffer-arena.ts';
 import { lockPageOf } from '../page-layout.ts';
-import type { Page, PageCommit } from '../wal-format.ts';
-import { decodeBatch, type PageSource } from './batch-codec.ts';
-
-/** Maximum size of one entry, excluding its headers. It is below the library's default `maxRequestBytes`. */
-export const ENTRY_BYTES_MAX: number = 1024 * 1024;
+import { STEP_PAGES, type Steps } from '../steps.ts';
+import type { Page, PageStream } from '../wal-format.ts';
+import { decodeBatch, ENTRY_BYTES_MAX, type PageSource } from './batch-codec.ts';
 
 const PART = 2;
 const REFERENCE = 3;
 const PART_HEAD_BYTES = 5;
 const REFERENCE_BYTES = 13;
+/** The largest length that a reference can state. */
+const BATCH_BYTES_MAX = 2 ** 32 - 1;
 
-export interface SplitBatch {
-  /** Each part must be appended at least once, in any order. */
-  readonly parts: readonly Uint8Array[];
+/** Stands for a batch that has not been split yet. It refers to a page that no file has, so every node would reject it. */
+const UNSTAGED: Uint8Array = Uint8Array.of(REFERENCE, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, 0, 0, 0, 0);
+
+/** Returns the batch that `encodeBatch` yields if it fits in one entry, and otherwise a placeholder for its reference. */
+export function inlineOrPlaceholder(chunks: Iterable<Uint8Array>): Uint8Array {
+  const [first = UNSTAGED] = chunks;
+  return first.byteLength <= ENTRY_BYTES_MAX ? first : UNSTAGED;
+}
+
+/**
+ * An encoded batch on its way to the log. It waits in an unlinked file, because its writer stages the parts like any
+ * other node, and must therefore remove the batch from the database first.
+ */
+export class SplitBatch {
   /** Must be appended after all parts. */
-  readonly reference: Uint8Array;
-}
+  readonly reference: Uint8Array = new Uint8Array(REFERENCE_BYTES);
+  readonly #descriptor: number;
+  readonly #pageBytes: number;
+  readonly #firstPage: number;
+  readonly #byteCount: number;
 
-/** Splits an encoded batch. The second argument describes the database before the batch. */
-export function splitBatch(batch: Uint8Array, { pageBytes, pageCount }: PageSource): SplitBatch {
-  const pagesOfPart = ENTRY_BYTES_MAX / pageBytes;
-  const first = firstFreePage(pageCount, Math.ceil(batch.byteLength / pageBytes), pageBytes);
-  const parts: Uint8Array[] = [];
-  for (let offset = 0; offset < batch.byteLength; offset += pagesOfPart * pageBytes) {
-    const bytes = batch.subarray(offset, offset + pagesOfPart * pageBytes);
-    const part = new Uint8Array(PART_HEAD_BYTES + bytes.byteLength);
+  /**
+   * @param database describes the database before the batch
+   * @throws PayloadTooLargeError; the error of the file system
+   */
+  constructor(chunks: Iterable<Uint8Array>, database: Omit<PageSource, 'readPage'> & { readonly path: string }) {
+    const { pageBytes, pageCount } = database;
+    const path = `${database.path}-parts`;
+    this.#descriptor = openSync(path, 'w+', fileModeFor(path));
+    this.#pageBytes = pageBytes;
+    let [byteCount, crc] = [0, 0];
+    try {
+      unlinkSync(path);
+      for (const chunk of chunks) {
+        writeFileSync(this.#descriptor, chunk);
+        crc = crc32(chunk, crc);
+        byteCount += chunk.byteLength;
+      }
+      if (byteCount > BATCH_BYTES_MAX) {
+        throw new PayloadTooLargeError(byteCount, BATCH_BYTES_MAX, 'the limit of one transaction');
+      }
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+    this.#byteCount = byteCount;
+    this.#firstPage = firstFreePage(pageCount, Math.ceil(this.#byteCount / pageBytes), pageBytes);
+    this.reference[0] = REFERENCE;
+    for (const [index, value] of [this.#firstPage, this.#byteCount, crc].entries()) {
+      viewOf(this.reference).setUint32(1 + 4 * index, value);
+    }
+  }
+
+  /** Each part must be appended at least once, in any order. It is valid until the next one is read. */
+  *parts(): Generator<Uint8Array, void> {
+    const part = new Uint8Array(PART_HEAD_BYTES + ENTRY_BYTES_MAX);
     part[0] = PART;
-    new DataView(part.buffer).setUint32(1, first + offset / pageBytes);
-    part.set(bytes, PART_HEAD_BYTES);
-    parts.push(part);
+    for (let offset = 0; offset < this.#byteCount; offset += ENTRY_BYTES_MAX) {
+      const byteCount = Math.min(ENTRY_BYTES_MAX, this.#byteCount - offset);
+      viewOf(part).setUint32(1, this.#firstPage + offset / this.#pageBytes);
+      if (readSync(this.#descriptor, part, PART_HEAD_BYTES, byteCount, offset) < byteCount) {
+        throw new StorageError('cannot read a large transaction from its temporary file');
+      }
+      yield part.subarray(0, PART_HEAD_BYTES + byteCount);
+    }
   }
-  const reference = new DataView(new ArrayBuffer(REFERENCE_BYTES));
-  reference.setUint8(0, REFERENCE);
-  const fields = [first, batch.byteLength, crc32(batch)];
-  for (const [index, value] of fields.entries()) {
-    reference.setUint32(1 + 4 * index, value);
+
+  /** Call it exactly once. */
+  close(): void {
+    closeSync(this.#descriptor);
   }
-  return { parts, reference: new Uint8Array(reference.buffer) };
 }
 
-/** Returns the pages that stage a part, or null if `bytes` is not a part. */
-export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageCommit | null {
-  if (bytes[0] !== PART) {
-    return null;
-  }
+/** Returns the pages that stage a part. */
+export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageStream {
   const first = viewOf(bytes).getUint32(1);
+  const last = first - 1 + Math.ceil((bytes.byteLength - PART_HEAD_BYTES) / pageBytes);
   // Zero the pages between the end of the database and the part: they may be truncated pages, whose contents differ
   // between nodes.
-  const skipped = Array.from({ length: Math.max(0, first - pageCount - 1) }, (_, index) => pageCount + 1 + index);
-  const pages: Page[] = skipped.map((number) => ({ number, bytes: new Uint8Array(pageBytes) }));
-  for (let offset = PART_HEAD_BYTES, number = first; offset < bytes.byteLength; offset += pageBytes, number += 1) {
-    const page = new Uint8Array(pageBytes);
-    page.set(bytes.subarray(offset, offset + pageBytes));
-    pages.push({ number, bytes: page });
-  }
-  return { pages, pageCount: Math.max(pageCount, pages.at(-1)?.number ?? 0) };
+  let number = Math.min(first, pageCount + 1);
+  const read = (countMax: number, arena: BufferArena): readonly Page[] => {
+    const pages: Page[] = [];
+    for (; number <= last && pages.length < countMax; number += 1) {
+      const page = arena.allocate(pageBytes).fill(0);
+      const offset = PART_HEAD_BYTES + (number - first) * pageBytes;
+      if (number >= first) {
+        page.set(bytes.subarray(offset, offset + pageBytes));
+      }
+      pages.push({ number, bytes: page });
+    }
+    return pages;
+  };
+  return { pageCount: Math.max(pageCount, last), length: last - number + 1, read };
 }
 
 /**
@@ -78,7 +130,15 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
  * latest batch.
  */
 export function isInlineBatch(bytes: Uint8Array): boolean {
-  return bytes[0] !== PART && bytes[0] !== REFERENCE;
+  return !isPart(bytes) && !isReference(bytes);
+}
+
+export function isPart(bytes: Uint8Array): boolean {
+  return bytes[0] === PART;
+}
+
+function isReference(bytes: Uint8Array): boolean {
+  return bytes[0] === REFERENCE;
 }
 
 /**
@@ -86,23 +146,34 @@ export function isInlineBatch(bytes: Uint8Array): boolean {
  * were overwritten, in which case every node returns null. A damaged page must therefore throw, and not count as
  * overwritten.
  */
-export function decodeAnyBatch(
+export function* decodeAnyBatch(
   bytes: Uint8Array,
-  database: PageSource & { readonly readVerifiedPage: (pageNumber: number) => Page },
-  arena: BufferArena,
-): PageCommit | null {
-  if (bytes[0] !== REFERENCE) {
-    return decodeBatch(bytes, database, arena);
+  database: PageSource & { readonly readVerifiedPage: PageSource['readPage'] },
+): Steps<PageStream | null> {
+  if (!isReference(bytes)) {
+    return decodeBatch(bytes, database);
   }
-  const view = viewOf(bytes);
+  const [view, { pageBytes }] = [viewOf(bytes), database];
   const [first, byteCount] = [view.getUint32(1), view.getUint32(5)];
-  const length = Math.ceil(byteCount / database.pageBytes);
-  if (first + length - 1 > database.pageCount) {
+  if (first + Math.ceil(byteCount / pageBytes) - 1 > database.pageCount) {
     return null;
   }
-  const pages = Array.from({ length }, (_, index) => database.readVerifiedPage(first + index));
-  const batch = Buffer.concat(pages.map((page) => page.bytes)).subarray(0, byteCount);
-  return crc32(batch) === view.getUint32(9) ? decodeBatch(batch, database, arena) : null;
+  const chunk = new Uint8Array(STEP_PAGES * pageBytes);
+  const readStaged = function* (): Generator<Uint8Array, void> {
+    for (let offset = 0; offset < byteCount; offset += chunk.byteLength) {
+      const length = Math.min(chunk.byteLength, byteCount - offset);
+      for (let at = 0; at < length; at += pageBytes) {
+        database.readVerifiedPage(first + (offset + at) / pageBytes, chunk.subarray(at, at + pageBytes));
+      }
+      yield chunk.subarray(0, length);
+    }
+  };
+  let crc = 0;
+  for (const staged of readStaged()) {
+    crc = crc32(staged, crc);
+    yield;
+  }
+  return crc === view.getUint32(9) ? decodeBatch(new Uint8Array(0), database, readStaged()) : null;
 }
 
 function firstFreePage(pageCount: number, count: number, pageBytes: number): number {

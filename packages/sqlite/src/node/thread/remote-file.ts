@@ -138,8 +138,8 @@ export function stateHandlers(state: SqliteStateMachine, call: Call<RestoreCalls
   };
   return {
     open: (_signal, identity) => state.open(identity),
-    apply(_signal, steps) {
-      const results = state.applySteps(steps);
+    async apply(_signal, steps) {
+      const results = await state.applyInTurns(steps);
       for (const { batch } of steps) {
         if (batch !== null) {
           releaseBuffer(batch);

@@ -25,17 +25,20 @@ import type {
   StateSnapshot,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
-import { ENTRY_BYTES_MAX } from '../../file/batch/large-batch.ts';
+import { releaseBuffer } from 'zlayer-consensus/toolkit';
+import { ENTRY_BYTES_MAX } from '../../file/batch/batch-codec.ts';
 import { createDatabaseFile, installCopy, PAGE_BYTES, SQLITE_CORRUPT, writeCopy } from '../../file/database-file.ts';
 import { readChunks } from '../../file/file-snapshot.ts';
 import { type Checksum, checksumsPathOf, type PageChecksums } from '../../file/page-checksums.ts';
-import { checkPlatform, ReplicaFile } from '../../file/replica-file.ts';
+import { checkPlatform, ReplicaFile, type ReplicaFileOptions } from '../../file/replica-file.ts';
 import { CHUNK_PAGES, hashClosedFile, scrubFile } from '../../file/scrub.ts';
+import { runSteps, type Steps } from '../../file/steps.ts';
 import type { Connection } from '../../sql/connection.ts';
 import { isClusterError, isCorruption, ReplicaFileError } from '../../sql/errors.ts';
-import { pause } from '../../sql/system/pause.ts';
+import { nextTurn, pause } from '../../sql/system/pause.ts';
 import type { UserCode } from '../../sql/user-code.ts';
 import { View } from '../../sql/view.ts';
+import { needsParts } from '../batch-entry.ts';
 import { decodeEnvelope, encodeEnvelope } from '../envelope.ts';
 import { type OpenTransaction, openReadOnly } from '../open-transaction.ts';
 import { indexOf, positionOf, readOffset } from '../position-offset.ts';
@@ -45,6 +48,7 @@ import { TransactionQueue } from '../transaction-queue.ts';
 import { awaitWithTimeout, checkTime } from '../waiting-transaction.ts';
 import { type TableChange, TableChanges, type WatchOptions } from '../watch/table-changes.ts';
 import { LIMIT_MAX_MS } from '../write-token.ts';
+import { Checkpoints } from './checkpoints.ts';
 import { DeferredFlush } from './deferred-flush.ts';
 import {
   checkBatch,
@@ -87,13 +91,15 @@ export interface Proposer {
  */
 export type FileCondition = 'valid' | 'unverified' | 'corrupt';
 
+export type StateOptions = TransactionQueueOptions & Pick<ReplicaFileOptions, 'minFreeDiskBytes'>;
+
 export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome, View> {
   readonly isDurable = true;
   readonly snapshotFormat: SnapshotFormat = { ids: [SNAPSHOT_CODEC_ID] };
   /** Reads the local file. Unlike `read`, it does not fail if the file is behind the applied index. */
   readonly view: View = new View(() => this.connection);
   readonly #path: string;
-  readonly #code: UserCode;
+  readonly #fileOptions: ReplicaFileOptions;
   readonly #queue: TransactionQueue;
   #file: ReplicaFile | null = null;
   #replica: Replica | null = null;
@@ -105,7 +111,18 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   #corruption: ReplicaFileError | null = null;
   #isSaved = false;
   #scrubbing: Promise<void> | null = null;
-  readonly #checkpoints = new CheckpointPolicy();
+  /** Null unless `applyInTurns` is waiting for its next turn. Never rejects. */
+  #applying: Promise<unknown> | null = null;
+  readonly #checkpoints = new Checkpoints({
+    trySettle: () => {
+      if (this.#queue.hasOpen || !this.#queue.isStashable) {
+        return false;
+      }
+      this.#replica?.stash();
+      return true;
+    },
+    onCopied: () => this.#finishCheckpoint(),
+  });
   readonly #flush: DeferredFlush = new DeferredFlush({
     flush: () => this.#replica?.flush(),
     onFailure: () => this.#queue.requestEntry(),
@@ -119,9 +136,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   readonly closed: AbortSignal = this.#closing.signal;
 
   /** `path` is the database file, which `open` creates if it does not exist. */
-  constructor(path: string, code: UserCode = {}, queueOptions: TransactionQueueOptions = {}) {
+  constructor(path: string, code: UserCode = {}, options: StateOptions = {}) {
     checkPlatform();
-    this.#code = code;
+    this.#fileOptions = { code, minFreeDiskBytes: options.minFreeDiskBytes, onDamage: this.#onDamage };
     this.#path = path;
     const log: EntryLog = {
       append: (entry) => void this.#propose(entry),
@@ -129,7 +146,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       stopRenewing: () => this.#node?.renewLease?.(null, 0),
       appliedState: () => encodeAppliedState(this.#applied),
     };
-    this.#queue = new TransactionQueue(null, log, queueOptions);
+    this.#queue = new TransactionQueue(null, log, options);
   }
 
   /** The connection for reading applied state. Do not retain it: installing a snapshot replaces it. */
@@ -350,6 +367,32 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
 
   /** Like `apply`, for commands that were taken on another thread. */
   applySteps(steps: readonly Step[]): Outcomes {
+    return runSteps(this.#applyAll(steps));
+  }
+
+  /** Like `applySteps`, but divides large amounts of work over turns of the event loop. Calls must not overlap. */
+  async applyInTurns(steps: readonly Step[]): Promise<Outcomes> {
+    const work = this.#applyAll(steps);
+    let next = work.next();
+    if (next.done === true) {
+      return next.value;
+    }
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#applying = promise;
+    try {
+      for (; next.done !== true; next = work.next()) {
+        // Waiting for the checkpoint bounds the WAL. It also keeps it from copying a batch that is not yet persisted.
+        await this.#checkpoints.background;
+        await nextTurn();
+      }
+      return next.value;
+    } finally {
+      this.#applying = null;
+      resolve();
+    }
+  }
+
+  *#applyAll(steps: readonly Step[]): Steps<Outcomes> {
     const file = this.#openFile();
     try {
       this.#flush.assertNotFailed();
@@ -357,14 +400,21 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       if (this.#corruption !== null) {
         throw this.#corruption;
       }
-      const responses = steps.map(({ batch, applied }, at) => {
+      const outcomes: (ApplyOutcome | undefined)[] = [];
+      let byteCount = 0;
+      for (const [at, { batch, applied }] of steps.entries()) {
+        if (byteCount >= ENTRY_BYTES_MAX) {
+          byteCount = 0;
+          this.#checkpoints.limit(file);
+          yield;
+        }
         const next = steps[at + 1]?.batch ?? null;
-        const outcome = batch === null ? undefined : this.#applyBatch(batch, applied.lastApplied.index, next);
+        outcomes.push(batch === null ? undefined : yield* this.#applyBatch(batch, applied, next));
         this.#applied = applied;
-        return outcome;
-      });
-      this.#limitWal(file);
-      return responses;
+        byteCount += batch?.byteLength ?? 0;
+      }
+      this.#checkpoints.limit(file);
+      return outcomes;
     } catch (error) {
       this.#flush.tryNow();
       if (isCorruption(error)) {
@@ -375,18 +425,27 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
   }
 
-  #applyBatch(batch: Uint8Array, index: number, next: Uint8Array | null): ApplyOutcome {
-    const file = this.#openFile();
+  *#applyBatch(batch: Uint8Array, state: AppliedState, next: Uint8Array | null): Steps<ApplyOutcome> {
+    const [file, before] = [this.#openFile(), this.#replica?.position];
     // Watchers need the file's pointer map after each batch, so batches are not buffered while there are any.
-    const applied = this.#changes === null ? this.#queue.apply(batch, next, true) : this.#queue.apply(batch);
+    const mayWait = this.#changes === null;
+    const applied = yield* this.#queue.applyInSteps(batch, mayWait ? next : null, mayWait);
     if (this.#replica?.isAheadOfFile) {
       this.#flush.schedule();
     }
-    if (this.#changes === null || applied === 'rejected' || applied === 'duplicate' || applied === 'staged') {
+    if (this.#replica?.position === before) {
+      return applied;
+    }
+    // A restart must not undo a large batch once a checkpoint may have overwritten its parts: it could not be redone.
+    if (needsParts(decodeEnvelope(batch).batch)) {
+      this.#applied = state;
+      this.persist();
+    }
+    if (this.#changes === null) {
       return applied;
     }
     const pageNumbers = this.#replica?.changedPages ?? [];
-    this.#changes.record(file, { index, pageNumbers });
+    this.#changes.record(file, { index: state.lastApplied.index, pageNumbers });
     if (this.#changes.isAbandoned) {
       this.#changes = null;
     }
@@ -430,6 +489,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     const checksums = await writeCopy(this.#path, chunks);
     // Wait for backups in progress, which would fail if the file were replaced.
     await Promise.all(this.#views);
+    while (this.#work !== null) {
+      await this.#work;
+    }
     this.#install({ lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership }, checksums);
     this.persist();
     rmSync(`${this.#path}-damaged`, { force: true });
@@ -437,6 +499,9 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   async close(): Promise<void> {
+    while (this.#work !== null) {
+      await this.#work;
+    }
     this.#closing.abort();
     if (this.#file === null || this.#nodeId === null) {
       return;
@@ -454,6 +519,11 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       this.#file = null;
       this.#undoSetAside();
     }
+  }
+
+  /** What must end before the file is closed. */
+  get #work(): Promise<unknown> | null {
+    return this.#applying ?? this.#checkpoints.background;
   }
 
   #assertNotStopped(): void {
@@ -505,7 +575,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   #reopenFile(checksums?: PageChecksums): ReplicaFile {
-    this.#file = ReplicaFile.open(this.#path, { code: this.#code, checksums, onDamage: this.#onDamage });
+    this.#file = ReplicaFile.open(this.#path, { ...this.#fileOptions, checksums });
     return this.#file;
   }
 
@@ -529,13 +599,15 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     throw error;
   };
 
-  #limitWal(file: ReplicaFile): void {
-    if (this.#checkpoints.isDue(file.walFrames) && !this.#queue.hasOpen && this.#queue.isStashable) {
-      this.#replica?.stash();
-      file.checkpoint();
-      this.#checkpoints.recordCheckpoint(file.walFrames);
-    } else if (this.#checkpoints.takeSync(file.walFrames)) {
-      file.syncInBackground();
+  /** Restarts the WAL after a checkpoint on another thread, because the cluster may be idle. */
+  #finishCheckpoint(): void {
+    try {
+      if (this.#applying === null && this.condition !== 'corrupt') {
+        this.#checkpoints.limit(this.#openFile());
+      }
+    } catch {
+      // The checkpoint is still due, so applying an entry repeats it and reports the error.
+      this.#queue.requestEntry();
     }
   }
 
@@ -547,22 +619,47 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   }
 
   async #propose(entry: Uint8Array): Promise<void> {
-    const entries = this.#split(entry);
-    const parts = entries.slice(0, -1);
-    while (parts.length > 0) {
-      await Promise.all(parts.splice(0, PARTS_MAX).map((part) => this.#proposeFor(entry, part, () => true)));
-    }
-    for (const last of entries.slice(-1)) {
+    const last = needsParts(decodeEnvelope(entry).batch) ? await this.#proposeParts(entry) : entry;
+    if (last !== null) {
       await this.#proposeFor(entry, last, () => false);
     }
   }
 
-  #split(entry: Uint8Array): readonly Uint8Array[] {
+  /** Resolves with the entry that applies the parts, once all are in the log; with null if the batch has failed. */
+  async #proposeParts(entry: Uint8Array): Promise<Uint8Array | null> {
     const envelope = decodeEnvelope(entry);
-    if (envelope.batch.byteLength <= ENTRY_BYTES_MAX) {
-      return [entry];
+    const inFlight: Promise<void>[] = [];
+    let last: Uint8Array | null = null;
+    try {
+      for (const batch of this.#replica?.split(envelope.batch) ?? []) {
+        if (last !== null) {
+          const part = last;
+          const proposed = this.#proposeFor(entry, part, () => true).then(() => releaseBuffer(part));
+          // A failure is thrown when its turn comes. Until then it must not be an unhandled rejection.
+          proposed.catch(() => undefined);
+          inFlight.push(proposed);
+        }
+        last = encodeEnvelope({ ...envelope, batch });
+        releaseBuffer(batch);
+        if (inFlight.length === PARTS_MAX) {
+          await inFlight.shift();
+        }
+        if (!this.#queue.isPending(entry)) {
+          return null;
+        }
+      }
+      await Promise.all(inFlight);
+      return last;
+    } catch (error) {
+      // The queue may still be in its call of `append`.
+      await nextTurn();
+      if (this.#file?.isUsable) {
+        this.#queue.reject(entry, error);
+      } else if (this.#queue.isPending(entry)) {
+        this.#queue.requestEntry();
+      }
+      return null;
     }
-    return (this.#replica?.split(envelope.batch) ?? []).map((batch) => encodeEnvelope({ ...envelope, batch }));
   }
 
   /**
@@ -589,34 +686,5 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
       }
       await pause(RETRY_MS);
     }
-  }
-}
-
-/**
- * A checkpoint costs three disk syncs, and is due after this many new frames. They are counted from the last attempt,
- * because a reader of an old state can prevent the WAL from restarting.
- */
-const CHECKPOINT_FRAMES = 2000;
-/** The WAL sync is the slowest of the three, so the WAL is synced in the background after this many new frames. */
-const SYNC_FRAMES = 400;
-
-export class CheckpointPolicy {
-  #leftFrames = 0;
-  #syncedFrames = 0;
-
-  recordCheckpoint(walFrames: number): void {
-    this.#leftFrames = walFrames;
-    this.#syncedFrames = walFrames;
-  }
-
-  /** Returns true if a background sync is due, and records it as started. */
-  takeSync(walFrames: number): boolean {
-    const isDue = walFrames - this.#syncedFrames >= SYNC_FRAMES;
-    this.#syncedFrames = isDue ? walFrames : this.#syncedFrames;
-    return isDue;
-  }
-
-  isDue(walFrames: number): boolean {
-    return walFrames - this.#leftFrames >= CHECKPOINT_FRAMES;
   }
 }

@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ReplicaFile } from '../../src/file/replica-file.ts';
+import { Checkpoints } from '../../src/replica/state-machine/checkpoints.ts';
+
+/** Returns what is done at each length of a WAL that a reader keeps from restarting. */
+async function actionsAt(...lengths: number[]): Promise<string[]> {
+  const actions: string[] = [];
+  const file = {
+    walFrames: 0,
+    uncopiedFrames: 0,
+    checkpoint: () => actions.push(`checkpoint ${file.walFrames}`) < 0,
+    checkpointInBackground: async () => void actions.push(`background ${file.walFrames}`),
+    syncInBackground: () => void actions.push(`sync ${file.walFrames}`),
+  };
+  // Safe: `Checkpoints` uses only these members.
+  const limit = (): void => checkpoints.limit(file as unknown as ReplicaFile);
+  const checkpoints = new Checkpoints({ trySettle: () => true, onCopied: limit });
+  for (const length of lengths) {
+    [file.walFrames, file.uncopiedFrames] = [length, length];
+    limit();
+    await checkpoints.background;
+  }
+  return actions;
+}
+
+test('checkpoints and background syncs are due at fixed intervals, counted from the last attempt', async () => {
+  const expected = ['sync 450', 'sync 850', 'checkpoint 2000', 'sync 3999', 'checkpoint 4000'];
+  assert.deepEqual(await actionsAt(399, 450, 849, 850, 2000, 2399, 3999, 4000), expected);
+});
+
+test('a checkpoint on another thread that a reader has prevented is not repeated at once', async () => {
+  assert.deepEqual(await actionsAt(5000, 5001, 7000), ['background 5000', 'sync 5000', 'background 7000', 'sync 7000']);
+});
