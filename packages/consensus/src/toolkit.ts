@@ -17,7 +17,7 @@ export { listenAt } from './adapters/network/http/raft-service.ts';
 export { ServiceCounters } from './adapters/network/http/server-stream.ts';
 export { TlsRotation } from './adapters/network/http/tls.ts';
 export { fillDirectory } from './adapters/storage/fill-directory.ts';
-export { hashOfValue } from './adapters/storage/memory/value-hash.ts';
+export { hashOfEntry } from './adapters/storage/memory/value-hash.ts';
 export { type DirectoryLock, LOCK_OPTIONS, lockDirectory } from './adapters/system/directory-lock.ts';
 export { checkedFileSystem, isMissing } from './adapters/system/file-io.ts';
 export { fileModeFor } from './adapters/system/file-modes.ts';

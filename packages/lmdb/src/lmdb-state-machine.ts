@@ -33,10 +33,11 @@ import {
   SYNC_FUNCTION,
 } from 'zlayer-consensus/toolkit';
 import { ChangeLayer } from './change-layer.ts';
+import { NO_ROWS, sumsOf } from './row-sums.ts';
 import { checkFormat, LMDB_STATE_CODEC_ID } from './snapshot-format.ts';
 import { StateDirectory } from './state-directory.ts';
 import { RECORDS } from './state-key.ts';
-import { DISCARD_TARGET, restoreState } from './state-snapshot.ts';
+import { restoreState } from './state-snapshot.ts';
 import { fillsWrite, StateStore } from './state-store.ts';
 import {
   runRead,
@@ -89,7 +90,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     ids: [LMDB_STATE_CODEC_ID],
     verify: async (meta, codecId, chunks) => {
       checkFormat(codecId);
-      await restoreState(DISCARD_TARGET, { meta, chunks, check: () => void this.#checkOpen('verify') });
+      await restoreState(null, { meta, chunks, check: () => void this.#checkOpen('verify') });
     },
   };
   readonly #options: LmdbStateMachineOptions<Request, Response>;
@@ -139,8 +140,13 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return this.#opening;
   }
 
-  /** @throws StorageError if the directory or its lock was removed or replaced */
+  /**
+   * Checks the directory, and the next 64 KiB of rows. The node calls this once per heartbeat interval.
+   * @throws StorageError (`STORAGE`) if the directory or its lock was removed or replaced, or a write has failed
+   * @throws CorruptionError (`CORRUPTION`) if a row is corrupt, or the rows do not have the stored checksum
+   */
   async checkFiles(): Promise<void> {
+    await this.#opened?.store.scrub();
     await this.#opened?.directory.checkLock();
   }
 
@@ -219,9 +225,13 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
     return await this.#checkUsable('snapshot').store.view();
   }
 
-  /** Computes a checksum of the keys and the decoded values of all rows, including those that are not written yet. */
-  async checksum(): Promise<SizedChecksum> {
-    return await this.#checkUsable('checksum').store.checksum();
+  /**
+   * Returns a checksum of the keys and the decoded values of all rows, including those that are not written yet. It is
+   * kept up to date, so its cost does not depend on the size of the state.
+   * @returns `null` for a state that release 0.1.0 has written, until `checkFiles` has read all of its rows.
+   */
+  async checksum(): Promise<SizedChecksum | null> {
+    return this.#checkUsable('checksum').store.checksum();
   }
 
   /** Keeps up to 64 MiB of changes in memory until the returned function is called. `close` drops them. */
@@ -263,7 +273,7 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       const directory = await StateDirectory.open(this.#options.directory, identity, { ...this.#options, ...options });
       try {
         if (directory.isEmpty) {
-          const built = await directory.build((environment) => environment.write([], NOTHING_APPLIED));
+          const built = await directory.build((environment) => environment.write([], NOTHING_APPLIED, sumsOf(NO_ROWS)));
           await built.publish();
         }
         this.#use(directory, await this.#openStore(directory));

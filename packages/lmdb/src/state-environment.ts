@@ -17,14 +17,24 @@ import {
   putU32,
   type Retry,
   retryTransient,
+  ValueCodec,
 } from 'zlayer-consensus/toolkit';
 import { checkDataFile } from './file-check.ts';
 import { causeOfFailedCommit, causeOfFailedWrite, checkFreeSpace, lmdbError } from './lmdb-errors.ts';
+import { type RowSums, sumsOf } from './row-sums.ts';
 import type { Row, RowChange } from './sorted-changes.ts';
 import { putKey, ROW_KEY_BYTES_MAX, type RowKey, type RowRange } from './state-key.ts';
 
 /** The key of the applied position. It sorts before all rows. */
 const APPLIED_KEY: RowKey = '\x01';
+
+/**
+ * The key of the `RowSums`, which are stored with the index that they belong to. Release 0.1.0 ignores this row, and
+ * leaves it outdated when it applies entries. It sorts before all rows too.
+ */
+const SUMS_KEY: RowKey = '\x01sums/1';
+
+const sumsCodec = new ValueCodec('checksum');
 
 /** Converts between LMDB's binary keys and `RowKey` strings. */
 const keyEncoder = {
@@ -133,6 +143,17 @@ export class StateEnvironment {
     return decodeAppliedState(bytes, makeError);
   }
 
+  /**
+   * The sums of the stored rows. Their total is unknown if an earlier release wrote last.
+   * @throws CorruptionError if their record is corrupt
+   */
+  sums(view: Transaction | null = null): RowSums {
+    const stored = this.#getBytes(SUMS_KEY, view);
+    // Safe: the row has passed its checksum, so `write` has encoded it.
+    const record = stored && (sumsCodec.decode(decodeRow(SUMS_KEY, stored, this.path)) as [number, RowSums]);
+    return record?.[0] === this.applied(view).lastApplied.index ? record[1] : sumsOf(null);
+  }
+
   /** @throws CorruptionError if the row is corrupt */
   get(key: RowKey): Uint8Array | null {
     const stored = this.#getBytes(key, null);
@@ -178,9 +199,9 @@ export class StateEnvironment {
   }
 
   /** Writes atomically, and resolves when durable. Calls must not overlap, and none may follow a failed call. */
-  async write(changes: Iterable<RowChange>, applied: AppliedState): Promise<void> {
+  async write(changes: Iterable<RowChange>, applied: AppliedState, sums: RowSums): Promise<void> {
     const root = this.#root;
-    const rows = this.#rowEncoder.encode([...changes]);
+    const rows = this.#rowEncoder.encode([...changes, [SUMS_KEY, sumsCodec.encode([applied.lastApplied.index, sums])]]);
     const record = encodeAppliedState(applied);
     await this.#commit(() =>
       root.batch(() => {

@@ -3,6 +3,7 @@
 import type { StateReader } from 'zlayer-consensus/offline';
 import { BOOLEAN, checkOptions, required } from 'zlayer-consensus/toolkit';
 import { checkDataFile } from './file-check.ts';
+import { addRows, checkTotal, NO_ROWS } from './row-sums.ts';
 import { readOwner } from './state-directory.ts';
 import { StateEnvironment } from './state-environment.ts';
 import { ALL_ROWS } from './state-key.ts';
@@ -28,9 +29,12 @@ export async function openStateReader(path: string, options: { readonly isInUse:
     owner,
     applied: environment.applied(),
     *rowBytes() {
-      for (const [key, value] of environment.rows(ALL_ROWS, view)) {
-        yield key.length + value.byteLength;
+      let sum = NO_ROWS;
+      for (const row of environment.rows(ALL_ROWS, view)) {
+        sum = addRows(sum, [row]);
+        yield row[0].length + row[1].byteLength;
       }
+      checkTotal(sum, environment.sums(view).total, path);
     },
     close: async () => {
       view.done();

@@ -2,8 +2,9 @@
 
 import type { Transaction } from 'lmdb';
 import { ConsensusError, type LogIndex, SnapshotError } from 'zlayer-consensus';
-import type { AppliedState, SizedChecksum, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
-import { backgroundTimers, hashOfValue, hex, ValueCodec } from 'zlayer-consensus/toolkit';
+import type { AppliedState, SnapshotMeta, StateSnapshot } from 'zlayer-consensus/ports';
+import { backgroundTimers } from 'zlayer-consensus/toolkit';
+import { addRows, checkTotal, NO_ROWS, sumsOf } from './row-sums.ts';
 import {
   corruptSnapshot,
   decodeFrames,
@@ -13,19 +14,18 @@ import {
   LMDB_STATE_CODEC_ID,
   type SnapshotFrame,
 } from './snapshot-format.ts';
-import { mergedRows, type Row, type RowChange } from './sorted-changes.ts';
+import type { Row } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
-import { ALL_ROWS, RECORDS, type RowKey, type RowRange } from './state-key.ts';
+import { ALL_ROWS, type RowKey, type RowRange } from './state-key.ts';
 
 /** The maximum size of an output chunk. */
 const CHUNK_BYTES = 4 * FRAME_BYTES;
 
-const CHECKSUM_METHOD = 'zlayer-lmdb-values/1';
-
-/** A checksum yields to the event loop after this many bytes, which take 1 to 2 ms if the rows are small. */
-const CHECKSUM_SLICE_BYTES = 16 * 1024;
-
-const values = new ValueCodec('value');
+interface ViewListener {
+  onReleased(): void;
+  /** Called if the view finds the stored rows corrupt. */
+  onCorruption(error: ConsensusError): void;
+}
 
 /**
  * A snapshot that streams from an LMDB read transaction while writes continue. LMDB does not reuse freed pages while
@@ -35,11 +35,11 @@ export class StateView implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string = LMDB_STATE_CODEC_ID;
   readonly #environment: StateEnvironment;
-  readonly #onReleased: () => void;
+  readonly #listener: ViewListener;
   #pinned: Transaction | null;
   #isStarted = false;
 
-  constructor(environment: StateEnvironment, onReleased: () => void) {
+  constructor(environment: StateEnvironment, listener: ViewListener) {
     const pinned = environment.pin();
     try {
       this.applied = environment.applied(pinned);
@@ -48,12 +48,12 @@ export class StateView implements StateSnapshot {
       throw error;
     }
     this.#environment = environment;
-    this.#onReleased = onReleased;
+    this.#listener = listener;
     this.#pinned = pinned;
   }
 
   /**
-   * @throws CorruptionError if a row on disk is corrupt
+   * @throws CorruptionError if a row on disk is corrupt, or the rows do not have the stored checksum
    * @throws SnapshotError if the view or the state machine was closed
    */
   async *chunks(): AsyncGenerator<Uint8Array, void> {
@@ -62,37 +62,29 @@ export class StateView implements StateSnapshot {
       throw new SnapshotError('the bytes of a state snapshot can be read only once');
     }
     this.#isStarted = true;
+    try {
+      yield* this.#frames();
+    } catch (error) {
+      if (ConsensusError.is(error) && error.code === 'CORRUPTION') {
+        this.#listener.onCorruption(error);
+      }
+      throw error;
+    }
+  }
+
+  /** A snapshot without its end frame cannot be restored, so that frame waits for the check of the sum. */
+  async *#frames(): AsyncGenerator<Uint8Array, void> {
     yield encodeFrame({ type: 'header', index: this.applied.lastApplied.index, timeMs: this.applied.lastTimeMs });
-    let rowCount = 0;
+    let [rowCount, sum] = [0, NO_ROWS];
     for (const rows of this.#pages()) {
       rowCount += rows.length;
+      sum = addRows(sum, rows);
       yield* chunksOf(encodeFrame({ type: 'rows', rows }));
       // Yield to the event loop, because the consumer may never wait for I/O itself.
       await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
+    checkTotal(sum, this.#environment.sums(this.#checkOpen()).total, this.#environment.path);
     yield encodeFrame({ type: 'end', rowCount });
-  }
-
-  /**
-   * Hashes the decoded rows, so that the order of a value's properties makes no difference. The node
-   * adds its own records to the checksum, so they are left out.
-   * @param changes The changes that override the rows of this view, as sources for `mergedRows`.
-   */
-  async hashRows(changes: readonly Iterator<RowChange, unknown>[]): Promise<SizedChecksum> {
-    let [hash, sizeBytes, sliceBytes] = [0, 0, 0];
-    for (const row of mergedRows([...changes, this.#rows()], false)) {
-      const [key, value] = row;
-      if (!key.startsWith(RECORDS)) {
-        hash = hashOfValue([hash, key, values.decode(value)]);
-        sizeBytes += value.byteLength;
-      }
-      sliceBytes += frameBytesOf(row);
-      if (sliceBytes >= CHECKSUM_SLICE_BYTES) {
-        sliceBytes = 0;
-        await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
-      }
-    }
-    return { method: CHECKSUM_METHOD, value: hex(hash), sizeBytes };
   }
 
   async close(): Promise<void> {
@@ -107,20 +99,15 @@ export class StateView implements StateSnapshot {
     }
     this.#pinned = null;
     pinned.done();
-    this.#onReleased();
-  }
-
-  *#rows(): Generator<Row, void> {
-    for (const rows of this.#pages()) {
-      yield* rows;
-    }
+    this.#listener.onReleased();
   }
 
   /** Yields all rows, in groups that fill one frame. */
   *#pages(): Generator<readonly Row[], void> {
     let range: RowRange = ALL_ROWS;
     for (;;) {
-      const rows = this.#nextRows(range);
+      // No cursor stays open between two groups.
+      const rows = firstRows(this.#environment.rows(range, this.#checkOpen()));
       const last = rows.at(-1);
       if (last === undefined) {
         return;
@@ -130,26 +117,26 @@ export class StateView implements StateSnapshot {
     }
   }
 
-  /** Reads the rows for one frame. No cursor stays open between calls. */
-  #nextRows(range: RowRange): readonly Row[] {
-    const rows: Row[] = [];
-    let sizeBytes = 0;
-    for (const row of this.#environment.rows(range, this.#checkOpen())) {
-      rows.push(row);
-      sizeBytes += frameBytesOf(row);
-      if (sizeBytes >= FRAME_BYTES) {
-        break;
-      }
-    }
-    return rows;
-  }
-
   #checkOpen(): Transaction {
     if (this.#pinned === null) {
       throw new SnapshotError('the state snapshot is closed');
     }
     return this.#pinned;
   }
+}
+
+/** Takes the rows that fill one frame, which are read and hashed within a few milliseconds, and closes the source. */
+export function firstRows(source: Iterable<Row>): readonly Row[] {
+  const rows: Row[] = [];
+  let sizeBytes = 0;
+  for (const row of source) {
+    rows.push(row);
+    sizeBytes += frameBytesOf(row);
+    if (sizeBytes >= FRAME_BYTES) {
+      break;
+    }
+  }
+  return rows;
 }
 
 function* chunksOf(bytes: Uint8Array): Generator<Uint8Array, void> {
@@ -165,12 +152,6 @@ const BATCH_BYTES = 256 * 1024;
 
 type RestoreTarget = Pick<StateEnvironment, 'append' | 'write'>;
 
-/** A target that stores nothing, for verifying a snapshot. */
-export const DISCARD_TARGET: RestoreTarget = Object.freeze({
-  append: async () => undefined,
-  write: async () => undefined,
-});
-
 interface RestoreSource {
   readonly meta: SnapshotMeta;
   readonly chunks: AsyncIterable<Uint8Array>;
@@ -179,10 +160,10 @@ interface RestoreSource {
 }
 
 /**
- * Loads a snapshot into an empty environment. The caller must sync the environment afterwards.
+ * Loads a snapshot into an empty environment, which the caller must sync afterwards. With `null`, only verifies it.
  * @throws SnapshotError if the data is corrupt, incomplete or unreadable, or belongs to another snapshot
  */
-export async function restoreState(environment: RestoreTarget, source: RestoreSource): Promise<void> {
+export async function restoreState(environment: RestoreTarget | null, source: RestoreSource): Promise<void> {
   const { meta, chunks, check } = source;
   const applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   const loader = new RowLoader(environment, applied);
@@ -195,15 +176,16 @@ export async function restoreState(environment: RestoreTarget, source: RestoreSo
 
 /** Checks the order of frames and rows, and stores the rows. */
 class RowLoader {
-  readonly #environment: RestoreTarget;
+  readonly #environment: RestoreTarget | null;
   readonly #applied: AppliedState;
   #stage: 'header' | 'rows' | 'ended' = 'header';
   #batch: Row[] = [];
   #batchBytes = 0;
   #rowCount = 0;
+  #sum = NO_ROWS;
   #lastKey: RowKey = ALL_ROWS.from;
 
-  constructor(environment: RestoreTarget, applied: AppliedState) {
+  constructor(environment: RestoreTarget | null, applied: AppliedState) {
     this.#environment = environment;
     this.#applied = applied;
   }
@@ -234,7 +216,7 @@ class RowLoader {
       throw corruptSnapshot('it is truncated');
     }
     await this.#store();
-    await this.#environment.write([], this.#applied);
+    await this.#environment?.write([], this.#applied, sumsOf(this.#sum));
   }
 
   /** Checks that the data belongs to the snapshot that the metadata describes. */
@@ -260,7 +242,10 @@ class RowLoader {
     const rows = this.#batch;
     this.#batch = [];
     this.#batchBytes = 0;
-    await this.#environment.append(rows);
+    if (this.#environment !== null) {
+      this.#sum = addRows(this.#sum, rows);
+      await this.#environment.append(rows);
+    }
   }
 }
 

@@ -2,13 +2,14 @@
 
 import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
-import { systemClock } from 'zlayer-consensus/toolkit';
+import { backgroundTimers, hex, systemClock } from 'zlayer-consensus/toolkit';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
+import { addChanges, addRows, checkTotal, type RowSums, sumsOf } from './row-sums.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
 import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './state-key.ts';
-import { StateView } from './state-snapshot.ts';
+import { firstRows, StateView } from './state-snapshot.ts';
 import type { StateRows } from './state-transaction.ts';
 
 /** A write starts when the pending changes reach any of these thresholds. */
@@ -22,6 +23,14 @@ const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  * A crash loses far fewer changes, so such a replay has already passed the entries that the previous process applied.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
+
+const CHECKSUM_METHOD = 'zlayer-lmdb-sum/1';
+
+/** The pause between two scrubs, so that a small state is not read all the time. */
+const SCRUB_PAUSE_MS = 60_000;
+
+/** A state without a total is not compared with other nodes, so its first scrub is this many times as fast. */
+const CONVERSION_STEPS = 32;
 
 /**
  * Buffers changes in memory and writes them in large batches. Each batch is one LMDB transaction that includes the
@@ -56,6 +65,11 @@ export class StateStore implements StateRows {
   /** The changes of the write in flight, or of the last write if it failed. */
   #writing: ChangeLayer | null = null;
   #write: Promise<void> | null = null;
+  /** The sums of the rows below `#pending`. */
+  #sums: RowSums;
+  /** True if a scrub has found the total, and no write has stored it yet. */
+  #isTotalUnwritten = false;
+  #scrubDueMs = Number.NEGATIVE_INFINITY;
   #failure: ConsensusError | null = null;
   #isRetired = false;
 
@@ -65,6 +79,7 @@ export class StateStore implements StateRows {
     this.#onWriteEnd = onWriteEnd;
     this.#applied = environment.applied();
     this.#written = this.#applied;
+    this.#sums = environment.sums();
   }
 
   get applied(): AppliedState {
@@ -156,25 +171,70 @@ export class StateStore implements StateRows {
     return this.#openView();
   }
 
-  /** Computes the checksum of everything applied so far, without writing it. See `StateView.hashRows`. */
-  async checksum(): Promise<SizedChecksum> {
-    const changes = [...this.#pending.sources(ALL_ROWS), ...(this.#writing?.sources(ALL_ROWS) ?? [])];
-    const view = this.#openView();
-    try {
-      return await view.hashRows(changes);
-    } finally {
-      view.invalidate();
+  /** The checksum of everything applied so far; `null` while the total is unknown. It reads only the changed rows. */
+  checksum(): SizedChecksum | null {
+    this.check();
+    const { total } = this.#sums.total === null ? this.#sums : this.#sumsWithPending();
+    return total && { method: CHECKSUM_METHOD, value: hex(total.hash), sizeBytes: total.sizeBytes };
+  }
+
+  /**
+   * Continues the scrub (`row-sums.ts`) by 64 KiB, if one is due.
+   * @throws ConsensusError if this store has failed, for example because this or an earlier call found it corrupt
+   */
+  async scrub(): Promise<void> {
+    for (let steps = 1; this.#failure === null && systemClock.nowMs() >= this.#scrubDueMs; steps += 1) {
+      try {
+        this.#scrubStep();
+      } catch (error) {
+        this.#fail(error);
+      }
+      if (this.#sums.total !== null || steps === CONVERSION_STEPS) {
+        break;
+      }
+      await new Promise<void>((resolve) => backgroundTimers.scheduleImmediate(resolve));
     }
+    if (!this.#isRetired) {
+      this.check();
+    }
+  }
+
+  #scrubStep(): void {
+    const { total, scrubbed, scrubbedKey } = this.#sums;
+    const stored = this.environment.rows({ ...ALL_ROWS, from: scrubbedKey, isAfterFrom: true });
+    const writing = this.#writing?.sources({ ...ALL_ROWS, from: `${scrubbedKey}\0` }) ?? [];
+    const rows = firstRows(mergedRows([...writing, stored], false));
+    const last = rows.at(-1);
+    if (last !== undefined) {
+      this.#sums = { total, scrubbed: addRows(scrubbed, rows), scrubbedKey: last[0] };
+      return;
+    }
+    checkTotal(scrubbed, total, this.environment.path);
+    this.#sums = sumsOf(scrubbed);
+    this.#scrubDueMs = systemClock.nowMs() + SCRUB_PAUSE_MS;
+    this.#isTotalUnwritten ||= total === null;
+    this.#writeIfFull();
+  }
+
+  #sumsWithPending(): RowSums {
+    return addChanges(this.#sums, this.#pending.entries(), (key) => this.#getBelowPending(key));
   }
 
   #openView(): StateView {
     this.check();
-    const view = new StateView(this.environment, () => {
-      this.#views.delete(view);
-      this.#closeIfUnused();
+    const view = new StateView(this.environment, {
+      onReleased: () => {
+        this.#views.delete(view);
+        this.#closeIfUnused();
+      },
+      onCorruption: (error) => this.#fail(error),
     });
     this.#views.add(view);
     return view;
+  }
+
+  #fail(error: unknown): void {
+    this.#failure ??= ConsensusError.is(error) ? error : new StorageError('the state could not be written', error);
   }
 
   /**
@@ -210,7 +270,7 @@ export class StateStore implements StateRows {
 
   #writeIfFull(): void {
     const entries = this.#applied.lastApplied.index - this.#written.lastApplied.index;
-    const isFull = entries >= WRITE_AFTER.entries || exceeds(this.#pending, WRITE_AFTER);
+    const isFull = this.#isTotalUnwritten || entries >= WRITE_AFTER.entries || exceeds(this.#pending, WRITE_AFTER);
     if (this.isHeld ? this.#pending.sizeBytes >= HELD_BYTES_MAX : isFull) {
       this.#startWrite();
     }
@@ -220,10 +280,17 @@ export class StateStore implements StateRows {
     if (this.#write !== null || this.#failure !== null) {
       return;
     }
+    try {
+      this.#sums = this.#sumsWithPending();
+    } catch (error) {
+      this.#fail(error);
+      return;
+    }
     const [changes, applied] = [this.#pending, this.#applied];
+    this.#isTotalUnwritten = false;
     this.#writing = changes;
     this.#pending = new ChangeLayer();
-    this.#write = this.#finishWrite(this.environment.write(changes.entries(), applied), applied);
+    this.#write = this.#finishWrite(this.environment.write(changes.entries(), applied, this.#sums), applied);
   }
 
   async #finishWrite(write: Promise<void>, applied: AppliedState): Promise<void> {
@@ -233,7 +300,7 @@ export class StateStore implements StateRows {
       this.#written = applied;
       this.#writing = null;
     } catch (error) {
-      this.#failure = ConsensusError.is(error) ? error : new StorageError('the state could not be written', error);
+      this.#fail(error);
     }
     const durationMs = systemClock.nowMs() - startedMs;
     this.#write = null;

@@ -69,7 +69,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   readonly isDurable: boolean;
   readonly records?: () => Iterable<StateRecord>;
   readonly snapshotFormat: SnapshotFormat;
-  readonly checksum?: () => Promise<SizedChecksum>;
+  readonly checksum?: () => Promise<SizedChecksum | null>;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;

@@ -175,7 +175,7 @@ function slowChecksum(machine: Machine, time: FakeTime, ms: number, sizeBytes: n
   return {
     async checksum() {
       const checksum = await machine.checksum?.();
-      assert.ok(checksum !== undefined);
+      assert.ok(checksum);
       await new Promise<void>((resolve) => time.setTimer(ms, resolve));
       return { ...checksum, sizeBytes };
     },
@@ -209,7 +209,7 @@ describe('checksums', () => {
   test('that would keep requests waiting are reported in health, and compared at snapshots', async (t) => {
     const bank = await new Bank(t, { snapshotLogsSinceLast: 10 }).form([1, 1, 5], (machine) => ({
       async checksum(mayPause) {
-        const result = await (machine.checksum?.() ?? assert.fail());
+        const result = (await machine.checksum?.()) ?? assert.fail();
         return mayPause
           ? { ...result, pauseReason: 'a reason' }
           : Promise.reject(new ChecksumAbandonedError({ sizeBytes: 2 ** 21, pauseReason: 'a reason' }));

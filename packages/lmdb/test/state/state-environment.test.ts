@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { sumsOf } from '../../src/row-sums.ts';
 import type { Row } from '../../src/sorted-changes.ts';
 import { StateEnvironment } from '../../src/state-environment.ts';
 import { ALL_ROWS, rowKey, tablePrefix } from '../../src/state-key.ts';
@@ -8,7 +9,7 @@ import { historyApplied, makeDirectory } from './state-kit.ts';
 async function writeAndRead(context: TestContext, sizes: readonly number[]): Promise<readonly Row[]> {
   const rows = sizes.map((size, at): Row => [rowKey(tablePrefix('t'), at), new Uint8Array(size).fill(at + 1)]);
   const environment = await StateEnvironment.create(makeDirectory(context));
-  await environment.write(rows, historyApplied(1));
+  await environment.write(rows, historyApplied(1), sumsOf(null));
   const found = [...environment.rows(ALL_ROWS)];
   await environment.close();
   assert.deepEqual(found, rows);

@@ -241,8 +241,9 @@ export interface StateMachine<Request, Response, View = unknown> {
    * times per second, for about 2% of the time. Without this method, a replay is not compared, and nodes compare only
    * `StateSnapshot.checksum`.
    * @param mayPause False unless requests are waiting anyway, as during a replay or for a snapshot with a `pauseReason`.
+   * @returns `null` if no checksum is available yet. Nothing is compared at this position, and the node asks again.
    */
-  checksum?(mayPause?: boolean): Promise<SizedChecksum>;
+  checksum?(mayPause?: boolean): Promise<SizedChecksum | null>;
   /**
    * For a state in memory: estimates how much it takes, or stops counting above `limitBytes`. `apply` may be called before it
    * resolves. A host of groups needs it to enforce `maxBytes`.
@@ -253,7 +254,10 @@ export interface StateMachine<Request, Response, View = unknown> {
    * them if it is closed first. The node calls this before it replays its log, so that a refused start changes nothing.
    */
   holdWrites?(): () => void;
-  /** Rejects if a durable state's files were removed or replaced, which stops the node. See `LogStore.checkFiles`. */
+  /**
+   * Rejects if a durable state's files were removed, replaced or found to be corrupt, which stops the node. See
+   * `LogStore.checkFiles`.
+   */
   checkFiles?(): Promise<void>;
   /**
    * Atomically replaces the state with the contents of a snapshot.

@@ -157,6 +157,10 @@ export abstract class ChecksumScheduler {
     if (stopSignal.aborted || generation !== this.#generation) {
       return;
     }
+    if (result === null) {
+      this.#checkedIndex = 0;
+      return;
+    }
     this.#charge(startedMs, 'error' in result ? Number.POSITIVE_INFINITY : result.sizeBytes);
     if ('error' in result) {
       this.#onFailure(result.error);

@@ -62,7 +62,7 @@ export class ReplicatedState {
   /** Covers the state machine and the session table as they are at the call, which must be between two entries. */
   readonly checksum?: (
     mayPause?: boolean,
-  ) => Promise<{ readonly checksum: StateChecksum } & Omit<SizedChecksum, keyof StateChecksum>>;
+  ) => Promise<({ readonly checksum: StateChecksum } & Omit<SizedChecksum, keyof StateChecksum>) | null>;
   /** The index of the last request that was passed to `apply` since the state was opened or restored; otherwise 0. */
   lastRequestIndex: LogIndex = 0;
   /** How often a snapshot has replaced the state, which may then differ at the same position. */
@@ -104,6 +104,9 @@ export class ReplicatedState {
           others: this.#table.otherRecords(),
         });
         const state = await checksum(mayPause);
+        if (state === null) {
+          return null;
+        }
         const { sizeBytes, pauseReason } = state;
         return { checksum: { at, ...checksumWithSessions(state, sessionsCrc) }, sizeBytes, pauseReason };
       };

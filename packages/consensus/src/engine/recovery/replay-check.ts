@@ -64,7 +64,7 @@ export class ReplayCheck {
     const { expected } = this;
     // The previous process could compute a checksum here, so a failure to do so is a difference too.
     const own = await this.#deps.stateMachine.checksum?.(true).then(
-      ({ checksum }) => checksum,
+      (result) => result?.checksum,
       (error: unknown) => ({ ...expected, value: `unavailable (${String(error)})` }),
     );
     if (expected !== null && own?.method === expected.method && own.value !== expected.value) {

@@ -244,8 +244,8 @@ export async function checksumOf(
   machine: Pick<StateDriver<never, unknown>, 'snapshot' | 'replicated'>,
 ): Promise<string | null> {
   if (machine.replicated.checksum !== undefined) {
-    const { checksum } = await machine.replicated.checksum();
-    return `${checksum.method} ${checksum.value}`;
+    const result = await machine.replicated.checksum();
+    return result && `${result.checksum.method} ${result.checksum.value}`;
   }
   const view = await machine.snapshot();
   try {

@@ -14,8 +14,16 @@
  */
 
 import { types } from 'node:util';
-import { crcOf, crcOfText } from '../../../codec/crc.ts';
-import { bytesOf, containerTypeOf, hasHoles, nameOfClass } from '../../../codec/value/value-format.ts';
+import { crcIn, crcOf, crcOfText } from '../../../codec/crc.ts';
+import { ValueCodec } from '../../../codec/value/msgpack-codec.ts';
+import {
+  bytesOf,
+  containerTypeOf,
+  EXT,
+  hasHoles,
+  nameOfClass,
+  VALUE_RULES,
+} from '../../../codec/value/value-format.ts';
 import { ObjectMap } from '../../../codec/value/value-writer.ts';
 import type { KnownMembers, StateCopy } from './copy-on-write.ts';
 import { isObject, listMembers } from './state-containers.ts';
@@ -192,21 +200,16 @@ export class ValueHasher {
     if (typeof value === 'function' || typeof value === 'symbol') {
       throw new TypeError(`the state contains a ${typeof value}, which is not plain data`);
     }
-    // NaN has many bit patterns, so it is hashed by its name.
-    if (typeof value !== 'number' || Number.isNaN(value)) {
-      return mix(SEED.other, hashOfText(String(value)));
+    if (typeof value !== 'number') {
+      return hashOfName(value);
     }
-    if ((value | 0) === value) {
-      return mix(SEED.integer, value);
-    }
-    float.setFloat64(0, value);
-    this.sizeBytes += float.byteLength;
-    return mix(mix(SEED.float, float.getInt32(0)), float.getInt32(4));
+    this.sizeBytes += (value | 0) === value || Number.isNaN(value) ? 0 : float.byteLength;
+    return hashOfNumber(value);
   }
 
   #string(text: string): number {
     this.#count(text.length);
-    return text.length > SHORT_STRING_LENGTH_MAX ? mix(SEED.string, crcOfText(text)) : hashOfText(text);
+    return hashOfString(text);
   }
 
   #count(bytes: number): void {
@@ -221,6 +224,187 @@ export class ValueHasher {
  */
 export function hashOfValue(value: unknown): number {
   return new ValueHasher(value).run(Number.POSITIVE_INFINITY) ?? 0;
+}
+
+const values = new ValueCodec('value');
+
+/**
+ * Returns `hashOfValue([name, value])` for a value that a `ValueCodec` has encoded. Common values are hashed without
+ * being decoded, which is several times as fast. If the bytes cannot be decoded, they are hashed as binary data.
+ */
+export function hashOfEntry(name: string, bytes: Uint8Array): number {
+  const hash = new EncodedHasher(bytes).run();
+  if (!Number.isNaN(hash)) {
+    return mix(mix(0, mix(mix(mix(SEED.array, hashOfString(name)), hash), 2)), 1) >>> 0;
+  }
+  try {
+    return hashOfValue([name, values.decode(bytes)]);
+  } catch {
+    return hashOfValue([name, bytes]);
+  }
+}
+
+/** The result for a value that must be decoded first. */
+const UNSUPPORTED = Number.NaN;
+
+const [NULL_HASH, FALSE_HASH, TRUE_HASH] = [hashOfName(null), hashOfName(false), hashOfName(true)];
+const PACKED_BYTES = Buffer.from('\xa7$packed', 'latin1');
+
+/** Computes what `ValueHasher` does, from the encoding in `value-format.ts`. */
+class EncodedHasher {
+  readonly #bytes: Uint8Array;
+  #at = 1;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  run(): number {
+    const hash = this.#bytes[0] === 1 ? this.#value(0) : UNSUPPORTED;
+    return this.#at === this.#bytes.length ? hash : UNSUPPORTED;
+  }
+
+  #value(depth: number): number {
+    const tag = this.#bytes[this.#at++];
+    if (tag === undefined || depth > VALUE_RULES.depthMax) {
+      return UNSUPPORTED;
+    }
+    if (tag < 0x80 || tag >= 0xe0) {
+      return mix(SEED.integer, (tag << 24) >> 24);
+    }
+    if (tag < 0xa0) {
+      return tag < 0x90 ? this.#object(tag & 0x0f, depth) : this.#array(tag & 0x0f, depth);
+    }
+    switch (tag) {
+      case 0xc0:
+        return NULL_HASH;
+      case 0xc2:
+        return FALSE_HASH;
+      case 0xc3:
+        return TRUE_HASH;
+      case 0xc6:
+        return this.#binary(this.#u32());
+      case 0xc9: {
+        const length = this.#u32();
+        // The first byte of the content is the class of the data.
+        this.#at += 2;
+        return this.#bytes[this.#at - 2] === EXT.memory && length > 0 ? this.#binary(length - 1) : UNSUPPORTED;
+      }
+      case 0xcb:
+        return this.#float();
+      case 0xd2:
+        return mix(SEED.integer, this.#u32());
+      case 0xd7:
+        return this.#bytes[this.#at++] === EXT.date ? mix(SEED.date, this.#float()) : UNSUPPORTED;
+      case 0xd9:
+        return this.#text(this.#bytes[this.#at++] ?? 0);
+      case 0xdb:
+        return this.#text(this.#u32());
+      case 0xdd:
+        return this.#array(this.#u32(), depth);
+      case 0xdf:
+        return this.#object(this.#u32(), depth);
+      default:
+        return tag < 0xc0 ? this.#text(tag & 0x1f) : UNSUPPORTED;
+    }
+  }
+
+  #array(count: number, depth: number): number {
+    let hash = SEED.array;
+    for (let left = count; left > 0; left -= 1) {
+      const item = this.#value(depth + 1);
+      if (Number.isNaN(item)) {
+        return UNSUPPORTED;
+      }
+      hash = mix(hash, item);
+    }
+    return mix(hash, count);
+  }
+
+  #object(count: number, depth: number): number {
+    const bytes = this.#bytes;
+    let hash = SEED.object;
+    for (let left = count; left > 0; left -= 1) {
+      const start = this.#at;
+      const isPacked =
+        bytes[start + 1] === PACKED_BYTES[1] && PACKED_BYTES.every((byte, i) => byte === bytes[start + i]);
+      const name = this.#value(depth + 1);
+      const member = Number.isNaN(name) ? UNSUPPORTED : this.#value(depth + 1);
+      if (Number.isNaN(member)) {
+        return UNSUPPORTED;
+      }
+      hash = (hash + mix(name, isPacked ? NULL_HASH : member)) | 0;
+    }
+    return mix(hash, count);
+  }
+
+  #text(length: number): number {
+    const [bytes, start, end] = [this.#bytes, this.#at, this.#at + length];
+    this.#at = end;
+    if (end > bytes.length) {
+      return UNSUPPORTED;
+    }
+    // A UTF-16 code unit takes at most three bytes.
+    if (length > 3 * SHORT_STRING_LENGTH_MAX) {
+      return mix(SEED.string, crcIn(bytes, start, end));
+    }
+    let bits = 0;
+    for (let at = start; at < end; at += 1) {
+      bits |= bytes[at] ?? 0;
+    }
+    if (bits > 0x7f) {
+      return hashOfString(Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString());
+    }
+    if (length > SHORT_STRING_LENGTH_MAX) {
+      return mix(SEED.string, crcIn(bytes, start, end));
+    }
+    let hash = mix(SEED.string, length);
+    for (let at = start; at < end; at += 2) {
+      hash = mix(hash, (bytes[at] ?? 0) | (at + 1 < end ? (bytes[at + 1] ?? 0) << 16 : 0));
+    }
+    return hash;
+  }
+
+  #binary(length: number): number {
+    this.#at += length;
+    return this.#at > this.#bytes.length
+      ? UNSUPPORTED
+      : mix(SEED.binary, crcIn(this.#bytes, this.#at - length, this.#at));
+  }
+
+  #float(): number {
+    float.setUint32(0, this.#u32());
+    float.setUint32(4, this.#u32());
+    return hashOfNumber(float.getFloat64(0));
+  }
+
+  #u32(): number {
+    let word = 0;
+    for (const end = this.#at + 4; this.#at < end; this.#at += 1) {
+      word = (word << 8) | (this.#bytes[this.#at] ?? 0);
+    }
+    return word >>> 0;
+  }
+}
+
+function hashOfName(value: unknown): number {
+  return mix(SEED.other, hashOfText(String(value)));
+}
+
+function hashOfNumber(value: number): number {
+  if ((value | 0) === value) {
+    return mix(SEED.integer, value);
+  }
+  // NaN has many bit patterns.
+  if (Number.isNaN(value)) {
+    return hashOfName(value);
+  }
+  float.setFloat64(0, value);
+  return mix(mix(SEED.float, float.getInt32(0)), float.getInt32(4));
+}
+
+function hashOfString(text: string): number {
+  return text.length > SHORT_STRING_LENGTH_MAX ? mix(SEED.string, crcOfText(text)) : hashOfText(text);
 }
 
 function hashOfText(text: string): number {

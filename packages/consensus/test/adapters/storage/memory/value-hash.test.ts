@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hashOfValue } from '../../../../src/adapters/storage/memory/value-hash.ts';
+import { fc } from '../../../../../../test/support/fast-check.ts';
+import { hashOfEntry, hashOfValue } from '../../../../src/adapters/storage/memory/value-hash.ts';
 import { ChecksumAbandonedError } from '../../../../src/base/ports/state-machine.ts';
+import { ValueCodec } from '../../../../src/codec/value/msgpack-codec.ts';
 import { FakeTime } from '../../../support/fake-time.ts';
 import { open, put } from './mem-state-support.ts';
 
@@ -146,4 +148,29 @@ test('a state of up to 1 MiB is hashed whatever its shape, also after it was lar
     [expected.checksum.value, expected.pauseReason],
     [(await checksumAlone())?.checksum.value, undefined],
   );
+});
+
+test('an encoded value has the hash of the decoded one', () => {
+  const codec = new ValueCodec('value');
+  const check = (value: unknown): void => {
+    const bytes = codec.encode(value);
+    assert.equal(hashOfEntry('name', bytes), hashOfValue(['name', codec.decode(bytes)]));
+  };
+  const texts = [31, 128, 129, 384, 385].flatMap((length) =>
+    ['a', 'é', '€', '\ufeff'].map((one) => one.repeat(length)),
+  );
+  const shared = { role: 'reader' };
+  const others = [-0, Number.NaN, -33, 2 ** 31, Buffer.alloc(200, 1), { $packed: [1], $other: 2 }, [shared, shared]];
+  for (const value of [...texts, ...others, ring('a'), Array.from({ length: 20 }, (_, at) => at)]) {
+    check(value);
+  }
+  const kinds = { withDate: true, withTypedArray: true, withBigInt: true, withMap: true, withUnicodeString: true };
+  fc.assert(fc.property(fc.oneof(fc.jsonValue(), fc.anything(kinds)), check));
+});
+
+test('bytes that cannot be decoded have a hash too', () => {
+  const truncated = [[], [1], [1, 0xdd, 0xff, 0xff, 0xff, 0xff], [1, 0xdb, 0xff, 0, 0, 0], [1, 0xcb, 1]];
+  for (const bytes of truncated.map((each) => Uint8Array.from(each))) {
+    assert.equal(hashOfEntry('name', bytes), hashOfValue(['name', bytes]));
+  }
 });

@@ -1,0 +1,90 @@
+/**
+ * The checksum of a state: the sum of its rows' hashes, as zlayer-sqlite does for its pages. A change
+ * subtracts the hash of the old row and adds that of the new one, so neither a start nor a comparison reads other rows.
+ *
+ * A *scrub* reads all rows in key order, a few at a time, and sums them again. Changes to the rows that it has passed
+ * update its sum too, so it holds no view of the database. At the last row the two sums must be equal. That finds rows
+ * that are lost or outdated, which their own CRC cannot show.
+ *
+ * ```text
+ *   rows      a b c d e f g h
+ *   total     <------------->
+ *   scrubbed  <----->            up to the row `d`
+ * ```
+ *
+ * Release 0.1.0 stores no sum. The total of its states is unknown until the first scrub ends, and is then that scrub's.
+ */
+
+import { CorruptionError } from 'zlayer-consensus';
+import { CORRUPTION_HINT, hashOfEntry, hex } from 'zlayer-consensus/toolkit';
+import type { Row, RowChange } from './sorted-changes.ts';
+import { ALL_ROWS, RECORDS, type RowKey } from './state-key.ts';
+
+export interface RowSum {
+  /** The sum of the hashes, modulo 2^32. */
+  readonly hash: number;
+  /** The total size of the encoded values. It may differ between equal states. */
+  readonly sizeBytes: number;
+}
+
+export interface RowSums {
+  /** `null` while it is unknown. */
+  readonly total: RowSum | null;
+  /** The sum of the rows up to and including `scrubbedKey`. */
+  readonly scrubbed: RowSum;
+  readonly scrubbedKey: RowKey;
+}
+
+export const NO_ROWS: RowSum = Object.freeze({ hash: 0, sizeBytes: 0 });
+
+/** Returns the sums of a state before a scrub. */
+export function sumsOf(total: RowSum | null): RowSums {
+  return { total, scrubbed: NO_ROWS, scrubbedKey: ALL_ROWS.from };
+}
+
+export function addRows(sum: RowSum, rows: readonly Row[]): RowSum {
+  let { hash, sizeBytes } = sum;
+  for (const [key, value] of rows) {
+    hash = (hash + hashOfRow(key, value)) >>> 0;
+    sizeBytes += value.byteLength;
+  }
+  return { hash, sizeBytes };
+}
+
+/** @param getBefore Returns the value that a change replaces. */
+export function addChanges(
+  { total, scrubbed, scrubbedKey }: RowSums,
+  changes: Iterable<RowChange>,
+  getBefore: (key: RowKey) => Uint8Array | null,
+): RowSums {
+  const [newTotal, newScrubbed] = [{ ...(total ?? NO_ROWS) }, { ...scrubbed }];
+  for (const [key, value] of changes) {
+    const before = getBefore(key);
+    const hash = hashOfRow(key, value) - hashOfRow(key, before);
+    const sizeBytes = (value?.byteLength ?? 0) - (before?.byteLength ?? 0);
+    newTotal.hash = (newTotal.hash + hash) >>> 0;
+    newTotal.sizeBytes += sizeBytes;
+    if (key <= scrubbedKey) {
+      newScrubbed.hash = (newScrubbed.hash + hash) >>> 0;
+      newScrubbed.sizeBytes += sizeBytes;
+    }
+  }
+  return { total: total && newTotal, scrubbed: newScrubbed, scrubbedKey };
+}
+
+/**
+ * Compares the sum of all rows that were read from the state at `path` with its total, if that is known.
+ * @throws CorruptionError if they differ
+ */
+export function checkTotal(found: RowSum, total: RowSum | null, path: string): void {
+  if (total !== null && (found.hash !== total.hash || found.sizeBytes !== total.sizeBytes)) {
+    const [actual, expected] = [found, total].map(({ hash, sizeBytes }) => `${hex(hash)} (${sizeBytes} bytes)`);
+    const problem = `the checksum of its rows is ${actual} instead of ${expected}`;
+    throw new CorruptionError(`the state in ${path} is corrupt: ${problem}; ${CORRUPTION_HINT}`);
+  }
+}
+
+/** Ignores the order of a value's properties. The node adds its own records to the checksum, so they are left out. */
+function hashOfRow(key: RowKey, value: Uint8Array | null): number {
+  return value === null || key.startsWith(RECORDS) ? 0 : hashOfEntry(key, value);
+}

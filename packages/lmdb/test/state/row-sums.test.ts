@@ -1,0 +1,155 @@
+/** The checksum that a state keeps up to date, and the scrub that verifies it. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { open } from 'lmdb';
+import { StateEnvironment } from '../../src/state-environment.ts';
+import { openStateReader } from '../../src/state-reader.ts';
+import { entry, history, type Machine, makeDirectory, openMachine, restore, take, untilOnDisk } from './state-kit.ts';
+
+const SUMS_KEY = '\x01sums/1';
+const keyOf = (at: number): string => `row ${String(at).padStart(4, '0')}`;
+const storedKeyOf = (at: number): string => `\x02pairs\0\x04${keyOf(at)}\0`;
+
+async function checksumOf({ machine }: Machine): Promise<string | undefined> {
+  return (await machine.checksum?.())?.value;
+}
+
+/** Creates a closed state with rows of 1,000 bytes, of which a scrub reads 65 in a step. */
+async function filled(context: TestContext, rowCount: number): Promise<string> {
+  const directory = makeDirectory(context);
+  const machine = await openMachine(context, directory);
+  const rows = Array.from({ length: rowCount }, (_, at) => [keyOf(at), 'x'.repeat(1000)]);
+  await machine.apply([entry(1, { set: Object.fromEntries(rows) })]);
+  await machine.close();
+  return directory;
+}
+
+/** Replaces a stored row, bypassing the state machine, and returns its previous bytes. */
+async function swap(directory: string, key: string, stored: Buffer | undefined): Promise<Buffer | undefined> {
+  const options = { noSubdir: false, encoding: 'binary', keyEncoding: 'binary', overlappingSync: false } as const;
+  const root = open<Buffer, Buffer>({ path: join(directory, 'state-1'), ...options });
+  const bytes = Buffer.from(key, 'latin1');
+  const before = root.getBinary(bytes);
+  await (stored === undefined ? root.remove(bytes) : root.put(bytes, stored));
+  await root.close();
+  return before;
+}
+
+async function scrub({ machine }: Machine, steps: number): Promise<void> {
+  for (let step = 0; step < steps; step += 1) {
+    await machine.checkFiles?.();
+  }
+}
+
+test('the checksum does not depend on when changes were written, or on a restart or a restore', async (context) => {
+  const directory = makeDirectory(context);
+  const [buffered, written] = [await openMachine(context), await openMachine(context, directory)];
+  const seen = new Set<string | undefined>();
+  for (let index = 1; index < 1200; index += 200) {
+    await buffered.apply(history(index, index + 200));
+    await written.apply(history(index, index + 100));
+    const writing = untilOnDisk(written);
+    await written.apply(history(index + 100, index + 200));
+    assert.equal(await checksumOf(written), await checksumOf(buffered));
+    seen.add(await checksumOf(written));
+    await writing;
+  }
+  assert.equal(seen.size, 6);
+  await written.close();
+  const [reopened, restored] = [await openMachine(context, directory), await openMachine(context)];
+  await restore(restored, await take(reopened));
+  assert.equal(await checksumOf(reopened), await checksumOf(buffered));
+  assert.equal(await checksumOf(restored), await checksumOf(buffered));
+});
+
+test('the checksum ignores the order of properties, but not which key has which value', async (context) => {
+  const checksumAfter = async (set: Readonly<Record<string, unknown>>): Promise<string | undefined> => {
+    const machine = await openMachine(context);
+    await machine.apply([entry(1, { set })]);
+    return await checksumOf(machine);
+  };
+  const first = await checksumAfter({ a: { x: 1, y: 2 }, b: 3 });
+  assert.equal(await checksumAfter({ b: 3, a: { y: 2, x: 1 } }), first);
+  assert.notEqual(await checksumAfter({ b: { x: 1, y: 2 }, a: 3 }), first);
+});
+
+test('neither a start nor a checksum scans rows', async (context) => {
+  const directory = await filled(context, 100);
+  const rows = context.mock.method(StateEnvironment.prototype, 'rows');
+  const machine = await openMachine(context, directory);
+  // The library loads its own records.
+  const { length } = rows.mock.calls;
+  await machine.apply([entry(2, { set: { [keyOf(1)]: 1 } })]);
+  assert.ok((await checksumOf(machine)) !== undefined);
+  assert.deepEqual([length, rows.mock.callCount()], [1, 1]);
+});
+
+test('a lost row is found by the scrub, by a snapshot and by the offline check', async (context) => {
+  const directory = await filled(context, 200);
+  await swap(directory, storedKeyOf(150), undefined);
+  const corrupt = { code: 'CORRUPTION', message: /the checksum of its rows is/ };
+  const reader = await openStateReader(join(directory, 'state-1'), { isInUse: false });
+  assert.throws(() => [...reader.rowBytes()], corrupt);
+  await reader.close();
+
+  const scrubbed = await openMachine(context, directory);
+  await scrub(scrubbed, 3);
+  await assert.rejects(scrub(scrubbed, 2), corrupt);
+  await assert.rejects(scrubbed.close(), corrupt);
+
+  const copied = await openMachine(context, directory);
+  await assert.rejects(take(copied), corrupt);
+  await assert.rejects(scrub(copied, 1), corrupt);
+});
+
+test('the scrub raises no alarm for rows that change around it, and continues after a restart', async (context) => {
+  const directory = await filled(context, 400);
+  const first = await openMachine(context, directory);
+  for (let step = 0; step < 4; step += 1) {
+    // The last row that a step has read is among these.
+    const near = Array.from({ length: 12 }, (_, at) => [keyOf(64 * step + at), `${step}`.repeat(1000)]);
+    await first.apply([entry(2 + step, { set: Object.fromEntries(near), remove: [keyOf(20 + step), keyOf(390)] })]);
+    await Promise.all([untilOnDisk(first), scrub(first, 1)]);
+  }
+  const near = Array.from({ length: 30 }, (_, at) => [keyOf(245 + at), 'changed'.repeat(140)]);
+  await first.apply([entry(6, { set: Object.fromEntries(near) })]);
+  await first.close();
+  const rows = context.mock.method(StateEnvironment.prototype, 'rows');
+  const second = await openMachine(context, directory);
+  await Promise.all([second.apply([entry(7, { set: Object.fromEntries(near) })]), untilOnDisk(second)]);
+  await scrub(second, 10);
+  // After the records: three steps with rows, one that finds none, and then the pause.
+  assert.equal(rows.mock.callCount(), 1 + 4);
+});
+
+test('a state of release 0.1.0 gets its checksum in steps, once, while it changes', async (context) => {
+  const [directory, control] = [await filled(context, 3000), await openMachine(context, await filled(context, 3000))];
+  await swap(directory, SUMS_KEY, undefined);
+  const machine = await openMachine(context, directory);
+  await scrub(machine, 1);
+  const changes = [entry(2, { set: { [keyOf(1)]: 1, [keyOf(2999)]: 2 }, remove: [keyOf(2), keyOf(2998)] })];
+  await Promise.all([machine.apply(changes), control.apply(changes)]);
+  await untilOnDisk(machine);
+  assert.equal(await checksumOf(machine), undefined);
+  await scrub(machine, 1);
+  assert.equal(await checksumOf(machine), await checksumOf(control));
+  await machine.close();
+  assert.equal(await checksumOf(await openMachine(context, directory)), await checksumOf(control));
+});
+
+test('a sum that release 0.1.0 has left outdated after a rollback is computed again', async (context) => {
+  const directory = await filled(context, 10);
+  const outdated = await swap(directory, SUMS_KEY, undefined);
+  const first = await openMachine(context, directory);
+  await first.apply([entry(2, { remove: [keyOf(1)] })]);
+  await scrub(first, 1);
+  const expected = await checksumOf(first);
+  await first.close();
+  await swap(directory, SUMS_KEY, outdated);
+  const second = await openMachine(context, directory);
+  assert.equal(await checksumOf(second), undefined);
+  await scrub(second, 1);
+  assert.ok(expected !== undefined);
+  assert.equal(await checksumOf(second), expected);
+});
