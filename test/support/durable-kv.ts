@@ -1,10 +1,11 @@
-/** A durable state machine, which writes its state and applied index atomically. */
+/** Durable state machines, which write their state and applied index atomically. */
 
 import { SnapshotError } from '../../packages/consensus/src/base/errors.ts';
 import { FailedRequest } from '../../packages/consensus/src/base/ports/apply-function.ts';
 import type {
   AppliedState,
   Commands,
+  InPlaceSnapshot,
   SizedChecksum,
   StateMachine,
   StateRecord,
@@ -16,16 +17,7 @@ import { NO_LOG_ID } from '../../packages/consensus/src/core/ids.ts';
 import { NO_MEMBERSHIP } from '../../packages/consensus/src/core/membership/membership.ts';
 import type { SnapshotMeta } from '../../packages/consensus/src/core/message.ts';
 import type { StateDisk } from '../../packages/testing/src/simulated/disk/sim-disk.ts';
-import {
-  applyKv,
-  isListKey,
-  type KvRequest,
-  type KvResponse,
-  type KvState,
-  type KvValue,
-  listOf,
-  RECORD_KEY,
-} from './kv.ts';
+import { applyKv, isListKey, type KvRequest, type KvResponse, type KvState, listOf, RECORD_KEY } from './kv.ts';
 
 const CODEC_ID = 'simulator-durable-kv/1';
 
@@ -40,11 +32,18 @@ const NOTHING_APPLIED: AppliedState = Object.freeze({
 
 export class DurableKv implements StateMachine<KvRequest, KvResponse> {
   readonly isDurable = true;
+  readonly inPlaceSnapshot?: InPlaceSnapshot;
   readonly #disk: StateDisk<KvState>;
   #state: KvState = new Map();
+  #applied: AppliedState = NOTHING_APPLIED;
+  #saving: Promise<unknown> = Promise.resolve();
 
-  constructor(disk: StateDisk<KvState>) {
+  /** @param isInPlace If true, changes stay in memory until they are flushed, and the state is its own snapshot. */
+  constructor(disk: StateDisk<KvState>, isInPlace: boolean = false) {
     this.#disk = disk;
+    if (isInPlace) {
+      this.inPlaceSnapshot = { flush: () => this.#flush(), sizeBytes: () => JSON.stringify([...this.#state]).length };
+    }
   }
 
   get state(): KvState {
@@ -53,7 +52,8 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
 
   async open(): Promise<AppliedState> {
     this.#state = this.#disk.saved?.state ?? new Map();
-    return this.#disk.saved?.applied ?? NOTHING_APPLIED;
+    this.#applied = this.#disk.saved?.applied ?? NOTHING_APPLIED;
+    return this.#applied;
   }
 
   *records(): Generator<StateRecord, void> {
@@ -76,7 +76,11 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
         state.set(RECORD_KEY + name, [...bytes]);
       }
     }
-    await this.#replace(state, commands.applied);
+    if (this.inPlaceSnapshot === undefined) {
+      await this.#replace(state, commands.applied);
+    } else {
+      [this.#state, this.#applied] = [state, commands.applied];
+    }
   }
 
   async snapshot(): Promise<StateSnapshot> {
@@ -106,17 +110,32 @@ export class DurableKv implements StateMachine<KvRequest, KvResponse> {
       text += decoder.decode(chunk, { stream: true });
     }
     const { lastLogId: lastApplied, lastTimeMs, membership } = meta;
-    await this.#replace(new Map(JSON.parse(text) as [string, KvValue][]), { lastApplied, lastTimeMs, membership });
+    const state: KvState = new Map(JSON.parse(text));
+    const replace = (): Promise<void> => this.#replace(state, { lastApplied, lastTimeMs, membership });
+    await (this.inPlaceSnapshot === undefined ? replace() : this.#inTurn(replace));
   }
 
   async close(): Promise<void> {
-    this.#state = new Map();
+    // A flush that is still waiting must not save an empty state.
+    if (this.inPlaceSnapshot === undefined) {
+      this.#state = new Map();
+    }
+  }
+
+  #flush(): Promise<void> {
+    return this.#inTurn(() => this.#disk.save({ state: this.#state, applied: this.#applied }));
+  }
+
+  #inTurn(save: () => Promise<void>): Promise<void> {
+    const saved = this.#saving.then(save);
+    this.#saving = saved;
+    return saved;
   }
 
   /** Readers see the new state only once it is durable. */
   async #replace(state: KvState, applied: AppliedState): Promise<void> {
     await this.#disk.save({ state, applied });
-    this.#state = state;
+    [this.#state, this.#applied] = [state, applied];
   }
 }
 

@@ -18,6 +18,8 @@ export interface SimSettings {
   readonly timeoutFactors: readonly number[];
   /** True if the state machine stores its state on disk, rather than rebuilding it from the snapshot and the log. */
   readonly isStateDurable: boolean;
+  /** True if such a state buffers its changes and is its own snapshot, as in LMDB. */
+  readonly isStateInPlace: boolean;
   readonly latencyMaxMs: number;
   readonly syncMaxMs: number;
   /** The maximum time to detect a broken connection. */
@@ -74,6 +76,7 @@ export function drawSettings(random: SeededRandom, nodes: number | null): SimSet
     isGrownOneByOne: random.chance(0.3),
     config: { clusterName: 'simulation', ...config, ...drawLimits(random, electionTimeoutMinMs) },
     isStateDurable: random.chance(0.3),
+    isStateInPlace: false,
     latencyMaxMs: random.pick([1, heartbeatIntervalMs / 10, heartbeatIntervalMs / 4]),
     syncMaxMs: random.pick([0.5, 2, heartbeatIntervalMs / 4, heartbeatIntervalMs]),
     detectionMaxMs: random.pick([heartbeatIntervalMs, electionTimeoutMinMs, 4 * electionTimeoutMinMs]),

@@ -7,6 +7,7 @@ import type {
   AppliedState,
   Command,
   Commands,
+  InPlaceSnapshot,
   RequestVersions,
   SizedChecksum,
   SnapshotFormat,
@@ -93,6 +94,14 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       await restoreState(null, { meta, chunks, check: () => void this.#checkOpen('verify') });
     },
   };
+  /** The node flushes this state to compact its log, and copies it only for a peer, a backup or an operator. */
+  readonly inPlaceSnapshot: InPlaceSnapshot = {
+    flush: async () => {
+      await this.flush();
+      await this.#checkInPlace();
+    },
+    sizeBytes: () => this.#checkOpen('sizeBytes').store.environment.usedBytes(),
+  };
   readonly #options: LmdbStateMachineOptions<Request, Response>;
   /** True from the call of `open` until it fails or `close` is called. */
   #isInUse = false;
@@ -142,12 +151,12 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
 
   /**
    * Checks the directory, and the next 64 KiB of rows. The node calls this once per heartbeat interval.
-   * @throws StorageError (`STORAGE`) if the directory or its lock was removed or replaced, or a write has failed
+   * @throws StorageError (`STORAGE`) if the directory or one of its files was removed or replaced, or a write has failed
    * @throws CorruptionError (`CORRUPTION`) if a row is corrupt, or the rows do not have the stored checksum
    */
   async checkFiles(): Promise<void> {
     await this.#opened?.store.scrub();
-    await this.#opened?.directory.checkLock();
+    await this.#checkInPlace();
   }
 
   /**
@@ -266,6 +275,17 @@ export class LmdbStateMachine<Request, Response> implements StateMachine<Request
       this.#closing = null;
     });
     return this.#closing;
+  }
+
+  async #checkInPlace(): Promise<void> {
+    const opened = this.#opened;
+    await opened?.directory.checkLock();
+    await opened?.store.environment.checkFile().catch((error: unknown) => {
+      // A restore removes the files of the state that it has replaced.
+      if (opened === this.#opened) {
+        throw error;
+      }
+    });
   }
 
   async #open(identity?: StoreIdentity, options?: StoreOptions): Promise<AppliedState> {

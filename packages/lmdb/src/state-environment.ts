@@ -12,6 +12,7 @@ import {
   crcIn,
   decodeAppliedState,
   encodeAppliedState,
+  fileId,
   fileModeFor,
   hex,
   putU32,
@@ -76,8 +77,10 @@ export class StateEnvironment {
   readonly path: string;
   readonly #root: Root;
   readonly #rowEncoder = new RowEncoder();
+  readonly #fileId: string | null;
 
-  private constructor(path: string, root: Root) {
+  private constructor(path: string, root: Root, id: string | null) {
+    this.#fileId = id;
     this.path = path;
     this.#root = root;
   }
@@ -122,12 +125,13 @@ export class StateEnvironment {
         // changes and contends with the main thread, which then takes several times as long to queue the rest.
         batchStartThreshold: Number.MAX_SAFE_INTEGER,
       } as const;
+      const id = await retry(() => fileId(join(directory, 'data.mdb')));
       const root = await retry(async () => {
         checkDescriptors();
         return open<Buffer, RowKey>(options);
       });
       // The cast adds the methods in `Untyped`, which exist at run time.
-      return new StateEnvironment(directory, root as unknown as Root);
+      return new StateEnvironment(directory, root as unknown as Root, id);
     } catch (error) {
       throw lmdbError('open the state', directory, error);
     }
@@ -191,6 +195,17 @@ export class StateEnvironment {
   usedBytes(): number {
     const { pageSize, treeLeafPageCount, overflowPages } = this.#root.getStats();
     return pageSize * (treeLeafPageCount + overflowPages);
+  }
+
+  /**
+   * Writes to an unlinked file succeed, but the next start does not find them. Only for an environment from `open`.
+   * @throws StorageError if the file was removed or replaced
+   */
+  async checkFile(): Promise<void> {
+    const path = join(this.path, 'data.mdb');
+    if ((await retryTransient(() => fileId(path))) !== this.#fileId) {
+      throw new StorageError(`${path} was removed or replaced while in use`);
+    }
   }
 
   /** Opens a read transaction. While it is open, LMDB does not reuse freed pages. */

@@ -40,11 +40,11 @@ const CONVERSION_STEPS = 32;
  *   log           1 ............................ durable ...... last
  *   in memory     1 .................... applied                        what reads and applies see
  *   on disk       1 ........ written                                    where a restarted node resumes from its log
- *   snapshot      1 ... taken from the written state; the log is retained from here on
+ *   purged        1 ...                                                  never beyond the written state
  * ```
  *
  * This is safe because unwritten changes can always be replayed from the log: an entry is applied only after it is
- * durable in this node's log, and the log is purged only up to a snapshot or a `sync`, both of which wait for the
+ * durable in this node's log, and the log is purged only up to a `flush` or a snapshot, both of which wait for the
  * write.
  *
  * A transaction per `apply` call would add two device writes to every response, on the disk that the log needs, and

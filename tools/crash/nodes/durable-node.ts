@@ -16,6 +16,8 @@ export type LedgerNode = ConsensusNode<LedgerRequest, LedgerResponse>;
 export interface DurableNode {
   readonly node: LedgerNode;
   rows(): ReadonlyMap<number, LedgerRow>;
+  /** Copies a state on disk, which fails unless its rows have the checksum that is stored with them. */
+  verify(): Promise<unknown>;
 }
 
 export interface DurableNodeOptions {
@@ -25,6 +27,8 @@ export interface DurableNodeOptions {
   readonly hub: MemHub;
   /** The file system of the snapshot store. */
   readonly fileSystem?: FileSystem;
+  /** Receives the start and the end of each flush of a state on disk. */
+  readonly report?: (name: string) => void;
 }
 
 /** Snapshots are small and frequent, so the log is compacted often. */
@@ -44,10 +48,20 @@ export async function startDurableNode(options: DurableNodeOptions): Promise<Dur
   const snapshotStore = new FileSnapshotStore({ directory: join(directory, 'snapshots'), fileSystem });
   const ledger = makeLedger(kind, storage.stateDirectory);
   const { stateMachine } = ledger;
+  const { inPlaceSnapshot } = stateMachine;
+  if (inPlaceSnapshot !== undefined) {
+    const { flush } = inPlaceSnapshot;
+    inPlaceSnapshot.flush = async () => {
+      options.report?.('state flush');
+      await flush();
+      options.report?.('state flush done');
+    };
+  }
   const node = await new ConsensusNodeBuilder<LedgerRequest, LedgerResponse>(id, addressOf(id))
     .withConfig(CONFIG)
     .buildWith({ logStore: storage.logStore, snapshotStore }, stateMachine, hub.network(addressOf(id)));
-  return { node, rows: () => ledger.rows() };
+  const verify = async (): Promise<unknown> => kind === 'disk' && (await node.raft.trigger().snapshot());
+  return { node, rows: () => ledger.rows(), verify };
 }
 
 /** Resolves when the sole voter is leader and has applied its entire log. */

@@ -69,6 +69,7 @@ class InstallChecker implements CrashChecker {
         }
         await learner.node.wait().appliedIndexAtLeast(leader.node.metrics().committed.index);
         assert.deepEqual(learner.rows(), leader.rows());
+        await Promise.all([learner.verify(), leader.verify()]);
         return checked;
       } finally {
         await leader.node.shutdown();

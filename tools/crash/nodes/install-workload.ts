@@ -62,7 +62,10 @@ async function runRounds(pair: Pair, random: SeededRandom, reporter: Reporter): 
     await propose(random.integer(1, 10));
     hub.isolate(addressOf(2));
     await propose(random.integer(45, 90));
-    await leader.node.raft.trigger().snapshot();
+    // Otherwise a state on disk is only flushed, and must be copied when the learner returns.
+    if (random.chance(0.5)) {
+      await leader.node.raft.trigger().snapshot();
+    }
     hub.heal();
     await learner.node.wait().appliedIndexAtLeast(leader.node.metrics().committed.index);
     reporter.report('caught up', round);

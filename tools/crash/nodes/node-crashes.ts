@@ -14,6 +14,15 @@ const COMMON_TARGETS: KillTargets = {
   'done propose': { weight: 4, occurrences: 400 },
 };
 
+/** A state on disk is flushed instead of copied, so its node writes no snapshot file. */
+const FLUSH_TARGETS: KillTargets = {
+  ...COMMON_TARGETS,
+  'state flush': { weight: 4, occurrences: 8 },
+  'state flush done': { weight: 4, occurrences: 8 },
+  'event snapshot-built': { weight: 3, occurrences: 8 },
+  'event log-purged': { weight: 4, occurrences: 8 },
+};
+
 const SNAPSHOT_TARGETS: KillTargets = {
   ...COMMON_TARGETS,
   'event snapshot-built': { weight: 3, occurrences: 8 },
@@ -28,7 +37,8 @@ const SNAPSHOT_TARGETS: KillTargets = {
 };
 
 export function nodeCrashes(kind: LedgerKind): CrashWorkload {
-  return { name: `node-${kind}`, killTargets: SNAPSHOT_TARGETS, createChecker: () => new NodeChecker(kind) };
+  const killTargets = kind === 'disk' ? FLUSH_TARGETS : SNAPSHOT_TARGETS;
+  return { name: `node-${kind}`, killTargets, createChecker: () => new NodeChecker(kind) };
 }
 
 /** Checks that the restarted node has applied every acknowledged proposal exactly once, in order and unaltered. */
@@ -42,11 +52,12 @@ class NodeChecker implements CrashChecker {
 
   async check({ directory, reports }: KilledProcess): Promise<Checked> {
     this.#account.add(reports);
-    const { node, rows } = await startDurableNode({ id: 1, directory, kind: this.#kind, hub: new MemHub() });
+    const { node, rows, verify } = await startDurableNode({ id: 1, directory, kind: this.#kind, hub: new MemHub() });
     try {
       if (node.isInitialized()) {
         await whenLeading(node);
       }
+      await verify();
       return this.#account.check(rows());
     } finally {
       await node.shutdown();

@@ -14,7 +14,8 @@ const IN_FLIGHT_MAX = 24;
 export async function runNodeWorkload({ directory }: VictimTask, reporter: Reporter, kind: LedgerKind): Promise<void> {
   reporter.report('opening', 0);
   const fileSystem = reportingFileSystem(reporter);
-  const { node, rows } = await startDurableNode({ id: 1, directory, kind, hub: new MemHub(), fileSystem });
+  const report = (name: string): void => reporter.report(name, 0);
+  const { node, rows } = await startDurableNode({ id: 1, directory, kind, hub: new MemHub(), fileSystem, report });
   reporter.report('opened', 0);
   await node.bootstrapIfNeeded({ peers: [node.address] });
   await whenLeading(node);

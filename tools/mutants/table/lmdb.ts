@@ -39,28 +39,59 @@ export const LMDB_MUTANTS: readonly TestMutant[] = [
     name: 'lmdb-sum-skips-running-write',
     bug: 'The checksum subtracts the row on disk, although a running write replaces it.',
     origin: 'the hazard of any write-back buffer',
-    patches: [{ file: 'packages/lmdb/src/state-store.ts', search: 'this.#pending.entries(), (key) => this.#getBelowPending(key))', replace: 'this.#pending.entries(), (key) => this.environment.get(key))' }],
+    patches: [
+      {
+        file: 'packages/lmdb/src/state-store.ts',
+        search: 'this.#pending.entries(), (key) => this.#getBelowPending(key))',
+        replace: 'this.#pending.entries(), (key) => this.environment.get(key))',
+      },
+    ],
     test: 'packages/lmdb/test/state/row-sums.test.ts',
   },
   {
     name: 'lmdb-scrub-misses-last-row',
     bug: 'A change to the last row that the scrub has read is left out of its sum.',
     origin: 'the hazard of an inclusive bound',
-    patches: [{ file: 'packages/lmdb/src/row-sums.ts', search: 'if (key <= scrubbedKey) {', replace: 'if (key < scrubbedKey) {' }],
+    patches: [
+      {
+        file: 'packages/lmdb/src/row-sums.ts',
+        search: 'if (key <= scrubbedKey) {',
+        replace: 'if (key < scrubbedKey) {',
+      },
+    ],
     test: 'packages/lmdb/test/state/row-sums.test.ts',
   },
   {
     name: 'lmdb-outdated-sum-trusted',
     bug: 'A sum is used although an earlier release has changed rows since it was stored.',
     origin: 'the hazard of a rollback of the library',
-    patches: [{ file: 'packages/lmdb/src/state-environment.ts', search: 'record?.[0] === this.applied(view).lastApplied.index', replace: 'record !== undefined' }],
+    patches: [
+      {
+        file: 'packages/lmdb/src/state-environment.ts',
+        search: 'record?.[0] === this.applied(view).lastApplied.index',
+        replace: 'record !== undefined',
+      },
+    ],
     test: 'packages/lmdb/test/state/row-sums.test.ts',
   },
   {
     name: 'lmdb-snapshot-lacks-rows',
     bug: 'A state that has lost rows is copied to other nodes and to backups.',
     origin: 'the hazard of a checksum that is no longer computed from the rows',
-    patches: [{ file: 'packages/lmdb/src/state-snapshot.ts', search: 'checkTotal(sum, this.#environment.sums(this.#checkOpen()).total,', replace: 'checkTotal(sum, sum,' }],
+    patches: [
+      {
+        file: 'packages/lmdb/src/state-snapshot.ts',
+        search: 'checkTotal(sum, this.#environment.sums(this.#checkOpen()).total,',
+        replace: 'checkTotal(sum, sum,',
+      },
+    ],
     test: 'packages/lmdb/test/state/row-sums.test.ts',
+  },
+  {
+    name: 'lmdb-purge-without-flush',
+    bug: 'The log is purged although the state has not written the entries.',
+    origin: 'the hazard of any write-back buffer',
+    patches: [{ file: 'packages/lmdb/src/lmdb-state-machine.ts', search: 'await this.flush();', replace: '' }],
+    test: 'packages/lmdb/test/state/state-node.test.ts',
   },
 ];

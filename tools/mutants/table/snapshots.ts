@@ -1,9 +1,10 @@
 /** Bugs of snapshots, compaction and recovery (§7). */
-import type { Mutant } from '../mutant.ts';
+import type { AnyMutant } from '../mutant.ts';
 
+const BUILDER = 'packages/consensus/src/engine/snapshot/snapshot-builder.ts';
 const SNAPSHOT = 'packages/consensus/src/core/handler/install-snapshot.ts';
 
-export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
+export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'old-snapshot-installed',
     bug: 'A snapshot is installed although it is older than the commit index.',
@@ -131,5 +132,27 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
       },
     ],
     pinned: [24, 7, 16],
+  },
+  {
+    name: 'purge-before-flush',
+    bug: 'The log is purged while the state that replaces it is still being written.',
+    origin: '§7: entries are discarded only once what covers them is durable',
+    patches: [{ file: BUILDER, search: 'await state.flush();', replace: 'state.flush().catch(fail);' }],
+    options: { workload: 'in-place' },
+    outcomes: ['safety', 'crash'],
+    pinned: [1],
+  },
+  {
+    name: 'flush-of-replaced-state',
+    bug: 'The log is purged up to a flush, although an older state has replaced the flushed one.',
+    origin: 'the hazard of a state that an operator replaces while the log is kept',
+    patches: [
+      {
+        file: BUILDER,
+        search: 'this.#isStopped || lock.isPinned || installCount !== this.#installCount;',
+        replace: 'this.#isStopped || (lock.isPinned && installCount < 0);',
+      },
+    ],
+    test: 'packages/consensus/test/engine/snapshot/in-place.test.ts',
   },
 ];

@@ -63,6 +63,7 @@ export class SimCluster {
       random,
       drawConfig: (ofNode) => drawNodeConfig(settings, ofNode),
       isStateDurable: settings.isStateDurable,
+      isStateInPlace: settings.isStateInPlace,
       syncMaxMs: settings.syncMaxMs,
       driftMax: settings.driftMax,
       maxInFlight: settings.maxInFlight,

@@ -57,6 +57,7 @@ export interface SimNodeDeps {
   /** Draws the configuration of one process. */
   readonly drawConfig: (random: SeededRandom) => Partial<ConsensusConfig>;
   readonly isStateDurable: boolean;
+  readonly isStateInPlace: boolean;
   readonly syncMaxMs: number;
   /** The maximum relative drift of the node's clock. */
   readonly driftMax: number;
@@ -359,7 +360,9 @@ export class SimNode implements NodeView {
     const transport = new SimTransport({ network, process, nodeId: this.id, addr, maxInFlight });
     const isCurrent = (): boolean => process.isAlive;
     const stateMachine = new WatchedStateMachine({
-      inner: this.#deps.isStateDurable ? new DurableKv(this.#disk.stateDisk) : makeMemKv(process),
+      inner: this.#deps.isStateDurable
+        ? new DurableKv(this.#disk.stateDisk, this.#deps.isStateInPlace)
+        : makeMemKv(process),
       process,
       groupMax: this.#random.fork(`groups-${this.#incarnation}`).pick(APPLY_GROUPS),
       watcher: {

@@ -6,6 +6,7 @@ import type {
   AppliedState,
   Command,
   Commands,
+  InPlaceSnapshot,
   SizedChecksum,
   SnapshotFormat,
   StateMachine,
@@ -70,6 +71,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
   readonly records?: () => Iterable<StateRecord>;
   readonly snapshotFormat: SnapshotFormat;
   readonly checksum?: () => Promise<SizedChecksum | null>;
+  readonly inPlaceSnapshot?: InPlaceSnapshot;
   readonly #process: SimProcess;
   readonly #watcher: StateMachineWatcher;
   readonly #inner: KvStateMachine;
@@ -85,6 +87,9 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     }
     if (inner.checksum !== undefined) {
       this.checksum = inner.checksum.bind(inner);
+    }
+    if (inner.inPlaceSnapshot !== undefined) {
+      this.inPlaceSnapshot = inner.inPlaceSnapshot;
     }
     this.snapshotFormat = inner.snapshotFormat ?? {};
     this.#inner = inner;

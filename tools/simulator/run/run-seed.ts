@@ -90,6 +90,7 @@ class SeedRun {
     this.#settings = {
       ...drawn,
       ...(hasRemoteClients && { sessionTtlMs: DEFAULT_DURATION_MS }),
+      ...(options.workload === 'in-place' && { isStateDurable: true, isStateInPlace: true }),
       ...options.settings,
       config,
     };

@@ -7,6 +7,7 @@ import type { TraceSink } from '../trace.ts';
 
 export const WORKLOADS = [
   'kv',
+  'in-place',
   'clients',
   'watches',
   'groups',

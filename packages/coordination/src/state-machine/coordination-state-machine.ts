@@ -70,6 +70,7 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
   readonly records?: NonNullable<TablesMachine['records']>;
   readonly checksum?: NonNullable<TablesMachine['checksum']>;
   readonly holdWrites?: NonNullable<TablesMachine['holdWrites']>;
+  readonly inPlaceSnapshot?: NonNullable<TablesMachine['inPlaceSnapshot']>;
   /** Reads of any size that do not block the event loop. */
   readonly stepwise: StepwiseReader;
   readonly #machine: TablesMachine;
@@ -120,6 +121,9 @@ export class CoordinationStateMachine implements StateMachine<Request, Response,
     }
     if (this.#machine.holdWrites !== undefined) {
       this.holdWrites = this.#machine.holdWrites.bind(this.#machine);
+    }
+    if (this.#machine.inPlaceSnapshot !== undefined) {
+      this.inPlaceSnapshot = this.#machine.inPlaceSnapshot;
     }
     if (this.#machine.records !== undefined) {
       this.records = () => this.#machine.records?.() ?? [];

@@ -1,6 +1,6 @@
 /** A node with an on-disk state that restarts with an older state, or none. */
 import assert from 'node:assert/strict';
-import { cpSync, rmSync } from 'node:fs';
+import { cpSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { MemHub } from '../../../consensus/src/adapters/network/memory/index.ts';
@@ -16,7 +16,7 @@ interface Running {
 }
 
 /** Starts a node that records every apply, so that a skipped or duplicated entry is visible. */
-async function startNode(context: TestContext, directory: string): Promise<Running> {
+async function startNode(context: TestContext, directory: string, snapshotLogsSinceLast = 0): Promise<Running> {
   const storage = await openDurableStorage({ directory });
   const machine = new LmdbStateMachine<number, number>({
     directory: storage.stateDirectory,
@@ -29,7 +29,7 @@ async function startNode(context: TestContext, directory: string): Promise<Runni
     },
   });
   const node = await new ConsensusNodeBuilder<number, number>(1, 'a:1')
-    .withConfig({ maxInSnapshotLogToKeep: 10, snapshotLogsSinceLast: 0 })
+    .withConfig({ maxInSnapshotLogToKeep: 10, snapshotLogsSinceLast })
     .buildWith(storage, machine, new MemHub().network('a:1'));
   context.after(() => node.shutdown());
   await node.bootstrapIfNeeded({ peers: [node.address] });
@@ -86,4 +86,38 @@ test('catches up from any older state using its log and snapshots, applying each
     await count(again, from, 10);
     await again.node.shutdown();
   }
+});
+
+test('compacts its log without a snapshot file, and then refuses to start without its state', async (context) => {
+  const [directory, crashed] = [makeDirectory(context), makeDirectory(context)];
+  const first = await startNode(context, directory, 50);
+  await count(first, 0, 60);
+  await first.node.wait().metrics(({ purged }) => purged.index > 0, 'the purge');
+  assert.deepEqual(
+    readdirSync(join(directory, 'snapshots')).filter((name) => name.endsWith('.snapshot')),
+    [],
+  );
+  // What a crash would leave: the state as of the flush.
+  cpSync(join(directory, 'state', 'state-1'), join(crashed, 'state-1'), { recursive: true });
+  await count(first, 60, 10);
+  await first.node.shutdown();
+
+  rmSync(join(directory, 'state'), { recursive: true });
+  await assert.rejects(startNode(context, directory, 50), { code: 'CORRUPTION', message: /were purged from the log/ });
+  rmSync(join(directory, 'state'), { recursive: true });
+  cpSync(crashed, join(directory, 'state'), { recursive: true });
+  const second = await startNode(context, directory, 50);
+  await count(second, 70, 1);
+  await second.node.shutdown();
+});
+
+test('does not let the log be purged for a database file that was removed', async (context) => {
+  const directory = makeDirectory(context);
+  const machine = new LmdbStateMachine({ directory, apply: () => undefined });
+  await machine.open();
+  rmSync(join(directory, 'state-1', 'data.mdb'));
+  const removed = { code: 'STORAGE', message: /data\.mdb was removed or replaced/ };
+  await assert.rejects(machine.inPlaceSnapshot.flush(), removed);
+  await assert.rejects(machine.checkFiles(), removed);
+  await machine.close();
 });

@@ -32,7 +32,11 @@ export function holdTimeDuringCalls(machine: StateMachine<unknown, unknown>, hol
       await hold(read(meta, codecId, streamOf(all), ...rest));
     };
   machine.restore = buffered(machine.restore.bind(machine));
-  const { snapshotFormat } = machine;
+  const { snapshotFormat, inPlaceSnapshot } = machine;
+  if (inPlaceSnapshot !== undefined) {
+    const flush = inPlaceSnapshot.flush.bind(inPlaceSnapshot);
+    inPlaceSnapshot.flush = () => hold(flush());
+  }
   if (snapshotFormat?.verify !== undefined) {
     snapshotFormat.verify = buffered(snapshotFormat.verify.bind(snapshotFormat));
   }

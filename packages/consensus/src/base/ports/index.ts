@@ -46,6 +46,7 @@ export type {
   Command,
   Commands,
   ContentChecksum,
+  InPlaceSnapshot,
   RequestVersions,
   SizedChecksum,
   SnapshotFormat,

@@ -142,6 +142,17 @@ export interface SnapshotFormat {
   verify?(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void>;
 }
 
+/** The files of a durable state, which take the place of a snapshot when the log is compacted. */
+export interface InPlaceSnapshot {
+  /**
+   * Resolves when a restart would find at least the entries that were applied before the call. They are then purged from
+   * the log. `apply` may be called meanwhile. A rejection stops the node, unless `restore` has interrupted the call.
+   */
+  flush(): Promise<void>;
+  /** The approximate size of the state, which must be cheap to get. The node retains a longer log for a larger state. */
+  sizeBytes(): number;
+}
+
 /**
  * Executes committed requests in order, each exactly once (openraft's `RaftStateMachine`). The library decodes the
  * requests, and tracks the applied position, the membership, the request version, failed requests and client sessions.
@@ -232,6 +243,11 @@ export interface StateMachine<Request, Response, View = unknown> {
    * @param applied The position of the state. The library stores it beside the snapshot.
    */
   snapshot(applied: AppliedState): Promise<StateSnapshot>;
+  /**
+   * For a durable state: the node flushes it to compact the log, and calls `snapshot` only for a peer, a backup or an
+   * operator. If the state's files are lost or damaged, the node must then be replaced.
+   */
+  readonly inPlaceSnapshot?: InPlaceSnapshot;
   /**
    * Computes a checksum of the state as it is when this is called, which is between two entries. `apply` may be called
    * before it resolves, and a large state should yield to the event loop. The checksum must be equal for equal states,

@@ -10,6 +10,7 @@ import { PROTOCOL_MAX } from '../../base/ports/network.ts';
 import {
   type AppliedState,
   FIRST_VERSION,
+  type InPlaceSnapshot,
   type RequestVersions,
   type SizedChecksum,
   type StateChecksum,
@@ -56,6 +57,8 @@ export class ReplicatedState {
   readonly tryMigration: AnyStateMachine['tryMigration'];
   readonly verify?: (meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>) => Promise<void>;
   readonly snapshotFormats?: readonly string[];
+  /** See `StateMachine.inPlaceSnapshot`. Only a durable state has it. */
+  readonly inPlaceSnapshot: InPlaceSnapshot | undefined;
   readonly versions: RequestVersions;
   /** See `RuntimeDeps.requiredVersion`. */
   readonly requiredVersion: (() => number) | undefined;
@@ -78,6 +81,7 @@ export class ReplicatedState {
   constructor(machine: AnyStateMachine, codec: CheckedCodec, requiredVersion?: () => number) {
     this.requiredVersion = requiredVersion;
     this.isDurable = machine.isDurable;
+    this.inPlaceSnapshot = machine.isDurable ? machine.inPlaceSnapshot : undefined;
     this.supportsSessions = !machine.isDurable || machine.records !== undefined;
     this.versions = checkedVersions(machine, this.supportsSessions);
     this.#machine = machine;

@@ -1,8 +1,14 @@
-/** Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand. */
+/**
+ * Builds snapshots of this node's state: when `shouldSnapshot` says so, for a peer, or on demand.
+ *
+ * The first kind only serves to compact the log, so a state with an `InPlaceSnapshot` is flushed instead, as in etcd.
+ * For a peer it is copied into the snapshot store like any other. The view of the state is thus open for as long as the
+ * local disk needs, however slowly the peer receives.
+ */
 
 import type { Environment } from '../../base/environment.ts';
 import type { SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
-import type { AppliedState, ContentChecksum, StateSnapshot } from '../../base/ports/state-machine.ts';
+import type { AppliedState, ContentChecksum, InPlaceSnapshot, StateSnapshot } from '../../base/ports/state-machine.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
 import type { SnapshotMeta } from '../../core/message.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
@@ -11,7 +17,18 @@ import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 type CapturedState = StateSnapshot & { readonly applied: AppliedState };
 
+/** What the builder needs to flush a state instead of copying it. */
+export interface InPlaceDeps {
+  readonly state: InPlaceSnapshot;
+  /** Rejects if the snapshot store has no room for a copy. A full disk would stop the node. */
+  readonly requireSpace: (sizeBytes: number) => Promise<void>;
+  readonly onFlushed: (meta: SnapshotMeta, sizeBytes: number) => void;
+  /** Stops the node. */
+  readonly fail: (error: unknown) => void;
+}
+
 export interface SnapshotBuilderDeps {
+  readonly inPlace?: InPlaceDeps | undefined;
   readonly stateMachine: Pick<ReplicatedState, 'applied' | 'verify'> & { snapshot(): Promise<CapturedState> };
   readonly snapshotStore: WritableSnapshotStore;
   readonly lock: StoreLock;
@@ -50,6 +67,9 @@ export class SnapshotBuilder {
   /** The last index and the size of the newest usable snapshot. The index is 0 if there is none. */
   #snapshotIndex: LogIndex;
   #snapshotBytes: number;
+  /** The index up to which an `InPlaceSnapshot` was last flushed. */
+  #flushedIndex: LogIndex = 0;
+  #flushing: Promise<void> | null = null;
   /** The applied index at which a snapshot was last due. The size trigger measures the log from here. */
   #dueIndex: LogIndex;
   /** The applied index and the log time at which the interval trigger was last evaluated. */
@@ -76,7 +96,7 @@ export class SnapshotBuilder {
     this.#env = env;
     this.#deps = deps;
     this.#snapshotIndex = lastBytes === 0 ? 0 : lastSnapshot.index;
-    this.#snapshotBytes = lastBytes;
+    this.#snapshotBytes = deps.inPlace?.state.sizeBytes() ?? lastBytes;
     this.#dueIndex = lastSnapshot.index;
     this.#intervalIndex = lastSnapshot.index;
   }
@@ -99,9 +119,9 @@ export class SnapshotBuilder {
     return this.#barrier;
   }
 
-  /** The last index of the newest usable snapshot; 0 if there is none. */
+  /** The last index of the newest usable snapshot or flush; 0 if there is none. */
   get snapshotIndex(): LogIndex {
-    return this.#snapshotIndex;
+    return Math.max(this.#snapshotIndex, this.#flushedIndex);
   }
 
   get isBuilding(): boolean {
@@ -110,7 +130,7 @@ export class SnapshotBuilder {
 
   /** Starts a snapshot if one is due after the entry from `firstIndex` to `appliedIndex`. */
   onApplied(appliedIndex: LogIndex, firstIndex: LogIndex = appliedIndex): void {
-    const { policy, logBytes, isSuspended } = this.#deps;
+    const { policy, logBytes, isSuspended, inPlace } = this.#deps;
     if (appliedIndex % policy.logsSinceLast <= appliedIndex - firstIndex) {
       this.#commonIndex = appliedIndex;
     }
@@ -126,7 +146,11 @@ export class SnapshotBuilder {
       this.#dueIndex = appliedIndex;
       this.#isDue = true;
     }
-    if (this.#isDue && !this.#isBackingOff) {
+    if (this.#isDue && inPlace !== undefined) {
+      this.#flushing ??= this.#flush(inPlace).finally(() => {
+        this.#flushing = null;
+      });
+    } else if (this.#isDue && !this.#isBackingOff) {
       // A failure is reported through `onFailed`.
       this.buildWithBackoff().catch(() => undefined);
     }
@@ -197,7 +221,7 @@ export class SnapshotBuilder {
   /** Abandons the build in progress at its next chunk, and resolves when it has ended. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await Promise.allSettled([this.#building]);
+    await Promise.allSettled([this.#building, this.#flushing]);
   }
 
   get #isBackingOff(): boolean {
@@ -220,8 +244,35 @@ export class SnapshotBuilder {
     return (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries;
   }
 
+  /** Must be called between two entries. Applies continue, because the state on disk may be ahead of the result. */
+  async #flush({ state, onFlushed, fail }: InPlaceDeps): Promise<void> {
+    const { stateMachine, lock, whenDurable } = this.#deps;
+    const installCount = this.#installCount;
+    // A state that replaces this one may end before the flushed index, and then needs the entries in between.
+    const isObsolete = (): boolean => this.#isStopped || lock.isPinned || installCount !== this.#installCount;
+    const meta = this.#meta(stateMachine.applied());
+    const { index } = meta.lastLogId;
+    this.#isDue = false;
+    try {
+      await state.flush();
+      await whenDurable(index);
+      if (!isObsolete()) {
+        this.#flushedIndex = index;
+        this.#snapshotBytes = state.sizeBytes();
+        onFlushed(meta, this.#snapshotBytes);
+      }
+    } catch (error) {
+      if (!isObsolete()) {
+        fail(error);
+      }
+    }
+  }
+
   async #build(): Promise<StoredSnapshot | null> {
-    const { whenAtEntryEnd } = this.#deps;
+    const { whenAtEntryEnd, inPlace } = this.#deps;
+    if (inPlace !== undefined) {
+      await inPlace.requireSpace(inPlace.state.sizeBytes());
+    }
     for (let pending = whenAtEntryEnd(); pending !== null && !this.#isStopped; pending = whenAtEntryEnd()) {
       await pending;
     }

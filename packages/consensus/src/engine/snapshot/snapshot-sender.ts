@@ -20,10 +20,10 @@ export interface SnapshotSenderDeps {
   /** Builds a snapshot, even if one was already built at the same index. */
   readonly rebuild: () => Promise<unknown>;
   /**
-   * Returns the last purged index. A snapshot that ends before it is useless, because the log does not continue from
-   * it.
+   * Returns the index up to which the log may be purged. A stored snapshot that ends before it is useless, because the
+   * log does not continue from it. That is usual for a state that is flushed instead of copied.
    */
-  readonly purgedIndex: () => LogIndex;
+  readonly snapshotIndex: () => LogIndex;
   /** See `ReplicatedState.changedIndex`. */
   readonly changedIndex: () => LogIndex;
   /** True if this node's state has diverged from the majority's. Its snapshots must not be sent. */
@@ -254,12 +254,12 @@ export class SnapshotSender {
   }
 
   /**
-   * Returns `null` if the stored snapshot is missing or corrupt, or ends before the purged index or `minIndex`.
+   * Returns `null` if the stored snapshot is missing or corrupt, or ends before `snapshotIndex` or `minIndex`.
    */
   async #usable(minIndex: LogIndex): Promise<SnapshotReader | null> {
-    const { snapshotStore, purgedIndex } = this.#deps;
+    const { snapshotStore, snapshotIndex } = this.#deps;
     const reader = await snapshotStore.latest();
-    if (reader === null || reader.snapshot.meta.lastLogId.index >= Math.max(purgedIndex(), minIndex)) {
+    if (reader === null || reader.snapshot.meta.lastLogId.index >= Math.max(snapshotIndex(), minIndex)) {
       return reader;
     }
     await reader.close();

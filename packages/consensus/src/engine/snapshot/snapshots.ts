@@ -193,6 +193,12 @@ export class Snapshots implements SnapshotBarrier {
       {
         stateMachine,
         lock,
+        inPlace: stateMachine.inPlaceSnapshot && {
+          state: stateMachine.inPlaceSnapshot,
+          requireSpace: (sizeBytes) => this.#requireSpace(sizeBytes),
+          onFlushed: (meta, stateBytes) => this.#onBuilt({ meta, sizeBytes: 0 }, null, stateBytes),
+          fail,
+        },
         snapshotStore: failStop(snapshotStore, fail),
         policy: {
           logsSinceLast: config.snapshotLogsSinceLast,
@@ -223,7 +229,7 @@ export class Snapshots implements SnapshotBarrier {
       connection: (peer) => peers.connection(peer),
       post: (input) => group.post(input),
       rebuild: () => this.builder.rebuild(),
-      purgedIndex: () => group.status.purged.index,
+      snapshotIndex: () => group.status.snapshot.index,
       changedIndex: () => this.#deps.stateMachine.changedIndex,
       isStateWrong: () => group.applyQueue.isStateWrong,
       onFailed: (peer, error) => this.#emitFailure(peer, error),
@@ -269,11 +275,26 @@ export class Snapshots implements SnapshotBarrier {
     return ((await snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY) - config.minFreeDiskBytes;
   }
 
-  #onBuilt({ meta, sizeBytes }: StoredSnapshot, checksum: ContentChecksum | null): void {
+  /** A small copy may use the reserved space, because a cluster whose disks are nearly full must be able to add a node. */
+  async #requireSpace(sizeBytes: number): Promise<void> {
+    const { nodeId, config } = this.#env;
+    const freeBytes = (await this.#deps.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY;
+    const neededBytes = sizeBytes + Math.min(sizeBytes, config.minFreeDiskBytes);
+    if (neededBytes > freeBytes) {
+      const problem = `node ${nodeId} needs ${neededBytes} free bytes to copy its state, but has ${freeBytes}`;
+      throw new SnapshotError(`${problem}; free up disk space`);
+    }
+  }
+
+  #onBuilt(
+    { meta, sizeBytes }: Pick<StoredSnapshot, 'meta' | 'sizeBytes'>,
+    checksum: ContentChecksum | null,
+    stateBytes: number = sizeBytes,
+  ): void {
     const { events } = this.#env;
     const { group } = this.#deps;
     const { lastLogId } = meta;
-    group.post({ type: 'snapshot-built', meta, sizeBytes });
+    group.post({ type: 'snapshot-built', meta, sizeBytes: stateBytes });
     this.#clearFailures();
     events.emit({ type: 'snapshot-built', lastLogId, sizeBytes });
     if (checksum !== null && this.#deps.stateMachine.checksum === undefined) {

@@ -267,6 +267,7 @@ function membersOf(machine: AnyStateMachine): AnyStateMachine {
     versions: machine.versions,
     isValidateReadOnly: machine.isValidateReadOnly,
     snapshotFormat: machine.snapshotFormat,
+    inPlaceSnapshot: machine.inPlaceSnapshot,
     open: machine.open.bind(machine),
     apply: machine.apply.bind(machine),
     snapshot: machine.snapshot.bind(machine),

@@ -41,7 +41,7 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
     posted: [] as Input[],
     failures: [] as unknown[],
     builds: 0,
-    purgedIndex: 0,
+    snapshotIndex: 0,
     changedIndex: 0,
   };
   const sender = new SnapshotSender(
@@ -49,7 +49,7 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
     {
       snapshotStore: snapshots,
       connection: (peer) => (peer === 2 ? connection : null),
-      purgedIndex: () => kit.purgedIndex,
+      snapshotIndex: () => kit.snapshotIndex,
       changedIndex: () => kit.changedIndex,
       isStateWrong: () => false,
       rebuild: async () => {
@@ -108,7 +108,7 @@ test('notifies the core and keeps running when no snapshot can be built', async 
 
 test('builds a new snapshot when the stored one ends before the purged index', async () => {
   const kit = await makeKit();
-  kit.purgedIndex = 21;
+  kit.snapshotIndex = 21;
   const sent: string[] = [];
   kit.connection.onSnapshot = async ({ header }) => {
     sent.push(header.offer.meta.id);

@@ -79,7 +79,7 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
     {
       snapshotStore: snapshots,
       connection: () => connection,
-      purgedIndex: () => 0,
+      snapshotIndex: () => 0,
       changedIndex: () => 0,
       isStateWrong: () => false,
       rebuild: async () => assert.fail('there is one'),

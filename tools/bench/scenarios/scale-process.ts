@@ -1,0 +1,60 @@
+/** A single node with a state in LMDB, for the scenario `scale`. */
+import { join } from 'node:path';
+import { type ConsensusNode, startNode } from 'zlayer-consensus';
+import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
+import { serveRpc } from '../../shared/rpc.ts';
+
+export type ScaleMethods = {
+  /** Resolves with the time until the node has answered a read, in ms. */
+  readonly start: { readonly params: { directory: string; address: string }; readonly result: number };
+  readonly fill: { readonly params: { bytes: number }; readonly result: null };
+  /** Changes a row, and resolves once a checksum covers that change, so that the next start checks its replay. */
+  readonly change: { readonly params: null; readonly result: null };
+};
+
+type Rows = { readonly from: number; readonly count: number };
+
+const ROW_BYTES = 1000;
+const ROWS_PER_REQUEST = 1000;
+const LONG = { timeoutMs: 600_000 };
+
+let node: ConsensusNode<Rows, void>;
+let onChecksum = (): void => undefined;
+
+serveRpc<ScaleMethods>({
+  async start({ directory, address }) {
+    const startedMs = performance.now();
+    const stateMachine = new LmdbStateMachine<Rows, void>({
+      directory: join(directory, 'state'),
+      apply(transaction, { from, count }) {
+        for (let id = from; id < from + count; id += 1) {
+          transaction
+            .table('users')
+            .put(id, { id, name: `user ${id}`, roles: ['member'], bio: 'x'.repeat(ROW_BYTES - 50) });
+        }
+      },
+    });
+    const checksum = stateMachine.checksum.bind(stateMachine);
+    stateMachine.checksum = () => checksum().finally(onChecksum);
+    node = await startNode({ id: 1, address, peers: [address], directory, stateMachine });
+    await node.read(() => null, { consistency: 'stale' });
+    return performance.now() - startedMs;
+  },
+  async fill({ bytes }) {
+    for (let from = 0; from * ROW_BYTES < bytes; from += ROWS_PER_REQUEST) {
+      await node.propose({ from, count: ROWS_PER_REQUEST }, LONG);
+    }
+    await node.shutdown();
+    return null;
+  },
+  async change() {
+    const computed = new Promise<void>((resolve) => {
+      onChecksum = resolve;
+    });
+    await node.propose({ from: 0, count: 1 }, LONG);
+    await computed;
+    // This write is durable only after the node has begun to save the checksum.
+    await node.propose({ from: 1, count: 1 }, LONG);
+    return null;
+  },
+});
