@@ -155,4 +155,30 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/consensus/test/engine/snapshot/in-place.test.ts',
   },
+  {
+    name: 'old-snapshot-for-far-peer',
+    bug: 'A peer that is far behind gets an old snapshot, and then the long log after it.',
+    origin: 'formerly in this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/snapshot/snapshot-sender.ts',
+        search: 'if (prefersCurrent) {',
+        replace: 'if (prefersCurrent && epoch < 0) {',
+      },
+    ],
+    test: 'packages/consensus/test/engine/snapshot/far-behind.test.ts',
+  },
+  {
+    name: 'current-state-or-nothing',
+    bug: 'A peer never gets the log, because the snapshot that would be cheaper cannot be built.',
+    origin: 'the hazard of an optimization without a fallback',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/leader/replication.ts',
+        search: 'progress.hasTriedCurrentState ||= prefersCurrent;',
+        replace: '',
+      },
+    ],
+    test: 'packages/consensus/test/engine/snapshot/far-behind.test.ts',
+  },
 ];

@@ -92,6 +92,8 @@ export type Effect =
       readonly term: Term;
       readonly epoch: number;
       readonly lacksData: boolean;
+      /** True if this transfer should use a snapshot of the current state, because the log after the latest is long. */
+      readonly prefersCurrent: boolean;
     }
   | { readonly type: 'snapshot-decision'; readonly replyId: number; readonly decision: SnapshotDecision }
   /** The log entries up to and including `upTo` can be deleted. */

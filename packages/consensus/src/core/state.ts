@@ -21,6 +21,8 @@ export interface InitialState {
   readonly committed: LogId;
   readonly applied: LogId;
   readonly snapshot: LogId;
+  /** The approximate size of the state; 0 or absent if it is unknown. */
+  readonly stateBytes?: number;
   /** The membership of the applied state. */
   readonly membership: StoredMembership;
   /** The memberships in the log after the applied entry, oldest first. */
@@ -70,6 +72,8 @@ export interface CoreState {
   snapshot: LogId;
   /** Set by the input `retain-log`. `postponedIndex` is the index up to which a purge was wanted meanwhile, or 0. */
   retained: { readonly fromIndex: LogIndex; postponedIndex: LogIndex } | null;
+  /** The size of the state at startup or at the last snapshot that this node built; 0 if it is unknown. */
+  stateBytes: number;
   /** The snapshot that is being installed, until the write `seq` is durable. */
   installing: { readonly meta: SnapshotMeta; readonly seq: number } | null;
   /**
@@ -176,6 +180,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     hasAppliedRequests: false,
     snapshot: init.snapshot,
     retained: null,
+    stateBytes: init.stateBytes ?? 0,
     installing: null,
     verifiedIndex: commitIndex,
     isMatched: true,

@@ -65,7 +65,7 @@ export class EffectRouter implements StepOutput {
         persister.enqueue(effect);
         break;
       case 'send-snapshot':
-        snapshots.sender.send(effect.to, effect.term, effect.epoch, effect.lacksData);
+        snapshots.sender.send(effect.to, effect.term, effect.epoch, effect);
         break;
       case 'purge':
         this.#purge(effect.upTo);

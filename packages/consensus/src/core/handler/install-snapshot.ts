@@ -3,6 +3,7 @@
 import { isSameLogId, type LogIndex, type NodeId } from '../ids.ts';
 import type { Leader } from '../leader/leader.ts';
 import type { Progress } from '../leader/progress.ts';
+import { extendedTailEntries, tailStart } from '../leader/replication.ts';
 import type { SnapshotMeta, SnapshotOffer, SnapshotResponse } from '../message.ts';
 import { followLeader } from '../role/follower.ts';
 import { updateRole } from '../role/transition.ts';
@@ -86,6 +87,7 @@ export function finishInstallation(core: Core): void {
     state.applied = lastLogId;
   }
   state.snapshot = lastLogId;
+  state.stateBytes = 0;
 }
 
 /** Compacts the log after a local snapshot is stored, but retains a tail of entries for lagging followers. */
@@ -95,6 +97,7 @@ export function handleSnapshotBuilt(core: Core, meta: SnapshotMeta, sizeBytes: n
     return;
   }
   state.snapshot = meta.lastLogId;
+  state.stateBytes = sizeBytes;
   releaseSlowPeers(core, sizeBytes);
   purgeWhenSent(core, firstToKeep(core) - 1);
 }
@@ -128,25 +131,11 @@ export function purgeWhenSent(core: Core, wantedIndex: LogIndex): void {
   purge(core, index);
 }
 
-/**
- * For a follower that is still replicating, the retained tail may be this many times longer than configured. At full
- * throughput the configured tail is written within milliseconds, so even a short pause would force a snapshot transfer.
- */
-const EXTENDED_TAIL_FACTOR = 60;
-
-/** A tail that is configured with at most this many entries is never extended. */
-const SHORT_TAIL_ENTRIES = 100;
-
-/** Returns the length of the extended tail for replicating followers, in entries; 0 if the tail is never extended. */
-export function extendedTailEntries(tailEntries: number): number {
-  return tailEntries > SHORT_TAIL_ENTRIES ? EXTENDED_TAIL_FACTOR * tailEntries : 0;
-}
-
 /** Returns the first index to retain for lagging followers, within the limits on entries and bytes. */
-function firstToKeep({ state, options }: Core): LogIndex {
-  const { maxInSnapshotLogToKeep, snapshotLogBytesSinceLast } = options;
-  const maxBytes = snapshotLogBytesSinceLast === 0 ? Number.POSITIVE_INFINITY : snapshotLogBytesSinceLast;
-  const tail = (entries: number): LogIndex => state.sizes.startWithin(state.snapshot.index + 1, entries, maxBytes);
+function firstToKeep(core: Core): LogIndex {
+  const { state } = core;
+  const { maxInSnapshotLogToKeep } = core.options;
+  const tail = (entries: number): LogIndex => tailStart(core, state.snapshot.index, entries);
   const earliest = tail(extendedTailEntries(maxInSnapshotLogToKeep));
   const peers = state.role.name === 'leader' ? [...state.role.leader.progress.values()] : [];
   const needed = peers.filter((peer) => peer.state === 'replicate').map(({ matchIndex }) => matchIndex + 1);

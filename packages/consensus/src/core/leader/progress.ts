@@ -7,7 +7,7 @@ import type { HeartbeatRequest } from '../message.ts';
  * The replication mode of a peer, as in etcd.
  *
  * ```text
- *            an append is accepted               the next entry is purged
+ *            an append is accepted               the next entry is purged, or far back
  *   probe -------------------------> replicate        probe ----------------> snapshot
  *     ^ <-- rejected, lost, unreachable --'             ^ <-- sent or failed ----'
  * ```
@@ -65,6 +65,11 @@ export class Progress {
   snapshotIndex: LogIndex = 0;
   /** In `snapshot`: `LogSizes.totalBytes` when the transfer began. */
   snapshotStartBytes = 0;
+  /**
+   * True if a snapshot of the current state was chosen to save time since the peer was last in `replicate`. If that
+   * failed, the peer gets the log or the stored snapshot, which also lets an interrupted transfer resume.
+   */
+  hasTriedCurrentState = false;
   /** When the peer last responded in this epoch; initially, when the epoch began. Never decreases. */
   contactMs: number;
   /** True if the peer was reported unreachable and has not responded since. */
@@ -116,6 +121,7 @@ export class Progress {
 
   becomeReplicate(): void {
     this.state = 'replicate';
+    this.hasTriedCurrentState = false;
     this.nextIndex = this.matchIndex + 1;
     this.isPaused = false;
     this.unsizedFrom = null;

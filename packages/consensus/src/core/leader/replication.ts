@@ -31,6 +31,10 @@ function sendTo(core: Core, leader: Leader, progress: Progress): void {
     if (progress.isPaused) {
       return;
     }
+    if (isStateCheaper(core, progress)) {
+      startSnapshot(core, leader, progress);
+      return;
+    }
     progress.isPaused = true;
     progress.probeRound = leader.rounds.current;
     sendRange(core, leader, progress, endIndex);
@@ -114,10 +118,63 @@ function lacksData({ state }: Core, { nextIndex }: Progress): boolean {
   return nextIndex <= 2 && state.hasAppliedRequests;
 }
 
+/**
+ * For a follower that is still replicating, the retained tail may be this many times longer than configured. At full
+ * throughput the configured tail is written within milliseconds, so even a short pause would force a snapshot transfer.
+ */
+const EXTENDED_TAIL_FACTOR = 60;
+
+/** A tail that is configured with at most this many entries is never extended. */
+const SHORT_TAIL_ENTRIES = 100;
+
+/** Returns the length of the extended tail for replicating followers, in entries; 0 if the tail is never extended. */
+export function extendedTailEntries(tailEntries: number): number {
+  return tailEntries > SHORT_TAIL_ENTRIES ? EXTENDED_TAIL_FACTOR * tailEntries : 0;
+}
+
+/** Returns the first index of the tail that ends at `lastIndex`, within the limits on entries and bytes. */
+export function tailStart({ state, options }: Core, lastIndex: LogIndex, entries: number): LogIndex {
+  return state.sizes.startWithin(lastIndex + 1, entries, options.snapshotLogBytesSinceLast || Number.POSITIVE_INFINITY);
+}
+
+/**
+ * Returns the size of the applied entries from `fromIndex` on, or 0 if they fit into the extended tail. A follower can
+ * rely on receiving those as entries, and needs that to answer the calls that it has forwarded.
+ */
+function farBehindBytes(core: Core, fromIndex: LogIndex): number {
+  const { applied, sizes } = core.state;
+  const entries = extendedTailEntries(core.options.maxInSnapshotLogToKeep);
+  const isFar = entries > 0 && fromIndex < tailStart(core, applied.index, entries);
+  return isFar ? sizes.knownBytesBetween(fromIndex, applied.index + 1) : 0;
+}
+
+/**
+ * Divergence: a peer that is far behind receives the current state although the log has the entries that it lacks, if
+ * the state is smaller than they are.
+ */
+function isStateCheaper(core: Core, { nextIndex, hasTriedCurrentState }: Progress): boolean {
+  const { stateBytes } = core.state;
+  return !hasTriedCurrentState && stateBytes > 0 && farBehindBytes(core, nextIndex) > stateBytes;
+}
+
+/** Building a snapshot is assumed to cost as much as replicating and applying entries of this fraction of its size. */
+const BUILD_COST_SHARE = 0.25;
+
 function startSnapshot(core: Core, leader: Leader, progress: Progress): void {
+  const { state, out } = core;
   const { peer: to, epoch } = progress;
-  progress.becomeSnapshot(core.state.snapshot.index, core.state.sizes.totalBytes);
-  core.out.add({ type: 'send-snapshot', to, term: leader.term, epoch, lacksData: lacksData(core, progress) });
+  const isStoredOld = farBehindBytes(core, state.snapshot.index + 1) > BUILD_COST_SHARE * state.stateBytes;
+  const prefersCurrent = isStateCheaper(core, progress) || (isStoredOld && !progress.hasTriedCurrentState);
+  progress.hasTriedCurrentState ||= prefersCurrent;
+  progress.becomeSnapshot(state.snapshot.index, state.sizes.totalBytes);
+  out.add({
+    type: 'send-snapshot',
+    to,
+    term: leader.term,
+    epoch,
+    lacksData: lacksData(core, progress),
+    prefersCurrent,
+  });
 }
 
 /** Appends of this size are never deferred. Peers that receive the same entries together also share their encoding. */

@@ -133,6 +133,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     applied: lastApplied,
     snapshot: snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
+    stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? snapshot?.sizeBytes ?? 0,
     replayedBytes: plan.bumpTo === null ? replayed.logBytes : 0,
     membership,
     logMemberships: tail.memberships,

@@ -9,6 +9,7 @@ import type { SnapshotHeader, SnapshotReader, SnapshotStore } from '../../base/p
 import { isError } from '../../base/realm.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
 import { callPeer } from '../../codec/rpc/methods.ts';
+import type { Effect } from '../../core/effect.ts';
 import type { LogIndex, NodeId, Term } from '../../core/ids.ts';
 import type { Input } from '../../core/input.ts';
 import type { Message } from '../../core/message.ts';
@@ -31,6 +32,8 @@ export interface SnapshotSenderDeps {
   readonly post: (input: Input) => void;
   readonly onFailed: (peer: NodeId, error: unknown) => void;
 }
+
+type Need = Pick<Extract<Effect, { type: 'send-snapshot' }>, 'lacksData' | 'prefersCurrent'>;
 
 interface Transfer {
   readonly to: NodeId;
@@ -88,12 +91,16 @@ export class SnapshotSender {
   }
 
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
-  send(to: NodeId, term: Term, epoch: number, lacksData: boolean = false): void {
+  send(to: NodeId, term: Term, epoch: number, need: Partial<Need> = {}): void {
+    const { lacksData = false, prefersCurrent = false } = need;
     const first = this.#firstIndexes.get(to);
     let minIndex = first?.index ?? 0;
     if (lacksData && (first === undefined || this.#env.clock.nowMs() >= first.expiresMs)) {
       minIndex = this.#deps.changedIndex();
       this.#firstIndexes.set(to, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
+    }
+    if (prefersCurrent) {
+      minIndex = this.#deps.changedIndex();
     }
     this.abort(to, 'a newer transfer replaces it');
     this.#start({ to, term, epoch, purpose: 'install', minIndex, controller: new AbortController() });

@@ -354,7 +354,7 @@ describe('the next message to a follower', () => {
       const node = leader();
       const effects = reject(node, last);
       assert.deepEqual(effectsOf(effects, 'send-snapshot'), [
-        { type: 'send-snapshot', to: 2, term: 2, epoch: 1, lacksData: false },
+        { type: 'send-snapshot', to: 2, term: 2, epoch: 1, lacksData: false, prefersCurrent: false },
       ]);
       assert.deepEqual(appendsTo(effects, 2), []);
       assert.equal(node.progressOf(2).snapshotIndex, 10);

@@ -129,7 +129,7 @@ test('builds a snapshot of the current state for a peer without data, and sends 
   };
   for (const changedIndex of [25, 35]) {
     kit.changedIndex = changedIndex;
-    kit.sender.send(2, 3, 9, true);
+    kit.sender.send(2, 3, 9, { lacksData: true });
     await kit.time.runTurns();
   }
   assert.deepEqual([sent, kit.builds], [['s30', 's30'], 1]);
