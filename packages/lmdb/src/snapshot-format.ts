@@ -16,7 +16,7 @@
 import { type LogIndex, SnapshotError } from 'zlayer-consensus';
 import { ByteReader, ByteWriter, crcOf, hex, type MakeError, putU32, splitFrames } from 'zlayer-consensus/toolkit';
 import type { Row } from './sorted-changes.ts';
-import { ROW_KEY_BYTES_MAX } from './state-key.ts';
+import { putKey, ROW_KEY_BYTES_MAX } from './state-key.ts';
 import { VALUE_BYTES_MAX } from './state-transaction.ts';
 
 /** Identifies the snapshot format and its version. */
@@ -31,7 +31,8 @@ const END = 3;
 
 const CRC_BYTES = 4;
 const FRAME_HEADER_BYTES = 8;
-const ROW_HEADER_BYTES = 8;
+const LENGTH_BYTES = 4;
+const ROW_HEADER_BYTES = 2 * LENGTH_BYTES;
 /** The largest valid frame: one that is nearly full, plus the largest possible row. */
 const CONTENT_BYTES_MAX = FRAME_BYTES + ROW_HEADER_BYTES + ROW_KEY_BYTES_MAX + VALUE_BYTES_MAX;
 
@@ -57,32 +58,41 @@ export function frameBytesOf([key, value]: Row): number {
 
 /** Encodes a frame. The caller owns the returned bytes. */
 export function encodeFrame(frame: SnapshotFrame): Uint8Array {
-  const writer = new ByteWriter(FRAME_BYTES + 4096);
-  writer.u32(0);
-  writer.u32(0);
-  switch (frame.type) {
-    case 'header':
-      writer.u8(HEADER);
-      writer.counter(frame.index);
-      writer.counter(frame.timeMs);
-      break;
-    case 'rows':
-      writer.u8(ROWS);
-      for (const [key, value] of frame.rows) {
-        writer.bytes(Buffer.from(key, 'latin1'));
-        writer.bytes(value);
-      }
-      break;
-    case 'end':
-      writer.u8(END);
-      writer.counter(frame.rowCount);
-      break;
-  }
-  const bytes = writer.finish();
+  const bytes = frame.type === 'rows' ? encodeRows(frame.rows) : encodeOther(frame);
   const content = bytes.subarray(FRAME_HEADER_BYTES);
   putU32(bytes, 0, content.byteLength);
   putU32(bytes, 4, crcOf([content]));
   return bytes;
+}
+
+/** Leaves room for the frame's header. It allocates nothing per row, because a state has millions. */
+function encodeRows(rows: readonly Row[]): Uint8Array {
+  const bytes = Buffer.allocUnsafe(rows.reduce((sum, row) => sum + frameBytesOf(row), FRAME_HEADER_BYTES + 1));
+  bytes[FRAME_HEADER_BYTES] = ROWS;
+  let at = FRAME_HEADER_BYTES + 1;
+  for (const [key, value] of rows) {
+    putU32(bytes, at, key.length);
+    at = putKey(key, bytes, at + LENGTH_BYTES);
+    putU32(bytes, at, value.byteLength);
+    bytes.set(value, at + LENGTH_BYTES);
+    at += LENGTH_BYTES + value.byteLength;
+  }
+  return bytes;
+}
+
+function encodeOther(frame: Exclude<SnapshotFrame, { readonly type: 'rows' }>): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u32(0);
+  writer.u32(0);
+  if (frame.type === 'header') {
+    writer.u8(HEADER);
+    writer.counter(frame.index);
+    writer.counter(frame.timeMs);
+  } else {
+    writer.u8(END);
+    writer.counter(frame.rowCount);
+  }
+  return writer.finish();
 }
 
 /**
@@ -114,21 +124,34 @@ function readFrame(reader: ByteReader): SnapshotFrame {
     case HEADER:
       return { type: 'header', index: reader.counter(), timeMs: reader.counter() };
     case ROWS:
-      return { type: 'rows', rows: readRows(reader) };
+      return { type: 'rows', rows: readRows(reader.raw(reader.remaining)) };
     case END:
       return { type: 'end', rowCount: reader.counter() };
   }
   throw corruptSnapshot(`unknown frame type ${type}`);
 }
 
-function readRows(reader: ByteReader): readonly Row[] {
-  const rows: Row[] = [];
-  while (reader.remaining > 0) {
-    const key = reader.bytes();
-    if (key.byteLength > ROW_KEY_BYTES_MAX) {
-      throw corruptSnapshot(`invalid key length ${key.byteLength}`);
+function readRows({ buffer, byteOffset, byteLength }: Uint8Array): readonly Row[] {
+  const bytes = Buffer.from(buffer, byteOffset, byteLength);
+  const endOfField = (start: number): number => {
+    const end = start + LENGTH_BYTES + (start + LENGTH_BYTES > byteLength ? 0 : bytes.readUInt32LE(start));
+    if (end > byteLength) {
+      throw corruptSnapshot('a row extends beyond its frame');
     }
-    rows.push([Buffer.from(key.buffer, key.byteOffset, key.byteLength).toString('latin1'), reader.bytes()]);
+    return end;
+  };
+  const rows: Row[] = [];
+  for (let at = 0; at < byteLength; ) {
+    const [keyStart, keyEnd] = [at + LENGTH_BYTES, endOfField(at)];
+    if (keyEnd - keyStart > ROW_KEY_BYTES_MAX) {
+      throw corruptSnapshot(`invalid key length ${keyEnd - keyStart}`);
+    }
+    const valueStart = keyEnd + LENGTH_BYTES;
+    at = endOfField(keyEnd);
+    rows.push([
+      bytes.toString('latin1', keyStart, keyEnd),
+      new Uint8Array(buffer, byteOffset + valueStart, at - valueStart),
+    ]);
   }
   return rows;
 }

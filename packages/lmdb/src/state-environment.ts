@@ -39,7 +39,8 @@ const sumsCodec = new ValueCodec('checksum');
 
 /** Converts between LMDB's binary keys and `RowKey` strings. */
 const keyEncoder = {
-  writeKey: putKey,
+  // Not `putKey`: the package's buffers have many shapes, which would make its loop several times as slow for all callers.
+  writeKey: (key: RowKey, target: Buffer, start: number): number => start + target.write(key, start, 'latin1'),
   readKey: (source: Buffer, start: number, end: number): RowKey => source.toString('latin1', start, end),
 };
 
@@ -362,7 +363,7 @@ class RowEncoder {
       const start = putKey(key, slab, at);
       slab.set(value, start);
       const end = start + value.byteLength;
-      putU32(slab, end, crcIn(new Uint8Array(buffer, at, end - at), 0, end - at));
+      putU32(slab, end, crcIn(slab, at, end));
       at = end + CRC_BYTES;
       stored.push([key, new Uint8Array(buffer, start, at - start)]);
     }

@@ -167,15 +167,21 @@ export async function restoreState(environment: RestoreTarget | null, source: Re
   const { meta, chunks, check } = source;
   const applied = { lastApplied: meta.lastLogId, lastTimeMs: meta.lastTimeMs, membership: meta.membership };
   const loader = new RowLoader(environment, applied);
-  for await (const frame of decodeFrames(readable(chunks))) {
-    check();
-    await loader.take(frame);
+  try {
+    for await (const frame of decodeFrames(readable(chunks))) {
+      check();
+      await loader.take(frame);
+    }
+    await loader.finish();
+  } finally {
+    await Promise.allSettled([loader.appending]);
   }
-  await loader.finish();
 }
 
 /** Checks the order of frames and rows, and stores the rows. */
 class RowLoader {
+  /** The batch that is being committed, while the next one is decoded. */
+  appending: Promise<void> | null = null;
   readonly #environment: RestoreTarget | null;
   readonly #applied: AppliedState;
   #stage: 'header' | 'rows' | 'ended' = 'header';
@@ -216,6 +222,7 @@ class RowLoader {
       throw corruptSnapshot('it is truncated');
     }
     await this.#store();
+    await this.appending;
     await this.#environment?.write([], this.#applied, sumsOf(this.#sum));
   }
 
@@ -244,7 +251,10 @@ class RowLoader {
     this.#batchBytes = 0;
     if (this.#environment !== null) {
       this.#sum = addRows(this.#sum, rows);
-      await this.#environment.append(rows);
+      await this.appending;
+      this.appending = this.#environment.append(rows);
+      // The next call reports a failure.
+      this.appending.catch(() => undefined);
     }
   }
 }
