@@ -9,6 +9,7 @@ import { hostileStreams } from './scenarios/hostile-streams.ts';
 import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
+import { scale } from './scenarios/scale.ts';
 import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
 import { watches } from './scenarios/watches.ts';
 import { writeCost } from './scenarios/write-cost.ts';
@@ -24,6 +25,7 @@ export const SCENARIOS: readonly Scenario[] = [
   watches,
   peers,
   etcd,
+  scale,
   sqlite,
   sqliteBackup,
   sqliteRemote,

@@ -17,6 +17,7 @@ interface Options {
   readonly case: readonly string[];
   readonly seconds?: number;
   readonly megabytes?: number;
+  readonly checkout: string;
   readonly repeats?: number;
   readonly inFlight: readonly number[];
   readonly quick?: true;
@@ -53,7 +54,8 @@ export function parseArguments(argv: readonly string[]): BenchArguments {
     .option('--peers', 'compare with etcd and, if Go is installed, with hashicorp/raft')
     .addOption(repeatable('--case <text>', 'run only the cases whose name contains this', String))
     .option('--seconds <n>', 'duration of each load', decimal({ min: 0.1 }))
-    .option('--megabytes <n>', 'size of the database of sqlite-large (default: 250)', integer({ min: 10 }))
+    .option('--megabytes <n>', 'size of the data (default: 250 for sqlite-large, 1000 for scale)', integer({ min: 10 }))
+    .option('--checkout <folder>', 'scale: measures the packages of another checkout, with its dependencies', '.')
     .option('--repeats <n>', 'samples per measurement (default: 5, or 2 with --quick)', integer({ min: 1 }))
     .addOption(repeatable('--in-flight <n>', 'run only this concurrency level', integer({ min: 1 })))
     .option('--quick', 'use small workloads, only to check that the benchmarks run')
@@ -68,6 +70,7 @@ export function parseArguments(argv: readonly string[]): BenchArguments {
     cases: values.case,
     seconds: values.seconds ?? null,
     megabytes: values.megabytes,
+    checkout: values.checkout,
     hasPeers: peers,
     isQuick: quick,
     repeats: values.repeats ?? (quick ? 2 : 5),

@@ -15,6 +15,8 @@ export interface ScenarioSettings {
   readonly seconds: number | null;
   /** The size of the data; absent for the scenario's default. */
   readonly megabytes?: number | undefined;
+  /** The folder of the checkout whose packages `scale` measures. */
+  readonly checkout: string;
   /** Whether to measure other Raft implementations too. */
   readonly hasPeers: boolean;
 }
