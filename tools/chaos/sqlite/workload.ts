@@ -13,7 +13,8 @@ const METHODS = {
   statement: 9,
   idempotent: 6,
   large: 1,
-  async: 3,
+  // Several on one node share a log entry.
+  async: 9,
   remoteStatement: 2,
   remoteBatch: 2,
   remoteTransaction: 2,

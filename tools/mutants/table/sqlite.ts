@@ -214,14 +214,14 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     test: 'packages/sqlite/test/remote/connection.test.ts',
   },
   {
-    name: 'sqlite-shared-failure-undoes-others',
-    bug: 'A transaction that fails undoes the commits below it, as it would in a common SQLite transaction.',
+    name: 'sqlite-shared-failure-fails-others',
+    bug: 'A transaction that fails also fails the commits below it, as it would in a common SQLite transaction.',
     origin: SHARED_ENTRY_RULES,
     patches: [
       {
         file: 'packages/sqlite/src/replica/transaction-queue.ts',
         search: 'rollBack: () => replica.rollBack()',
-        replace: 'rollBack: () => replica.undo()',
+        replace: 'rollBack: () => [replica.rollBack(), this.#shared?.lose(leaseLostError())]',
       },
     ],
     test: SHARED_ENTRY_TEST,
