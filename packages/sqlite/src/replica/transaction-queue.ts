@@ -221,7 +221,9 @@ export class TransactionQueue {
       return applied;
     }
     this.#token.observe(envelope, 'accepted');
-    this.#hasUnusedLease = applied === 'confirmed' && envelope.holdsLease && this.#open === null;
+    // A shared entry keeps the lease for the transaction on top of it, which may have been rolled back since.
+    const isUsed = this.#open !== null || (this.#shared !== null && this.#token.isWantedByOthers);
+    this.#hasUnusedLease = applied === 'confirmed' && envelope.holdsLease && !isUsed;
     this.#endBatch(applied === 'confirmed');
     this.#schedule();
     return applied;

@@ -154,6 +154,19 @@ describe('transactions that are queued behind an open one', () => {
     );
   });
 
+  test('let a waiting node write after the one on top of the entry is rolled back', async (t) => {
+    const { other, advance, settle, write, hold } = await openTwo(t);
+    const [, failing, last] = [write(insert(1)), hold(2), hold(4)];
+    await settle();
+    const waiting = follow(other.exec(insert(3)));
+    await setImmediate();
+    advance(APPEND_MS);
+    failing.fail(OWN_ERROR);
+    await setImmediate();
+    await settle();
+    assert.deepEqual(statesOf(failing, waiting, last), ['OWN', 'done', 'pending']);
+  });
+
   test('commit into the next entry if theirs is in flight, and time out without a trace meanwhile', async (t) => {
     for (const [waitMs, state, ids] of [
       [0, 'done', [1, 2]],
@@ -220,8 +233,9 @@ describe('transactions that are queued behind an open one', () => {
     const slow = hold(2);
     await settle();
     const reading = node.transactionAsync(async (view) => idsIn(view), { readOnly: true });
+    const call = follow(reading);
     await settle();
-    assert.deepEqual(idsIn(node), []);
+    assert.deepEqual([call.state, idsIn(node)], ['pending', []]);
     advance(APPEND_MS);
     await settle();
     assert.deepEqual(await reading, [1]);

@@ -53,8 +53,14 @@ test('concurrent async transactions of several tenants are serial, on all hosts 
         stored.set(`${tenant} ${id}`, String(text));
       }
     }
-    assert.deepEqual([...acknowledged].filter(([key, text]) => stored.get(key) !== text), []);
-    assert.deepEqual([...stored.values()].filter((text) => notApplied.has(text)), []);
+    assert.deepEqual(
+      [...acknowledged].filter(([key, text]) => stored.get(key) !== text),
+      [],
+    );
+    assert.deepEqual(
+      [...stored.values()].filter((text) => notApplied.has(text)),
+      [],
+    );
   }
   assert.ok(acknowledged.size > TENANTS.length * CALLERS * ROUNDS);
   t.diagnostic(`${acknowledged.size} acknowledged, ${notApplied.size} not applied`);
