@@ -140,16 +140,19 @@ function readRows({ buffer, byteOffset, byteLength }: Uint8Array): readonly Row[
     }
     return end;
   };
+  // Slicing one string is several times as fast as decoding each key, unless the frame has a large value.
+  const text = byteLength <= 2 * FRAME_BYTES ? bytes.toString('latin1') : null;
   const rows: Row[] = [];
   for (let at = 0; at < byteLength; ) {
-    const [keyStart, keyEnd] = [at + LENGTH_BYTES, endOfField(at)];
+    const keyStart = at + LENGTH_BYTES;
+    const keyEnd = endOfField(at);
     if (keyEnd - keyStart > ROW_KEY_BYTES_MAX) {
       throw corruptSnapshot(`invalid key length ${keyEnd - keyStart}`);
     }
     const valueStart = keyEnd + LENGTH_BYTES;
     at = endOfField(keyEnd);
     rows.push([
-      bytes.toString('latin1', keyStart, keyEnd),
+      text?.slice(keyStart, keyEnd) ?? bytes.toString('latin1', keyStart, keyEnd),
       new Uint8Array(buffer, byteOffset + valueStart, at - valueStart),
     ]);
   }
