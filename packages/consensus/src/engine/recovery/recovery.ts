@@ -14,7 +14,7 @@ import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts
 import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { OnDifference } from '../apply/command-cursor.ts';
-import type { FoundSnapshot } from '../snapshot/snapshots.ts';
+import { type FoundSnapshot, stateBytesOf } from '../snapshot/snapshots.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
 import { ReplayCheck, type ReplayCheckDeps } from './replay-check.ts';
@@ -133,7 +133,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     applied: lastApplied,
     snapshot: snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
-    stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? snapshot?.sizeBytes ?? 0,
+    stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? stateBytesOf(snapshot),
     replayedBytes: plan.bumpTo === null ? replayed.logBytes : 0,
     membership,
     logMemberships: tail.memberships,

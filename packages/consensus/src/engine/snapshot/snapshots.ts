@@ -54,6 +54,11 @@ export interface FoundSnapshot extends Pick<InitialState, 'snapshot' | 'applied'
   readonly replayedBytes: number;
 }
 
+/** The size of the state of which this is a snapshot; 0 if the snapshot does not contain the state. */
+export function stateBytesOf(snapshot: StoredSnapshot | null): number {
+  return snapshot === null || snapshot.codecId.endsWith(IN_PLACE_FORMAT) ? 0 : snapshot.sizeBytes;
+}
+
 export class Snapshots implements SnapshotBarrier {
   readonly builder: SnapshotBuilder;
   readonly sender: SnapshotSender;
@@ -213,7 +218,7 @@ export class Snapshots implements SnapshotBarrier {
         whenDurable: (index) => group.whenDurable(index),
         isSuspended: () => this.#suspendedUntilMs !== null && this.#env.clock.nowMs() < this.#suspendedUntilMs,
         onCommonIndex: () => this.#deps.checksums.onCommonSnapshot(),
-        onBuilt: (built, checksum) => this.#onBuilt(built, checksum),
+        onBuilt: (built, checksum) => this.#onBuilt(built, checksum, stateBytesOf(built)),
         onPausing: (reason) => this.#env.events.emit({ type: 'snapshot-pauses-writes', reason }),
         onFailed: (error) => this.#onBuildFailed(error),
       },
@@ -289,7 +294,7 @@ export class Snapshots implements SnapshotBarrier {
   #onBuilt(
     { meta, sizeBytes }: Pick<StoredSnapshot, 'meta' | 'sizeBytes'>,
     checksum: ContentChecksum | null,
-    stateBytes: number = sizeBytes,
+    stateBytes: number,
   ): void {
     const { events } = this.#env;
     const { group } = this.#deps;
