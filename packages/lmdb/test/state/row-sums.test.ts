@@ -46,16 +46,16 @@ test('the checksum does not depend on when changes were written, or on a restart
   const directory = makeDirectory(context);
   const [buffered, written] = [await openMachine(context), await openMachine(context, directory)];
   const seen = new Set<string | undefined>();
-  for (let index = 1; index < 1200; index += 200) {
-    await buffered.apply(history(index, index + 200));
-    await written.apply(history(index, index + 100));
+  for (let index = 1; index < 1800; index += 600) {
+    await buffered.apply(history(index, index + 600));
+    await written.apply(history(index, index + 300));
     const writing = untilOnDisk(written);
-    await written.apply(history(index + 100, index + 200));
+    await written.apply(history(index + 300, index + 600));
     assert.equal(await checksumOf(written), await checksumOf(buffered));
     seen.add(await checksumOf(written));
     await writing;
   }
-  assert.equal(seen.size, 6);
+  assert.equal(seen.size, 3);
   await written.close();
   const [reopened, restored] = [await openMachine(context, directory), await openMachine(context)];
   await restore(restored, await take(reopened));
