@@ -1,8 +1,9 @@
 /** A single node with a state in LMDB, for the scenario `scale`. */
 import { join } from 'node:path';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
-import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
+import { LmdbStateMachine, type StateReadTransaction } from 'zlayer-consensus-lmdb';
 import { serveRpc } from '../../shared/rpc.ts';
+import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 
 export type ScaleMethods = {
   /** Resolves with the time until the node has answered a read, in ms. */
@@ -10,15 +11,21 @@ export type ScaleMethods = {
   readonly fill: { readonly params: { bytes: number }; readonly result: null };
   /** Changes a row, and resolves once a checksum covers that change, so that the next start checks its replay. */
   readonly change: { readonly params: null; readonly result: null };
+  /** Each call writes or reads one of `SMALL_ROWS` small rows. */
+  readonly load: { readonly params: LoadOptions & { isWrite: boolean }; readonly result: LoadResult };
 };
 
-type Rows = { readonly from: number; readonly count: number };
+type Rows = { readonly from: number; readonly count: number; readonly bytes?: number };
 
 const ROW_BYTES = 1000;
 const ROWS_PER_REQUEST = 1000;
+const SMALL_ROWS = 10_000;
 const LONG = { timeoutMs: 600_000 };
+/** A closed loop cannot overload the node, so a pause of the machine must not fail it. */
+const CONFIG = { maxQueueDelayMs: 60_000 };
 
-let node: ConsensusNode<Rows, void>;
+let node: ConsensusNode<Rows, void, StateReadTransaction>;
+let calls = 0;
 let onChecksum = (): void => undefined;
 
 serveRpc<ScaleMethods>({
@@ -26,17 +33,17 @@ serveRpc<ScaleMethods>({
     const startedMs = performance.now();
     const stateMachine = new LmdbStateMachine<Rows, void>({
       directory: join(directory, 'state'),
-      apply(transaction, { from, count }) {
+      apply(transaction, { from, count, bytes = ROW_BYTES }) {
         for (let id = from; id < from + count; id += 1) {
           transaction
             .table('users')
-            .put(id, { id, name: `user ${id}`, roles: ['member'], bio: 'x'.repeat(ROW_BYTES - 50) });
+            .put(id, { id, name: `user ${id}`, roles: ['member'], bio: 'x'.repeat(bytes - 50) });
         }
       },
     });
     const checksum = stateMachine.checksum.bind(stateMachine);
     stateMachine.checksum = () => checksum().finally(onChecksum);
-    node = await startNode({ id: 1, address, peers: [address], directory, stateMachine });
+    node = await startNode({ id: 1, address, peers: [address], directory, stateMachine, config: CONFIG });
     await node.read(() => null, { consistency: 'stale' });
     return performance.now() - startedMs;
   },
@@ -46,6 +53,12 @@ serveRpc<ScaleMethods>({
     }
     await node.shutdown();
     return null;
+  },
+  load({ isWrite, ...options }) {
+    const nextId = (): number => (calls++ * 7919) % SMALL_ROWS;
+    const write = () => node.propose({ from: nextId(), count: 1, bytes: 100 });
+    const read = () => node.read((transaction) => transaction.table('users').get(nextId()));
+    return runLoad(isWrite ? write : read, options);
   },
   async change() {
     const computed = new Promise<void>((resolve) => {

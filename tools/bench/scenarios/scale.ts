@@ -10,7 +10,15 @@ import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
 import { makeScratch } from '../support/disk.ts';
 import { type Figure, plainFigure, summarize } from '../support/figure.ts';
-import { chosenCases, repeat, type Scenario, type ScenarioSettings, timeMs } from '../support/scenario.ts';
+import type { LoadOptions } from '../support/load.ts';
+import {
+  chosenCases,
+  compareLoads,
+  repeat,
+  type Scenario,
+  type ScenarioSettings,
+  timeMs,
+} from '../support/scenario.ts';
 import type { ScaleMethods } from './scale-process.ts';
 
 const MB = 1e6;
@@ -29,6 +37,7 @@ export const scale: Scenario = {
       { name: 'start', measure: measureStart },
       { name: 'catch-up', measure: measureCatchUp },
       { name: 'load', measure: measureLoad },
+      { name: 'small', measure: measureSmall },
     ];
     for (const { measure } of chosenCases(settings, cases)) {
       yield* measure(settings);
@@ -61,6 +70,51 @@ export async function longestTurnMs(directory: string, pid: number): Promise<num
   return Number(readFileSync(path, 'utf8'));
 }
 
+/** Starts the process of a single node. Disposing of the result kills it. */
+async function startLmdbNode({ directory, address, checkout }: Record<'directory' | 'address' | 'checkout', string>) {
+  const execArgv = [...turnFlags(directory), `--import=${new URL('../support/use-checkout.ts', import.meta.url)}`];
+  const env = { ...process.env, BENCH_CHECKOUT: resolve(checkout) };
+  const child = fork(new URL('scale-process.ts', import.meta.url), { execArgv, env });
+  const exit = once(child, 'exit');
+  const kill = async (): Promise<void> => {
+    child.kill('SIGKILL');
+    await exit;
+  };
+  const rpc = new RpcClient<ScaleMethods>(child);
+  try {
+    const startMs = await rpc.call('start', { directory: join(directory, 'node'), address }, CALL_TIMEOUT_MS);
+    return { rpc, startMs, pid: child.pid ?? Number.NaN, [Symbol.asyncDispose]: kill };
+  } catch (error) {
+    await kill();
+    throw error;
+  }
+}
+
+/** What a large state needs must not slow a small one down. Compares with `--checkout`, in alternating rounds. */
+async function* measureSmall(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  await using cleanup = new AsyncDisposableStack();
+  const nodes: { name: string; rpc: RpcClient<ScaleMethods> }[] = [];
+  for (const checkout of new Set(['.', settings.checkout])) {
+    const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
+    const [address = ''] = await freeAddresses(1);
+    nodes.push({
+      name: resolve(checkout),
+      rpc: cleanup.use(await startLmdbNode({ directory, address, checkout })).rpc,
+    });
+  }
+  for (const isWrite of [true, false]) {
+    const systems = nodes.map(({ name, rpc }) => ({
+      name,
+      run: (load: LoadOptions) => rpc.call('load', { ...load, isWrite }, CALL_TIMEOUT_MS),
+    }));
+    yield* await compareLoads(
+      settings,
+      { name: `small ${isWrite ? 'writes' : 'reads'} in LMDB`, inFlight: 256 },
+      systems,
+    );
+  }
+}
+
 async function* measureStart(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const { repeats, checkout } = settings;
   const medians: number[] = [];
@@ -69,19 +123,9 @@ async function* measureStart(settings: ScenarioSettings): AsyncGenerator<Figure,
     const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
     const [address = ''] = await freeAddresses(1);
     const run = async (work: (rpc: RpcClient<ScaleMethods>) => Promise<unknown>): Promise<readonly number[]> => {
-      const execArgv = [...turnFlags(directory), `--import=${new URL('../support/use-checkout.ts', import.meta.url)}`];
-      const env = { ...process.env, BENCH_CHECKOUT: resolve(checkout) };
-      const child = fork(new URL('scale-process.ts', import.meta.url), { execArgv, env });
-      const exit = once(child, 'exit');
-      try {
-        const rpc = new RpcClient<ScaleMethods>(child);
-        const startMs = await rpc.call('start', { directory: join(directory, 'node'), address }, CALL_TIMEOUT_MS);
-        await work(rpc);
-        return [startMs, await longestTurnMs(directory, child.pid ?? Number.NaN)];
-      } finally {
-        child.kill('SIGKILL');
-        await exit;
-      }
+      await using node = await startLmdbNode({ directory, address, checkout });
+      await work(node.rpc);
+      return [node.startMs, await longestTurnMs(directory, node.pid)];
     };
     await run((rpc) => rpc.call('fill', { bytes }, CALL_TIMEOUT_MS));
     // The first of these starts follows a graceful stop.
