@@ -134,13 +134,13 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     pinned: [24, 7, 16],
   },
   {
-    name: 'purge-before-flush',
-    bug: 'The log is purged while the state that replaces it is still being written.',
+    name: 'purge-without-flush',
+    bug: 'The log is purged although the state that replaces it has not been written.',
     origin: '§7: entries are discarded only once what covers them is durable',
-    patches: [{ file: BUILDER, search: 'await state.flush();', replace: 'state.flush().catch(fail);' }],
+    patches: [{ file: BUILDER, search: 'await state.flush();', replace: '' }],
     options: { workload: 'in-place' },
     outcomes: ['safety', 'crash'],
-    pinned: [1],
+    pinned: [2],
   },
   {
     name: 'flush-of-replaced-state',
