@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Database, type DatabaseOptions, openDatabase, recoverDatabase, sql } from 'zlayer-sqlite';
 import { serveRpc } from '../../shared/rpc.ts';
 
-/** What a process has used since it was last asked. */
+/** The resource usage of a process since the previous call of `usage`. */
 export interface Usage {
   readonly peakBytes: number;
   readonly grownBytes: number;

@@ -59,7 +59,7 @@ export const SQLITE_LARGE_MUTANTS: readonly TestMutant[] = [
   },
   {
     name: 'sqlite-large-keeps-open-transaction',
-    bug: 'An open transaction goes on writing between two steps of a large batch.',
+    bug: 'An open transaction continues to write between two steps of a large batch.',
     origin,
     patches: [
       {

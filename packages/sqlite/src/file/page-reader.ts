@@ -13,22 +13,30 @@ import {
   type WalFrameHead,
 } from './wal-format.ts';
 
-export interface WalFrame {
-  readonly number: number;
-  readonly isCommit: boolean;
-  readonly page: Page;
+/** Consecutive frames of the WAL. */
+export interface WalFrames {
+  /** One for each frame. */
+  readonly pages: readonly Page[];
+  /** The number of those frames that end a commit. */
+  readonly commitCount: number;
 }
 
 /** The buffers through which the pages of a large batch pass. Garbage collection would free new ones too late. */
 class PageRing {
+  readonly #pages: PageReader;
   readonly #buffers: Uint8Array[] = [];
   #count = 0;
 
-  next(pageBytes: number): Uint8Array {
+  constructor(pages: PageReader) {
+    this.#pages = pages;
+  }
+
+  /** See `PageReader.readVersion`. */
+  read(pageNumber: number, frame: number | undefined): Uint8Array {
     this.#count = (this.#count + 1) % (2 * STEP_PAGES);
-    const buffer = this.#buffers[this.#count] ?? new Uint8Array(pageBytes);
-    this.#buffers[this.#count] = buffer;
-    return buffer;
+    const bytes = this.#pages.readVersion(pageNumber, frame, this.#buffers[this.#count]);
+    this.#buffers[this.#count] = bytes;
+    return bytes;
   }
 }
 
@@ -39,18 +47,16 @@ class PageRing {
 class StoredPage implements Page {
   readonly number: number;
   readonly #frame: number | undefined;
-  readonly #pages: PageReader;
   readonly #ring: PageRing;
 
-  constructor(number: number, frame: number | undefined, pages: PageReader, ring: PageRing) {
+  constructor(number: number, frame: number | undefined, ring: PageRing) {
     this.number = number;
     this.#frame = frame;
-    this.#pages = pages;
     this.#ring = ring;
   }
 
   get bytes(): Uint8Array {
-    return this.#pages.readVersion(this.number, this.#frame, this.#ring.next(this.#pages.pageBytes));
+    return this.#ring.read(this.number, this.#frame);
   }
 }
 
@@ -119,23 +125,27 @@ export class PageReader {
   }
 
   /** Reads the frames after `afterFrame`, up to and including `lastFrame`. With a ring, the pages stay on disk. */
-  readFrames(afterFrame: number, lastFrame: number, memory: BufferArena | PageRing): readonly WalFrame[] {
+  readFrames(afterFrame: number, lastFrame: number, memory: BufferArena | PageRing): WalFrames {
     const [length, frameBytes] = [lastFrame - afterFrame, FRAME_HEADER_BYTES + this.#pageBytes];
+    let commitCount = 0;
+    const numberOf = ({ pageNumber, pageCount }: WalFrameHead): number => {
+      commitCount += Number(pageCount > 0);
+      return pageNumber;
+    };
     if (memory instanceof PageRing) {
-      return Array.from({ length }, (_, index) => {
-        const number = afterFrame + 1 + index;
-        const { pageNumber, pageCount } = this.#readHead(number);
-        return { number, isCommit: pageCount > 0, page: new StoredPage(pageNumber, number, this, memory) };
+      const pages = Array.from({ length }, (_, index) => {
+        const frame = afterFrame + 1 + index;
+        return new StoredPage(numberOf(this.#readHead(frame)), frame, memory);
       });
+      return { pages, commitCount };
     }
     const offset = frameOffset(afterFrame + 1, this.#pageBytes);
     const bytes = this.#files.readWal(offset, memory.allocate(length * frameBytes));
-    return Array.from({ length }, (_, index) => {
-      const at = index * frameBytes;
-      const { pageNumber, pageCount } = decodeFrameHead(bytes, at);
-      const page = { number: pageNumber, bytes: bytes.subarray(at + FRAME_HEADER_BYTES, at + frameBytes) };
-      return { number: afterFrame + 1 + index, isCommit: pageCount > 0, page };
+    const pages = Array.from({ length }, (_, index) => {
+      const frame = bytes.subarray(index * frameBytes, (index + 1) * frameBytes);
+      return { number: numberOf(decodeFrameHead(frame)), bytes: frame.subarray(FRAME_HEADER_BYTES) };
     });
+    return { pages, commitCount };
   }
 
   get pageBytes(): number {
@@ -149,7 +159,7 @@ export class PageReader {
   /** Like `readPage`. With a ring, the page stays on disk. */
   takePage(pageNumber: number, memory: BufferArena | PageRing): Page {
     return memory instanceof PageRing
-      ? new StoredPage(pageNumber, this.#frameOfPage.get(pageNumber), this, memory)
+      ? new StoredPage(pageNumber, this.#frameOfPage.get(pageNumber), memory)
       : this.readPage(pageNumber, memory.allocate(this.#pageBytes));
   }
 
@@ -194,7 +204,7 @@ export function staysOnDisk({ written }: Batch): boolean {
 
 export interface ReadBatch extends Batch {
   /** The WAL frames of the commits. */
-  readonly frames: readonly WalFrame[];
+  readonly frames: WalFrames;
 }
 
 /**
@@ -208,20 +218,22 @@ export function readBatch(
   arena: BufferArena = new BufferArena(),
 ): ReadBatch {
   const pagesMax = Math.max(end.frameCount - before.frameCount, end.pageCount - before.pageCount);
-  const memory = pagesMax > RESIDENT_PAGES_MAX ? new PageRing() : arena;
+  const memory = pagesMax > RESIDENT_PAGES_MAX ? new PageRing(pages) : arena;
   const frames = pages.readFrames(before.frameCount, end.frameCount, memory);
   // A page that was spilled from SQLite's cache may appear in several frames, of which the last is current. It may also
   // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
-  const written = new Map(frames.map(({ page }) => [page.number, page]));
-  const pagesAfter = [...written.values()];
+  const sorted = frames.pages.toSorted((left, right) => left.number - right.number);
+  const pagesAfter = sorted.filter(({ number }, index) => number !== sorted[index + 1]?.number);
+  const known = pagesAfter.filter(({ number }) => number <= before.pageCount).map(({ number }) => number);
   // SQLite does not write a page that one transaction has added and freed. It still needs a hash, and the same contents on
   // all nodes. The lock-byte page needs neither.
-  for (let number = before.pageCount + 1; number <= end.pageCount; number += 1) {
-    if (!written.has(number) && number !== lockPageOf(pages.pageBytes)) {
+  for (let [number, next] = [before.pageCount + 1, known.length]; number <= end.pageCount; number += 1) {
+    if (pagesAfter[next]?.number === number) {
+      next += 1;
+    } else if (number !== lockPageOf(pages.pageBytes)) {
       pagesAfter.push(pages.takePage(number, memory));
     }
   }
-  const known = [...written.keys()].filter((number) => number <= before.pageCount);
   // A commit needs at least one page, even if undoing the batch only shrinks the database.
   const replaced = known.length > 0 ? known : [1];
   const pagesBefore = replaced.map((number) => pages.takePage(number, memory));
@@ -260,23 +272,22 @@ export function batchOf(
 /** Returns the pages that a batch has freed or truncated without writing them. */
 export function findFreedPages({ written, replaced }: Batch): readonly number[] {
   const length = Math.max(0, replaced.pageCount - written.pageCount);
-  const freed = Array.from({ length }, (_, index) => written.pageCount + 1 + index);
-  const after = new Map(written.pages.map((page) => [page.number, page]));
+  const freed = new Set(Array.from({ length }, (_, index) => written.pageCount + 1 + index));
   // The header counts the free pages, so a batch that frees one writes it.
-  const firstPage = after.get(1)?.bytes.slice();
-  for (const page of replaced.pages) {
-    const { number } = page;
-    const isMap = firstPage !== undefined && number > 1 && mapPageOf(number, firstPage) === number;
-    const map = isMap ? after.get(number)?.bytes : undefined;
-    if (map !== undefined) {
-      const before = page.bytes;
-      for (let at = 0; at + POINTER_BYTES <= map.byteLength; at += POINTER_BYTES) {
-        if (map[at] === FREE_PAGE && before[at] !== FREE_PAGE) {
-          freed.push(number + 1 + at / POINTER_BYTES);
-        }
+  const firstPage = written.pages.find(({ number }) => number === 1)?.bytes.slice();
+  const isMap = ({ number }: Page): boolean =>
+    firstPage !== undefined && number > 1 && mapPageOf(number, firstPage) === number;
+  const mapsAfter = new Map(written.pages.filter(isMap).map((page) => [page.number, page]));
+  for (const { number, bytes: before } of replaced.pages.filter(isMap)) {
+    const map = mapsAfter.get(number)?.bytes ?? before;
+    for (let at = 0; at + POINTER_BYTES <= map.byteLength; at += POINTER_BYTES) {
+      if (map[at] === FREE_PAGE && before[at] !== FREE_PAGE) {
+        freed.add(number + 1 + at / POINTER_BYTES);
       }
     }
   }
-  const known = new Set(replaced.pages.map(({ number }) => number));
-  return freed.filter((number) => number <= replaced.pageCount && !known.has(number));
+  for (const { number } of replaced.pages) {
+    freed.delete(number);
+  }
+  return [...freed].filter((number) => number <= replaced.pageCount);
 }

@@ -767,11 +767,11 @@ export class ReplicaFile {
     }
     const before = { ...this.#end, frameCount: isSame ? this.#end.frameCount : 0 };
     const batch = readBatch(this.#pages, before, found, arena);
-    if (batch.frames.find(({ isCommit }) => isCommit)?.number !== found.frameCount) {
+    if (batch.frames.commitCount !== 1) {
       throw this.#fail('FOREIGN_WRITE', CHANGED);
     }
     this.#snapshots.preserve(batch);
-    const pageNumbers = batch.frames.map(({ page }) => page.number);
+    const pageNumbers = batch.frames.pages.map(({ number }) => number);
     this.#pages.indexFrames(before.frameCount + 1, pageNumbers);
     this.#end = found;
     if (!isSame) {

@@ -500,8 +500,8 @@ function undoUnverified(file: ReplicaFile, verifiedBatchId: string): Position {
   if (previous.batchId === newest.previousId && hasChecksum(file, newest.previousChecksum)) {
     return previous;
   }
-  // What was undone was not a single batch, but an undo or several coalesced batches. Or an interrupted checkpoint has
-  // overwritten its previous pages, which it does only for a batch that is in the log. Restore it.
+  // The commits were not a single batch, but an undo or several coalesced batches. Or an interrupted checkpoint has
+  // overwritten their previous pages, which it does only for a batch that is in the log. Restore them.
   file.append(batch.written);
   return newest;
 }

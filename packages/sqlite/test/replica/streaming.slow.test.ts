@@ -149,7 +149,7 @@ describe('a large batch', () => {
     assertSame(other, writer);
     const sizes = calls.flatMap((mock) => mock.calls.map(({ arguments: [, bytes] }) => bytes.byteLength));
     assert.ok(sizes.every((size) => size < 1.1 * ENTRY_BYTES_MAX));
-    assert.equal(aheadMax, 8);
+    assert.equal(aheadMax, 4);
   });
 
   for (const [kind, text] of Object.entries({ parts: insert(ROWS), 'one entry': insert(ROWS, 'zeroblob(4000)') })) {

@@ -53,21 +53,25 @@ export function* encodeBatch(
   usedPages: number = replaced.pageCount,
   arena: BufferArena = new BufferArena(),
 ): Generator<Uint8Array, void> {
-  const before = new Map(replaced.pages.filter(({ number }) => number <= usedPages).map((page) => [page.number, page]));
-  const pages = written.pages.toSorted((left, right) => left.number - right.number);
+  const byNumber = (left: Page, right: Page): number => left.number - right.number;
+  const [pages, pagesBefore] = [written.pages.toSorted(byNumber), replaced.pages.toSorted(byNumber)];
   const pageBytes = pages[0]?.bytes.byteLength ?? 0;
   const nothing = arena.allocate(pageBytes).fill(0);
   const writer = new VarintWriter(arena.allocate(Math.min(pages.length * pageBytes, 2 * ENTRY_BYTES_MAX)));
   for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
     writer.number(value);
   }
-  let previous = 0;
+  let [previous, at] = [0, 0];
   for (const { number, bytes } of pages) {
     if (writer.byteLength > ENTRY_BYTES_MAX) {
       yield writer.take();
     }
+    while ((pagesBefore[at]?.number ?? number) < number) {
+      at += 1;
+    }
+    const before = number <= usedPages && pagesBefore[at]?.number === number ? pagesBefore[at] : undefined;
     writer.number(number - previous);
-    writeChanges(writer, findChanges(before.get(number)?.bytes ?? nothing, bytes));
+    writeChanges(writer, findChanges(before?.bytes ?? nothing, bytes));
     previous = number;
   }
   yield writer.take();

@@ -64,7 +64,7 @@ import {
 import { NodeMetadata, type SavedPosition } from './node-metadata.ts';
 
 /** Maximum number of parts of a large batch in flight. */
-const PARTS_MAX = 8;
+const PARTS_MAX = 4;
 /** Delay before an entry is proposed again. */
 const RETRY_MS = 20;
 
@@ -521,7 +521,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
     }
   }
 
-  /** What must end before the file is closed. */
+  /** The work that must end before the file is closed. */
   get #work(): Promise<unknown> | null {
     return this.#applying ?? this.#checkpoints.background;
   }
