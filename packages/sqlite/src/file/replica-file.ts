@@ -351,7 +351,7 @@ export class ReplicaFile {
       const need = `${neededBytes} bytes of free disk space, including minFreeDiskBytes, but ${freeBytes} are free`;
       throw new ConsensusError(
         'NO_SPACE',
-        `the transaction was not applied: replicating its ${byteCount} bytes needs ${need}; free up space, or split it`,
+        `the transaction was not applied: replicating it needs at least ${need}; free up space, or split it`,
       );
     }
   }

@@ -8,6 +8,7 @@ import { Random } from '../../../../test/support/random.ts';
 import { ENTRY_BYTES_MAX } from '../../src/file/batch/batch-codec.ts';
 import { PAGE_BYTES, writeBackup } from '../../src/file/database-file.ts';
 import { OpenFiles } from '../../src/file/open-files.ts';
+import { PageChecksums } from '../../src/file/page-checksums.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { hashClosedFile } from '../../src/file/scrub.ts';
 import { RESIDENT_PAGES_MAX } from '../../src/file/steps.ts';
@@ -180,10 +181,10 @@ describe('a large batch', () => {
     const queued: Promise<unknown>[] = [];
     await other.apply(log.length, () => {
       assert.throws(() => transaction.writer, { code: 'TIMEOUT' });
-      queued.push(other.machine.transaction((connection) => connection.exec(insert(1))));
+      queued.push(other.machine.transaction((connection) => connection.exec(insert(1))).catch(String));
     });
     await other.write('SELECT 1');
-    await Promise.all(queued);
+    assert.deepEqual(new Set(await Promise.all(queued)), new Set([undefined]));
     assert.ok(queued.length > 2);
     assert.equal(other.rows, OLD_ROWS + ROWS + queued.length);
   });
@@ -215,6 +216,17 @@ describe('a large batch', () => {
     });
     await assert.rejects(other.apply(), { code: 'DIVERGED' });
     assert.equal(other.rows, OLD_ROWS);
+  });
+
+  test('is not staged any further once a page was found damaged between two parts', async (t) => {
+    const { log, writer, other } = await openPair(t);
+    await writer.write(insert(ROWS));
+    const applying = other.apply(log.length, () => {
+      t.mock.method(PageChecksums.prototype, 'matches', () => false, { times: 1 });
+      assert.throws(() => other.machine.verifyChunk(0), { code: 'DIVERGED' });
+    });
+    await assert.rejects(applying, { code: 'DIVERGED' });
+    assert.ok(other.index < lastBatchIndex(log) - 1);
   });
 
   test('reaches a new replica that was copied between two parts', async (t) => {

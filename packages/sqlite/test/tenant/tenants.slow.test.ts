@@ -40,6 +40,16 @@ test('each tenant has a database of its own, which every host reads and writes',
   assert.deepEqual(await (await shops.open(3, 'b')).read(textsOf), ['b']);
 });
 
+test('a transaction of many parts reaches every host, with or without a consensus thread, before hibernation', async () => {
+  const size = sql`SELECT sum(length(text)) AS size FROM item`;
+  await (await shops.open(3, 'large')).run(sql`INSERT INTO item (text) VALUES (hex(randomblob(2500000)))`);
+  await (await shops.open(1, 'large')).run(sql`INSERT INTO item (text) VALUES (zeroblob(18000000))`);
+  await shops.untilHibernated('large');
+  for (const { id } of shops.running) {
+    assert.equal(await (await shops.open(id, 'large')).read((view) => view.get(size)?.['size']), 23_000_000);
+  }
+});
+
 test('transactions that start in one tick run in one batch', async (t) => {
   const alone = await Shops.start(1, { hibernateAfterMs: 3_600_000 });
   t.after(() => alone.close());

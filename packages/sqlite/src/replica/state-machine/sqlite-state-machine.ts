@@ -395,11 +395,7 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
   *#applyAll(steps: readonly Step[]): Steps<Outcomes> {
     const file = this.#openFile();
     try {
-      this.#flush.assertNotFailed();
-      file.assertUsable();
-      if (this.#corruption !== null) {
-        throw this.#corruption;
-      }
+      this.#assertIntact(file);
       const outcomes: (ApplyOutcome | undefined)[] = [];
       let byteCount = 0;
       for (const [at, { batch, applied }] of steps.entries()) {
@@ -407,6 +403,8 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
           byteCount = 0;
           this.#checkpoints.limit(file);
           yield;
+          // The application has had a turn, and may have met a damaged page.
+          this.#assertIntact(file);
         }
         const next = steps[at + 1]?.batch ?? null;
         outcomes.push(batch === null ? undefined : yield* this.#applyBatch(batch, applied, next));
@@ -422,6 +420,14 @@ export class SqliteStateMachine implements StateMachine<Uint8Array, ApplyOutcome
         this.#queue.detach();
       }
       throw error;
+    }
+  }
+
+  #assertIntact(file: ReplicaFile): void {
+    this.#flush.assertNotFailed();
+    file.assertUsable();
+    if (this.#corruption !== null) {
+      throw this.#corruption;
     }
   }
 
