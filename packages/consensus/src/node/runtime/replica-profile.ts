@@ -27,6 +27,9 @@ import type { Components } from './wiring.ts';
 /** See `LogCacheOptions.tailBytes`. It is small, because a host may have thousands of replicas. */
 const CACHE_TAIL_BYTES = 4096;
 
+/** A replica whose log and leader have not changed skips this many evaluations of its policies in a row. */
+const IDLE_SKIPS_MAX = 4;
+
 /** A replica that has no news reports once in this many election timeouts. */
 const ROUTINE_REPORT_TIMEOUTS = 10;
 
@@ -116,8 +119,12 @@ export function replicaProfile(shared: SharedResources, config: NodeConfig, hibe
   };
 }
 
-/** Health and policies are evaluated only once per election timeout, unless the replica has something to report. */
-function monitor(env: Environment, components: Components, { logLines }: SharedResources): () => void {
+/**
+ * Health and policies are evaluated only once per election timeout, and less often while nothing changes, unless the replica has
+ * something to report.
+ */
+function monitor(env: Environment, components: Components, shared: SharedResources): () => void {
+  const { logLines } = shared;
   const { nodeId, config, clock, logger, observer, events, fail } = env;
   const { group, health, stateMachine, waiters, router, forwarder } = components;
   const { healthChecks, reporter, coordinator, leaderWork } = components;
@@ -136,6 +143,15 @@ function monitor(env: Environment, components: Components, { logLines }: SharedR
   const eventLog = new EventLog(env, { source: eventSource(group), health, divert });
   const filesCheck = new BackgroundTask(clock, fail);
   let dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+  let checked = { term: 0, index: 0, skips: 0 };
+  const maySkip = (): boolean => {
+    const { term, last, leaderId } = group.status;
+    const { index } = group.applyQueue.applied;
+    const isIdle = term === checked.term && last.index === checked.index && leaderId !== null && !reporter.hasNews;
+    const isSkipped = isIdle && checked.skips < IDLE_SKIPS_MAX && !(leaderId === nodeId && shared.isCutOff());
+    checked = { term, index, skips: isSkipped ? checked.skips + 1 : 0 };
+    return isSkipped;
+  };
   const check = (): void => {
     forwarder.tick();
     leaderWork.tick();
@@ -144,6 +160,9 @@ function monitor(env: Environment, components: Components, { logLines }: SharedR
       return;
     }
     dueMs = clock.nowMs() + config.electionTimeoutMinMs;
+    if (maySkip()) {
+      return;
+    }
     eventLog.writeDelayed();
     filesCheck.run(() => stateMachine.checkFiles());
     router.trimCache();
