@@ -1,4 +1,4 @@
-/** Costs that must follow the changes of a state rather than its size. `--megabytes` scales them all. Needs Linux. */
+/** Costs that must follow the changes of a state rather than its size, or the number of its clients. `--megabytes` scales them all. Needs Linux. */
 import { execFileSync, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -8,9 +8,13 @@ import { ApiClient } from '../../../packages/etcd/test/support/api-client.ts';
 import { Cluster, type Program } from '../../../packages/etcd/test/support/cluster.ts';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
+import { Cluster as GroupsCluster } from '../groups/cluster.ts';
+import { grpcCaller } from '../packages/etcd-callers.ts';
 import { makeScratch } from '../support/disk.ts';
+import { FleetClient, type FleetClientOptions, LEASE_TTL_S } from '../support/etcd-fleet.ts';
 import { type Figure, plainFigure, summarize } from '../support/figure.ts';
 import type { LoadOptions } from '../support/load.ts';
+import { runLoad } from '../support/load.ts';
 import {
   chosenCases,
   compareLoads,
@@ -19,6 +23,7 @@ import {
   type ScenarioSettings,
   timeMs,
 } from '../support/scenario.ts';
+import type { MemberMethods, Shape } from './scale-member.ts';
 import type { ScaleMethods } from './scale-process.ts';
 
 const MB = 1e6;
@@ -31,12 +36,16 @@ const TRANSACTIONS_IN_FLIGHT = 8;
 
 export const scale: Scenario = {
   name: 'scale',
-  title: 'large states: the start of an LMDB node, and three members of zlayer-etcd and of the installed etcd',
+  title: 'large states and many clients, in the library, in groups, and in zlayer-etcd beside the installed etcd',
   async *measure(settings) {
     const cases = [
       { name: 'start', measure: measureStart },
       { name: 'catch-up', measure: measureCatchUp },
       { name: 'load', measure: measureLoad },
+      { name: 'watches', measure: measureWatches },
+      { name: 'fleet', measure: measureFleet },
+      { name: 'checksum', measure: measureChecksums },
+      { name: 'idle groups', measure: measureIdleGroups },
       { name: 'small', measure: measureSmall },
     ];
     for (const { measure } of chosenCases(settings, cases)) {
@@ -46,19 +55,19 @@ export const scale: Scenario = {
 };
 
 /** Returns the factor by which the default sizes are multiplied. */
-export function sizeOf({ megabytes, isQuick }: ScenarioSettings): number {
+function sizeOf({ megabytes, isQuick }: ScenarioSettings): number {
   return (megabytes ?? (isQuick ? 20 : 1000)) / 1000;
 }
 
 /** Returns the Node.js flags of a process whose turns `longestTurnMs` can read. `directory` must exist. */
-export function turnFlags(directory: string): string[] {
+function turnFlags(directory: string): string[] {
   const url = new URL('../support/report-turns.ts', import.meta.url);
   url.searchParams.set('directory', directory);
   return [...process.execArgv, `--import=${url}`];
 }
 
 /** Returns the longest turn of a process's event loop since the last call, in ms of wall time. */
-export async function longestTurnMs(directory: string, pid: number): Promise<number> {
+async function longestTurnMs(directory: string, pid: number): Promise<number> {
   const path = join(directory, `turn-${pid}`);
   rmSync(path, { force: true });
   process.kill(pid, 'SIGUSR2');
@@ -144,7 +153,7 @@ function measureCatchUp(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const keys = Math.ceil((sizeOf(settings) * 1e6) / PUTS_PER_TRANSACTION) * PUTS_PER_TRANSACTION;
   return compareWithEtcd(
     settings,
-    { name: `catch-up of ${keys} keys of 100 B`, unit: 's' },
+    [{ name: `catch-up of ${keys} keys of 100 B`, unit: 's' }],
     async (cluster, restart) => {
       const leader = await cluster.leader();
       const member = (leader + 1) % 3;
@@ -156,7 +165,7 @@ function measureCatchUp(settings: ScenarioSettings): AsyncGenerator<Figure, void
         await cluster.startMember(member);
         await untilRevision(cluster.addresses[member], revision);
       });
-      return ms / 1000;
+      return [ms / 1000];
     },
   );
 }
@@ -164,11 +173,11 @@ function measureCatchUp(settings: ScenarioSettings): AsyncGenerator<Figure, void
 function measureLoad(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   const [bytes, valueBytes] = [sizeOf(settings) * 800 * MB, 1000];
   const name = `written per member to load ${bytes / MB} MB in values of ${valueBytes} B`;
-  return compareWithEtcd(settings, { name, unit: 'MB' }, async (cluster) => {
+  return compareWithEtcd(settings, [{ name, unit: 'MB' }], async (cluster) => {
     const beforeBytes = deviceBytes();
     const revision = await load(cluster.addresses[await cluster.leader()], { keys: bytes / valueBytes, valueBytes });
     await Promise.all(cluster.addresses.map((address) => untilRevision(address, revision)));
-    return (deviceBytes() - beforeBytes) / cluster.addresses.length / MB;
+    return [(deviceBytes() - beforeBytes) / cluster.addresses.length / MB];
   });
 }
 
@@ -183,11 +192,212 @@ function deviceBytes(): number {
   return SECTOR_BYTES * sectors.reduce((sum, count) => sum + count, 0);
 }
 
+/** The rate counts the time until every watch has received every event. */
+function measureWatches(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const count = Math.ceil(300 * sizeOf(settings));
+  const figures = [
+    { name: `puts under ${count} watches`, unit: 'ops/s' },
+    { name: `CPU per put under ${count} watches`, unit: 'ms' },
+  ];
+  return compareWithEtcd(settings, figures, async (cluster, restart) => {
+    await using cleanup = new AsyncDisposableStack();
+    const caller = cleanup.adopt(grpcCaller(cluster.addresses), (each) => void each.close());
+    const fleet = cleanup.adopt(await startFleet(cluster, Array.from({ length: count })), closeFleet);
+    let calls = 0;
+    const put = async (durationMs: number): Promise<number> => {
+      const { operations } = await runLoad(() => caller.put(calls++), { inFlight: 32, length: { durationMs } });
+      await untilFleetIsCurrent(cluster, fleet);
+      return operations;
+    };
+    const durationMs = 1000 * (settings.seconds ?? (settings.isQuick ? 0.2 : 5));
+    await put(durationMs);
+    await restart();
+    const [startMs, startCpuMs] = [performance.now(), cpuMsOf(cluster)];
+    const puts = await put(durationMs);
+    return [(1000 * puts) / (performance.now() - startMs), (cpuMsOf(cluster) - startCpuMs) / puts];
+  });
+}
+
+/** Each client holds a watch and a lease through a rolling restart, with a few puts per second. A burst of puts follows. */
+function measureFleet(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const count = Math.ceil(1000 * sizeOf(settings));
+  const figures = ['leases lost', 'events lost or repeated'].map((name) => ({
+    name: `${count} clients through a rolling restart, ${name}`,
+    unit: '',
+    target: { atMost: 0 },
+  }));
+  return compareWithEtcd(settings, figures, async (cluster, restart) => {
+    await using cleanup = new AsyncDisposableStack();
+    const clients = cleanup.adopt(
+      cluster.addresses.map((address) => new ApiClient(address)),
+      (all) => all.forEach((client) => void client.close()),
+    );
+    const call = (member: number, method: string, request: object): Promise<object> | undefined =>
+      clients[member % clients.length]?.callWithDeadline(method, request, 10_000);
+    const leases = Array.from({ length: count }, (_, at) => BigInt(at + 1));
+    await Promise.all(leases.map((lease, at) => call(at, 'Lease.LeaseGrant', { ID: lease, TTL: LEASE_TTL_S })));
+    const fleet = cleanup.adopt(await startFleet(cluster, leases), closeFleet);
+    await restart();
+    const put = (member: number): unknown => call(member, 'KV.Put', { key: Buffer.from(`key ${member}`) });
+    let puts = 0;
+    const writer = setInterval(() => put(puts++), 200);
+    cleanup.defer(() => clearInterval(writer));
+    for (const member of cluster.addresses.keys()) {
+      await cluster.endMember(member, 'SIGTERM');
+      await cluster.startMember(member);
+      await until(() => fleet.every(({ isWatching }) => isWatching));
+      await sleep(settings.isQuick ? 0 : 3000);
+    }
+    // A lease whose renewals have not resumed expires meanwhile.
+    await sleep(settings.isQuick ? 0 : 1200 * LEASE_TTL_S);
+    clearInterval(writer);
+    await Promise.all(Array.from({ length: 128 }, (_, at) => put(at)));
+    await untilFleetIsCurrent(cluster, fleet);
+    const listed: { leases?: readonly unknown[] } = (await call(0, 'Lease.LeaseLeases', {})) ?? {};
+    const lost = Math.max(
+      count - (listed.leases?.length ?? 0),
+      fleet.filter(({ hasLostLease }) => hasLostLease).length,
+    );
+    return [lost, fleet.reduce((sum, { gaps }) => sum + gaps, 0)];
+  });
+}
+
+/** Starts one client for each lease on a new cluster, whose revision is 1. They watch the keys of `grpcCaller`. */
+async function startFleet(
+  { addresses }: Cluster,
+  leases: readonly FleetClientOptions['lease'][],
+): Promise<FleetClient[]> {
+  const range = { key: Buffer.from('key '), rangeEnd: Buffer.from('key!') };
+  const fleet = leases.map((lease, member) => new FleetClient({ addresses, member, range, revision: 1n, lease }));
+  await until(() => fleet.every(({ isWatching }) => isWatching));
+  return fleet;
+}
+
+function closeFleet(fleet: readonly FleetClient[]): void {
+  for (const client of fleet) {
+    client.close();
+  }
+}
+
+async function untilFleetIsCurrent(
+  { addresses: [address = ''] }: Cluster,
+  fleet: readonly FleetClient[],
+): Promise<void> {
+  const client = new ApiClient(address);
+  const newest = revisionOf(await client.call('KV.Range', { key: Buffer.from('none') }).finally(() => client.close()));
+  await until(() => fleet.every(({ revision, gaps }) => gaps > 0 || revision >= (newest ?? Number.NaN)));
+}
+
+async function until(condition: () => boolean): Promise<void> {
+  for (const endMs = performance.now() + 120_000; !condition(); await sleep(10)) {
+    if (performance.now() > endMs) {
+      throw new Error(`timed out: ${condition}`);
+    }
+  }
+}
+
+/** Returns the user and system time of all members so far. Linux counts it in hundredths of a second. */
+function cpuMsOf({ processIds }: Cluster): number {
+  const ticks = processIds.flatMap((pid) =>
+    readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ').slice(11, 13),
+  );
+  return 10 * ticks.reduce((sum, count) => sum + Number(count), 0);
+}
+
+async function* measureChecksums(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const count = Math.ceil(100_000 * sizeOf(settings));
+  for (const shape of ['a plain object', 'a Map'] as const) {
+    const rounds = await repeat(settings.repeats, () =>
+      withMembers(settings, shape, async (leader, turns) => {
+        await leader.call('fill', { count }, CALL_TIMEOUT_MS);
+        await turns();
+        // The time of one period of checksums at this size.
+        const longestMs = await leader.call(
+          'trickle',
+          { durationMs: settings.isQuick ? 300 : 35_000 },
+          CALL_TIMEOUT_MS,
+        );
+        return [longestMs, ...(await turns())];
+      }),
+    );
+    const name = `checksums of ${count} objects in ${shape}`;
+    yield plainFigure(`longest write beside ${name}`, 'ms', column(rounds, 0));
+    for (const member of [1, 2, 3]) {
+      yield plainFigure(`  longest turn of process ${member}, ${name}`, 'ms', column(rounds, member), { atMost: 200 });
+    }
+  }
+}
+
+/** Starts three nodes. `turns` returns the longest turn of each since its last call. */
+async function withMembers<Result>(
+  { checkout }: ScenarioSettings,
+  shape: Shape,
+  use: (leader: RpcClient<MemberMethods>, turns: () => Promise<number[]>) => Promise<Result>,
+): Promise<Result> {
+  await using cleanup = new AsyncDisposableStack();
+  const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
+  const peers = await freeAddresses(3);
+  const execArgv = [...turnFlags(directory), `--import=${new URL('../support/use-checkout.ts', import.meta.url)}`];
+  const env = { ...process.env, NODE_ENV: 'production', BENCH_CHECKOUT: resolve(checkout) };
+  const children = peers.map(() => fork(new URL('scale-member.ts', import.meta.url), { execArgv, env }));
+  const exits = children.map((child) => once(child, 'exit'));
+  cleanup.defer(async () => void (await Promise.all([...exits, children.map((child) => child.kill('SIGKILL'))])));
+  const members = children.map((child) => new RpcClient<MemberMethods>(child));
+  const roles = await Promise.all(
+    members.map((member, at) =>
+      member.call('start', { id: at + 1, peers, directory: join(directory, `${at}`), shape }, CALL_TIMEOUT_MS),
+    ),
+  );
+  const leader = members[roles.indexOf(true)];
+  if (leader === undefined) {
+    throw new Error('no node is the leader');
+  }
+  return await use(leader, () => Promise.all(children.map(({ pid }) => longestTurnMs(directory, pid ?? Number.NaN))));
+}
+
+/** The first seconds include the checksums and comparisons that follow a write. The groups hibernate after 30 s. */
+async function* measureIdleGroups(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
+  const { repeats, checkout, isQuick } = settings;
+  const count = Math.min(Math.ceil(1000 * sizeOf(settings)), 1500);
+  const windows = isQuick
+    ? [[0, 0.3]]
+    : [
+        [1, 5],
+        [15, 25],
+      ];
+  const rounds = await repeat(repeats, async () => {
+    const program = [process.execPath, ...process.execArgv, resolve(checkout, 'tools/bench/groups/host-process.ts')];
+    const cluster = new GroupsCluster(program, await freeAddresses(3), count);
+    try {
+      await cluster.start();
+      await repeat(2, () => cluster.touch(85));
+      const writtenMs = performance.now();
+      const rates: number[] = [];
+      for (const [fromS = 0, toS = 0] of windows) {
+        await sleep(Math.max(0, writtenMs + 1000 * fromS - performance.now()));
+        const { cpuMs } = cluster;
+        await sleep(1000 * (toS - fromS));
+        rates.push((cluster.cpuMs - cpuMs) / 3 / (toS - fromS));
+      }
+      return rates;
+    } finally {
+      await cluster.close();
+    }
+  });
+  for (const [at, [fromS, toS]] of windows.entries()) {
+    yield plainFigure(
+      `CPU per host of ${count} awake groups, ${fromS} to ${toS} s after a write`,
+      'ms/s',
+      column(rounds, at),
+    );
+  }
+}
+
 /** Runs `measure` on new clusters of both servers in turn. It calls `restart` to discard the turns so far. */
 async function* compareWithEtcd(
   { repeats, checkout, hasPeers }: ScenarioSettings,
-  { name, unit }: Pick<Figure, 'name' | 'unit'>,
-  measure: (cluster: Cluster, restart: () => Promise<unknown>) => Promise<number>,
+  figures: readonly (Pick<Figure, 'name' | 'unit'> & Partial<Pick<Figure, 'target'>>)[],
+  measure: (cluster: Cluster, restart: () => Promise<unknown>) => Promise<readonly number[]>,
 ): AsyncGenerator<Figure, void> {
   const run = async (isOwn: boolean): Promise<readonly number[]> => {
     const { directory } = await makeScratch();
@@ -202,22 +412,33 @@ async function* compareWithEtcd(
       Promise.all((isOwn ? cluster.processIds : []).map((pid) => longestTurnMs(directory, pid)));
     try {
       await turns();
-      return [await measure(cluster, turns), ...(await turns())];
+      return [...(await measure(cluster, turns)), ...(await turns())];
     } finally {
       await cluster.stop();
     }
   };
   const rounds = await repeat(repeats, async () => ({ own: await run(true), etcd: hasPeers ? await run(false) : [] }));
   const own = rounds.map((round) => round.own);
-  yield plainFigure(`${name}: zlayer-etcd`, unit, column(own, 0));
-  for (const member of [1, 2, 3]) {
-    yield plainFigure(`  longest turn of process ${member}, ${name}`, 'ms', column(own, member));
+  for (const [at, { name, unit, target = null }] of figures.entries()) {
+    yield plainFigure(`${name}: zlayer-etcd`, unit, column(own, at), target);
+    const etcd = rounds.map((round) => round.etcd[at] ?? Number.NaN);
+    if (hasPeers) {
+      yield plainFigure(`${name}: etcd`, unit, etcd);
+    }
+    if (etcd.every((value) => value > 0)) {
+      yield plainFigure(
+        `  zlayer-etcd / etcd, ${name}`,
+        'x',
+        column(own, at).map((value, round) => value / (etcd[round] ?? 0)),
+      );
+    }
   }
-  if (hasPeers) {
-    const etcd = rounds.map(({ etcd: [value = 0] }) => value);
-    yield plainFigure(`${name}: etcd`, unit, etcd);
-    const ratios = column(own, 0).map((value, round) => value / (etcd[round] ?? 0));
-    yield plainFigure(`  zlayer-etcd / etcd, ${name}`, 'x', ratios);
+  for (const member of [1, 2, 3]) {
+    yield plainFigure(
+      `  longest turn of process ${member}, ${figures[0]?.name}`,
+      'ms',
+      column(own, figures.length + member - 1),
+    );
   }
 }
 
