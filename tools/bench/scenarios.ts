@@ -2,6 +2,7 @@
 
 import { UsageError } from '../shared/command.ts';
 import { etcd } from './packages/etcd.ts';
+import { scale } from './packages/scale.ts';
 import { sqlite, sqliteBackup, sqliteRemote } from './packages/sqlite.ts';
 import { sqliteLarge } from './packages/sqlite-large.ts';
 import { durableWrites } from './scenarios/durable-writes.ts';
@@ -9,7 +10,6 @@ import { hostileStreams } from './scenarios/hostile-streams.ts';
 import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
-import { scale } from './scenarios/scale.ts';
 import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
 import { watches } from './scenarios/watches.ts';
 import { writeCost } from './scenarios/write-cost.ts';

@@ -99,7 +99,7 @@ async function startLmdbNode({ directory, address, checkout }: Record<'directory
   }
 }
 
-/** What a large state needs must not slow a small one down. Compares with `--checkout`, in alternating rounds. */
+/** The support for large states must not slow small ones down. Compares with `--checkout`, in alternating rounds. */
 async function* measureSmall(settings: ScenarioSettings): AsyncGenerator<Figure, void> {
   await using cleanup = new AsyncDisposableStack();
   const nodes: { name: string; rpc: RpcClient<ScaleMethods> }[] = [];
