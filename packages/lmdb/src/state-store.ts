@@ -12,7 +12,11 @@ import { ALL_ROWS, RECORDS, RECORDS_RANGE, type RowKey, type RowRange } from './
 import { firstRows, StateView } from './state-snapshot.ts';
 import type { StateRows } from './state-transaction.ts';
 
-/** A write starts when the pending changes reach any of these thresholds. */
+/**
+ * A write starts when the pending changes reach any of these thresholds. Scattered keys of a large table cost a page
+ * each. Batches of 16 times the size write 40% less for them, but block the event loop for about 300 ms, and lengthen
+ * the replay after a crash as much as they grow.
+ */
 const WRITE_AFTER = Object.freeze({ entries: 4096, changes: 2048, bytes: 2 * 1024 * 1024 });
 
 /** While a write is in flight, applies pause when the pending changes reach either of these limits. */

@@ -97,7 +97,7 @@ test('compacts its log without a snapshot file, and then refuses to start withou
     readdirSync(join(directory, 'snapshots')).filter((name) => name.endsWith('.snapshot')),
     [],
   );
-  // What a crash would leave: the state as of the flush.
+  // A crash would leave the state as of the flush.
   cpSync(join(directory, 'state', 'state-1'), join(crashed, 'state-1'), { recursive: true });
   await count(first, 60, 10);
   await first.node.shutdown();

@@ -17,7 +17,7 @@ import type { StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 type CapturedState = StateSnapshot & { readonly applied: AppliedState };
 
-/** What the builder needs to flush a state instead of copying it. */
+/** The dependencies for flushing a state instead of copying it. */
 export interface InPlaceDeps {
   readonly state: InPlaceSnapshot;
   /** Rejects if the snapshot store has no room for a copy. A full disk would stop the node. */

@@ -1,4 +1,4 @@
-/** What a peer receives when it returns far behind the leader. */
+/** The choice between the log and a snapshot for a peer that returns far behind the leader. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { type Cluster, startCluster } from '../../support/cluster.ts';
