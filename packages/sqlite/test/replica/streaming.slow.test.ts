@@ -83,8 +83,8 @@ class Node {
   }
 
   /** Applies one entry at a time until the transaction has settled. */
-  async write(text: string, onTurn: () => unknown = () => undefined): Promise<void> {
-    const done = this.machine.transaction((writer) => writer.exec(text));
+  async write(text: string | (() => string), onTurn: () => unknown = () => undefined): Promise<void> {
+    const done = this.machine.transaction((writer) => writer.exec(typeof text === 'string' ? text : text()));
     while ((await Promise.race([done, setImmediate(null)])) === null) {
       onTurn();
       await this.apply(this.index + 1, onTurn);
@@ -333,11 +333,10 @@ describe('a crash', () => {
 
   test('before the batch is persisted does not undo a part that contains the new position', async (t) => {
     const { log, writer, other, open } = await openPair(t);
-    await writer.write(insert(OLD_ROWS));
-    // The first part is proposed again, and so is the last one in the WAL.
-    const index = lastBatchIndex(log);
-    log.splice(index - 1, 0, ...log.slice(index - 3, index - 2));
-    await other.apply(index);
+    // The last part gets the two fields by which a restart recognizes the commits of this batch.
+    const fields = (): string => `(SELECT batch_id FROM zlayer_position) || '${writer.machine.contentChecksum}'`;
+    await writer.write(() => `${insert(OLD_ROWS)}; ${insert(1, fields())}`);
+    await other.apply(lastBatchIndex(log) - 1);
     other.persist();
     t.mock.method(other.machine, 'persist', () => undefined, { times: 1 });
     await other.apply();
