@@ -35,6 +35,12 @@ interface DataFileCheckOptions {
 const PAGES_MAX = 1024;
 
 /**
+ * The first pages of a large tree are all branches, with over a hundred references each. The check also ends at this
+ * many references per allowed page, so that it takes no longer than for a small tree. The scrub reads the rest.
+ */
+const REFERENCES_PER_PAGE = 8;
+
+/**
  * Checks the data file in `directory`. Resolves with false if there is no database yet.
  * @throws CorruptionError if the file is not a complete LMDB database
  */
@@ -224,7 +230,7 @@ async function findPageProblem(
     if (keys === null) {
       continue;
     }
-    if (pagesRead >= pagesMax) {
+    if (pagesRead >= pagesMax || queue.length > REFERENCES_PER_PAGE * pagesMax) {
       return null;
     }
     if (pagesRead > lastPage) {
