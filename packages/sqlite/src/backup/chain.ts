@@ -3,7 +3,7 @@
  * complete snapshot, or if a segment leads to it from such a state. A segment continues only the exact index and checksum
  * that it names, so a chain cannot join two histories, and the order in which objects are listed does not matter.
  *
- * The exception is a state within a merged segment, which no name shows any more. A segment that begins there continues
+ * The exception is a state within a merged segment, which is no longer part of a name. A segment that begins there continues
  * at the end of the merged one, and a restore verifies that it does.
  */
 import { isMerged, type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';

@@ -45,7 +45,7 @@ export function findRun(route: readonly Segment[], count: number): Run | null {
       const isInput = levelOf(segment) < level;
       const stepMs = Math.abs(segment.clockOffsetMs - (run[0] ?? segment).clockOffsetMs);
       if (!isInput || stepMs > OFFSET_TOLERANCE_MS) {
-        // This run cannot grow any more.
+        // No later segment can extend this run.
         if (run.length > 1) {
           return { segments: run.slice(0, count), level };
         }

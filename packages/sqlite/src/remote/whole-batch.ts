@@ -24,7 +24,7 @@ export interface InnerStatement {
   readonly statement: Statement;
 }
 
-/** What each statement leaves for the next. */
+/** The results so far, and the state that the next statement starts from. */
 export interface Progress {
   readonly results: readonly WireResult[];
   readonly counts: StatementResultingChanges | null;
@@ -78,7 +78,7 @@ export async function runWholeBatch(
 function runAll({ config }: Backend, view: View, statements: readonly InnerStatement[], before: Progress): Progress {
   const endMs = nowMs() + Math.min(WHOLE_MAX_MS, config.statementLimitMs, config.transactionLimitMs);
   const acquired = View.connectionOf(view).acquire({ allowsSavepoints: false });
-  // SQLite checks only at its commit. Another transaction in that commit must neither mend nor hide a violation.
+  // SQLite checks only at its commit. Another transaction in that commit must neither resolve nor hide a violation.
   const checkDeferred = (): void => {
     if (hasDeferredViolations(acquired())) {
       throw new UnfitError();

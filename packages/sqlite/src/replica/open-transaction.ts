@@ -16,7 +16,7 @@ export interface Base {
   readonly confirmed: Promise<void>;
 }
 
-/** What a transaction begins on. */
+/** The state of the writer when a transaction begins. */
 export interface Beginning {
   readonly base: Base | null;
   readonly followsEmptyBatch: boolean;

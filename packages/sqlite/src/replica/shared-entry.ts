@@ -27,7 +27,7 @@ export const JOIN_MS = 10;
 /** When the entry is appended although a transaction is open. One that began just in time usually ends before that. */
 export const APPEND_MS = 12;
 
-/** What a shared entry needs of its `TransactionQueue`. */
+/** The parts of `TransactionQueue` that a shared entry uses. */
 export interface SharedEntryOwner {
   readonly replica: Replica;
   readonly waitQueue: WaitQueue;
