@@ -109,12 +109,20 @@ export class CoordinationRun {
     }
     const { counts } = this.#holders;
     const before = { ...counts, revision: this.#oracle.store.revision };
-    await this.#pass(RECOVERY_MS);
-    assert.ok(counts.locks > before.locks && counts.leases > before.leases, 'locks or leases made no progress');
-    assert.ok(this.#oracle.store.revision > before.revision, 'no writes after healing');
-    for (const watched of [...this.#watches.values()].flat()) {
-      assert.equal(watched.next(before.revision), null, 'a watch made no progress');
+    const findProblem = (): string | null => {
+      if (counts.locks === before.locks || counts.leases === before.leases) {
+        return 'locks or leases made no progress';
+      }
+      if (this.#oracle.store.revision === before.revision) {
+        return 'no writes after healing';
+      }
+      const isLate = [...this.#watches.values()].flat().some((watched) => watched.next(before.revision) !== null);
+      return isLate ? 'a watch made no progress' : null;
+    };
+    for (let waitedMs = 0; waitedMs < RECOVERY_MS && findProblem() !== null; waitedMs += FAULT_INTERVAL_MS) {
+      await this.#pass(FAULT_INTERVAL_MS);
     }
+    assert.equal(findProblem(), null);
   }
 
   async #pass(ms: number): Promise<void> {
