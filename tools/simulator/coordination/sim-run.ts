@@ -28,7 +28,7 @@ const WATCHES_PER_MEMBER = 3;
 const FAULT_INTERVAL_MS = 500;
 const HOUR_MS = 3_600_000;
 /** Enough time for elections, for the leases of crashed holders to expire, and for slow readers. */
-const RECOVERY_MS = 20_000;
+const RECOVERY_MS = 60_000;
 
 export class CoordinationRun {
   readonly #options: SimOptions;
