@@ -7,20 +7,25 @@ import { encodeMessage } from '../../../packages/etcd/src/wire/schema.ts';
 export interface Caller {
   put(number: number): Promise<unknown>;
   get(number: number): Promise<unknown>;
+  /** A transaction that compares the key's revision, and then puts it. */
+  swap(number: number): Promise<unknown>;
   close(): unknown;
 }
 
 export const KEYS = 10_000;
 export const VALUE: Buffer = Buffer.alloc(256, 'x');
 
+const COMPARE_GREATER = 1;
+const COMPARE_MOD = 2;
+
 const keyOf = (number: number): string => `key ${number % KEYS}`;
 
 /** A minimal gRPC client that uses the members round-robin, as etcd's own client does. */
 export function grpcCaller(addresses: readonly string[]): Caller {
   const sessions = addresses.map((address) => connect(`http://${address}`));
-  const method = (name: string, fields: object) => {
+  const method = (name: string, requestFor: (key: Buffer) => object) => {
     const messages = Array.from({ length: KEYS }, (_, number) => {
-      const encoded = encodeMessage(`${name}Request`, { key: Buffer.from(keyOf(number)), ...fields });
+      const encoded = encodeMessage(`${name}Request`, requestFor(Buffer.from(keyOf(number))));
       const prefix = Buffer.alloc(5);
       prefix.writeUInt32BE(encoded.byteLength, 1);
       return Buffer.concat([prefix, encoded]);
@@ -31,8 +36,12 @@ export function grpcCaller(addresses: readonly string[]): Caller {
       call(sessions[number % sessions.length] as ClientHttp2Session, path, messages[number % KEYS] as Buffer);
   };
   return {
-    put: method('Put', { value: VALUE }),
-    get: method('Range', {}),
+    put: method('Put', (key) => ({ key, value: VALUE })),
+    get: method('Range', (key) => ({ key })),
+    swap: method('Txn', (key) => ({
+      compare: [{ key, target: COMPARE_MOD, result: COMPARE_GREATER, modRevision: 0 }],
+      success: [{ requestPut: { key, value: VALUE } }],
+    })),
     close: () => sessions.map((session) => session.destroy()),
   };
 }
@@ -43,6 +52,14 @@ export function keysCaller(endpoints: readonly string[]): Caller {
   return {
     put: (number) => keys.put(keyOf(number), VALUE),
     get: (number) => keys.get(keyOf(number)),
+    swap(number) {
+      const key = keyOf(number);
+      return keys.txn({
+        compare: [{ key, field: 'modRevision', is: '>', operand: 0 }],
+        success: [{ type: 'put', key, value: VALUE }],
+        failure: [],
+      });
+    },
     close: () => keys.close(),
   };
 }

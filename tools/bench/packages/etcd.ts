@@ -33,7 +33,11 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   for (const { caller } of contenders) {
     await runLoad(() => caller.put(calls++), { inFlight: 256, length: { operations: settings.isQuick ? 256 : KEYS } });
   }
-  for (const { name: operation } of chosenCases(settings, [{ name: 'put' }, { name: 'get' }] as const)) {
+  for (const { name: operation } of chosenCases(settings, [
+    { name: 'put' },
+    { name: 'get' },
+    { name: 'swap' },
+  ] as const)) {
     const runners = contenders.map(({ name, cluster, caller }) => ({
       name,
       async run(load: LoadOptions) {
