@@ -45,7 +45,15 @@ import {
   type StorageScan,
   scanStorage,
 } from './scan.ts';
-import { formatIssue, isCorruption, type OnIssue, type SnapshotStatus, verifySnapshot, walkLog } from './scan-files.ts';
+import {
+  formatIssue,
+  isCorruption,
+  type OnIssue,
+  type SnapshotStatus,
+  verifySnapshot,
+  verifyState,
+  walkLog,
+} from './scan-files.ts';
 
 /** The options of `compareStorages`. */
 export interface CompareOptions extends OfflineOptions {
@@ -154,7 +162,8 @@ const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
 
 /**
  * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares the
- * last entries by term and then by index. It reads each node's newest snapshot and the log after it, and changes nothing.
+ * last entries by term and then by index. It reads each node's newest snapshot, its state on disk and the log after
+ * them, and changes nothing.
  * @throws IdentityError if the directories belong to different clusters
  * @throws StorageError if a directory is not a data directory, or cannot be read
  */
@@ -262,7 +271,7 @@ async function prepare(
   });
 }
 
-/** Also reads the whole of the newest snapshot, because the recovered node will depend on it. */
+/** Also reads the whole of the newest snapshot and of a state on disk, because the recovered node will depend on them. */
 async function scanSurvivor(paths: StoragePaths, view: LogView, options: OfflineOptions): Promise<StorageScan> {
   const progress = new ProgressTracker(options);
   const selectSnapshots = async (
@@ -276,14 +285,23 @@ async function scanSurvivor(paths: StoragePaths, view: LogView, options: Offline
     }
     return [];
   };
-  return await scanStorage({ paths, view, selectSnapshots }, options);
+  const scan = await scanStorage({ paths, view, selectSnapshots }, options);
+  if (scan.state === null || scan.snapshotToRestore !== null) {
+    return scan;
+  }
+  const fileIssues = [...scan.fileIssues];
+  const onIssue: OnIssue = (issue) => void fileIssues.push(issue);
+  // `scanStorage` has already checked the pages, and `isInUse` skips a second check.
+  await verifyState(scan.state.path, progress, { isInUse: true, openStateReader: options.openStateReader, onIssue });
+  return { ...scan, fileIssues };
 }
 
 /** Describes the corruption that prevents a start, and therefore a recovery; `null` if there is none. */
 function describeCorruption(scan: StorageScan): string | null {
-  // A corrupt snapshot or state matters only if it leaves a gap, and is then listed as the cause.
+  // A snapshot or state that cannot be opened matters only if it leaves a gap, and is then listed as the cause.
   const hasGap = scan.plan.problems.some(({ type }) => type === 'gap');
-  const issues = hasGap ? listIssues(scan).filter(isCorruption) : listLogCorruption(scan);
+  const hasCorruptRows = scan.fileIssues.some((issue) => isCorruption(issue) && issue.file === scan.state?.path);
+  const issues = hasGap || hasCorruptRows ? listIssues(scan).filter(isCorruption) : listLogCorruption(scan);
   return issues.length === 0
     ? null
     : `${scan.paths.directory} is corrupt (${issues.map(formatIssue).join('; ')}): recover another survivor, or restore a backup`;

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { openStateReader } from '../../../../lmdb/src/index.ts';
 import { backupStorage } from '../../../src/features/offline/backup.ts';
 import { inspectStorage, verifyStorage } from '../../../src/features/offline/inspect.ts';
-import { recoverQuorum } from '../../../src/features/offline/recover-quorum.ts';
+import { compareStorages, recoverQuorum } from '../../../src/features/offline/recover-quorum.ts';
 import { restoreBackup } from '../../../src/features/offline/restore.ts';
 import { addressOf } from '../../support/cluster.ts';
 import { backUp, compact, contentOf, startOnDisk, Workspace, write } from './durable-cluster.ts';
@@ -46,6 +48,24 @@ describe('an on-disk state', () => {
     const expected = { code: 'STORAGE', message: /pass openStateReader from zlayer-consensus-lmdb/ };
     await assert.rejects(verifyStorage({ directory }), expected);
     await assert.rejects(recoverQuorum({ directory, nodeId: 1 }), expected);
+  });
+
+  test('with a corrupt row is neither chosen as the survivor nor recovered', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const { node } = await startOnDisk(workspace, 1, directory);
+    await node.bootstrap();
+    await node.propose({ key: 'intact key', value: 1 });
+    await node.shutdown();
+    const path = join(directory, 'state', 'state-1', 'data.mdb');
+    await writeFile(path, (await readFile(path, 'latin1')).replaceAll('intact key', 'intact kez'), 'latin1');
+    const content = await contentOf(directory);
+
+    const { best, storages } = await compareStorages({ directories: [directory], openStateReader });
+    assert.equal(best, null);
+    assert.match(storages[0]?.problem ?? '', /intact kez.* is corrupt/);
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1, openStateReader }), { code: 'CORRUPTION' });
+    assert.deepEqual(await contentOf(directory), content);
   });
 
   test('covers purged entries if no snapshot does', async (t) => {
