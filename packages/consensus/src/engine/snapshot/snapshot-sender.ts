@@ -247,7 +247,9 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(minIndex: LogIndex): Promise<SnapshotReader> {
+  async #latest(wantedIndex: LogIndex): Promise<SnapshotReader> {
+    // A later flush does not make the snapshot useless, because the core keeps the log for a peer that is waiting for one.
+    const minIndex = Math.max(wantedIndex, this.#deps.snapshotIndex());
     let reader = await this.#usable(minIndex);
     // The first call may join a build that has captured an earlier state.
     for (let builds = 0; reader === null && builds < 2; builds += 1) {
@@ -260,13 +262,10 @@ export class SnapshotSender {
     return reader;
   }
 
-  /**
-   * Returns `null` if the stored snapshot is missing or corrupt, or ends before `snapshotIndex` or `minIndex`.
-   */
+  /** Returns `null` if the stored snapshot is missing or corrupt, or ends before `minIndex`. */
   async #usable(minIndex: LogIndex): Promise<SnapshotReader | null> {
-    const { snapshotStore, snapshotIndex } = this.#deps;
-    const reader = await snapshotStore.latest();
-    if (reader === null || reader.snapshot.meta.lastLogId.index >= Math.max(snapshotIndex(), minIndex)) {
+    const reader = await this.#deps.snapshotStore.latest();
+    if (reader === null || reader.snapshot.meta.lastLogId.index >= minIndex) {
       return reader;
     }
     await reader.close();

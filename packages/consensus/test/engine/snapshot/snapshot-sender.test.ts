@@ -25,7 +25,7 @@ async function store(snapshots: FakeSnapshotStore, index = 20): Promise<void> {
   await writer.publish();
 }
 
-async function makeKit({ isStored = true, canBuild = true } = {}) {
+async function makeKit({ isStored = true, canBuild = true, isFlushedAfterBuild = false } = {}) {
   const time = new FakeTime();
   const snapshots = new FakeSnapshotStore();
   await snapshots.open();
@@ -56,6 +56,9 @@ async function makeKit({ isStored = true, canBuild = true } = {}) {
         kit.builds += 1;
         if (canBuild) {
           await store(snapshots, 30);
+        }
+        if (isFlushedAfterBuild) {
+          kit.snapshotIndex = 31;
         }
       },
       post: (input) => kit.posted.push(input),
@@ -118,6 +121,14 @@ test('builds a new snapshot when the stored one ends before the purged index', a
   await kit.time.runTurns();
   assert.deepEqual([sent, kit.builds, kit.failures], [['s30'], 1, []]);
   assert.equal(kit.snapshots.openReaders, 0);
+});
+
+test('sends the snapshot that it has built, even if the state is flushed before that is opened', async () => {
+  const kit = await makeKit({ isStored: false, isFlushedAfterBuild: true });
+  kit.connection.onSnapshot = async () => SETTLED;
+  kit.sender.send(2, 3, 9);
+  await kit.time.runTurns();
+  assert.deepEqual([kit.builds, kit.failures], [1, []]);
 });
 
 test('builds a snapshot of the current state for a peer without data, and sends the same one in a retry', async () => {
