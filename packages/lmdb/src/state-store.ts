@@ -33,7 +33,7 @@ const CHECKSUM_METHOD = 'zlayer-lmdb-sum/1';
 /** The pause between two scrubs, so that a small state is not read all the time. */
 const SCRUB_PAUSE_MS = 60_000;
 
-/** A state without a total is not compared with other nodes, so its first scrub is this many times as fast. */
+/** A state of release 0.1.0 has no checksum until its first scrub ends, so that scrub takes this many steps per call. */
 const CONVERSION_STEPS = 32;
 
 /**

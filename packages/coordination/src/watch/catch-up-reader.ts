@@ -89,7 +89,7 @@ export class CatchUpReader {
     }
     this.#isScheduled = true;
     this.#deps.timers.scheduleImmediate(async () => {
-      // The readers that are ahead in the queue empty theirs meanwhile, and then share this scan.
+      // Readers that asked for the budget earlier run first. Those that empty their queues can then join this scan.
       await this.#deps.slices.whenInBudget();
       this.#isScheduled = false;
       if (this.#behind.size === 0) {

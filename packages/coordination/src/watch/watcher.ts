@@ -144,7 +144,10 @@ export class Watcher {
     return !this.#isFull;
   }
 
-  /** Returns true if a revision is queued. @throws the error of `fail` otherwise */
+  /**
+   * Returns true if a revision is queued.
+   * @throws the error that was passed to `fail`, once the queue is empty
+   */
   hasQueued(): boolean {
     if (this.#queue.length === 0 && this.#failure !== null) {
       throw this.#failure.error;

@@ -39,7 +39,7 @@ export async function limitSize(
   const estimate = machine.estimateBytes?.bind(machine);
   if (estimate !== undefined && group.maxBytes() !== Number.POSITIVE_INFINITY) {
     const limit = new SizeLimit(handle, estimate, group);
-    // Otherwise a group could grow without limit by hibernating after each request.
+    // Measure before the first request. Otherwise a group that hibernates after each request would never be limited.
     await limit.measure();
     // A migration is exempt, so that a full group can still be read after a release.
     handle.extend({ checkProposal: (requestBytes, isVersionChange) => isVersionChange || limit.check(requestBytes) });
@@ -89,7 +89,7 @@ class SizeLimit {
   check(requestBytes: number): void {
     const { clock, fail } = this.#handle.env;
     if (this.#measured !== null && this.#measured.bytes > this.#maxBytes) {
-      // Rejected writes keep the group awake, so a raised limit cannot wait for the next wake.
+      // The limit may have been raised. It is read here too, because a group that keeps rejecting writes never hibernates.
       this.#maxBytes = this.#group.maxBytes();
     }
     const { bytes = 0, index, limitBytes = 0 } = this.#measured ?? {};

@@ -282,7 +282,7 @@ export class Router {
     if (!ConsensusError.is(error)) {
       throw error;
     }
-    // Another host may have more disk space, but the same state.
+    // Another host is tried if disk space is lacking, but not if the state exceeds `maxBytes`, as it does on all hosts.
     const isAboveLimit = error instanceof NoSpaceError && error.nodes.length === 0;
     if (error.code === 'NO_REPLICA' || (error.code === 'NO_SPACE' && !isAboveLimit)) {
       attempts.failed.set(host, error);

@@ -33,7 +33,7 @@ export const SMALL_STATE_BYTES: number = 1024 * 1024;
 
 /** Rejects a checksum that was not allowed to keep a request waiting. */
 export class ChecksumAbandonedError extends Error {
-  /** What is known about the state nevertheless. */
+  /** The size that was read, and the reason why requests had to wait. */
   readonly state: Omit<SizedChecksum, keyof ContentChecksum>;
 
   constructor(state: ChecksumAbandonedError['state']) {
@@ -256,7 +256,7 @@ export interface StateMachine<Request, Response, View = unknown> {
    * The nodes compare their checksums, and a replay after a crash must reproduce the last one. It is called up to a few
    * times per second, for about 2% of the time. Without this method, a replay is not compared, and nodes compare only
    * `StateSnapshot.checksum`.
-   * @param mayPause False unless requests are waiting anyway, as during a replay or for a snapshot with a `pauseReason`.
+   * @param mayPause True if the checksum may keep requests waiting, because a replay or a snapshot does that anyway.
    * @returns `null` if no checksum is available yet. Nothing is compared at this position, and the node asks again.
    */
   checksum?(mayPause?: boolean): Promise<SizedChecksum | null>;

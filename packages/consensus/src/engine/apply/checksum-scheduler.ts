@@ -286,7 +286,7 @@ export class PeriodicChecksums extends ChecksumScheduler {
   }
 
   onCommonSnapshot(): void {
-    // Otherwise the periods supply the common positions.
+    // A state that can be hashed while requests are applied is compared once per period instead.
     if (this.isDeferred) {
       this.start({ mayPause: true });
     }

@@ -244,7 +244,7 @@ export class SnapshotBuilder {
     return (this.#deps.logBytes(lastIndex - sampled, lastIndex) / sampled) * entries;
   }
 
-  /** Must be called between two entries. Applies continue, because the state on disk may be ahead of the result. */
+  /** Must be called between two entries. Applies continue: the state on disk may be ahead of the index that is reported. */
   async #flush({ state, onFlushed, fail }: InPlaceDeps): Promise<void> {
     const { stateMachine, lock, whenDurable } = this.#deps;
     const installCount = this.#installCount;

@@ -352,12 +352,12 @@ export class MemStateMachine<State, Request, Response> implements StateMachine<R
     }
   }
 
-  /** An abandoned checksum continues up to the size of a small state, so that the next one knows if it is one. */
+  /** An abandoned checksum still reads up to `SMALL_STATE_BYTES`, so that the next one knows whether the state is small. */
   async #hashInSlices(hasher: ValueHasher, view: MemStateView, mayPause: boolean): Promise<SizedChecksum> {
     const slices = this.#slices();
     let hash: number | null = null;
     let isAbandoned = false;
-    // Preserving the state has used this turn.
+    // Starting copy-on-write may have used up this turn of the event loop.
     await slices.yield();
     while (hash === null && !(isAbandoned && hasher.sizeBytes > SMALL_STATE_BYTES)) {
       this.#checkOpen('checksum');
