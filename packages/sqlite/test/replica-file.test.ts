@@ -4,6 +4,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { describe, test } from 'node:test';
 import { createDatabaseFile } from '../src/file/database-file.ts';
 import { ReplicaFile } from '../src/file/replica-file.ts';
+import { checkpointInThread } from '../src/file/system/checkpoint-thread.ts';
 import { change, newPath, openReplica, readTexts } from './support/replica.ts';
 
 describe('a batch', () => {
@@ -45,6 +46,41 @@ describe('a batch', () => {
     file.undo();
     file.close();
     assert.deepEqual(readFileSync(path), before);
+  });
+
+  test('restores truncated pages that a checkpoint has skipped while it was pending', async (t) => {
+    const { file } = openReplica(t);
+    change(file, "INSERT INTO item (text) VALUES ('a' || printf('%50000c', 'b'))");
+    file.confirm();
+    const before = readTexts(file);
+    change(file, 'DELETE FROM item; PRAGMA incremental_vacuum');
+    // A background checkpoint is requested in a settled state, but its thread may start this late.
+    await checkpointInThread(file.path);
+    file.undo();
+    assert.deepEqual(readTexts(file), before);
+    assert.ok(file.checkpoint());
+    file.verifyPages(1, file.pageCount);
+    file.close();
+  });
+
+  test('keeps the contents of an unwritten page whose old frame a checkpoint has skipped', async (t) => {
+    const { file } = openReplica(t);
+    for (const text of [
+      'INSERT INTO item (text) VALUES (randomblob(50000))',
+      'DELETE FROM item; PRAGMA incremental_vacuum',
+    ]) {
+      change(file, text);
+      file.confirm();
+    }
+    change(file, "INSERT INTO item (text) VALUES ('a')");
+    await checkpointInThread(file.path);
+    file.confirm();
+    // SQLite does not write a page that one transaction adds and frees.
+    change(file, 'CREATE TABLE one (key TEXT PRIMARY KEY); CREATE TABLE two (key TEXT PRIMARY KEY); DROP TABLE one');
+    file.confirm();
+    assert.ok(file.checkpoint());
+    file.verifyPages(1, file.pageCount);
+    file.close();
   });
 
   test('is rolled back if it throws, and is null if it changes nothing', (t) => {

@@ -119,6 +119,10 @@ export class PageReader {
     return [...this.#frameOfPage.keys()];
   }
 
+  hasFrame(pageNumber: number): boolean {
+    return this.#frameOfPage.has(pageNumber);
+  }
+
   /** Call when the WAL restarts, at which point all pages are in the database file. */
   clearIndex(): void {
     this.#frameOfPage.clear();
@@ -193,11 +197,11 @@ export class PageReader {
 /** The pages changed by one or more SQLite commits, each with any number of application transactions. */
 export interface Batch {
   readonly written: PageCommit;
-  /** The previous contents of those pages. Appending them as a commit undoes the batch. */
+  /** The previous contents of those pages, and of some truncated ones. Appending them as a commit undoes the batch. */
   readonly replaced: PageCommit;
 }
 
-/** True if the pages of a batch are read from the disk as they are used, which a checkpoint ends. */
+/** True if the pages of a batch are read from the disk on each use. They are then valid only until the next checkpoint. */
 export function staysOnDisk({ written }: Batch): boolean {
   return written.pages.some((page) => page instanceof StoredPage);
 }
@@ -205,6 +209,8 @@ export function staysOnDisk({ written }: Batch): boolean {
 export interface ReadBatch extends Batch {
   /** The WAL frames of the commits. */
   readonly frames: WalFrames;
+  /** True if a page that the batch has added, but not written, was read from a frame that precedes the batch. */
+  readonly usesOldFrame: boolean;
 }
 
 /**
@@ -217,14 +223,19 @@ export function readBatch(
   end: WalEnd,
   arena: BufferArena = new BufferArena(),
 ): ReadBatch {
-  const pagesMax = Math.max(end.frameCount - before.frameCount, end.pageCount - before.pageCount);
+  // A checkpoint that starts while the batch is pending skips the frames of truncated pages, and SQLite then no longer reads
+  // them. So undoing the batch must write those pages again. The other truncated pages stay in the database file.
+  const isTruncated = (number: number): boolean => end.pageCount < number && number <= before.pageCount;
+  const truncated = end.pageCount < before.pageCount ? pages.walPages.filter(isTruncated) : [];
+  const pagesMax = Math.max(end.frameCount - before.frameCount + truncated.length, end.pageCount - before.pageCount);
   const memory = pagesMax > RESIDENT_PAGES_MAX ? new PageRing(pages) : arena;
   const frames = pages.readFrames(before.frameCount, end.frameCount, memory);
   // A page that was spilled from SQLite's cache may appear in several frames, of which the last is current. It may also
-  // have been truncated since, and is then filtered out below. Truncated pages remain readable at their old location.
+  // have been truncated since, and is then filtered out below.
   const sorted = frames.pages.toSorted((left, right) => left.number - right.number);
   const pagesAfter = sorted.filter(({ number }, index) => number !== sorted[index + 1]?.number);
   const known = pagesAfter.filter(({ number }) => number <= before.pageCount).map(({ number }) => number);
+  let usesOldFrame = false;
   // SQLite does not write a page that one transaction has added and freed. It still needs a hash, and the same contents on
   // all nodes. The lock-byte page needs neither.
   for (let [number, next] = [before.pageCount + 1, known.length]; number <= end.pageCount; number += 1) {
@@ -232,13 +243,15 @@ export function readBatch(
       next += 1;
     } else if (number !== lockPageOf(pages.pageBytes)) {
       pagesAfter.push(pages.takePage(number, memory));
+      usesOldFrame ||= pages.hasFrame(number);
     }
   }
   // A commit needs at least one page, even if undoing the batch only shrinks the database.
-  const replaced = known.length > 0 ? known : [1];
+  const replaced = [...new Set([...(known.length > 0 ? known : [1]), ...truncated])];
   const pagesBefore = replaced.map((number) => pages.takePage(number, memory));
   return {
     frames,
+    usesOldFrame,
     written: { pages: pagesAfter.filter(({ number }) => number <= end.pageCount), pageCount: end.pageCount },
     replaced: { pages: pagesBefore, pageCount: before.pageCount },
   };

@@ -38,7 +38,15 @@ import {
   pagesOf,
 } from './page-checksums.ts';
 import { readUsedPages } from './page-layout.ts';
-import { type Batch, batchOf, findFreedPages, mergeBatches, PageReader, readBatch } from './page-reader.ts';
+import {
+  type Batch,
+  batchOf,
+  findFreedPages,
+  mergeBatches,
+  PageReader,
+  type ReadBatch,
+  readBatch,
+} from './page-reader.ts';
 import { inSteps, RESIDENT_PAGES_MAX, runSteps, STEP_PAGES, type Steps } from './steps.ts';
 import { checkpointInThread } from './system/checkpoint-thread.ts';
 import {
@@ -91,7 +99,10 @@ export const BUSY_TIMEOUT_MS = 5000;
 /** Each reader has its own file descriptors and page cache. */
 export const READERS_MAX = 128;
 
-/** A large batch is on the disk three more times: in the file of its parts or in the WAL, in the log, and staged. */
+/**
+ * Replicating a large batch needs three more copies on the disk: one in the log, one in staged pages, and one in the
+ * temporary file of its parts or, later, in the WAL.
+ */
 const DISK_FACTOR = 3;
 
 export class ReplicaFile {
@@ -283,8 +294,8 @@ export class ReplicaFile {
 
   /**
    * Begins a write transaction. Until `commit` or `rollBack`, the only other change that is allowed is `confirm`.
-   * @param mayBePending allows it on top of a pending batch, which `commit` then extends unless it has been confirmed.
-   * See `mergeBatches` for the condition.
+   * @param mayBePending allows a pending batch, which must not have shrunk the database (see `mergeBatches`). `commit`
+   * adds the transaction to that batch if it is still pending.
    */
   begin(mayBePending: boolean = false): DatabaseSync {
     this.#assertSettled(mayBePending);
@@ -299,8 +310,8 @@ export class ReplicaFile {
   }
 
   /**
-   * Commits, and returns the pending batch or null if nothing changed. If this throws, the transaction is still open
-   * unless the file has become unusable. The batch's pages are allocated in `arena`, which must not be reset while it
+   * Commits, and returns the pending batch or null if nothing changed. If this throws, the pending batch is as before,
+   * and the caller must roll back. The batch's pages are allocated in `arena`, which must not be reset while it
    * is pending.
    * @throws ReplicaFileError `DIVERGED` if the batch was built on a damaged page; it has then been undone
    * @throws ConsensusError see `assertSpaceFor`
@@ -315,19 +326,11 @@ export class ReplicaFile {
     this.assertSpaceFor(this.#uncommittedBytes);
     this.#lock.commit();
     this.#schemaBefore = null;
-    try {
-      const found = this.#takeLock();
-      if (hasSameContent(this.#end, found)) {
-        this.#acceptWalEnd(found);
-      } else {
-        const batch = this.#verifyBatch(this.#takeBatch(found, arena));
-        this.#pending = this.#pending === null ? batch : mergeBatches(this.#pending, batch);
-      }
-      return this.#pending;
-    } catch (error) {
-      // Otherwise confirming the pending batch would also reveal this commit, which is in no entry.
-      throw error instanceof ReplicaFileError ? error : this.#fail('WRITE_FAILED', 'cannot read a commit back', error);
+    const batch = this.#readCommit(arena);
+    if (batch !== null) {
+      this.#pending = this.#pending === null ? batch : this.#merge(this.#pending, batch);
     }
+    return this.#pending;
   }
 
   /** Rolls back the open transaction, if there is one. */
@@ -560,7 +563,7 @@ export class ReplicaFile {
   /**
    * After a restart, makes the last commit in the WAL pending again, so that it can be confirmed or undone. Returns
    * null if a checkpoint has already overwritten the pages that are needed to undo it.
-   * @param mark includes the commits directly before the last one that have written this text
+   * @param mark if given, the batch also includes the consecutive earlier commits whose position row contains this text
    */
   resume(mark: string | null = null): Batch | null {
     this.#assertSettled();
@@ -613,11 +616,46 @@ export class ReplicaFile {
     return pagesOf(first, this.#pages.readPages(first, count), this.#pageBytes);
   }
 
+  /** Reads and verifies what SQLite has just committed. Returns null if that changed nothing. */
+  #readCommit(arena?: BufferArena): Batch | null {
+    try {
+      const found = this.#takeLock();
+      if (hasSameContent(this.#end, found)) {
+        this.#acceptWalEnd(found);
+        return null;
+      }
+      const batch = this.#takeBatch(found, arena);
+      this.#verifyBatch(batch);
+      // A checkpoint may have skipped the old frame while its page was truncated, and no later one would copy it. As in
+      // `extend`, undo the batch and write all its pages as a single commit.
+      if (batch.usesOldFrame) {
+        this.#writeCommit(batch.replaced);
+        this.#writeCommit(batch.written);
+      }
+      return batch;
+    } catch (error) {
+      // Otherwise confirming the pending batch would also reveal this commit, which is in no entry.
+      throw error instanceof ReplicaFileError ? error : this.#fail('WRITE_FAILED', 'cannot read a commit back', error);
+    }
+  }
+
+  /** Undoes `batch` if there is no space to replicate the result. A later refusal would fail `pending` too. */
+  #merge(pending: Batch, batch: Batch): Batch {
+    const merged = mergeBatches(pending, batch);
+    try {
+      this.assertSpaceFor(merged.written.pages.length * this.#pageBytes);
+    } catch (error) {
+      this.#writeWal(() => this.#append(batch.replaced));
+      throw error;
+    }
+    return merged;
+  }
+
   /**
    * Verifies the pages from which a batch may have taken bytes, and records its hashes. SQLite moves cells and whole
    * pages, and does not write the page that it has emptied, so that page must be verified too.
    */
-  #verifyBatch(batch: Batch): Batch {
+  #verifyBatch(batch: Batch): void {
     const checksums = this.#checksums;
     const damaged =
       batch.replaced.pages.find((page) => !checksums.matches(page))?.number ??
@@ -631,7 +669,6 @@ export class ReplicaFile {
       throw this.#reportDamage(damaged);
     }
     checksums.update(batch.written);
-    return batch;
   }
 
   #verify(page: Page, checksums: PageChecksums = this.#checksums): Page {
@@ -759,7 +796,7 @@ export class ReplicaFile {
   }
 
   /** Reads the batch that SQLite has just committed, which must be the only new commit. */
-  #takeBatch(found: WalEnd, arena?: BufferArena): Batch {
+  #takeBatch(found: WalEnd, arena?: BufferArena): ReadBatch {
     const isSame = isSameWal(this.#end, found);
     // SQLite restarts the WAL on its own when it is fully checkpointed and has no readers.
     if (!isSame) {

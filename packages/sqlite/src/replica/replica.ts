@@ -163,8 +163,8 @@ export class Replica {
   }
 
   /**
-   * True if a transaction may begin on top of the pending batch. A batch that is sent in parts has to leave the file
-   * first. See `mergeBatches` for one that has shrunk the database.
+   * True if a transaction may begin on top of the pending batch. The batch must be small, because a large one is removed
+   * from the file before its parts are sent. It must also not have shrunk the database: see `mergeBatches`.
    */
   get mayAdd(): boolean {
     if (this.#pending === null || this.#isEncoded || this.#isStashed) {
@@ -215,7 +215,7 @@ export class Replica {
   add(writer: DatabaseSync, appliedBefore: Uint8Array): void {
     const isFirst = this.#pending === null;
     if (!isFirst && !this.mayAdd) {
-      throw new RangeError('the batch below the transaction takes no more: wait until it is confirmed');
+      throw new RangeError('the pending batch accepts no more transactions: wait until it is confirmed');
     }
     // If SQLite has rolled back, the position update would autocommit without ever reaching the log.
     connectionWithin(Connection.of(writer));

@@ -22,9 +22,9 @@ import type { Base } from './open-transaction.ts';
 import type { Outcome, Replica } from './replica.ts';
 import { nothing, type WaitingTransaction, type WaitQueue } from './waiting-transaction.ts';
 
-/** For how long after its first commit an entry takes further transactions. It is a few commits on a cloud disk. */
+/** How long after its first commit an entry accepts more transactions. A cloud disk syncs a few times in that time. */
 export const JOIN_MS = 10;
-/** When the entry is appended although a transaction is open. One that began just in time usually ends before that. */
+/** How long after its first commit an entry is appended, even if the last transaction that began on it is still open. */
 export const APPEND_MS = 12;
 
 /** The parts of `TransactionQueue` that a shared entry uses. */
@@ -112,7 +112,7 @@ export class SharedEntry implements Base {
     this.#decision.resolve();
   }
 
-  /** Fails the transactions that were open. The others remain unsettled, so that the caller can requeue them. */
+  /** Fails the async transactions. The synchronous ones remain unsettled, so that the caller can requeue them. */
   lose(error: unknown): void {
     this.#state = 'lost';
     this.#cancelTimer?.();

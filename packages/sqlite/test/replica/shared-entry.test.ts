@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
 import { describe, type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { sql as drizzleSql } from 'drizzle-orm';
@@ -7,6 +8,7 @@ import { Kysely, sql as kyselySql } from 'kysely';
 import { ConsensusError } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
 import type { Transaction } from '../../src/database/transaction.ts';
+import { OpenFiles } from '../../src/file/open-files.ts';
 import { PageReader } from '../../src/file/page-reader.ts';
 import { drizzle } from '../../src/orm/drizzle.ts';
 import { knexConfig } from '../../src/orm/knex.ts';
@@ -133,6 +135,27 @@ describe('transactions that are queued behind an open one', () => {
     });
   }
 
+  for (const kind of ['an async', 'a synchronous']) {
+    test(`do not fail with ${kind} one that is too large for the disk`, async (t) => {
+      const { node, other, advance, settle, write } = await openTwo(t);
+      t.mock.method(OpenFiles.prototype, 'freeBytes', () => 0);
+      const large = 'INSERT INTO item VALUES (2, randomblob(2000000))';
+      const calls = [write(insert(1)), kind === 'an async' ? write(large) : follow(node.exec(large)), write(insert(3))];
+      await settle();
+      advance(1);
+      await setImmediate();
+      await settle();
+      assert.deepEqual(
+        [statesOf(...calls), idsIn(other)],
+        [
+          ['done', 'NO_SPACE', 'done'],
+          [1, 3],
+        ],
+      );
+      assert.equal(other.machine.contentChecksum, node.machine.contentChecksum);
+    });
+  }
+
   test('do not delay its commit by staying open, and then commit alone, before a waiting node', async (t) => {
     const { node, other, advance, settle, write, hold } = await openTwo(t);
     const [first, slow, last] = [write(insert(1)), hold(2), hold(4)];
@@ -202,6 +225,10 @@ describe('transactions that are queued behind an open one', () => {
     const { node, other, settle, write } = await openTwo(t);
     write('INSERT INTO item VALUES (1, randomblob(40000))');
     await settle();
+    // A batch saves the old contents of truncated pages only if they are in the WAL.
+    const external = new DatabaseSync(node.path);
+    external.exec('PRAGMA wal_checkpoint(PASSIVE)');
+    external.close();
     write('DELETE FROM item; PRAGMA incremental_vacuum');
     const last = write('INSERT INTO item VALUES (2, zeroblob(40000))');
     await settle();
