@@ -36,7 +36,7 @@ const PART_BYTES = 4 * 1024 * 1024;
  */
 const SEGMENTS_MAX = 2000;
 const SEGMENTS_PER_PART = 16;
-/** For how long a leader that does not catch up keeps its log for the backup. Otherwise a slow store would fill its disk. */
+/** How long a leader keeps its log for a backup that does not catch up. Without a limit, a slow store would fill its disk. */
 export const RETAIN_MAX_MS = 600_000;
 const BEHIND = 'it is more than a minute behind, because the store is slow or the first snapshot is not complete';
 
@@ -95,7 +95,7 @@ export class Uploader {
   #background: Promise<void> | null = null;
   #isMerging = false;
   #completeAtMs: number;
-  /** When the latest step began that stored all that this node had applied, even without a complete snapshot. */
+  /** The last time at which the store had all applied entries. Unlike `#completeAtMs`, it needs no complete snapshot. */
   #caughtUpAtMs: number;
   /** On a follower, the index that the store must reach before it can tell whether the leader has left a gap. */
   #fillIndex: number | null = null;
@@ -280,7 +280,10 @@ export class Uploader {
         this.#runInBackground(this.#snapshotAndExpire(cursor, opened));
         opened = null;
       }
-      this.#caughtUpAtMs = startMs;
+      // Without a point, nothing was stored: the next snapshot is waiting for a background task, which may hang.
+      if (cursor.point !== null) {
+        this.#caughtUpAtMs = startMs;
+      }
       if (cursor.snapshot !== null) {
         this.#completeAtMs = startMs;
         this.#problems.delete('gap');

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { putObject, segmentKey, snapshotKey } from '../../src/backup/format.ts';
-import { CHECK_INTERVAL_MS, Uploader } from '../../src/backup/uploader.ts';
+import { CHECK_INTERVAL_MS, RETAIN_MAX_MS, Uploader } from '../../src/backup/uploader.ts';
 import { SILENT } from '../support/databases.ts';
 import { MemoryStore } from './support.ts';
 
@@ -55,4 +55,32 @@ test('after two reverted disks, the backup does not reuse an ID whose snapshot w
   );
   await uploader.step();
   assert.equal(uploader.clusterId, 'shop.3');
+});
+
+test('a leader does not keep its log forever while a snapshot that hangs delays the one after a gap', async () => {
+  const [store, node] = [new MemoryStore(), { index: 1, nowMs: 0 }];
+  store.put = () => new Promise(() => undefined);
+  const point = () => ({ index: node.index, timeMs: 0, checksum: '0'.repeat(16) });
+  const uploader = new Uploader(
+    {
+      config: { store, intervalMs: 500, snapshotIntervalMs: 1000, retentionMs: 1000 },
+      log: {
+        read: async () => ({ type: 'unavailable' }),
+        clockOffsetMs: async () => 0,
+        waitUntilFresh: async () => undefined,
+      },
+      source: {
+        point,
+        snapshot: async () => ({ point: point(), positionOffset: 0, async *chunks() {}, close: async () => undefined }),
+      },
+      logger: SILENT,
+      clock: { nowMs: () => node.nowMs, pause: () => assert.fail() },
+    },
+    { clusterId: 'cluster', term: 1, isLeader: true },
+  );
+  for (; node.index <= 3; node.index += 1) {
+    node.nowMs += RETAIN_MAX_MS;
+    await uploader.step();
+  }
+  assert.equal(uploader.status.neededIndex, Number.POSITIVE_INFINITY);
 });
