@@ -3,8 +3,8 @@
  * complete snapshot, or if a segment leads to it from such a state. A segment continues only the exact index and checksum
  * that it names, so a chain cannot join two histories, and the order in which objects are listed does not matter.
  *
- * The exception is a state within a merged segment, which is no longer part of a name. A segment that begins there continues
- * at the end of the merged one, and a restore verifies that it does.
+ * There is one exception, because no name has the checksums of the states inside a merged segment. A segment that begins
+ * inside a merged one is used from the end of the merged one on. A restore verifies that its batches follow that state.
  */
 import { isMerged, type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
 

@@ -142,7 +142,7 @@ export class LogSource {
   readonly #node: NodeHandle;
   /** Null until the first report, and so on a node without continuous backup. */
   #completeAtMs: number | null = null;
-  /** The index that was applied at `atMs`, and the one from which the log is kept. */
+  /** `index` was the applied index at `atMs`. The log is kept from `keptIndex` on. */
   #recent = { atMs: nowMs(), index: 0, keptIndex: 0 };
   /** The health codes that have been stated. */
   readonly #warnings = new Set<string>();

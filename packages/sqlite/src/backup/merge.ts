@@ -3,8 +3,8 @@
  * a check, the retention and a restore handle then grows with the size of the log, and hardly with its duration.
  *
  * A merged segment is an ordinary one with the batches of its inputs, so every moment stays restorable. The inputs are
- * deleted only after it has been read back. No index is therefore ever without a segment, whatever a deposed leader merges
- * at the same time. See chain.ts for segments that overlap as a result.
+ * deleted only after it has been read back. So every stored entry is always in some segment, even if a deposed leader
+ * merges at the same time. See chain.ts for segments that overlap as a result.
  */
 import { type ClusterScope, readSegments } from './catalog.ts';
 import {

@@ -94,7 +94,8 @@ export class AsyncTransaction extends Transaction {
       await awaitWithTimeout(() => this.#open.commit(), this.#options);
     } catch (error) {
       this.#open.rollBack();
-      // A violated constraint is a read of the data. An error of the cluster is not, and `INDETERMINATE` must stay.
+      // A constraint error depends on data that may not be durable yet. A cluster error does not, and `TIMEOUT` must
+      // never replace `INDETERMINATE`.
       if (!isClusterError(error)) {
         await this.#awaitBase();
       }

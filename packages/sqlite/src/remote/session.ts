@@ -132,7 +132,7 @@ export class RemoteSession {
   /**
    * Runs the statements from the first, if that is a BEGIN, up to its COMMIT, as one synchronous transaction: see
    * whole-batch.ts. Resolves with null if they must be executed one by one.
-   * @param statements each with its text; each is due if those before it succeed
+   * @param statements the statements, with their texts, that the batch would run if none of them failed
    */
   async tryWhole(
     statements: readonly (readonly [Statement, string])[],

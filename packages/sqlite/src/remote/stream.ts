@@ -95,7 +95,7 @@ export class Stream {
     return batch;
   }
 
-  /** Returns the first steps that are due if the very first begins a transaction, and each of them succeeds. */
+  /** Returns the leading steps whose conditions hold, assuming that step 0 begins a transaction and all steps succeed. */
   #dueInTransaction(steps: readonly Step[]): readonly (readonly [Statement, string])[] {
     const assumed = { step_results: steps.map(() => NO_RESULT), step_errors: steps.map(() => null) };
     const due: (readonly [Statement, string])[] = [];

@@ -36,6 +36,7 @@ export interface WholeOutcome extends Progress {
   readonly commitError: unknown;
 }
 
+/** The batch must run statement by statement. */
 class UnfitError extends Error {}
 
 /**
@@ -78,7 +79,8 @@ export async function runWholeBatch(
 function runAll({ config }: Backend, view: View, statements: readonly InnerStatement[], before: Progress): Progress {
   const endMs = nowMs() + Math.min(WHOLE_MAX_MS, config.statementLimitMs, config.transactionLimitMs);
   const acquired = View.connectionOf(view).acquire({ allowsSavepoints: false });
-  // SQLite checks only at its commit. Another transaction in that commit must neither resolve nor hide a violation.
+  // SQLite checks deferred constraints only at its commit, which other transactions share. Check before and after the
+  // batch, so that a violation in one transaction cannot be repaired by another.
   const checkDeferred = (): void => {
     if (hasDeferredViolations(acquired())) {
       throw new UnfitError();
