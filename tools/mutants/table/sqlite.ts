@@ -510,7 +510,7 @@ export const SQLITE_MUTANTS: readonly TestMutant[] = [
     bug: 'The log is compacted beyond what a working backup has stored.',
     origin: 'a large write, which left a gap',
     patches: [
-      { file: 'packages/sqlite/src/backup/log-source.ts', search: 'this.#retainLog(neededIndex);', replace: '' },
+      { file: 'packages/sqlite/src/backup/log-source.ts', search: 'this.#node.retainLog(neededIndex);', replace: '' },
     ],
     test: 'packages/sqlite/test/backup/continuous-backup.slow.test.ts',
     titles: 'exceeds the tail',

@@ -79,7 +79,7 @@ export class ContinuousBackup {
     const previous = this.#uploader;
     const before = previous?.leadership;
     const reported = await log.report(
-      previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null, neededIndex: null },
+      previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null, neededIndex: 0 },
     );
     const leadership = reported ?? (before && { ...before, isLeader: false });
     const isUnchanged = leadership?.term === before?.term && leadership?.isLeader === before?.isLeader;

@@ -10,9 +10,6 @@ import { NO_BATCH_ID } from '../replica/position.ts';
 import { nowMs } from '../sql/system/pause.ts';
 import { clusterIdInKeys, encodeBatches, type LoggedBatch, type Point, SEGMENT_BYTES } from './format.ts';
 
-/** A follower keeps what it has applied in the last one to two of these periods. */
-const RECENT_MS = 60_000;
-
 /** The current term, and whether this node leads in it. */
 export interface Leadership {
   readonly clusterId: string;
@@ -27,8 +24,8 @@ export interface BackupStatus {
   readonly problem: string | null;
   /** Why expired objects remain in the store; null if they are deleted. */
   readonly retentionProblem: string | null;
-  /** The log must keep its entries from this index on, because the store may lack them. Null on a follower. */
-  readonly neededIndex: LogIndex | null;
+  /** The log must keep its entries from this index on, because the store may lack them. */
+  readonly neededIndex: LogIndex;
 }
 
 export type LogRead =
@@ -142,8 +139,6 @@ export class LogSource {
   readonly #node: NodeHandle;
   /** Null until the first report, and so on a node without continuous backup. */
   #completeAtMs: number | null = null;
-  /** `index` was the applied index at `atMs`. The log is kept from `keptIndex` on. */
-  #recent = { atMs: nowMs(), index: 0, keptIndex: 0 };
   /** The health codes that have been stated. */
   readonly #warnings = new Set<string>();
 
@@ -163,7 +158,7 @@ export class LogSource {
   report({ lagMs, problem, retentionProblem, neededIndex }: BackupStatus): Leadership | null {
     const { appliedLogId, identity, isLeader, status, stopped } = this.#node;
     this.#completeAtMs = nowMs() - lagMs;
-    this.#retainLog(neededIndex);
+    this.#node.retainLog(neededIndex);
     this.#warn('BACKUP_FAILS', 'the continuous backup fails, and is being retried', problem);
     this.#warn(
       'BACKUP_RETENTION_FAILS',
@@ -174,20 +169,6 @@ export class LogSource {
     const { clusterId } = identity;
     const isCurrent = appliedLogId.term === term && stopped === null;
     return isCurrent && clusterId !== null ? { clusterId: clusterIdInKeys(clusterId), term, isLeader } : null;
-  }
-
-  /**
-   * One large write can exceed the tail of the log that a compaction keeps. So the leader keeps what it has not stored. A
-   * follower keeps its recent entries, in case the leader fails before it has stored them.
-   */
-  #retainLog(neededIndex: LogIndex | null): void {
-    const { index } = this.#node.appliedLogId;
-    if (neededIndex !== null) {
-      this.#recent = { atMs: nowMs(), index, keptIndex: neededIndex };
-    } else if (nowMs() - this.#recent.atMs >= RECENT_MS) {
-      this.#recent = { atMs: nowMs(), index, keptIndex: this.#recent.index };
-    }
-    this.#node.retainLog(this.#recent.keptIndex);
   }
 
   #warn(code: string, what: string, problem: string | null): void {

@@ -99,6 +99,8 @@ export class Uploader {
   #caughtUpAtMs: number;
   /** On a follower, the index that the store must reach before it can tell whether the leader has left a gap. */
   #fillIndex: number | null = null;
+  /** On a follower: where the store ended at the last look, and the applied index that it has yet to reach. */
+  readonly #followed = { storedIndex: 0, awaitedIndex: 0, awaitedSinceMs: Number.NEGATIVE_INFINITY };
   readonly #problems = new Map<Task, string>();
   readonly #schedule = new Map<Task, { readonly dueMs: number; readonly pauseMs: number }>();
 
@@ -127,13 +129,13 @@ export class Uploader {
     };
   }
 
-  /** Infinite if the store is down or too slow. The log is then compacted as usual, even if that leaves a gap. */
-  get #neededIndex(): LogIndex | null {
-    if (!this.leadership.isLeader) {
-      return null;
-    }
+  /**
+   * One large write can exceed the tail of the log that a compaction keeps. So every node keeps what the store lacks, in case
+   * the leader fails. Infinite if the store is down or too slow: the log is then compacted as usual, even if that leaves a gap.
+   */
+  get #neededIndex(): LogIndex {
     const isStalled = this.#problems.has('log') || this.#deps.clock.nowMs() - this.#caughtUpAtMs > RETAIN_MAX_MS;
-    return isStalled ? Number.POSITIVE_INFINITY : (this.#cursor?.point?.index ?? 0) + 1;
+    return isStalled ? Number.POSITIVE_INFINITY : (this.#cursor?.point?.index ?? this.#followed.storedIndex) + 1;
   }
 
   /** The ID under which the backup is being written; null until the store has been read. */
@@ -149,7 +151,8 @@ export class Uploader {
   /** Does what is due. Call it once per `intervalMs`, and never concurrently. Failures become part of `status`. */
   async step(): Promise<void> {
     if (!this.leadership.isLeader) {
-      return await this.#runIfDue('check', () => this.#fillGap());
+      await this.#runIfDue('check', () => this.#fillGap());
+      return await this.#runIfDue('log', () => this.#followStore());
     }
     if (this.#cursor === null) {
       await this.#attempt('log', () => this.#check({ readsBack: false }));
@@ -415,6 +418,23 @@ export class Uploader {
       signal.removeEventListener('abort', close);
       await opened.close();
     }
+  }
+
+  /** On a follower: finds out how far the leader has got, unless the store has all that this node has applied. */
+  async #followStore(): Promise<void> {
+    const { source, clock } = this.#deps;
+    const followed = this.#followed;
+    const [{ index }, startMs] = [source.point(), clock.nowMs()];
+    if (followed.storedIndex < index) {
+      const { end } = await this.#readChain(await this.#findClusterId(), 1);
+      followed.storedIndex = end?.to.index ?? 0;
+    }
+    if (followed.storedIndex >= followed.awaitedIndex) {
+      this.#caughtUpAtMs =
+        followed.storedIndex >= index ? startMs : Math.max(this.#caughtUpAtMs, followed.awaitedSinceMs);
+      Object.assign(followed, { awaitedIndex: index, awaitedSinceMs: startMs });
+    }
+    this.#postpone('log', CHECK_INTERVAL_MS);
   }
 
   /**

@@ -29,21 +29,19 @@ async function startLeader(t: TestContext, writeCount: number, tuning: UploaderD
     const chunks = ReadableStream.from([stateAt(node.index).copy]);
     return { point: point(), positionOffset: 0, chunks: () => chunks, close: async () => undefined };
   };
-  const uploader = new Uploader(
-    {
-      config: { store, intervalMs: INTERVAL_MS, snapshotIntervalMs: 1e9, retentionMs: 1e9 },
-      log: {
-        read: (from, until) => readSegment(read, from, until),
-        clockOffsetMs: async () => node.clockOffsetMs,
-        waitUntilFresh: async () => undefined,
-      },
-      source: { point, snapshot },
-      logger: SILENT,
-      clock: { nowMs: () => node.nowMs, pause: async () => undefined },
-      tuning,
+  const deps: UploaderDeps = {
+    config: { store, intervalMs: INTERVAL_MS, snapshotIntervalMs: 1e9, retentionMs: 1e9 },
+    log: {
+      read: (from, until) => readSegment(read, from, until),
+      clockOffsetMs: async () => node.clockOffsetMs,
+      waitUntilFresh: async () => undefined,
     },
-    { clusterId: 'shop', term: 1, isLeader: true },
-  );
+    source: { point, snapshot },
+    logger: SILENT,
+    clock: { nowMs: () => node.nowMs, pause: async () => undefined },
+    tuning,
+  };
+  const uploader = new Uploader(deps, { clusterId: 'shop', term: 1, isLeader: true });
   const run = async (stepCount: number, entriesPerStep = 1): Promise<void> => {
     for (let step = 0; step < stepCount; step += 1) {
       node.index += entriesPerStep;
@@ -58,7 +56,7 @@ async function startLeader(t: TestContext, writeCount: number, tuning: UploaderD
       .flatMap((key) => parseSegmentKey(key) ?? [])
       .sort((left, right) => left.from.index - right.from.index);
   await run(1);
-  return { store, node, uploader, run, segments };
+  return { store, node, deps, uploader, run, segments };
 }
 
 test('the number of segments hardly grows with time, and every moment stays restorable', async (t) => {
@@ -84,11 +82,7 @@ test('a day of segments leaves fewer than 250, also with some large ones among t
   for (let step = 0; step < 172_800; step += 16) {
     route.push(...upTo(16).map(() => at(0)), ...(step % 16_000 === 0 ? [at(3)] : []));
     const { segments = [], level = 0 } = findRun(route, MERGE_COUNT) ?? {};
-    route.splice(
-      route.indexOf(segments[0] ?? at(0)),
-      segments.length,
-      ...segments.slice(0, 1).map(() => at(level)),
-    );
+    route.splice(route.indexOf(segments[0] ?? at(0)), segments.length, ...segments.slice(0, 1).map(() => at(level)));
     assert.ok(route.length < 280);
   }
   assert.ok(route.length < 250, `${route.length} segments`);
@@ -186,4 +180,22 @@ test('the leader keeps its log for a slow store, but not forever, and not for on
   store.before = () => assert.fail('down');
   await run(1);
   assert.equal(uploader.status.neededIndex, Number.POSITIVE_INFINITY);
+});
+
+test('a follower keeps its log until the store has it, but not forever', async (t) => {
+  const { node, deps, run } = await startLeader(t, 2);
+  const follower = new Uploader(deps, { clusterId: 'shop', term: 1, isLeader: false });
+  const neededAfter = async (durationMs: number): Promise<number> => {
+    for (const endMs = node.nowMs + durationMs; node.nowMs < endMs; await follower.step()) {
+      node.nowMs += CHECK_INTERVAL_MS;
+    }
+    return follower.status.neededIndex;
+  };
+  node.index += 1;
+  assert.equal(await neededAfter(RETAIN_MAX_MS / 2), 2);
+  await run(1);
+  assert.equal(await neededAfter(2 * RETAIN_MAX_MS), 4);
+  node.index += 1;
+  assert.equal(await neededAfter(RETAIN_MAX_MS / 2), 4);
+  assert.equal(await neededAfter(RETAIN_MAX_MS), Number.POSITIVE_INFINITY);
 });
