@@ -8,7 +8,9 @@ const Variables = z.object({
   // The host:port of this node, and those of the voters, separated by commas.
   ADDRESS: z.string(),
   PEERS: z.string().transform((text) => text.split(',')),
+  // Whether empty nodes may create a cluster. A file takes precedence, and a change of it needs no restart.
   CLUSTER_STATE: z.enum(['new', 'existing']).optional(),
+  CLUSTER_STATE_FILE: z.string().optional(),
   DATA: z.string(),
   // Directories with the files that are named below.
   TOKENS: z.string(),
@@ -39,14 +41,13 @@ function local(id: number): Settings {
 }
 
 function deployed(): Settings {
-  const { NAME, ADDRESS, PEERS, CLUSTER_STATE, DATA, TOKENS, TLS, OPERATIONS, HOST, PORT } = Variables.parse(
-    process.env,
-  );
+  const { NAME, ADDRESS, PEERS, CLUSTER_STATE, CLUSTER_STATE_FILE, DATA, TOKENS, TLS, OPERATIONS, HOST, PORT } =
+    Variables.parse(process.env);
   const node: CommonNodeOptions = {
     id: Number(NAME.split('-').at(-1)) + 1,
     address: ADDRESS,
     peers: PEERS,
-    clusterState: CLUSTER_STATE,
+    clusterState: CLUSTER_STATE_FILE ? { file: CLUSTER_STATE_FILE } : CLUSTER_STATE,
     // A further node, or one that has lost its data, joins by itself.
     join: true,
     autopilot: { voters: PEERS.length },

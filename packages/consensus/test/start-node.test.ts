@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
@@ -86,6 +87,40 @@ describe('startNode', () => {
     const start = async (address: string, index: number) =>
       nodes.push(await startNode({ ...common, id: index + 1, address, clusterState: 'existing' }));
     await Promise.all(peers.map(start).map((started) => assert.rejects(started, /^Error: refused$/)));
+  });
+
+  test('reads the cluster state from a file while every peer reports that it waits for permission', async (t) => {
+    const [operationsAddress, ...peers] = await freeAddresses(3);
+    const file = join(await mkdtemp(join(tmpdir(), 'zlayer-start-')), 'state');
+    const start = (address: string, index: number, logger = silent) =>
+      startNode({
+        ...flags,
+        id: index + 1,
+        address,
+        peers,
+        clusterState: { file },
+        logger,
+        signal: t.signal,
+        ...(index === 1 && { operationsAddress }),
+      });
+    writeFileSync(file, 'existing\n');
+    const waiting = peers.map(() => Promise.withResolvers<void>());
+    const starting = peers.map(async (address, index) => {
+      const log = (_fields: object, message: string): void =>
+        void (/permit a new cluster/.test(message) && waiting[index]?.resolve());
+      nodes.push(await start(address, index, { ...silent, info: log, warn: log }));
+    });
+    await Promise.all(waiting.map(({ promise }) => promise));
+    assert.match(await (await fetch(`http://${operationsAddress}/readyz`)).text(), /permit a new cluster/);
+    writeFileSync(file, 'new\n');
+    await Promise.all(starting);
+
+    writeFileSync(file, 'yes');
+    const [address = ''] = await freeAddresses(1);
+    await assert.rejects(
+      startNode({ ...flags, id: 1, address, peers: [address], clusterState: { file }, logger: silent }),
+      { code: 'CONFIG' },
+    );
   });
 
   test('sets a non-zero exit code when the node stops after a fatal error', async (t) => {

@@ -23,6 +23,8 @@ export interface HealthDeps {
  * the core's status, such as a missing leader, are computed on each `read` instead.
  */
 export class Health {
+  /** What keeps `bootstrapIfNeeded` from creating the cluster. It replaces the general advice of `NO_CLUSTER`. */
+  waitsToForm: readonly string[] | null = null;
   readonly #env: Environment;
   readonly #deps: HealthDeps;
   readonly #stated = new Map<string, HealthReason>();
@@ -107,7 +109,9 @@ export class Health {
     }
     const noCluster = noClusterError(group);
     if (noCluster !== null) {
-      return { code: 'NO_CLUSTER', message: noCluster.message };
+      const waiting =
+        this.waitsToForm && `node ${nodeId} is waiting to form the cluster: ${this.waitsToForm.join('; ')}`;
+      return { code: 'NO_CLUSTER', message: waiting ?? noCluster.message };
     }
     const { nodes } = group.status.membership.membership;
     if (!nodes.has(nodeId)) {

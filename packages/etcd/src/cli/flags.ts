@@ -13,6 +13,7 @@ const SETTINGS = new Map<string, (value: string, name: string, all: ReadonlyMap<
   ['initial-advertise-peer-urls', (advertisePeerUrl) => ({ advertisePeerUrl })],
   ['initial-cluster', (value) => ({ initialCluster: clusterOf(value) })],
   ['initial-cluster-state', (value) => ({ initialClusterState: clusterStateOf(value) })],
+  ['initial-cluster-state-file', (initialClusterStateFile) => ({ initialClusterStateFile })],
   ['initial-cluster-token', (initialClusterToken) => ({ initialClusterToken })],
   ['cert-file', (certFile) => ({ certFile })],
   ['key-file', (keyFile) => ({ keyFile })],

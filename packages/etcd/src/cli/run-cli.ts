@@ -30,6 +30,7 @@ const HELP = `An etcd-compatible server on Node.js. Without flags, it starts a s
   --initial-cluster NAME=URL,...      all members with their peer URLs; required at every start
   --initial-advertise-peer-urls URL   the peer URL of this member, if --initial-cluster is not given
   --initial-cluster-state existing    join a running cluster, after etcdctl member add
+  --initial-cluster-state-file PATH   read that value from a file, also while waiting for a cluster
   --initial-cluster-token TOKEN       identifies the cluster. Default: etcd-cluster
   --heartbeat-interval MS, --election-timeout MS   Defaults: 100, 1000
   --auto-compaction-retention TIME    how long to retain old revisions. Default: no automatic compaction

@@ -65,7 +65,8 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
   }
   const { own, all } = peerUrlsOf(name, options);
   const isJoining = options.initialClusterState === 'existing' && !existsSync(join(dataDirOf(options), 'log'));
-  if (isJoining && all.length === 1) {
+  const { initialClusterStateFile: file } = options;
+  if (isJoining && file === undefined && all.length === 1) {
     throw invalidOption('initialClusterState', 'existing', 'requires the members of that cluster in initialCluster');
   }
   const metadata = { name, clientUrls: advertiseClientUrls, peerScheme: own.protocol.slice(0, -1) };
@@ -79,8 +80,8 @@ export function resolveOptions(given: EtcdOptions): ResolvedOptions {
       lockTimeoutMs: options.lockTimeoutMs,
       allowUnlocked: options.allowUnlocked,
       signal: options.signal,
-      join: options.initialClusterState === 'existing',
-      clusterState: options.initialClusterState,
+      join: file !== undefined || options.initialClusterState === 'existing',
+      clusterState: file === undefined ? options.initialClusterState : { file },
       metadata: metadataOf(metadata),
       ...peerCredentials(all, options),
       config: {

@@ -54,6 +54,11 @@ export interface EtcdOptions extends LockOptions {
    * member already has data.
    */
   readonly initialClusterState?: 'new' | 'existing';
+  /**
+   * A file with `new` or `existing`, which takes precedence. A member without data then joins a running cluster in both cases.
+   * If no member has data, it waits until the file holds `new`. etcd has no such option.
+   */
+  readonly initialClusterStateFile?: string;
   /** The peer URL of this member, if `initialCluster` is not given. Default `http://localhost:2380`. */
   readonly advertisePeerUrl?: string;
   /**
@@ -138,6 +143,7 @@ export const ETCD_OPTIONS: OptionRules<EtcdOptions> = {
   listenMetricsUrls: URLS,
   initialCluster: OBJECT,
   initialClusterState: rule("'new' or 'existing'", (value) => value === 'new' || value === 'existing'),
+  initialClusterStateFile: STRING,
   advertisePeerUrl: STRING,
   listenPeerUrls: URLS,
   initialClusterToken: STRING,

@@ -27,6 +27,7 @@ interface Flags extends Readonly<Partial<Record<`${TokenName}TokenFile`, string>
   readonly peers?: string;
   readonly voters?: number;
   readonly clusterState?: 'new' | 'existing';
+  readonly clusterStateFile?: string;
   readonly sqlAddress: string;
   readonly operationsAddress?: string;
   readonly from?: string;
@@ -79,6 +80,7 @@ function createOptions(): Option[] {
       'new',
       'existing',
     ]),
+    new Option('--cluster-state-file <path>', 'overrides --cluster-state, and may change while the node waits'),
     new Option('--sql-address <host:port>', 'where to serve SQL').default('127.0.0.1:8080'),
     new Option('--operations-address <host:port>', 'a further address for probes and metrics, without TLS'),
     new Option('--from <file>', 'an existing SQLite database to import, unless the cluster has tables'),
@@ -162,7 +164,7 @@ function nodeOptionsOf(flags: Flags): DatabaseOptions {
     address,
     peers: splitList(peers),
     ...(voters !== undefined && { join: true, autopilot: { voters } }),
-    clusterState: flags.clusterState,
+    clusterState: flags.clusterStateFile === undefined ? flags.clusterState : { file: flags.clusterStateFile },
     operationsAddress,
     from,
     migrations,

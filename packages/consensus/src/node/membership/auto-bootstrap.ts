@@ -30,6 +30,8 @@ export interface LocalNode extends HandshakeResponse {
 export type BootstrapDecision =
   /** This node creates the cluster with these voters. */
   | { readonly type: 'form'; readonly members: ReadonlyMap<NodeId, BasicNode> }
+  /** Another node creates the cluster. */
+  | { readonly type: 'leave'; readonly reasons: readonly string[] }
   /** This node must keep waiting. The reasons are reported in the `waiting` event. */
   | { readonly type: 'wait'; readonly reasons: readonly string[] }
   /** This node is a member, but with a different store (`instanceId`): its data directory was wiped or replaced. */
@@ -74,7 +76,10 @@ function decideBootstrap(own: LocalNode, results: readonly ProbeResult[], isStar
   if (lowestId === own.nodeId) {
     return { type: 'form', members };
   }
-  return { type: 'wait', reasons: [`node ${lowestId} at ${members.get(lowestId)?.addr} is about to form the cluster`] };
+  return {
+    type: 'leave',
+    reasons: [`node ${lowestId} at ${members.get(lowestId)?.addr} is about to form the cluster`],
+  };
 }
 
 /**
@@ -129,6 +134,8 @@ function nodeOf({ instanceId, bootstrapInfo }: HandshakeResponse, addr: string):
   return Object.freeze({ addr, instanceId, metadata: bootstrapInfo?.metadata ?? null });
 }
 
+type ClusterState = 'new' | 'existing';
+
 /** The options of `ConsensusNode.bootstrapIfNeeded` and, without `peers` and `clusterState`, of `ConsensusNode.bootstrap`. */
 export interface BootstrapOptions {
   /**
@@ -141,9 +148,9 @@ export interface BootstrapOptions {
   readonly metadata?: JsonValue | undefined;
   /**
    * With `existing`, this node never creates a cluster, even if all `peers` are empty: they must have lost their data.
-   * Set it on all nodes once the cluster exists. Default `new`.
+   * Set it on all nodes once the cluster exists. A function is called before each attempt to create one. Default `new`.
    */
-  readonly clusterState?: 'new' | 'existing' | undefined;
+  readonly clusterState?: ClusterState | (() => ClusterState) | undefined;
   /** Aborts the wait; the call rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** How long to wait, in ms. Default: no limit for `bootstrapIfNeeded`, `proposeTimeoutMs` for `bootstrap`. */
@@ -154,8 +161,16 @@ const OPTIONS: OptionRules<BootstrapOptions> = {
   ...CALL_OPTIONS,
   peers: true,
   metadata: true,
-  clusterState: rule("'new' or 'existing'", (value) => value === 'new' || value === 'existing'),
+  clusterState: rule(
+    "'new', 'existing' or a function",
+    (value) => value === 'new' || value === 'existing' || typeof value === 'function',
+  ),
 };
+
+const WAITING_FOR_PERMISSION: readonly string[] = Object.freeze([
+  "no peer has data, but the cluster state is 'existing': if this is the first start, permit a new cluster by setting it " +
+    "to 'new'; otherwise recover the cluster from another member or a backup",
+]);
 
 const WAITING_FOR_LEADER: readonly string[] = Object.freeze(['a leader of the cluster that this node belongs to']);
 
@@ -186,13 +201,14 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
       const isStarting = clock.nowMs() < graceEndsMs;
       const reasons = knowsMembers(runtime)
         ? WAITING_FOR_LEADER
-        : await tryToForm(runtime, others, deadline, { isStarting, mayForm: options.clusterState !== 'existing' });
+        : await tryToForm(runtime, others, deadline, { isStarting, clusterState: options.clusterState });
       hasFormedCluster ||= reasons === null;
       const isSame = (reasons ?? WAITING_FOR_LEADER).join() === waitsFor.join();
       waitsFor = reasons ?? WAITING_FOR_LEADER;
       // The cluster may have formed during the handshakes.
       if (!isSame && waitsFor !== WAITING_FOR_LEADER && !knowsMembers(runtime)) {
         runtime.env.events.emit({ type: 'waiting', for: waitsFor });
+        runtime.health.waitsToForm = waitsFor;
       }
       pauseMs = isSame ? Math.min(2 * pauseMs, config.electionTimeoutMaxMs) : config.heartbeatIntervalMs;
       if (deadline.remainingMs === 0) {
@@ -206,6 +222,7 @@ export async function bootstrapIfNeeded(runtime: Runtime, options: BootstrapOpti
     return hasFormedCluster;
   } finally {
     runtime.identity.bootstrapInfo = null;
+    runtime.health.waitsToForm = null;
   }
 }
 
@@ -214,7 +231,7 @@ async function tryToForm(
   runtime: Runtime,
   others: readonly string[],
   deadline: Deadline,
-  { isStarting, mayForm }: Readonly<Record<'isStarting' | 'mayForm', boolean>>,
+  { isStarting, clusterState = 'new' }: { readonly isStarting: boolean } & Pick<BootstrapOptions, 'clusterState'>,
 ): Promise<readonly string[] | null> {
   const results = await Promise.all(others.map((addr) => probePeer(runtime, addr, { deadline })));
   const { bootstrapInfo } = runtime.identity;
@@ -247,10 +264,11 @@ async function tryToForm(
   if (decision.type === 'wait') {
     return decision.reasons;
   }
-  if (!mayForm) {
-    return [
-      "no peer has data, but the cluster state is 'existing': recover the cluster from another member or a backup",
-    ];
+  if ((typeof clusterState === 'function' ? clusterState() : clusterState) !== 'new') {
+    return WAITING_FOR_PERMISSION;
+  }
+  if (decision.type === 'leave') {
+    return decision.reasons;
   }
   const failures = callBacks.flatMap((call) => ('failure' in call ? [call.failure] : []));
   if (failures.length > 0) {
