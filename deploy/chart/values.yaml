@@ -1,5 +1,12 @@
 # docs/operations/kubernetes.md explains how to install and operate the chart.
 
+# For `condition` in a parent chart. If false, nothing is rendered.
+enabled: true
+# The label app.kubernetes.io/name. Default: zlayer, or the alias of the dependency. An upgrade cannot change it.
+nameOverride: ""
+# The name of the objects. Default: that of the release; in a parent chart, RELEASE-NAME. An upgrade cannot change it.
+fullnameOverride: ""
+
 # Required. `sqlite` or `etcd` with the image of deploy/Dockerfile; `application` or `groups` with your own.
 product: ""
 # Required, such as registry.example.com/zlayer:0.1.0.
@@ -11,12 +18,15 @@ command: []
 replicas: 3
 # How many pods, counted from the first, form the cluster and hold its votes. With etcd, all pods do.
 peers: 3
-# With `existing`, empty pods never create a cluster. `auto` is `new` during `helm install`, and then `existing`.
+# With `existing`, empty pods never create a cluster. `auto` is `new` until the first pod is ready, and then `existing`.
+# It needs Helm with access to the cluster.
 clusterState: auto
 # Starts the pods without the server, so that restore and recovery commands can use their volumes.
 maintenance: false
+# The chart refuses an upgrade that would stop a pod while another is down, except in the revision with this number.
+allowDowntimeInRevision: 0
 
-# Kubernetes does not let an upgrade change these two.
+# Kubernetes does not let an upgrade change these two. The guide explains how to enlarge the volumes.
 storage:
   size: 10Gi
   # Empty: the default class. It must be block storage or a local disk, not NFS.
@@ -46,19 +56,38 @@ backup:
   # The URL of a store other than Amazon's.
   endpoint: ""
 
+# The Service for clients.
+service:
+  type: ClusterIP
+  # 0: 2379 for etcd, and otherwise 8080.
+  port: 0
+  # 0: Kubernetes chooses it.
+  nodePort: 0
+  # Empty: http or https for sqlite, and otherwise tcp.
+  appProtocol: ""
+  loadBalancerSourceRanges: []
+  labels: {}
+  annotations: {}
+
 # Needs the Prometheus operator.
 serviceMonitor:
   enabled: false
   labels: {}
 
-# If true, a pod stays pending rather than share a machine with another, or unbalance the zones.
+# If true, a pod stays pending rather than share a machine with another.
 requireSpread: false
+# Its podAntiAffinity replaces the preference for different machines.
+affinity: {}
+# Replaces the preference for different zones. A constraint without a labelSelector gets that of the pods.
+topologySpreadConstraints: []
 # Must cover the requests in flight, the handover and a snapshot of the state. sqlite needs 40, plus the snapshot.
 terminationGracePeriodSeconds: 90
 
 # These are copied into the pod or its container.
 podSecurityContext: { runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000 }
+podLabels: {}
 podAnnotations: {}
+priorityClassName: ""
 serviceAccountName: ""
 nodeSelector: {}
 tolerations: []

@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { parseAllDocuments } from 'yaml';
-import { type Manifest, renderChart, variablesOf } from '../../tools/chaos/lifecycle/chart.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
@@ -20,19 +19,77 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   'zlayer-etcd': 'packages/etcd/src/cli/main.ts',
 };
 
-/** Returns the objects of the release `db`, by `KIND/NAME`. */
-function render(values: string) {
+const RENDERED = 'clusterState=existing,tokensSecret=tokens';
+
+/** The result of the template `zlayer.cluster`, which has the chart's lookups. */
+interface Cluster {
+  readonly statefulSets?: readonly object[];
+  readonly pods?: readonly object[];
+  readonly configMap?: object;
+  readonly firstStart?: object;
+}
+
+interface RenderOptions {
+  /** `null` renders without a cluster. Default: an empty one. */
+  readonly cluster?: Cluster | null;
+  readonly isUpgrade?: boolean;
+  /** Renders a parent chart that has the chart as dependencies with these aliases. */
+  readonly aliases?: readonly string[];
+}
+
+/** Returns the objects of the release `db` in the order of the templates. */
+function renderAll(values: string, { cluster = {}, isUpgrade = false, aliases }: RenderOptions = {}) {
+  const parent = temporaryDirectory();
+  const chart = join(parent, 'charts/zlayer');
+  cpSync(join(ROOT, 'deploy/chart'), chart, { recursive: true });
+  if (cluster !== null) {
+    const found = JSON.stringify(
+      { isReachable: true, statefulSets: [], pods: [], configMap: {}, firstStart: {}, ...cluster },
+      null,
+      1,
+    );
+    writeFileSync(join(chart, 'templates/_cluster.tpl'), `{{ define "zlayer.cluster" }}${found}{{ end }}`);
+  }
+  const dependencies = aliases?.map((alias) => ({
+    name: 'zlayer',
+    version: '*',
+    alias,
+    condition: `${alias}.enabled`,
+  }));
+  writeFileSync(
+    join(parent, 'Chart.yaml'),
+    JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }),
+  );
+  const own = `image=x,${values}`.split(',');
+  const all = aliases?.flatMap((alias) => own.map((value) => `${alias}.${value}`)) ?? own;
   const args = [
     'template',
     'db',
-    'deploy/chart',
+    aliases ? parent : chart,
     '--namespace=shop',
     '--kube-version=1.30.0',
-    `--set=image=x,${values}`,
+    `--set=${all}`,
   ];
-  const text = execFileSync('helm', args, { cwd: ROOT, encoding: 'utf8', stdio: 'pipe' });
-  const objects = parseAllDocuments(text).flatMap((document) => document.toJS() ?? []);
-  return new Map(objects.map((object) => [`${object.kind}/${object.metadata.name}`, object]));
+  const text = execFileSync('helm', [...args, `--is-upgrade=${isUpgrade}`], { encoding: 'utf8', stdio: 'pipe' });
+  return parseAllDocuments(text).flatMap((document) => document.toJS() ?? []);
+}
+
+/** Returns the objects by `KIND/NAME`. */
+function render(values: string, options?: RenderOptions) {
+  return new Map(renderAll(values, options).map((object) => [`${object.kind}/${object.metadata.name}`, object]));
+}
+
+/** Returns a cluster that runs the release, with one letter for each pod: `R` if it is ready. */
+function running(values: string, pods = 'RRR', options?: RenderOptions): Cluster {
+  return {
+    statefulSets: renderAll(values, options)
+      .filter(({ kind }) => kind === 'StatefulSet')
+      .map((object) => ({ ...object, status: { readyReplicas: pods.split('R').length - 1 } })),
+    pods: [...pods].map((pod) => ({
+      status: { conditions: [{ type: 'Ready', status: pod === 'R' ? 'True' : 'False' }] },
+    })),
+    configMap: { data: {} },
+  };
 }
 
 /** Starts the only pod of a release, with its host names, ports and paths replaced by local ones. */
@@ -45,6 +102,9 @@ async function startPod(t: TestContext, values: string) {
   for (const [key, value] of Object.entries<string>(objects.get('Secret/db-tokens')?.data ?? {})) {
     writeFileSync(join(tokens, key), value, 'base64');
   }
+  const setClusterState = (value: string): void => writeFileSync(join(root, 'etc/zlayer/cluster/CLUSTER_STATE'), value);
+  mkdirSync(join(root, 'etc/zlayer/cluster'));
+  setClusterState(objects.get('ConfigMap/db-cluster').data.CLUSTER_STATE);
   const ports = new Map<string, string>();
   for (const { name, containerPort } of container.ports) {
     const port = (await freeAddresses(1))[0]?.split(':')[1] ?? '';
@@ -68,7 +128,7 @@ async function startPod(t: TestContext, values: string) {
     const token = objects.get('Secret/db-tokens')?.data[key];
     return token === undefined ? {} : { authorization: `Bearer ${atob(token)}` };
   };
-  return { pod, objects, statusOf, probe, headersOf };
+  return { pod, objects, statusOf, probe, headersOf, setClusterState };
 }
 
 /** The extension that limits statements exists only in a built package. */
@@ -118,28 +178,127 @@ describe('the Helm chart', { skip }, () => {
     assert.match(request.url, /^\/backups\/.*shop/);
   });
 
-  test('keeps an empty pod of an existing cluster live, but not ready', async (t) => {
-    for (const values of [SQLITE, 'product=application']) {
-      const { pod, probe } = await startPod(t, `${values},clusterState=existing`);
-      await pod.whenPrinted(/no peer has data/);
+  for (const values of [SQLITE, ETCD, 'product=application']) {
+    test(`keeps an empty pod waiting until it may form a cluster, with ${values.split(',')[0]}`, async (t) => {
+      const { pod, probe, setClusterState } = await startPod(t, `${values},clusterState=existing`);
+      await pod.whenPrinted(/no peer has data.*permit a new cluster/);
       assert.deepEqual(await probe(), [200, 503]);
+      setClusterState('new');
+      await pod.nextLine(/serve/);
+      assert.deepEqual(await probe(), [200, 200]);
+    });
+  }
+
+  test('without a cluster, names the values to set, and then renders the same objects once and without hooks', () => {
+    const options = { cluster: null };
+    assert.throws(() => render('product=sqlite', options), /set clusterState.*tokensSecret/);
+    assert.throws(() => render('product=sqlite,clusterState=new', options), /set tokensSecret/);
+    assert.throws(() => render(ETCD, options), /set clusterState[^;]*$/);
+    for (const state of ['new', 'existing']) {
+      const [first, second] = [1, 2].map(() => renderAll(`product=sqlite,${RENDERED},clusterState=${state}`, options));
+      assert.deepEqual(first, second);
+      assert.doesNotMatch(JSON.stringify(first), /helm.sh\/hook/);
+      assert.deepEqual(
+        first?.filter(({ kind }) => kind === 'ConfigMap').map(({ data }) => data),
+        [{ CLUSTER_STATE: state }],
+      );
     }
   });
 
-  test('allows a new cluster only during the installation, also if that has timed out', async () => {
-    const first = await renderChart('db', { product: 'sqlite', image: 'x' });
-    const second = await renderChart('db', { product: 'sqlite', image: 'x', clusterState: 'existing' });
-    const stateAfter = (...steps: (readonly Manifest[])[]): string | undefined => {
-      const configMaps = new Map(steps.flat().map(({ metadata, data = {} }) => [metadata.name, data]));
-      return variablesOf(first.statefulSet.template.spec, 'db-0', configMaps)['ZLAYER_SQLITE_CLUSTER_STATE'];
-    };
-    const installing = [...first.objectsOf('pre-install'), ...first.objectsOf()];
-    const upgrade = [...second.objectsOf('pre-upgrade'), ...second.objectsOf()];
-    assert.equal(stateAfter(installing), 'new');
-    assert.equal(stateAfter(installing, first.objectsOf('post-install')), 'existing');
-    assert.equal(stateAfter(installing, upgrade, first.objectsOf()), 'existing', 'after a rollback');
-    assert.equal(stateAfter(installing, second.objectsOf('pre-install'), second.objectsOf()), 'existing');
-    assert.equal(stateAfter(first.objectsOf()), 'existing', 'without hooks');
+  test('permits a new cluster only in the revision that creates the StatefulSet', () => {
+    const hooksOf = (values: string, options: RenderOptions): string[] =>
+      renderAll(`${ETCD},${values}`, options)
+        .filter(({ metadata }) => metadata.annotations?.['helm.sh/hook'])
+        .map(({ kind, metadata, data }) =>
+          `${metadata.annotations['helm.sh/hook'].split('-')[0]} ${kind} ${data?.CLUSTER_STATE ?? ''}`.trim(),
+        )
+        .sort();
+    const firstStart = ['post ConfigMap', 'post Job', 'pre ConfigMap new'];
+    const upgrade = (cluster: Cluster, values = 'clusterState=auto'): string[] =>
+      hooksOf(values, { cluster, isUpgrade: true });
+    assert.deepEqual(hooksOf('clusterState=auto', {}), firstStart);
+    assert.deepEqual(upgrade({}), firstStart, 'added as a dependency');
+    assert.deepEqual(upgrade(running(ETCD, '---')), [], 'all volumes lost');
+    assert.deepEqual(upgrade({ configMap: { data: {} } }), [], 'the StatefulSet was deleted');
+    assert.deepEqual(upgrade({ firstStart: { metadata: {} } }), [], 'disabled, and enabled again');
+    const timedOut = { firstStart: { data: { CLUSTER_STATE: 'new' } } };
+    assert.deepEqual(upgrade({ ...running(ETCD, '---'), ...timedOut }), []);
+    assert.deepEqual(upgrade({ ...running(ETCD), ...timedOut }), ['pre ConfigMap']);
+    assert.deepEqual(upgrade({ ...running(ETCD, '---'), ...timedOut }, 'clusterState=existing'), ['pre ConfigMap']);
+    assert.deepEqual(hooksOf('clusterState=existing', { cluster: timedOut }), ['pre ConfigMap']);
+  });
+
+  test('gives two dependencies of one parent their own names and selectors, and can be disabled', () => {
+    const options = { cluster: null, aliases: ['orders', 'users'] };
+    const objects = renderAll(`product=sqlite,${RENDERED},enabled=true`, options);
+    assert.equal(new Set(objects.map(({ kind, metadata }) => kind + metadata.name)).size, objects.length);
+    assert.deepEqual(
+      objects
+        .filter(({ kind }) => kind === 'StatefulSet')
+        .map(({ metadata, spec }) => [metadata.name, ...Object.values(spec.selector.matchLabels)]),
+      [
+        ['db-orders', 'orders', 'db'],
+        ['db-users', 'users', 'db'],
+      ],
+    );
+    assert.doesNotMatch(JSON.stringify(objects), /"db-(peers|cluster|0)/);
+    assert.deepEqual(renderAll('product=sqlite,enabled=false', { cluster: null }), []);
+    assert.doesNotMatch(JSON.stringify(renderAll('product=sqlite,fullnameOverride=other')), /"db-|"name":"db"/);
+  });
+
+  test('keeps the names and selectors of an installation, or refuses the upgrade', () => {
+    const labels = { 'app.kubernetes.io/name': 'zlayer', 'app.kubernetes.io/instance': 'db' };
+    assert.deepEqual(render(ETCD).get('StatefulSet/db').spec.selector.matchLabels, labels);
+    const metadata = { name: 'db', labels, annotations: { 'zlayer/product': 'etcd', 'zlayer/peers': '3' } };
+    const options = { cluster: { statefulSets: [{ metadata, spec: { replicas: 3 } }] }, isUpgrade: true };
+    const advice = /set fullnameOverride=db and nameOverride=zlayer/;
+    assert.ok(render(ETCD, options).has('StatefulSet/db'));
+    assert.throws(() => render(`${ETCD},fullnameOverride=other`, options), advice);
+    assert.throws(() => render(ETCD, { ...options, aliases: ['keys'] }), advice);
+    assert.ok(
+      render(`${ETCD},fullnameOverride=db,nameOverride=zlayer`, { ...options, aliases: ['keys'] }).has(
+        'StatefulSet/db',
+      ),
+    );
+  });
+
+  test('passes on the usual settings of pods and of the Service', () => {
+    const objects = render(
+      `${SQLITE},podLabels.team=a,priorityClassName=high,requireSpread=true,affinity.nodeAffinity.x=1,` +
+        'service.type=NodePort,service.port=80,service.annotations.a=b',
+    );
+    const { metadata, spec } = objects.get('StatefulSet/db').spec.template;
+    assert.deepEqual([metadata.labels.team, spec.priorityClassName], ['a', 'high']);
+    assert.deepEqual(Object.keys(spec.affinity), ['nodeAffinity', 'podAntiAffinity']);
+    assert.equal(spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution.length, 1);
+    assert.equal(spec.topologySpreadConstraints[0].whenUnsatisfiable, 'ScheduleAnyway');
+    const service = objects.get('Service/db');
+    assert.deepEqual([service.spec.type, service.metadata.annotations], ['NodePort', { a: 'b' }]);
+    assert.deepEqual(service.spec.ports, [{ name: 'client', port: 80, targetPort: 'client', appProtocol: 'http' }]);
+    assert.deepEqual(objects.get('Service/db-peers').spec.ports.at(-1), {
+      name: 'peer',
+      port: 9000,
+      appProtocol: 'tcp',
+    });
+    const spread = render(`${SQLITE},topologySpreadConstraints[0].topologyKey=rack`).get('StatefulSet/db').spec;
+    assert.deepEqual(spread.template.spec.topologySpreadConstraints, [
+      { topologyKey: 'rack', labelSelector: spread.selector },
+    ]);
+  });
+
+  test('refuses an upgrade that would stop a pod while another is down', () => {
+    const upgrade = (pods: string, values = 'image=y') =>
+      render(`${ETCD},${values}`, { cluster: running(ETCD, pods), isUpgrade: true });
+    assert.throws(() => upgrade('-RR'), /db-0 is not ready.*set allowDowntimeInRevision=1/);
+    assert.throws(() => upgrade('R-R', 'image=y,allowDowntimeInRevision=7'), /db-1 is not ready/);
+    assert.ok(upgrade('-RR', 'image=y,allowDowntimeInRevision=1'));
+    assert.ok(upgrade('-RR', 'replicas=4'), 'no pod is replaced');
+    assert.ok(upgrade('RR-'), 'the correction of a broken release');
+    assert.ok(upgrade('---'), 'the correction of a first installation');
+    assert.throws(
+      () => upgrade('RRR', 'storage.size=20Gi'),
+      /kubectl patch pvc.*data-db-2.*20Gi.*\n.*--cascade=orphan/,
+    );
   });
 
   test('starts the pods in parallel, and resolves their names before they are ready', () => {

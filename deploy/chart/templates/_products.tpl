@@ -1,6 +1,7 @@
 {{/*
 The command and the variables of each product. Kubernetes replaces $(NAME) with the name of the pod, and the other
 $(...) with the entries of configmap.yaml. The data is in a subdirectory, because the volume's root belongs to root.
+Images of 0.1.0 do not read the file with the cluster state, so it is a variable too.
 */}}
 
 {{- define "zlayer.product.sqlite" -}}
@@ -12,6 +13,7 @@ env:
   ZLAYER_SQLITE_PEERS: {{ include "zlayer.peers" . }}
   ZLAYER_SQLITE_VOTERS: {{ .Values.peers }}
   ZLAYER_SQLITE_CLUSTER_STATE: $(CLUSTER_STATE)
+  ZLAYER_SQLITE_CLUSTER_STATE_FILE: /etc/zlayer/cluster/CLUSTER_STATE
   # With a host name, a server listens on all interfaces, for IPv4 and IPv6.
   ZLAYER_SQLITE_SQL_ADDRESS: $(NAME):8080
   ZLAYER_SQLITE_OPERATIONS_ADDRESS: $(NAME):9090
@@ -42,7 +44,8 @@ env:
   ETCD_DATA_DIR: /data/node
   ETCD_INITIAL_CLUSTER: $(MEMBERS)
   ETCD_INITIAL_CLUSTER_STATE: $(CLUSTER_STATE)
-  ETCD_INITIAL_CLUSTER_TOKEN: {{ quote .Release.Name }}
+  ETCD_INITIAL_CLUSTER_STATE_FILE: /etc/zlayer/cluster/CLUSTER_STATE
+  ETCD_INITIAL_CLUSTER_TOKEN: {{ include "zlayer.fullname" . | quote }}
   ETCD_LISTEN_CLIENT_URLS: {{ include "zlayer.scheme" . }}://0.0.0.0:2379
   ETCD_ADVERTISE_CLIENT_URLS: {{ include "zlayer.scheme" . }}://$(NAME).{{ include "zlayer.domain" . }}:2379
   ETCD_LISTEN_METRICS_URLS: http://0.0.0.0:9090
@@ -64,6 +67,7 @@ env:
   DATA: /data/node
   ADDRESS: $(NAME).{{ include "zlayer.domain" . }}:9000
   PEERS: {{ include "zlayer.peers" . }}
+  CLUSTER_STATE_FILE: /etc/zlayer/cluster/CLUSTER_STATE
   OPERATIONS: $(NAME):9090
   PORT: 8080
   TOKENS: /etc/zlayer/tokens

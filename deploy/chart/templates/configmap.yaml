@@ -1,8 +1,9 @@
-# These variables matter only to a starting pod. They are not in the pod template, so that scaling restarts no pod.
+{{- if include "zlayer.isEnabled" . }}
+# These entries matter only to a pod that is starting or empty. They are not in the pod template, so that scaling restarts no pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-cluster
+  name: {{ include "zlayer.fullname" . }}-cluster
   labels: {{- include "zlayer.labels" . | nindent 4 }}
 data:
   # first-start.yaml overrides this during the installation.
@@ -10,9 +11,10 @@ data:
   {{- if eq .Values.product "etcd" }}
   {{- $members := list }}
   {{- range $index := until (int .Values.replicas) }}
-    {{- $pod := printf "%s-%d" $.Release.Name $index }}
+    {{- $pod := printf "%s-%d" (include "zlayer.fullname" $) $index }}
     {{- $url := printf "%s://%s.%s:2380" (include "zlayer.scheme" $) $pod (include "zlayer.domain" $) }}
     {{- $members = append $members (printf "%s=%s" $pod $url) }}
   {{- end }}
   MEMBERS: {{ join "," $members }}
   {{- end }}
+{{- end }}

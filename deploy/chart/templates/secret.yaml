@@ -1,4 +1,4 @@
-{{- if and (ne .Values.product "etcd") (not .Values.tokensSecret) }}
+{{- if and (include "zlayer.isEnabled" .) (ne .Values.product "etcd") (not .Values.tokensSecret) }}
 {{- $name := include "zlayer.tokensSecret" . }}
 {{- $previous := lookup "v1" "Secret" .Release.Namespace $name -}}
 apiVersion: v1

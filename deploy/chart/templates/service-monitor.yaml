@@ -1,8 +1,8 @@
-{{- if .Values.serviceMonitor.enabled -}}
+{{- if and (include "zlayer.isEnabled" .) .Values.serviceMonitor.enabled -}}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ quote .Release.Name }}
+  name: {{ include "zlayer.fullname" . | quote }}
   labels: {{- merge (include "zlayer.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
 spec:
   selector:

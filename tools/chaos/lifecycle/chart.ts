@@ -37,14 +37,15 @@ export interface PodSpec {
   readonly volumes: readonly {
     readonly name: string;
     readonly secret?: { readonly secretName: string };
+    readonly projected?: { readonly sources: readonly { readonly configMap: { readonly name: string } }[] };
     readonly hostPath?: { readonly path: string };
   }[];
 }
 
-/** A ConfigMap has `data`, and a StatefulSet or a Job has this `spec`. */
-export interface Manifest {
+/** A ConfigMap has `data`, and a StatefulSet has this `spec`. */
+interface Manifest {
   readonly kind: string;
-  readonly metadata: { readonly name: string; readonly annotations?: Variables };
+  readonly metadata: { readonly name: string };
   readonly data?: Variables;
   readonly spec: {
     readonly replicas: number;
@@ -55,21 +56,17 @@ export interface Manifest {
 
 export interface Chart {
   readonly statefulSet: Manifest['spec'];
-  /** Returns the objects of a hook in the order in which Helm creates them, or those of no hook. */
-  objectsOf(hook?: 'pre-install' | 'post-install' | 'pre-upgrade'): readonly Manifest[];
+  readonly configMaps: ReadonlyMap<string, Variables>;
 }
 
 export async function renderChart(release: string, values: Values): Promise<Chart> {
   const args = ['template', release, CHART, `--namespace=${NAMESPACE}`, '--kube-version=1.30.0', '--values=-'];
   const text = await runProgram('helm', args, JSON.stringify(values));
   const objects: Manifest[] = parseAllDocuments(text).flatMap((document) => document.toJS() ?? []);
-  const weightOf = ({ metadata }: Manifest): number => Number(metadata.annotations?.['helm.sh/hook-weight'] ?? 0);
-  const hooksOf = ({ metadata }: Manifest): (string | undefined)[] =>
-    metadata.annotations?.['helm.sh/hook']?.split(',') ?? [undefined];
-  objects.sort((a, b) => weightOf(a) - weightOf(b));
+  const configMaps = objects.filter(({ kind }) => kind === 'ConfigMap');
   return {
     statefulSet: objects.find(({ kind }) => kind === 'StatefulSet')?.spec ?? assert.fail('no StatefulSet'),
-    objectsOf: (hook) => objects.filter((object) => hooksOf(object).includes(hook)),
+    configMaps: new Map(configMaps.map(({ metadata, data = {} }) => [metadata.name, data])),
   };
 }
 

@@ -97,9 +97,13 @@ export class Pod {
     return ports.find((port) => port.name === name)?.containerPort ?? assert.fail(`the pod has no port ${name}`);
   }
 
-  mountSecrets(secrets: Secrets): void {
-    for (const { name, secret } of this.#options.spec.volumes) {
-      for (const [file, content] of Object.entries(secrets[secret?.secretName ?? ''] ?? {})) {
+  /** Writes or updates the files of the Secrets and ConfigMaps. */
+  mountFiles(secrets: Secrets): void {
+    const { spec, configMaps } = this.#options;
+    for (const { name, secret, projected } of spec.volumes) {
+      const sources = projected?.sources.map(({ configMap }) => configMaps.get(configMap.name)) ?? [];
+      const files: Variables = Object.assign({}, secrets[secret?.secretName ?? ''], ...sources);
+      for (const [file, content] of Object.entries(files)) {
         const path = join(this.#directory, name, file);
         writeFileSync(`${path}.new`, content);
         renameSync(`${path}.new`, path);

@@ -1,10 +1,10 @@
-/** What Helm and the StatefulSet controller do for one release. */
+/** What `helm template`, `kubectl apply` and the StatefulSet controller do for one release. */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '../support/failure.ts';
-import { type Chart, type Manifest, NAMESPACE, renderChart, type Values, type Variables } from './chart.ts';
+import { type Chart, NAMESPACE, renderChart, type Values, type Variables } from './chart.ts';
 import { type Machine, Pod } from './pod.ts';
 import { createSecrets, type Secrets } from './secrets.ts';
 
@@ -50,17 +50,27 @@ export class Release {
 
   async install(changes: Values = {}): Promise<void> {
     this.secrets = await createSecrets(this.name, this.machine.dataDirectory);
-    await this.#render(changes);
-    await this.#create(this.#rendered.objectsOf('pre-install'));
-    await this.#apply();
-    await this.#create(this.#rendered.objectsOf('post-install'));
+    await this.upgrade({ ...changes, clusterState: 'new' });
+    if (changes['maintenance'] !== true) {
+      await this.untilReady();
+      await this.upgrade({ clusterState: 'existing' });
+    }
   }
 
-  /** Like `helm upgrade --reuse-values`. It scales, but replaces no pod. */
+  /** Keeps the other values. It scales, but replaces no pod. */
   async upgrade(changes: Values): Promise<void> {
-    await this.#render(changes);
-    await this.#create(this.#rendered.objectsOf('pre-upgrade'));
-    await this.#apply();
+    this.values = { ...this.values, ...changes };
+    this.#chart = await renderChart(this.name, this.values);
+    for (const [name, data] of this.#chart.configMaps) {
+      this.#configMaps.set(name, data);
+    }
+    const { replicas } = this.#chart.statefulSet;
+    await this.deletePodsAndClaims(this.ordinals.slice(replicas));
+    this.pods.splice(replicas);
+    for (const pod of this.pods) {
+      pod.mountFiles(this.secrets);
+    }
+    await this.createPods([...Array(replicas).keys()].slice(this.pods.length));
   }
 
   /** Creates pods from the current template, in place of deleted ones. Their names resolve after `dnsDelayMs`. */
@@ -77,7 +87,7 @@ export class Release {
         configMaps: this.#configMaps,
       });
       this.pods[ordinal] = pod;
-      pod.mountSecrets(this.secrets);
+      pod.mountFiles(this.secrets);
       pod.start();
     }
     if (dnsDelayMs > 0) {
@@ -115,29 +125,6 @@ export class Release {
         throw new Error(`${late.name} ${problem}`);
       }
     }, READY_TIMEOUT_MS);
-  }
-
-  async #render(changes: Values): Promise<void> {
-    this.values = { ...this.values, ...changes };
-    this.#chart = await renderChart(this.name, this.values);
-  }
-
-  async #apply(): Promise<void> {
-    await this.#create(this.#rendered.objectsOf());
-    const { replicas } = this.#rendered.statefulSet;
-    await this.deletePodsAndClaims(this.ordinals.slice(replicas));
-    this.pods.splice(replicas);
-    await this.createPods([...Array(replicas).keys()].slice(this.pods.length));
-  }
-
-  async #create(objects: readonly Manifest[]): Promise<void> {
-    for (const { kind, metadata, data, spec } of objects) {
-      if (kind === 'ConfigMap') {
-        this.#configMaps.set(metadata.name, data ?? {});
-      } else if (kind === 'Job') {
-        await this.pod(this.pods.length - 1).exec(spec.template.spec.containers[0].command ?? []);
-      }
-    }
   }
 
   #claimOf(ordinal: number): string {

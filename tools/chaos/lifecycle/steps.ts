@@ -71,7 +71,7 @@ export const STEPS: Readonly<Record<StepName, (run: LifecycleRun) => Promise<voi
       release.secrets = secrets;
       for (const pod of random.shuffle(release.pods)) {
         await delay(random.between(0, 500));
-        pod.mountSecrets(secrets);
+        pod.mountFiles(secrets);
       }
       await delay(ROTATION_PAUSE_MS);
     }
