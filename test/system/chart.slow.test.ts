@@ -262,6 +262,14 @@ describe('the Helm chart', { skip }, () => {
     );
   });
 
+  test('renders without the values that release 0.1.0 lacks, as after --reuse-values', () => {
+    const added =
+      'enabled nameOverride fullnameOverride allowDowntimeInRevision migrationToken service affinity topologySpreadConstraints podLabels priorityClassName';
+    const values = `${SQLITE},${added.split(' ').map((name) => `${name}=null`)}`;
+    const options = { cluster: running(SQLITE), isUpgrade: true };
+    assert.deepEqual(render(values, options).get('StatefulSet/db'), render(SQLITE, options).get('StatefulSet/db'));
+  });
+
   test('passes on the usual settings of pods and of the Service', () => {
     const objects = render(
       `${SQLITE},podLabels.team=a,priorityClassName=high,requireSpread=true,affinity.nodeAffinity.x=1,` +

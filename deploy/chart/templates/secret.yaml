@@ -10,7 +10,7 @@ metadata:
     # Like the volumes, the tokens outlive the release.
     helm.sh/resource-policy: keep
 data:
-  {{- range compact (list "peer" "operator" "application" "prometheus" (ternary "migration" "" .Values.migrationToken)) }}
+  {{- range compact (list "peer" "operator" "application" "prometheus" (ternary "" "migration" (empty .Values.migrationToken))) }}
   {{ . }}: {{ dig "data" . (randAlphaNum 48 | b64enc) $previous | quote }}
   {{- end }}
 {{- end }}
