@@ -1,4 +1,4 @@
-/** What `helm template`, `kubectl apply` and the StatefulSet controller do for one release. */
+/** Imitates `helm template`, `kubectl apply` and the StatefulSet controller for one release. */
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -23,7 +23,7 @@ export interface HealthDeps {
  * the core's status, such as a missing leader, are computed on each `read` instead.
  */
 export class Health {
-  /** What keeps `bootstrapIfNeeded` from creating the cluster. It replaces the general advice of `NO_CLUSTER`. */
+  /** The reasons why `bootstrapIfNeeded` is waiting. They replace the general advice of `NO_CLUSTER`. */
   waitsToForm: readonly string[] | null = null;
   readonly #env: Environment;
   readonly #deps: HealthDeps;

@@ -576,7 +576,7 @@ export class TransactionQueue {
     const shared = this.#shared ?? this.#newSharedEntry(replica);
     add(shared);
     if (shared.transactions.length > 0) {
-      // The entry goes on adding to this array.
+      // The entry continues to add to this array.
       [this.#shared, this.#batch] = [shared, shared.transactions];
       this.#isLatestEmpty = false;
       this.#schedule();
