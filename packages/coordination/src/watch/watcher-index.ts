@@ -57,13 +57,16 @@ export class WatcherIndex {
   /** Offers a revision to the affected watchers and removes those whose queue is full. Returns the number affected. */
   offer(state: StateReader, revision: number, changes: readonly Change[]): number {
     const selector = new EventSelector(state, revision);
-    const affected = this.affectedBy(changes);
-    for (const [watcher, own] of affected) {
-      if (!watcher.offer(revision, own, selector)) {
-        this.delete(watcher);
+    let count = 0;
+    for (const [group, own] of this.#groupsAffectedBy(changes)) {
+      count += group.size;
+      for (const watcher of group) {
+        if (!watcher.offer(revision, own, selector)) {
+          this.delete(watcher);
+        }
       }
     }
-    return affected.size;
+    return count;
   }
 
   /** Offers a part of their next revision to all watchers. */
@@ -77,6 +80,17 @@ export class WatcherIndex {
 
   /** Maps each watcher that may be affected to the changes that may match it. */
   affectedBy(changes: readonly Change[]): ReadonlyMap<Watcher, readonly Change[]> {
+    const found = new Map<Watcher, readonly Change[]>();
+    for (const [group, own] of this.#groupsAffectedBy(changes)) {
+      for (const watcher of group) {
+        found.set(watcher, own);
+      }
+    }
+    return found;
+  }
+
+  /** Each watcher is in one group. */
+  #groupsAffectedBy(changes: readonly Change[]): readonly (readonly [ReadonlySet<Watcher>, readonly Change[]])[] {
     const byGroup = new Map<ReadonlySet<Watcher>, Change[]>();
     const add = (group: ReadonlySet<Watcher> | undefined, change: Change): void => {
       if (group !== undefined) {
@@ -92,13 +106,7 @@ export class WatcherIndex {
         add(groups.get(key.slice(0, length)), change);
       }
     }
-    const found = new Map<Watcher, readonly Change[]>();
-    for (const [group, own] of [[this.#others, changes] as const, ...byGroup]) {
-      for (const watcher of group) {
-        found.set(watcher, own);
-      }
-    }
-    return found;
+    return [[this.#others, changes], ...byGroup];
   }
 
   #groupsOf({ type, text }: WatchScope): Groups | null {
