@@ -30,14 +30,14 @@ describe('a read-only transaction', () => {
     t.after(() => withKnex.destroy());
     // Whether a write is followed by an entry that releases the write token depends on timing, so those do not count.
     let entryCount = 0;
-    const { apply } = TransactionQueue.prototype;
+    const { applyInSteps } = TransactionQueue.prototype;
     t.mock.method(
       TransactionQueue.prototype,
-      'apply',
-      function (this: TransactionQueue, ...given: Parameters<typeof apply>) {
+      'applyInSteps',
+      function (this: TransactionQueue, ...given: Parameters<typeof applyInSteps>) {
         const { batch, wantsToken } = decodeEnvelope(given[0]);
         entryCount += batch.byteLength > 0 || wantsToken ? 1 : 0;
-        return apply.call(this, ...given);
+        return applyInSteps.call(this, ...given);
       },
     );
     await withKnex.transaction((tx) => check(async (text) => await tx.raw(text)), { readOnly: true });
