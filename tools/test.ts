@@ -15,12 +15,11 @@ const command = program
   )
   .argument('[path...]', "files and folders, relative to the package's folder with npm test -w PACKAGE")
   .option('--full', 'also run *.slow.test.ts, which take long, or need root, the npm registry or system packages')
-  .option('--slow-only', 'run only those')
   .option('--track-promises', 'name the test that caused an uncaught error; slower')
   .option('--imitate-macos', 'on Linux, run with the platform name and the TMPDIR of macOS')
   .allowUnknownOption()
   .parse();
-const options = command.opts<{ full?: true; slowOnly?: true; trackPromises?: true; imitateMacos?: true }>();
+const options = command.opts<{ full?: true; trackPromises?: true; imitateMacos?: true }>();
 const namedPaths = command.args.filter((arg) => !arg.startsWith('-'));
 const nodeFlags = command.args.filter((arg) => arg.startsWith('-'));
 
@@ -29,8 +28,7 @@ const paths = (namedPaths.length > 0 ? namedPaths : ['.']).map((path) => resolve
 process.chdir(ROOT);
 
 function isSelected(file: string): boolean {
-  const isSlow = file.endsWith('.slow.test.ts');
-  return options.slowOnly ? isSlow : !isSlow || options.full === true;
+  return options.full === true || !file.endsWith('.slow.test.ts');
 }
 
 /** Returns the file at an absolute path, or the selected tests in that folder. Exits if there are none. */
