@@ -11,7 +11,6 @@ import { RpcClient } from '../../shared/rpc.ts';
 import { Cluster as GroupsCluster } from '../groups/cluster.ts';
 import { grpcCaller } from '../packages/etcd-callers.ts';
 import { makeScratch } from '../support/disk.ts';
-import { FleetClient, type FleetClientOptions, LEASE_TTL_S } from '../support/etcd-fleet.ts';
 import { type Figure, plainFigure, summarize } from '../support/figure.ts';
 import type { LoadOptions } from '../support/load.ts';
 import { runLoad } from '../support/load.ts';
@@ -23,6 +22,7 @@ import {
   type ScenarioSettings,
   timeMs,
 } from '../support/scenario.ts';
+import { FleetClient, type FleetClientOptions, LEASE_TTL_S } from './etcd-fleet.ts';
 import type { MemberMethods, Shape } from './scale-member.ts';
 import type { ScaleMethods } from './scale-process.ts';
 
