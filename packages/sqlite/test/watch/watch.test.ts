@@ -59,6 +59,7 @@ describe('watch', () => {
     for (const table of ['search', 'absent']) {
       assert.throws(() => database.watch([table]), TypeError);
     }
+    assert.throws(() => Reflect.apply(database.watch, database, ['item']), /takes an array of table names/);
     const controller = new AbortController();
     const aborted = database.watch(TABLES, { signal: controller.signal }).next();
     const last = database.watch(TABLES).next();

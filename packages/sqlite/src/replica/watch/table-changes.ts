@@ -3,7 +3,7 @@
  * does not grow with the backlog.
  */
 import type { LogIndex } from 'zlayer-consensus';
-import { whenAborted } from 'zlayer-consensus/toolkit';
+import { describeValue, whenAborted } from 'zlayer-consensus/toolkit';
 import type { Connection } from '../../sql/connection.ts';
 import { sql } from '../../sql/sql.ts';
 import { positionOf, readOffset } from '../position-offset.ts';
@@ -163,6 +163,9 @@ export function checkWatchable(connection: Connection, tables: readonly string[]
 }
 
 function checkKnown(known: ReadonlySet<string>, tables: readonly string[]): void {
+  if (!Array.isArray(tables)) {
+    throw new TypeError(`watch takes an array of table names, not ${describeValue(tables)}`);
+  }
   const unknown = tables.find((table) => !known.has(table));
   if (unknown !== undefined) {
     throw new TypeError(`cannot watch ${unknown}: the table does not exist or is virtual`);
