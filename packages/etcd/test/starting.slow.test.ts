@@ -22,7 +22,7 @@ async function startWithoutPeer(t: TestContext, wrapper: readonly string[] = [])
   return { member, client, metrics };
 }
 
-test('a member that waits for its peers is live but not ready, and accepts no gRPC client', async (t) => {
+test('a member that waits for its peers is live but not ready, and disconnects gRPC and JSON clients', async (t) => {
   const { client, metrics } = await startWithoutPeer(t);
   for (const url of [client, metrics]) {
     const responses = await Promise.all(['livez', 'readyz', 'health'].map((path) => fetch(`${url}/${path}`)));
@@ -39,6 +39,9 @@ test('a member that waits for its peers is live but not ready, and accepts no gR
       .on('close', refuse);
   });
   assert.equal(isAccepted, false);
+  for (const path of ['v3/lease/keepalive', 'v3beta/kv/range']) {
+    await assert.rejects(fetch(`${client}/${path}`, { method: 'POST', body: '{}' }), { message: 'fetch failed' });
+  }
 });
 
 test('SIGTERM ends a member that waits for its peers as process 1', { skip }, async (t) => {

@@ -5,7 +5,7 @@ import type { GrpcServer } from '../../grpc/grpc-server.ts';
 import { statusOf } from '../../grpc/status.ts';
 import type { Member } from '../../member/member.ts';
 import { API_VERSION } from '../../wire/version.ts';
-import { findRoute, handleJson } from './json-gateway.ts';
+import { findRoute, grpcPathOf, handleJson } from './json-gateway.ts';
 import { metricsText } from './metrics.ts';
 import { health, isProbe, probe } from './probes.ts';
 
@@ -27,13 +27,20 @@ export function httpEndpoints(member: Member, server: GrpcServer, api: GrpcServe
   };
 }
 
-/** A member that is loading its data or waiting for its peers is live, because a restart would only repeat that. */
+/**
+ * A member that is loading its data or waiting for its peers is live, because a restart would only repeat that.
+ *
+ * A call of the API gets no response, as from etcd, so that its client tries another member. After an error response,
+ * Patroni gives up or keeps calling this member, and then demotes its primary.
+ */
 export function serveWhileStarting(request: HttpRequest, response: HttpResponse): void {
-  const [path] = (request.url ?? '/').split('?');
+  const [path = ''] = (request.url ?? '/').split('?');
   const reason = 'the member is starting';
   if (path === '/livez') {
     setHead(response, 200, 'text/plain');
     response.end('ok\n');
+  } else if (grpcPathOf(path) !== undefined) {
+    response.destroy();
   } else {
     sendJson(response, 503, path === '/health' ? { health: 'false', reason } : { error: reason });
   }

@@ -68,9 +68,14 @@ export const ROUTES: ReadonlyMap<string, string> = new Map(
 /** Applies unless the request limit is higher than the default. */
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
+/** Returns the gRPC path for an HTTP path, or `undefined` if the path is not part of the API. */
+export function grpcPathOf(path: string): string | undefined {
+  return ROUTES.get(path.replace(/^\/v3beta\//, '/v3/'));
+}
+
 /** Returns the method at an HTTP path, or `undefined` if the path is not part of the API. */
 export function findRoute(server: GrpcServer, path: string): Method | undefined {
-  const route = ROUTES.get(path.replace(/^\/v3beta\//, '/v3/'));
+  const route = grpcPathOf(path);
   return route === undefined ? undefined : server.find(route);
 }
 
