@@ -85,6 +85,10 @@ async function removeOldMembership(
   error: unknown,
   timeoutMs: number,
 ): Promise<string> {
+  if (ConsensusError.is(error) && error.code === 'NO_CLUSTER') {
+    // The error names a different peer in each attempt, and advises a bootstrap, which is wrong after a loss of data.
+    return 'it has not reached a peer that belongs to a cluster';
+  }
   const message = isError(error) ? error.message : String(error);
   if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
     return message;

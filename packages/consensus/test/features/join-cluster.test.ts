@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
+import { NoClusterError } from '../../src/base/errors.ts';
 import { type JoinClient, joinCluster } from '../../src/features/join-cluster.ts';
 import { startNode } from '../../src/index.ts';
 import { type KvNode, SILENT, startCluster } from '../support/cluster.ts';
@@ -29,6 +30,23 @@ test('adds a new node as a learner, and leaves an existing member unchanged', as
   const { lastLogIndex } = cluster.node(1).metrics();
   await joinCluster(cluster.node(2).raft.runtime, client);
   assert.equal(cluster.node(1).metrics().lastLogIndex, lastLogIndex);
+});
+
+test('logs once that its peers belong to no cluster, without advising a bootstrap', async (t) => {
+  const cluster = await startCluster(t, { ids: [1], spares: [2] });
+  const { runtime } = cluster.node(2).raft;
+  const info = t.mock.method(runtime.env.logger, 'info');
+  const client = clientOf(cluster.node(1));
+  const emptyPeers = [3, 4, 3];
+  const status: JoinClient['status'] = () => {
+    const peer = emptyPeers.pop();
+    return peer === undefined ? client.status() : Promise.reject(new NoClusterError(peer));
+  };
+  await joinCluster(runtime, { ...client, status });
+  assert.deepEqual(
+    info.mock.calls.map(({ arguments: [, message] }) => message).filter((message) => message?.includes('to join')),
+    ['node 2 is waiting to join the cluster: it has not reached a peer that belongs to a cluster'],
+  );
 });
 
 test('replaces the old membership of a node that lost its data, once that member has been unreachable long enough', async (t) => {
