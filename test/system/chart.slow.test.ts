@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
@@ -35,10 +35,12 @@ interface RenderOptions {
   readonly isUpgrade?: boolean;
   /** Renders a parent chart that has the chart as dependencies with these aliases. */
   readonly aliases?: readonly string[];
+  /** Adds the object `Notes/db` with the `text` of NOTES.txt, which `helm template` does not print. */
+  readonly hasNotes?: boolean;
 }
 
 /** Returns the objects of the release `db` in the order of the templates. */
-function renderAll(values: string, { cluster = {}, isUpgrade = false, aliases }: RenderOptions = {}) {
+function renderAll(values: string, { cluster = {}, isUpgrade = false, aliases, hasNotes }: RenderOptions = {}) {
   const parent = temporaryDirectory();
   const chart = join(parent, 'charts/zlayer');
   cpSync(join(ROOT, 'deploy/chart'), chart, { recursive: true });
@@ -49,6 +51,11 @@ function renderAll(values: string, { cluster = {}, isUpgrade = false, aliases }:
       1,
     );
     writeFileSync(join(chart, 'templates/_cluster.tpl'), `{{ define "zlayer.cluster" }}${found}{{ end }}`);
+  }
+  if (hasNotes) {
+    const notes = readFileSync(join(chart, 'templates/NOTES.txt'), 'utf8');
+    const object = '{ kind: Notes, metadata: { name: db }, text: {{ include "notes" . | quote }} }';
+    writeFileSync(join(chart, 'templates/notes.yaml'), `{{ define "notes" }}${notes}{{ end }}${object}`);
   }
   const dependencies = aliases?.map((alias) => ({
     name: 'zlayer',
@@ -79,14 +86,15 @@ function render(values: string, options?: RenderOptions) {
   return new Map(renderAll(values, options).map((object) => [`${object.kind}/${object.metadata.name}`, object]));
 }
 
-/** Returns a cluster that runs the release, with one letter for each pod: `R` if it is ready. */
+/** Returns a cluster that runs the release, with one letter for each pod: `R` if it is ready, `T` if also terminating. */
 function running(values: string, pods = 'RRR', options?: RenderOptions): Cluster {
   return {
     statefulSets: renderAll(values, options)
       .filter(({ kind }) => kind === 'StatefulSet')
       .map((object) => ({ ...object, status: { readyReplicas: pods.split('R').length - 1 } })),
     pods: [...pods].map((pod) => ({
-      status: { conditions: [{ type: 'Ready', status: pod === 'R' ? 'True' : 'False' }] },
+      metadata: pod === 'T' ? { deletionTimestamp: '2026-01-01T00:00:00Z' } : {},
+      status: { conditions: [{ type: 'Ready', status: pod === '-' ? 'False' : 'True' }] },
     })),
     configMap: { data: {} },
   };
@@ -198,6 +206,7 @@ describe('the Helm chart', { skip }, () => {
       const [first, second] = [1, 2].map(() => renderAll(`product=sqlite,${RENDERED},clusterState=${state}`, options));
       assert.deepEqual(first, second);
       assert.doesNotMatch(JSON.stringify(first), /helm.sh\/hook/);
+      assert.doesNotMatch(JSON.stringify(first), /first-start/, 'a failed installation may have left a permission');
       assert.deepEqual(
         first?.filter(({ kind }) => kind === 'ConfigMap').map(({ data }) => data),
         [{ CLUSTER_STATE: state }],
@@ -226,6 +235,19 @@ describe('the Helm chart', { skip }, () => {
     assert.deepEqual(upgrade({ ...running(ETCD), ...timedOut }), ['pre ConfigMap']);
     assert.deepEqual(upgrade({ ...running(ETCD, '---'), ...timedOut }, 'clusterState=existing'), ['pre ConfigMap']);
     assert.deepEqual(hooksOf('clusterState=existing', { cluster: timedOut }), ['pre ConfigMap']);
+  });
+
+  test('warns in its notes whenever a revision leaves the permission for a new cluster', () => {
+    const warns = (values: string, cluster: Cluster): boolean => {
+      const objects = render(`${ETCD},${values}`, { cluster, isUpgrade: true, hasNotes: true });
+      return objects.get('Notes/db').text.includes('clusterState=existing');
+    };
+    const timedOut = { firstStart: { data: { CLUSTER_STATE: 'new' } } };
+    assert.equal(warns('image=y', { ...running(ETCD, '---'), ...timedOut }), true);
+    assert.equal(warns('image=y', { ...running(ETCD), ...timedOut }), false);
+    assert.equal(warns('clusterState=new', running(ETCD)), true);
+    assert.equal(warns('maintenance=true', {}), true);
+    assert.equal(warns('maintenance=false', {}), false);
   });
 
   test('gives two dependencies of one parent their own names and selectors, and can be disabled', () => {
@@ -299,6 +321,7 @@ describe('the Helm chart', { skip }, () => {
       render(`${ETCD},${values}`, { cluster: running(ETCD, pods), isUpgrade: true });
     assert.throws(() => upgrade('-RR'), /db-0 is not ready.*set allowDowntimeInRevision=1/);
     assert.throws(() => upgrade('R-R', 'image=y,allowDowntimeInRevision=7'), /db-1 is not ready/);
+    assert.throws(() => upgrade('TRR'), /db-0 is not ready/);
     assert.ok(upgrade('-RR', 'image=y,allowDowntimeInRevision=1'));
     assert.ok(upgrade('-RR', 'replicas=4'), 'no pod is replaced');
     assert.ok(upgrade('RR-'), 'the correction of a broken release');

@@ -8,7 +8,7 @@ a cluster, a list is not empty even if it has no items, or its namespace does no
 {{- $list := lookup "apps/v1" "StatefulSet" $namespace "" }}
 {{- $pods := list }}
 {{- range $index := until (int (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $namespace $name))) }}
-  {{- $pods = append $pods (pick (lookup "v1" "Pod" $namespace (printf "%s-%d" $name $index)) "status") }}
+  {{- $pods = append $pods (pick (lookup "v1" "Pod" $namespace (printf "%s-%d" $name $index)) "metadata" "status") }}
 {{- end }}
 {{- dict
   "isReachable" (not (empty $list))

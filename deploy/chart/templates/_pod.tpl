@@ -1,7 +1,9 @@
 {{/* The pod template of the StatefulSet. */}}
 {{- define "zlayer.pod" -}}
 {{- $product := include (printf "zlayer.product.%s" .Values.product) . | fromYaml }}
-{{- $secrets := include "zlayer.secrets" . | fromYaml -}}
+{{- $secrets := include "zlayer.secrets" . | fromYaml }}
+{{- /* Without a cluster, no hook could withdraw a permission that a failed `helm install` has left behind. */}}
+{{- $hasHooks := (include "zlayer.cluster" . | fromJson).isReachable -}}
 metadata:
   labels: {{- merge (include "zlayer.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
   annotations: {{ toJson .Values.podAnnotations }}
@@ -60,7 +62,9 @@ spec:
       {{- end }}
       envFrom:
         - configMapRef: { name: {{ include "zlayer.fullname" . }}-cluster }
+        {{- if $hasHooks }}
         - configMapRef: { name: {{ include "zlayer.fullname" . }}-first-start, optional: true }
+        {{- end }}
         {{- range .Values.envFrom }}
         - {{ toJson . }}
         {{- end }}
@@ -108,7 +112,9 @@ spec:
       projected:
         sources:
           - configMap: { name: {{ include "zlayer.fullname" . }}-cluster }
+          {{- if $hasHooks }}
           - configMap: { name: {{ include "zlayer.fullname" . }}-first-start, optional: true }
+          {{- end }}
     {{- range $folder, $secret := $secrets }}
     - { name: {{ $folder }}, secret: { secretName: {{ quote $secret }} } }
     {{- end }}

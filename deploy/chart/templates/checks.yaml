@@ -74,8 +74,8 @@
   {{- end }}
 
   {{- /*
-  Kubernetes replaces the pods from the last to the first, and waits for each to be ready. It does not notice a pod that is down
-  before it gets there. A release that has failed on the last pod can therefore be corrected.
+  Kubernetes replaces the pods from the last to the first, and waits for each to be ready, but ignores those with a lower number.
+  The danger is therefore a ready pod above one that is down. A release that has failed on the last pod can be corrected.
   */}}
   {{- $replacesPods := ne (dig "zlayer/pod-hash" "" $annotations) (include "zlayer.podHash" $) }}
   {{- $isChecked := and $replacesPods (not $.Values.maintenance) (ne (int $.Values.allowDowntimeInRevision) (int $.Release.Revision)) }}
@@ -87,6 +87,8 @@
     {{- range dig "status" "conditions" list $pod }}
       {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
     {{- end }}
+    {{- /* A pod that is shutting down, as in a drain, is still reported as ready for some seconds. */}}
+    {{- $isReady = and $isReady (not (dig "metadata" "deletionTimestamp" "" $pod)) }}
     {{- if and (not $isReady) $scalesDown (lt $index $peers) }}
       {{- fail (printf "cannot scale down while %s is not ready, because another pod may hold its vote" $podName) }}
     {{- else if not $isReady }}

@@ -1,8 +1,26 @@
 {{- /*
-Pods that have all lost their volumes look like those of a first start. One hook therefore creates a ConfigMap that lets
-them create a cluster, and a later hook empties it. Helm does not roll back what a hook has created. These hooks
-exist only in the revision that creates the StatefulSet, and only with clusterState=auto.
+Pods that have all lost their volumes look like those of a first start, so they create a cluster only with permission.
+With clusterState=auto, the revision that creates the StatefulSet has three hooks:
+
+1. A ConfigMap grants the permission. It is a hook because `helm rollback` would restore an ordinary object.
+2. A Job waits for the first pod. Without --wait, Helm would otherwise run the next hook at once.
+3. An empty ConfigMap of the same name withdraws the permission.
 */}}
+
+{{- /* What this revision does with the permission: grant, withdraw, keep, or nothing if there is none. */}}
+{{- define "zlayer.permissionAction" }}
+{{- $cluster := include "zlayer.cluster" . | fromJson }}
+{{- $statefulSet := include "zlayer.statefulSet" (dict "root" . "cluster" $cluster) | fromJson }}
+{{- $isAuto := eq .Values.clusterState "auto" }}
+{{- /* An upgrade is a first start if it adds the chart as a dependency. If only the StatefulSet was deleted, the ConfigMaps exist. */}}
+{{- $isFirst := and (not $statefulSet) (or .Release.IsInstall (not (or $cluster.configMap $cluster.firstStart))) }}
+{{- if and $isFirst $isAuto }}grant
+{{- else if dig "data" "CLUSTER_STATE" "" $cluster.firstStart }}
+  {{- /* The first start has timed out, or was in maintenance. The permission is needed until a pod is ready. */}}
+  {{- if and $isAuto (not (dig "status" "readyReplicas" 0 $statefulSet)) }}keep{{ else }}withdraw{{ end }}
+{{- end }}
+{{- end }}
+
 {{- define "zlayer.firstStart" }}
 ---
 apiVersion: v1
@@ -20,11 +38,8 @@ data:
 {{- end }}
 
 {{- if include "zlayer.isEnabled" . }}
-{{- $cluster := include "zlayer.cluster" . | fromJson }}
-{{- $statefulSet := include "zlayer.statefulSet" (dict "root" . "cluster" $cluster) | fromJson }}
-{{- /* An upgrade is a first start if it adds the chart as a dependency. A StatefulSet that was merely deleted leaves the rest. */}}
-{{- $isFirst := and (not $statefulSet) (or .Release.IsInstall (not (or $cluster.configMap $cluster.firstStart))) }}
-{{- if and $isFirst (eq .Values.clusterState "auto") }}
+{{- $action := include "zlayer.permissionAction" . }}
+{{- if eq $action "grant" }}
 {{- include "zlayer.firstStart" (dict "root" . "hook" "pre-install,pre-upgrade" "isNew" true) }}
 {{- if not .Values.maintenance }}
 ---
@@ -60,10 +75,7 @@ spec:
             capabilities: { drop: [ALL] }
 {{- include "zlayer.firstStart" (dict "root" . "hook" "post-install,post-upgrade" "isNew" false) }}
 {{- end }}
-{{- else if dig "data" "CLUSTER_STATE" "" $cluster.firstStart }}
-{{- /* The first start has timed out, or was in maintenance, and so has not emptied the ConfigMap. */}}
-{{- if or (ne .Values.clusterState "auto") (dig "status" "readyReplicas" 0 $statefulSet) }}
+{{- else if eq $action "withdraw" }}
 {{- include "zlayer.firstStart" (dict "root" . "hook" "pre-install,pre-upgrade" "isNew" false) }}
-{{- end }}
 {{- end }}
 {{- end }}
