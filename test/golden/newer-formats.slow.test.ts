@@ -1,8 +1,8 @@
 /** Raises one format version in recorded data, and corrects the checksums, as if a newer release had written it. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import { globSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { clearLossMark, recoverQuorum, verifyStorage } from 'zlayer-consensus/offline';
@@ -15,8 +15,10 @@ import {
 } from '../../packages/consensus/src/adapters/storage/wal/log-format.ts';
 import { corruptionErrorIn } from '../../packages/consensus/src/codec/bytes.ts';
 import { RECORD_HEADER_BYTES } from '../../packages/consensus/src/codec/record.ts';
+import { startEtcd } from '../../packages/etcd/src/index.ts';
 import { fnv1a } from '../../packages/etcd/src/snapshot/bolt-pages.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
+import { hashesOf } from '../support/hashes-of.ts';
 import { goldenSharedLog } from './golden-shared-log.ts';
 import { PRODUCTS, productNamed, singleNode } from './products.ts';
 import { copyOf, NEWEST_RELEASE, unpack } from './releases.ts';
@@ -100,7 +102,7 @@ const backupObject: Raise = (bytes, path) => {
 
 const CASES: readonly (readonly [product: string, format: string, files: string, raise: Raise])[] = [
   ...Object.keys(PRODUCTS).map((name) => [name, 'data directory', 'killed/begun.json', json] as const),
-  ['consensus', 'segment', 'stopped/log/*.log', segment],
+  ...Object.keys(PRODUCTS).map((name) => [name, 'segment', 'stopped/log/*.log', segment] as const),
   ['consensus', 'batch', 'killed/log/*.log', lastBatch],
   ['consensus', 'entry', 'stopped/log/*.log', frames('entry', 4)],
   ['consensus', 'change frame', 'stopped/log/*.log', frames('change', 4)],
@@ -108,11 +110,15 @@ const CASES: readonly (readonly [product: string, format: string, files: string,
   ['consensus', 'snapshot', 'stopped/snapshots/*.snapshot', snapshot],
   ['consensus', 'state checksum', 'stopped/snapshots/state-checksum', stateChecksum],
   ['consensus', 'backup', 'backup', snapshot],
-  ['lmdb', 'state', 'stopped/state/*/data.mdb', appliedState],
+  ...['lmdb', 'coordination', 'etcd'].map((name) => [name, 'state', 'stopped/state/*/data.mdb', appliedState] as const),
   ['etcd', 'snapshot', 'backup', bolt],
   ['sqlite', 'database', 'stopped/db-node', json],
   ['sqlite-continuous', 'copy of the pages', 'backup/pages/*/*/*', backupObject],
   ['sqlite-continuous', 'log segment', 'backup/log/*/*/*', backupObject],
+  ['groups', 'catalogue', 'stopped/snapshots/*.snapshot', snapshot],
+  ['groups', 'journal', 'stopped/groups/journal/*.log', frames('entry', RECORD_HEADER_BYTES)],
+  ['groups', 'segment of the archive', 'stopped/groups/archive/*.log', segment],
+  ['sqlite-tenants', 'segment of the journal', 'stopped/groups/journal/*.log', segment],
   ['groups', 'backup', 'backup/manifest.jsonl', json],
 ];
 
@@ -122,15 +128,6 @@ function raiseIn(root: string, files: string, raise: Raise): void {
     raise(bytes, path);
     writeFileSync(path, bytes);
   }
-}
-
-/** Hashes every file except LMDB's lock, which holds no data. */
-function hashesOf(root: string): Record<string, string> {
-  const files = readdirSync(root, { recursive: true, withFileTypes: true }).filter(
-    (file) => file.isFile() && file.name !== 'lock.mdb',
-  );
-  const paths = files.map(({ parentPath, name }) => join(parentPath, name));
-  return Object.fromEntries(paths.map((path) => [relative(root, path), hash('sha256', readFileSync(path))]));
 }
 
 describe('a newer format is refused, and no file changes', { concurrency: 4 }, () => {
@@ -153,7 +150,7 @@ describe('a newer format is refused, and no file changes', { concurrency: 4 }, (
   }
 
   for (const part of ['journal', 'archive']) {
-    test(`groups: ${part}`, async (t) => {
+    test(`the shared log of groups: ${part}`, async (t) => {
       const directory = copyOf(t, join(NEWEST_RELEASE, goldenSharedLog.name));
       raiseIn(directory, `${part}/*.log`, frames('entry', RECORD_HEADER_BYTES));
       const before = hashesOf(directory);
@@ -161,6 +158,14 @@ describe('a newer format is refused, and no file changes', { concurrency: 4 }, (
       assert.deepEqual(hashesOf(directory), before);
     });
   }
+
+  test('etcd: data directory, with generated certificates', async (t) => {
+    const dataDir = join(unpack(t, NEWEST_RELEASE, 'etcd.data'), 'stopped');
+    raiseIn(dataDir, 'begun.json', json);
+    const before = hashesOf(dataDir);
+    await assert.rejects(startEtcd({ dataDir, autoTls: true, listenClientUrls: ['https://127.0.0.1:0'] }), REFUSAL);
+    assert.deepEqual(hashesOf(dataDir), before);
+  });
 
   test('offline tools: data directory', async (t) => {
     const directory = join(unpack(t, NEWEST_RELEASE, 'consensus.data'), 'stopped');
@@ -171,6 +176,15 @@ describe('a newer format is refused, and no file changes', { concurrency: 4 }, (
     await assert.rejects(clearLossMark(directory), REFUSAL);
     assert.deepEqual(hashesOf(directory), before);
   });
+});
+
+test('a host that has lost its groups is refused, and no file changes', async (t) => {
+  const directory = join(unpack(t, NEWEST_RELEASE, 'groups.data'), 'stopped');
+  const [address = ''] = await freeAddresses(1);
+  rmSync(join(directory, 'groups'), { recursive: true });
+  const before = hashesOf(directory);
+  await assert.rejects(productNamed('groups').start(singleNode(directory, address)), { code: 'IDENTITY' });
+  assert.deepEqual(hashesOf(directory), before);
 });
 
 test('a data directory whose version cannot be read is refused', async (t) => {

@@ -16,6 +16,7 @@ export { parseAddress } from './adapters/network/http/peer-address.ts';
 export { listenAt } from './adapters/network/http/raft-service.ts';
 export { ServiceCounters } from './adapters/network/http/server-stream.ts';
 export { TlsRotation } from './adapters/network/http/tls.ts';
+export { checkDirectoryFormat } from './adapters/storage/data-directory.ts';
 export { fillDirectory } from './adapters/storage/fill-directory.ts';
 export { hashOfEntry } from './adapters/storage/memory/value-hash.ts';
 export { type DirectoryLock, LOCK_OPTIONS, lockDirectory } from './adapters/system/directory-lock.ts';

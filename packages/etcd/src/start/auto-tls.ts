@@ -5,6 +5,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { ConfigError } from 'zlayer-consensus';
+import { checkDirectoryFormat } from 'zlayer-consensus/toolkit';
 import type { EtcdOptions } from '../wire/options.ts';
 import { CLUSTER_TOKEN, dataDirOf, isLoopback } from './resolve-options.ts';
 
@@ -114,6 +115,8 @@ function hostsOf(urls: readonly string[]): readonly string[] {
 }
 
 async function folderFor(name: string, options: EtcdOptions): Promise<string> {
+  // The node checks this too, but only after the certificates are written.
+  await checkDirectoryFormat(dataDirOf(options));
   const folder = join(dataDirOf(options), 'fixtures', name);
   await mkdir(folder, { recursive: true, mode: 0o700 });
   return folder;

@@ -4,7 +4,6 @@ import {
   BusyError,
   ConsensusError,
   type ConsensusNode,
-  IdentityError,
   type LogIndex,
   MembershipError,
   type NodeId,
@@ -26,10 +25,10 @@ import {
   isLost,
   isRemoved,
   type ReplicaRecord,
-  unsupportedMessage,
   versionProblem,
 } from './catalogue-state.ts';
 import { type GroupName, KIND_PATTERN, labelOf, nameText } from './names.ts';
+import { checkStores, listsStores, replicaIn } from './own-stores.ts';
 import { type Candidate, place } from './placement.ts';
 
 export interface CatalogueDeps {
@@ -67,9 +66,7 @@ export class Catalogue {
 
   /** True if the local copy lists this host with its stores. */
   get hasOwnRecord(): boolean {
-    const { id, storeId, instanceId } = this.#deps.own;
-    const record = this.state.hosts.get(id);
-    return record?.storeId === storeId && record.instanceId === instanceId;
+    return listsStores(this.state, this.#deps.own);
   }
 
   /** The number of replicas that a group should have. */
@@ -81,14 +78,6 @@ export class Catalogue {
   /** The request version with which the groups of a kind apply new requests. */
   activeVersion(kind: string): number {
     return this.state.versions.get(kind) ?? 1;
-  }
-
-  /** @throws StorageError if a version is active that is newer than this release supports */
-  checkVersions(): void {
-    const outdated = this.#deps.own.versions.find(({ kind, max }) => max < this.activeVersion(kind));
-    if (outdated !== undefined) {
-      throw new StorageError(unsupportedMessage(outdated, this.activeVersion(outdated.kind)));
-    }
   }
 
   find(name: GroupName): GroupRecord | undefined {
@@ -105,9 +94,8 @@ export class Catalogue {
   }
 
   /** Returns the replica of a group that belongs in this host's store. */
-  ownReplica({ replicas }: GroupRecord): ReplicaRecord | undefined {
-    const replica = replicas.find(({ host }) => host === this.#deps.own.id);
-    return replica !== undefined && this.hasOwnRecord && !isLost(this.state, replica) ? replica : undefined;
+  ownReplica(record: GroupRecord): ReplicaRecord | undefined {
+    return replicaIn(this.state, this.#deps.own, record);
   }
 
   /** True if the host that the catalogue records under this ID is in the cluster's membership. */
@@ -221,33 +209,13 @@ export class Catalogue {
   }
 
   /**
-   * @throws IdentityError if the host has kept its copy of the catalogue, but not the groups that it lists, or if the
-   * catalogue was recovered in a way that would reuse the IDs of groups
-   */
-  checkStore(): void {
-    const { clusterId } = this.state;
-    if (clusterId !== null && this.#clusterId !== null && clusterId !== this.#clusterId) {
-      const problem =
-        'the catalogue was recovered with `--bump-index 0`, so new groups would get the IDs of existing ones';
-      throw new IdentityError(`${problem}: repeat the recovery without that option`, 'data-lost');
-    }
-    const { id, instanceId, storeId } = this.#deps.own;
-    const record = this.state.hosts.get(id);
-    if (record?.instanceId === instanceId && record.storeId !== storeId) {
-      const problem = `host ${id} stored its groups in the log ${record.storeId}, but found the log ${storeId}`;
-      const remedy = 'put the subdirectory `groups` back, or empty the data directory and start with `join: true`';
-      throw new IdentityError(`${problem}: ${remedy}`, 'data-lost');
-    }
-  }
-
-  /**
    * Records this host with its store, zone, kinds and versions. Retries until that succeeds or the node stops.
    * @param check - Runs once the local copy is up to date, before `isRegistered` becomes true.
    */
   async register(check: () => Promise<void>): Promise<void> {
     const { own } = this.#deps;
     for (let isDone = false; !isDone; ) {
-      this.checkStore();
+      checkStores(this.state, own, this.#clusterId);
       const replaces = this.state.hosts.get(own.id)?.since ?? null;
       try {
         isDone = await this.#tryRegister(replaces);

@@ -137,7 +137,7 @@ export function createHostParts(deps: HostDeps): HostParts {
   const repair: Repair = new Repair({ node: handle, log, catalogue, replicas, router });
   const logLoss = new LogLoss({ node: handle, log, catalogue, replicas, repair });
   const scrub = new Scrub({ ...deps, log, catalogue, replicas, router, kinds, intervalMs: scrubIntervalMs });
-  const releases = new Releases({ node: handle, log, catalogue, replicas, versions });
+  const releases = new Releases({ node: handle, log, catalogue, replicas });
   const diverged = new DivergedGroups({ node: handle, log, catalogue, replicas, router });
   const monitor = new Monitor({ ...deps, node: handle, catalogue, replicas, repair, releases, diverged });
   const readiness = new Readiness({ ...deps, node: handle, catalogue, replicas, repair, mover });

@@ -1,5 +1,6 @@
 /** `startHost`: starts the node of the catalogue, opens the shared log beside it, and registers the host. */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   type AutopilotOptions,
@@ -11,7 +12,8 @@ import {
   startAutopilot,
 } from 'zlayer-consensus';
 import type { AppHost, AppInstance, NodeApp } from 'zlayer-consensus/app';
-import { COMMON_NODE_OPTIONS, handleOf } from 'zlayer-consensus/extension';
+import { COMMON_NODE_OPTIONS, type Environment, handleOf } from 'zlayer-consensus/extension';
+import type { StoreIdentity } from 'zlayer-consensus/ports';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import {
   abortable,
@@ -29,12 +31,15 @@ import {
   type CatalogueRequest,
   type CatalogueResponse,
   type CatalogueState,
+  type HostInfo,
   initialCatalogue,
 } from '../catalogue/catalogue-state.ts';
 import { KIND_PATTERN } from '../catalogue/names.ts';
+import { checkStores } from '../catalogue/own-stores.ts';
 import type { SharedLogOptions } from '../log/recover-shared-log.ts';
 import { memorySharedLogStores, openSharedLog, SharedLog } from '../log/shared-log.ts';
 import { type Kinds, versionsOf } from '../routing/kinds.ts';
+import { checkActiveVersions, checkReplicaVersions } from '../upkeep/releases.ts';
 import { Host } from './host.ts';
 import { createHostParts, type HostSettings } from './host-parts.ts';
 import { HostService, isHostMethod } from './service.ts';
@@ -117,19 +122,23 @@ export async function startHost<Of extends Kinds>(options: HostOptions<Of>): Pro
 async function startHere(options: HostOptions): Promise<Host> {
   const { directory, signal, autopilot } = options;
   const nodeOptions = Object.entries(options).filter(([name]) => !Object.hasOwn(SETTINGS, name));
-  const builder = new HostBuilder(options, directory && join(directory, 'groups', 'state'));
+  const groups = directory && join(directory, 'groups');
+  const builder = new HostBuilder(options, {
+    stateDirectory: groups && join(groups, 'state'),
+    isLogMissing: () => groups !== undefined && !existsSync(join(groups, 'journal')),
+    openLog: (logOptions) =>
+      groups === undefined
+        ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
+        : openSharedLog({ ...logOptions, directory: groups }),
+  });
   // Safe: these are the options of a node, which `startHost` has checked.
   const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
   const node = await createNode({
     ...given,
     autopilot: autopilot && { ...autopilot, replaceAfterMs: autopilot.replaceAfterMs ?? NEVER_MS },
     app: builder,
-  });
-  const host = await builder.open(node, (logOptions) =>
-    directory === undefined
-      ? SharedLog.open({ ...logOptions, ...memorySharedLogStores() })
-      : openSharedLog({ ...logOptions, directory: join(directory, 'groups') }),
-  );
+  }).catch(builder.closeAndThrow);
+  const host = await builder.open(node);
   try {
     await node.ready;
     await abortable(builder.register(host), signal);
@@ -140,23 +149,33 @@ async function startHere(options: HostOptions): Promise<Host> {
   return host;
 }
 
+/** Where a host keeps its groups. @internal */
+export interface GroupStorage {
+  readonly stateDirectory?: string | undefined;
+  /** True if `openLog` would create a log. */
+  readonly isLogMissing?: () => boolean;
+  readonly openLog: (options: SharedLogOptions) => Promise<SharedLog>;
+}
+
 /** Assembles a host from any ports: build a node with `instantiate`, then call `open` and `register`. @internal */
 export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> {
   readonly #settings: HostSettings<Of> & Partial<Pick<HostOptions, 'autopilot' | 'peers'>>;
-  readonly #stateDirectory: string | undefined;
+  readonly #storage: GroupStorage;
+  readonly #versions: HostInfo['versions'];
+  #log: SharedLog | null = null;
   #state: () => CatalogueState = initialCatalogue;
   #service: HostService | null = null;
 
-  constructor(settings: HostSettings<Of>, stateDirectory?: string) {
-    for (const [name, kind] of Object.entries(settings.kinds)) {
-      const { min, max } = versionsOf(kind);
+  constructor(settings: HostSettings<Of>, storage: GroupStorage) {
+    this.#versions = Object.entries(settings.kinds).map(([kind, definition]) => ({ kind, ...versionsOf(definition) }));
+    for (const { kind, min, max } of this.#versions) {
       // The catalogue would keep an invalid version permanently. An activation stores it in 32 bits.
       if (!(Number.isInteger(min) && Number.isInteger(max) && min >= 1 && max >= min && max < 2 ** 32)) {
-        throw new RangeError(`the versions of the kind '${name}' must be integers with 1 <= min <= max < 2^32`);
+        throw new RangeError(`the versions of the kind '${kind}' must be integers with 1 <= min <= max < 2^32`);
       }
     }
     this.#settings = settings;
-    this.#stateDirectory = stateDirectory;
+    this.#storage = storage;
   }
 
   instantiate({ clock, timers }: AppHost = {}): AppInstance<unknown, unknown> {
@@ -170,12 +189,12 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     const recoveryRequest = (bumpIndex: number): CatalogueRequest => ({ type: 'recover', bumpIndex });
     this.#state = () => stateMachine.state;
     return {
-      stateMachine: Object.assign(stateMachine, { recoveryRequest }),
+      stateMachine: Object.assign(stateMachine, { recoveryRequest, beforeStart: this.#openLog }),
       attach: (node) => {
         handleOf(node).extend({
           // Deleting and moving groups frees up space. The placement of a new group checks the space.
           ignoresDiskSpace: true,
-          startupProblem: () => (this.#service === null ? 'this host is opening its shared log' : null),
+          startupProblem: () => (this.#service === null ? 'this host is checking its shared log' : null),
           intercept: (from, request, options) => {
             if (!isHostMethod(request.method)) {
               return null;
@@ -191,45 +210,55 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
     };
   }
 
-  /** Opens the shared log and starts serving. The node is shut down if that fails. */
-  async open(
-    node: ConsensusNode<unknown, unknown>,
-    openLog: (options: SharedLogOptions) => Promise<SharedLog>,
-  ): Promise<Host<Of>> {
-    const { nodeId, config, clock, timers, random, logger, fail } = handleOf(node).env;
-    let log: SharedLog | null = null;
+  /** Runs before the node of the catalogue does, so that a refused start changes no file. */
+  readonly #openLog = async (env: Environment, { instanceId, clusterId }: StoreIdentity): Promise<void> => {
+    const { nodeId, config, clock, timers, random, logger, fail } = env;
+    const state = this.#state;
+    checkActiveVersions(state(), this.#versions);
+    if (this.#storage.isLogMissing?.() === true) {
+      checkStores(state(), { id: nodeId, instanceId, storeId: null }, clusterId);
+    }
+    const log = await this.#storage.openLog({
+      nodeId,
+      clusterName: config.clusterName,
+      newInstanceId: random.uniqueId(),
+      clock,
+      timers,
+      storageTimeoutMs: config.storageTimeoutMs,
+      onFailure: fail,
+      onCleanupFailure: (error) => logger.warn({ nodeId, error }, 'failed to remove an obsolete file'),
+    });
+    this.#log = log;
+    for (const warning of log.warnings) {
+      logger.warn({ nodeId }, warning);
+    }
+    const own = { id: nodeId, instanceId, storeId: log.instanceId };
+    checkStores(state(), own, clusterId);
+    await checkReplicaVersions({ timers, log, state, own }, this.#versions);
+  };
+
+  /** For a start that fails before there is a host: closes the shared log. */
+  readonly closeAndThrow = async (error: unknown): Promise<never> => {
+    await Promise.allSettled([this.#log?.close()]);
+    throw error;
+  };
+
+  /** Starts serving. The node is shut down if that fails. */
+  async open(node: ConsensusNode<unknown, unknown>): Promise<Host<Of>> {
     try {
-      log = await openLog({
-        nodeId,
-        clusterName: config.clusterName,
-        newInstanceId: random.uniqueId(),
-        clock,
-        timers,
-        storageTimeoutMs: config.storageTimeoutMs,
-        onFailure: fail,
-        onCleanupFailure: (error) => logger.warn({ nodeId, error }, 'failed to remove an obsolete file'),
-      });
-      for (const warning of log.warnings) {
-        logger.warn({ nodeId }, warning);
-      }
       const parts = createHostParts({
-        // Safe: the node runs the state machine from `instantiate`.
+        // Safe: the node runs the state machine from `instantiate`, and has therefore opened the log.
         node: node as ConsensusNode<CatalogueRequest, CatalogueResponse>,
+        log: this.#log as SharedLog,
         state: this.#state,
-        log,
         settings: this.#settings,
-        stateDirectory: this.#stateDirectory,
+        stateDirectory: this.#storage.stateDirectory,
       });
-      parts.catalogue.checkStore();
-      parts.catalogue.checkVersions();
-      await parts.releases.checkReplicas();
       await parts.logLoss.check();
       this.#service = new HostService(parts);
       return new Host<Of>(parts);
     } catch (error) {
-      await Promise.allSettled([log?.close()]);
-      await node.shutdown();
-      throw error;
+      return await this.closeAndThrow(error).finally(() => node.shutdown());
     }
   }
 
@@ -238,20 +267,22 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
    * the host yet, since it needs a quorum.
    */
   async register({ parts }: Host<Of>): Promise<void> {
-    const { catalogue, logLoss, node } = parts;
+    const { catalogue, log, logLoss, node } = parts;
+    const { env, identity } = handleOf(node);
+    const own = { id: env.nodeId, instanceId: identity.instanceId, storeId: log.instanceId };
     const registering = catalogue.register(async () => {
       await logLoss.check();
-      // The copy of the catalogue that `open` has used may have lacked the newest groups.
-      await parts.releases.checkReplicas();
+      // The copy of the catalogue that the start has used may have lacked the newest groups.
+      await checkReplicaVersions({ timers: env.timers, log, state: this.#state, own }, this.#versions);
     });
     // `STOPPED` means that the node is shutting down, which is not a failure.
-    registering.catch((error: unknown) => error instanceof StoppedError || handleOf(node).env.fail(error));
+    registering.catch((error: unknown) => error instanceof StoppedError || env.fail(error));
     if (!catalogue.hasOwnRecord) {
       await registering;
     }
     if (this.#settings.autopilot === undefined) {
       const voters = catalogue.state.founderCount >= 5 ? 5 : 3;
-      const stableMs = gracePeriodMs(handleOf(node).env.config);
+      const stableMs = gracePeriodMs(env.config);
       startAutopilot(node, { voters, stableMs, replaceAfterMs: NEVER_MS, peers: this.#settings.peers });
     }
   }

@@ -2,11 +2,18 @@
 
 import { MembershipError, type NodeId, StorageError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
+import type { Timers } from 'zlayer-consensus/ports';
 import { Deadline, schema as is, sleep } from 'zlayer-consensus/toolkit';
 import { askHost } from '../catalogue/ask-host.ts';
 import type { Catalogue } from '../catalogue/catalogue.ts';
-import type { GroupRecord, HostInfo } from '../catalogue/catalogue-state.ts';
+import {
+  type CatalogueState,
+  type GroupRecord,
+  type HostInfo,
+  unsupportedMessage,
+} from '../catalogue/catalogue-state.ts';
 import { labelOf } from '../catalogue/names.ts';
+import { type OwnStores, replicaIn } from '../catalogue/own-stores.ts';
 import { inSteps } from '../catalogue/scan.ts';
 import type { GroupSummary, SharedLog } from '../log/shared-log.ts';
 import type { Replicas } from '../replicas/replicas.ts';
@@ -16,7 +23,6 @@ export interface ReleasesDeps {
   readonly log: SharedLog;
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
-  readonly versions: HostInfo['versions'];
 }
 
 /** The remote method that returns a host's part of `Releases.listPending`. */
@@ -39,26 +45,59 @@ interface Stored {
   readonly summary: GroupSummary;
 }
 
+/** What a host has stored. */
+export interface HostData {
+  readonly timers: Timers;
+  readonly log: SharedLog;
+  readonly state: () => CatalogueState;
+  readonly own: OwnStores;
+}
+
+/** @throws StorageError if a version is active that is newer than this release supports */
+export function checkActiveVersions(state: CatalogueState, versions: HostInfo['versions']): void {
+  for (const supported of versions) {
+    const active = state.versions.get(supported.kind) ?? 1;
+    if (supported.max < active) {
+      throw new StorageError(unsupportedMessage(supported, active));
+    }
+  }
+}
+
+/** @throws StorageError if a replica on this host needs an older version than the `versions.min` of its kind */
+export async function checkReplicaVersions(data: HostData, versions: HostInfo['versions']): Promise<void> {
+  for (const { kind, min } of versions.filter((each) => each.min > 1)) {
+    const stranded = await findReplicas(data, ({ record, summary }) => record.kind === kind && summary.version < min);
+    if (stranded[0] !== undefined) {
+      throw new StorageError(
+        `host ${data.own.id} does not start, because ${stranded.length} of its replicas, such as ` +
+          `${labelOf(stranded[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
+          'release with both versions on all hosts, and then `zlayer-consensus groups upgrade`',
+      );
+    }
+  }
+}
+
+async function findReplicas(data: HostData, matches: (stored: Stored) => boolean, after = 0): Promise<GroupRecord[]> {
+  const { timers, log, state } = data;
+  const found: GroupRecord[] = [];
+  for await (const ids of inSteps(log.groups(), timers)) {
+    for (const record of ids.flatMap((id) => (id > after && state().groups.get(id)) || [])) {
+      const own = replicaIn(state(), data.own, record);
+      const summary = log.summary(record.id);
+      const isUsable = own !== undefined && own.isCorrupt !== true && summary?.instanceId === String(own.generation);
+      if (isUsable && matches({ record, summary })) {
+        found.push(record);
+      }
+    }
+  }
+  return found;
+}
+
 export class Releases {
   readonly #deps: ReleasesDeps;
 
   constructor(deps: ReleasesDeps) {
     this.#deps = deps;
-  }
-
-  /** @throws StorageError if a replica on this host needs an older version than the `versions.min` of its kind */
-  async checkReplicas(): Promise<void> {
-    const { node, versions } = this.#deps;
-    for (const { kind, min } of versions.filter((each) => each.min > 1)) {
-      const stranded = await this.#find(({ record, summary }) => record.kind === kind && summary.version < min);
-      if (stranded[0] !== undefined) {
-        throw new StorageError(
-          `host ${node.env.nodeId} does not start, because ${stranded.length} of its replicas, such as ` +
-            `${labelOf(stranded[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
-            'release with both versions on all hosts, and then `zlayer-consensus groups upgrade`',
-        );
-      }
-    }
   }
 
   async countOutdated(): Promise<Outdated> {
@@ -114,20 +153,10 @@ export class Releases {
   }
 
   /** Leaves out the replicas that are corrupt or removed, which no release will start. */
-  async #find(matches: (stored: Stored) => boolean, after = 0): Promise<GroupRecord[]> {
+  #find(matches: (stored: Stored) => boolean, after = 0): Promise<GroupRecord[]> {
     const { node, log, catalogue } = this.#deps;
-    const found: GroupRecord[] = [];
-    for await (const ids of inSteps(log.groups(), node.env.timers)) {
-      for (const record of ids.flatMap((id) => (id > after && catalogue.state.groups.get(id)) || [])) {
-        const own = catalogue.ownReplica(record);
-        const summary = log.summary(record.id);
-        const isUsable = own !== undefined && own.isCorrupt !== true && summary?.instanceId === String(own.generation);
-        if (isUsable && matches({ record, summary })) {
-          found.push(record);
-        }
-      }
-    }
-    return found;
+    const own = { id: node.env.nodeId, instanceId: node.identity.instanceId, storeId: log.instanceId };
+    return findReplicas({ timers: node.env.timers, log, state: () => catalogue.state, own }, matches, after);
   }
 }
 

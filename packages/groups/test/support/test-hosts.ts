@@ -193,18 +193,20 @@ export class TestHosts<Of extends Kinds> {
     const { process, transport } = this.#spawn(id);
     const running: Machine<Of>['running'] = { process, transport, host: null };
     machine.running = running;
+    const fileSystem = machine.groupsDisk.fileSystemOf(process);
     // Safe: a test that overrides the kinds calls only those that the host has.
-    const builder = new HostBuilder({ ...settings, ...overrides } as HostSettings<Of>);
+    const builder = new HostBuilder({ ...settings, ...overrides } as HostSettings<Of>, {
+      openLog: (options) =>
+        openSharedLog({ ...options, directory: '/groups', fileSystem, segmentBytes: 16_384, checkpointBytes }),
+    });
     const { stateMachine, attach } = builder.instantiate({ clock: process, timers: process });
     const node = await new ConsensusNodeBuilder(id, this.addressOf(id))
       .withConfig(drawConfig?.() ?? config)
       .withLogger(this.#logger(id))
       .withPorts({ clock: process, timers: process, random: this.#fork() })
-      .buildWith(machine.catalogueDisk.openStores(process), stateMachine, transport);
-    const fileSystem = machine.groupsDisk.fileSystemOf(process);
-    const host = await builder.open(attach(node), (options) =>
-      openSharedLog({ ...options, directory: '/groups', fileSystem, segmentBytes: 16_384, checkpointBytes }),
-    );
+      .buildWith(machine.catalogueDisk.openStores(process), stateMachine, transport)
+      .catch(builder.closeAndThrow);
+    const host = await builder.open(attach(node));
     await node.bootstrapIfNeeded({ peers: peerIds.map((peer) => this.addressOf(peer)) });
     await builder.register(host);
     running.host = host;

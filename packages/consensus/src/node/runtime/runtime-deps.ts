@@ -1,9 +1,10 @@
 /** The identity, configuration and ports from which `Runtime.start` creates a node. */
 
 import type { NodeConfig } from '../../base/config.ts';
+import type { Environment } from '../../base/environment.ts';
 import type { Clock, Random, Timers } from '../../base/ports/clock.ts';
 import type { Codec } from '../../base/ports/codec.ts';
-import type { LogStore } from '../../base/ports/log-store.ts';
+import type { LogStore, StoreIdentity } from '../../base/ports/log-store.ts';
 import type { Network } from '../../base/ports/network.ts';
 import type { SnapshotStore } from '../../base/ports/snapshot-store.ts';
 import type { StateMachine } from '../../base/ports/state-machine.ts';
@@ -13,6 +14,12 @@ import type { CheckedCodec } from '../../engine/apply/checked-codec.ts';
 import type { ReplicatedState } from '../../engine/apply/replicated-state.ts';
 import type { StartProgress } from '../../engine/recovery/start-progress.ts';
 
+/** Lets the catalogue of groups check the other stores of its host. It is not part of the port. */
+interface StartHook {
+  /** Called once the state is recovered, before the node votes, replicates or saves anything. A rejection refuses the start. */
+  beforeStart?(env: Environment, identity: StoreIdentity): Promise<void>;
+}
+
 export interface RuntimeDeps {
   readonly nodeId: NodeId;
   /** The `host:port` at which peers reach this node. */
@@ -20,7 +27,7 @@ export interface RuntimeDeps {
   readonly config: NodeConfig;
   readonly logStore: LogStore;
   readonly snapshotStore: SnapshotStore;
-  readonly stateMachine: StateMachine<unknown, unknown>;
+  readonly stateMachine: StateMachine<unknown, unknown> & StartHook;
   readonly codec: Codec<unknown, unknown>;
   readonly network: Network;
   readonly clock: Clock;

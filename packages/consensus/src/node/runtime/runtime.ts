@@ -100,6 +100,9 @@ export class Runtime {
     try {
       const stores = await openStores(ports);
       const runtime = new Runtime(ports, stores, profile);
+      if (given.stateMachine.beforeStart !== undefined) {
+        await given.stateMachine.beforeStart(runtime.env, stores.identity);
+      }
       const runChecks = profile.monitor(runtime.env, runtime.#components);
       stores.onLateFailure(runtime.env.fail);
       await ports.network.open(runtime.inbound, ports.config);
