@@ -9,7 +9,8 @@ import { publishedWorkspaces, ROOT } from './workspaces.ts';
 const REHEARSAL_FAILED = 2;
 
 await runCommand(async (argv) => {
-  const description = 'Packs all packages, publishes them to a temporary local registry, and tests them from there.';
+  const description =
+    'Packs all packages, tests them from a temporary local registry, and upgrades the previous release.';
   const [version] = createCommand('release', description)
     .argument('[version]', 'first set this version in the working tree; by default no source file changes')
     .parse(argv, { from: 'user' }).args;
@@ -22,17 +23,12 @@ await runCommand(async (argv) => {
   }
   rmSync(RELEASE_FOLDER, { recursive: true, force: true });
   packWorkspaces(publishedWorkspaces(), RELEASE_FOLDER);
-  const { status } = spawnSync(
-    process.execPath,
-    ['tools/test.ts', '--test-timeout=900000', 'test/compat/rehearsal.ts'],
-    {
-      cwd: ROOT,
-      stdio: 'inherit',
-    },
-  );
-  if (status !== 0) {
-    console.error(`the rehearsal failed; do not publish the tarballs in ${RELEASE_FOLDER}`);
-    return REHEARSAL_FAILED;
+  for (const file of ['test/compat/rehearsal.ts', 'test/compat/upgrade.ts']) {
+    const args = ['tools/test.ts', '--test-timeout=3600000', file];
+    if (spawnSync(process.execPath, args, { cwd: ROOT, stdio: 'inherit' }).status !== 0) {
+      console.error(`the rehearsal failed; do not publish the tarballs in ${RELEASE_FOLDER}`);
+      return REHEARSAL_FAILED;
+    }
   }
   console.log(`the rehearsal passed; the tarballs are in ${RELEASE_FOLDER}`);
   return EXIT_CODES.ok;

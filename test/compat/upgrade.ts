@@ -1,0 +1,265 @@
+/**
+ * The upgrade that `npm run release` starts: takes each product from the tarballs of the previous release to those in
+ * `release/`, back, and forward again, under checked load. See docs/internals/development.md for its settings.
+ */
+import assert from 'node:assert/strict';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { type TestContext, test } from 'node:test';
+import { stopOnSignals } from 'zlayer-consensus';
+import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
+import { ROOT } from '../../tools/package/workspaces.ts';
+import { hashesOf } from '../support/hashes-of.ts';
+import { killAllCommands, Project } from './project.ts';
+import { Cluster, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
+
+/** The commit of release 0.1.0. Change it after each release. */
+const PREVIOUS_RELEASE = '6b99de05';
+
+const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
+const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'etcd', 'groups'];
+/** The health reasons and log messages that report a wrong state. */
+const ALARM =
+  /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|the same state).*$/m;
+
+test('the upgrade from the previous release', async (t) => {
+  stopOnSignals(killAllCommands);
+  const projects = {
+    previous: await install(t, PREVIOUS_TARBALLS ?? (await packPreviousRelease(t))),
+    current: await install(t, CURRENT_TARBALLS),
+  };
+  const script = `import { PROTOCOL_MAX } from 'zlayer-consensus/ports'; process.stdout.write(String(PROTOCOL_MAX))`;
+  const protocol = Number(await projects.previous.run(`node --input-type=module --eval "${script}"`));
+  const folders = { previous: projects.previous.folder, current: projects.current.folder };
+  for (const product of PRODUCTS) {
+    await t.test(product, (inner) => new Upgrade(inner, product, new Cluster(inner, product, folders), protocol).run());
+  }
+});
+
+async function packPreviousRelease(t: TestContext): Promise<string> {
+  const checkout = new Project(t, '');
+  await checkout.run(`git -C ${ROOT} archive --output ${checkout.folder}/source.tar ${PREVIOUS_RELEASE}`);
+  for (const command of ['tar xf source.tar', 'npm ci', 'npm run pack']) {
+    await checkout.run(command);
+  }
+  return join(checkout.folder, 'release');
+}
+
+async function install(t: TestContext, tarballs: string): Promise<Project> {
+  const project = new Project(t, tarballs);
+  project.write('package.json', '{}');
+  project.addFixtures(PROGRAM);
+  await project.run(`npm install ${tarballs}/*.tgz`);
+  return project;
+}
+
+class Upgrade {
+  readonly #product: string;
+  readonly #cluster: Cluster;
+  /** The newest protocol version of the previous release. Version 2 added watches, and cluster version 2. */
+  readonly #previousProtocol: number;
+  /** The length of each process's output after the last deliberate divergence. */
+  readonly #excused = new Map<Member, number>();
+  readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
+  #lastId = 3;
+
+  constructor(t: TestContext, product: string, cluster: Cluster, previousProtocol: number) {
+    this.#product = product;
+    this.#cluster = cluster;
+    this.#previousProtocol = previousProtocol;
+    t.after(() => this.#saveLogs());
+  }
+
+  async run(): Promise<void> {
+    const cluster = this.#cluster;
+    await this.#step('start', () => cluster.form().then(() => retry(() => cluster.member(1).call('writeLarge'))), true);
+    const restoreOld = await this.#backUp('before');
+    await this.#step('upgrade node 1', () => cluster.replace(1, 'current'));
+    await this.#tryMixed('previous');
+    await this.#step('upgrade node 2', () => cluster.replace(2, 'current'));
+    await this.#tryMixed('current');
+    await this.#step('upgrade node 3', () => cluster.replace(3, 'current'));
+    await this.#step('restore the backup from before', () => restoreOld('current'));
+    await this.#step('roll back', () => this.#roll('previous'));
+    await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
+    await this.#step('upgrade again', () => this.#roll('current'));
+    // In groups, a migration that throws would stop the load.
+    if (['memory', 'lmdb'].includes(this.#product) && this.#previousProtocol < 2) {
+      await this.#step('end the rollback', () => this.#endRollback());
+    }
+    await this.#step('restore a new backup on the previous release', async () =>
+      (await this.#backUp('after'))('previous'),
+    );
+    const { acknowledged, failed, gapMs } = this.#total;
+    console.log(
+      `${this.#product}, in all: ${acknowledged} acknowledged, ${failed} failed, longest gap ${Math.round(gapMs)} ms`,
+    );
+  }
+
+  /** Runs a step, and checks the states. Only a step that kills or corrupts a node may make writes fail. */
+  async #step(name: string, run: () => Promise<unknown>, mayFailWrites = false): Promise<void> {
+    const startMs = performance.now();
+    await run().catch((cause) => Promise.reject(new Error(`the step "${name}" failed`, { cause })));
+    await this.#cluster.check();
+    const { acknowledged, failed, gapMs } = this.#cluster.takeTally();
+    const total = this.#total;
+    total.acknowledged += acknowledged;
+    total.failed += failed.length;
+    total.gapMs = Math.max(total.gapMs, gapMs);
+    const seconds = Math.round((performance.now() - startMs) / 1000);
+    console.log(
+      `${this.#product}, ${name}: ${seconds} s, ${acknowledged} acknowledged, ${failed.length} failed, longest gap ${Math.round(gapMs)} ms`,
+    );
+    assert.ok(mayFailWrites || failed.length === 0, `writes failed in the step "${name}": ${failed.join('; ')}`);
+    for (const { id, member } of this.#cluster.history) {
+      const alarm = ALARM.exec(member.stdout.slice(this.#excused.get(member)) + member.stderr);
+      assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
+    }
+  }
+
+  /**
+   * Node 1 runs the current release, node 3 the previous one, and node 2 that of `leader`. Killing the only node of the
+   * other release leaves it no leadership, not even of a group.
+   */
+  async #tryMixed(leader: Release): Promise<void> {
+    const cluster = this.#cluster;
+    const [victim, other] = leader === 'previous' ? ([1, 'current'] as const) : ([3, 'previous'] as const);
+    const kill = async (): Promise<void> => {
+      await cluster.makeLeader(victim);
+      await cluster.stop(victim, 'SIGKILL');
+      await cluster.check();
+      await cluster.start(victim, other);
+    };
+    await this.#step(`kill -9 the ${other} leader`, kill, true);
+    const step = (name: string, run: () => Promise<unknown>, mayFailWrites = false): Promise<void> =>
+      this.#step(`${name} (${leader} leader)`, run, mayFailWrites);
+    await step('large write on an old node', () => cluster.member(3).call('writeLarge'));
+    await step('large write on a new node', () => cluster.member(1).call('writeLarge'));
+    await step(`join of the ${other} release`, () => this.#join(other));
+    const id = this.#lastId;
+    // Nothing can make a member of zlayer-etcd compute another state.
+    await (this.#product === 'etcd'
+      ? step('removal of that node', () => this.#remove(id))
+      : step('divergence and removal of that node', () => this.#diverge(id, other), true));
+    assert.equal((await cluster.member(victim).status()).isLeader, false, `the ${other} release has taken over`);
+    if (!['sqlite', 'etcd'].includes(this.#product) && this.#previousProtocol < 2) {
+      const watch = (id: number): Promise<unknown> => cluster.member(1).call('watch', cluster.addressOf(id));
+      await assert.rejects(watch(3), { code: 'PROTOCOL', message: /unknown method "watchQueries".*newer release/ });
+      assert.ok(Array.isArray(await watch(1)));
+    }
+  }
+
+  async #roll(release: Release, settings: object = {}): Promise<void> {
+    for (const id of [1, 2, 3]) {
+      await this.#cluster.replace(id, release, settings);
+    }
+  }
+
+  async #join(release: Release): Promise<number> {
+    const cluster = this.#cluster;
+    this.#lastId += 1;
+    const id = this.#lastId;
+    // Like etcd, zlayer-etcd refuses a new member until the others have been connected for five seconds.
+    await retry(() => cluster.member(2).call('announce', cluster.addressOf(id)));
+    await cluster.start(id, release);
+    return id;
+  }
+
+  async #remove(id: number): Promise<void> {
+    const cluster = this.#cluster;
+    cluster.serving.delete(id);
+    await cluster.check();
+    await retry(() => cluster.member(2).call('remove', id));
+    await cluster.stop(id, 'SIGKILL');
+  }
+
+  /** Makes a node's state differ. That must be noticed and corrected as the guide describes. Then removes the node. */
+  async #diverge(id: number, release: Release): Promise<void> {
+    const cluster = this.#cluster;
+    cluster.serving.delete(id);
+    if (this.#product === 'sqlite') {
+      await cluster.stop(id);
+      const file = new DatabaseSync(join(cluster.directoryOf(id), 'db'));
+      file.exec('UPDATE write SET id = 0');
+      file.close();
+      assert.match((await cluster.start(id, release)).output, ALARM);
+    } else {
+      await this.#divergeAndReplace(id, release);
+    }
+    await cluster.check();
+    await this.#remove(id);
+    // The others may have warned of a split, if too few had a checksum at that position. None may have been fenced.
+    for (const member of cluster.serving.values()) {
+      await retry(async () => assert.doesNotMatch((await member.status()).reasons, ALARM));
+    }
+    for (const each of cluster.history) {
+      assert.ok(each.id > 3 || !/STATE_(DIVERGED|REPAIRED)/.test(each.member.output), `node ${each.id} was fenced`);
+      this.#excused.set(each.member, each.member.stdout.length);
+    }
+  }
+
+  async #divergeAndReplace(id: number, release: Release): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.member(id).call('diverge');
+    if (this.#product === 'lmdb' && release === 'previous' && this.#previousProtocol < 2) {
+      // Its kind of checksum is not the majority's, so it is not fenced. The leader compares it with node 3.
+      await retry(() => assert.match(cluster.output, new RegExp(`nodes 3, ${id} do not all have the same state`)));
+    } else {
+      await retry(() => assert.match(cluster.member(id).output, ALARM));
+    }
+    if (this.#product === 'groups') {
+      // Hosts of 0.1.0 cannot take part in `replaceState`. The removal of the host replaces its replicas.
+      return;
+    }
+    if (release === 'previous') {
+      await cluster.stop(id);
+      await cluster.launch(id, 'current').whenPrinted(/^started$/m);
+    }
+    const member = cluster.member(id);
+    await retry(() => member.call('replaceState', 1));
+    await retry(() => member.call('list'));
+    cluster.serving.set(id, member);
+  }
+
+  /** Recording a failed migration raises the cluster version. The previous release must then refuse the data. */
+  async #endRollback(): Promise<void> {
+    const cluster = this.#cluster;
+    await this.#roll('current', { hasFailingMigration: true });
+    await retry(() => assert.match(cluster.output, /activated cluster version 2/));
+    await cluster.check();
+    await cluster.stop(1);
+    const before = hashesOf(cluster.directoryOf(1));
+    const refused = cluster.launch(1, 'previous');
+    assert.deepEqual(await refused.exit, [1, null]);
+    assert.match(refused.stderr, /has format version 2, .*use the release that wrote it/);
+    assert.deepEqual(hashesOf(cluster.directoryOf(1)), before);
+    await cluster.start(1, 'current', { hasFailingMigration: true });
+  }
+
+  /** Makes a backup, and returns a function that restores it as a cluster of one node and checks that. */
+  async #backUp(name: string): Promise<(release: Release) => Promise<void>> {
+    const cluster = this.#cluster;
+    const restoreFrom = join(cluster.folder, `backup-${name}`);
+    const asOfMs = Date.now();
+    await cluster.member(1).call('list');
+    await cluster.member(1).call('backUp', restoreFrom);
+    return async (release) => {
+      this.#lastId += 1;
+      const address = cluster.addressOf(this.#lastId);
+      const member = cluster.launch(this.#lastId, release, { id: 1, peers: [address], join: false, restoreFrom });
+      await member.whenPrinted(/^started$/m);
+      cluster.ledger.check(`the backup from ${name}`, await member.call('list'), asOfMs);
+      await member.kill();
+    };
+  }
+
+  #saveLogs(): void {
+    if (UPGRADE_LOGS !== undefined) {
+      mkdirSync(UPGRADE_LOGS, { recursive: true });
+      for (const [number, { id, release, member }] of this.#cluster.history.entries()) {
+        writeFileSync(join(UPGRADE_LOGS, `${this.#product}-${number}-node-${id}-${release}.log`), member.output);
+      }
+    }
+  }
+}
