@@ -7,8 +7,13 @@ const { crc32 } = zlib;
 /** Up to this length, a JavaScript loop is faster than creating a view and calling into native code. */
 const SHORT_BYTES = 128;
 
-/** The lookup table for byte-wise CRC computation (RFC 1952, §8). */
-const REMAINDERS = Int32Array.from({ length: 256 }, (_, byte) => ~crc32(Uint8Array.of(byte), 0xffff_ffff));
+/**
+ * Four lookup tables of 256 entries: for a byte alone (RFC 1952, §8), and for a byte that is followed by one to three
+ * zeros. Together they process four bytes in one step ("slicing-by-4").
+ */
+const REMAINDERS = Int32Array.from({ length: 4 * 256 }, (_, at) => {
+  return ~crc32(Uint8Array.of(at & 0xff, 0, 0, 0).subarray(0, 1 + (at >> 8)), 0xffff_ffff);
+});
 
 export const CRC_BYTES = 4;
 
@@ -18,7 +23,15 @@ export function crcIn(bytes: Uint8Array, start: number, end: number, previous = 
     return crc32(end - start === bytes.length ? bytes : bytes.subarray(start, end), previous);
   }
   let crc = ~previous;
-  for (let at = start; at < end; at += 1) {
+  let at = start;
+  for (; at + 4 <= end; at += 4) {
+    crc =
+      (REMAINDERS[768 + ((crc ^ (bytes[at] ?? 0)) & 0xff)] ?? 0) ^
+      (REMAINDERS[512 + (((crc >>> 8) ^ (bytes[at + 1] ?? 0)) & 0xff)] ?? 0) ^
+      (REMAINDERS[256 + (((crc >>> 16) ^ (bytes[at + 2] ?? 0)) & 0xff)] ?? 0) ^
+      (REMAINDERS[(crc >>> 24) ^ (bytes[at + 3] ?? 0)] ?? 0);
+  }
+  for (; at < end; at += 1) {
     crc = (REMAINDERS[(crc ^ (bytes[at] ?? 0)) & 0xff] ?? 0) ^ (crc >>> 8);
   }
   return ~crc >>> 0;

@@ -339,7 +339,9 @@ class EncodedHasher {
   }
 
   #text(length: number): number {
-    const [bytes, start, end] = [this.#bytes, this.#at, this.#at + length];
+    const bytes = this.#bytes;
+    const start = this.#at;
+    const end = start + length;
     this.#at = end;
     if (end > bytes.length) {
       return UNSUPPORTED;
@@ -349,20 +351,17 @@ class EncodedHasher {
       return mix(SEED.string, crcIn(bytes, start, end));
     }
     let bits = 0;
-    for (let at = start; at < end; at += 1) {
-      bits |= bytes[at] ?? 0;
-    }
-    if (bits > 0x7f) {
-      return hashOfString(Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString());
-    }
-    if (length > SHORT_STRING_LENGTH_MAX) {
-      return mix(SEED.string, crcIn(bytes, start, end));
-    }
     let hash = mix(SEED.string, length);
     for (let at = start; at < end; at += 2) {
-      hash = mix(hash, (bytes[at] ?? 0) | (at + 1 < end ? (bytes[at + 1] ?? 0) << 16 : 0));
+      const word = (bytes[at] ?? 0) | (at + 1 < end ? (bytes[at + 1] ?? 0) << 16 : 0);
+      bits |= word;
+      hash = mix(hash, word);
     }
-    return hash;
+    // Only in ASCII is each byte one code unit.
+    if ((bits & 0x80_0080) !== 0) {
+      return hashOfString(Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString());
+    }
+    return length > SHORT_STRING_LENGTH_MAX ? mix(SEED.string, crcIn(bytes, start, end)) : hash;
   }
 
   #binary(length: number): number {
