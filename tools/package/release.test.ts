@@ -8,7 +8,12 @@ import { setVersion } from './version.ts';
 import { publishedWorkspaces, ROOT, readManifest, withRequiredPackages } from './workspaces.ts';
 
 const FILES = globSync(
-  ['{,packages/*/}{package.json,README.md}', 'package-lock.json', 'packages/consensus/src/codec/rpc/node-report.ts'],
+  [
+    '{,packages/*/}{package.json,README.md}',
+    'package-lock.json',
+    'packages/consensus/src/codec/rpc/node-report.ts',
+    'deploy/chart/Chart.yaml',
+  ],
   { cwd: ROOT },
 );
 
@@ -30,7 +35,11 @@ describe('setVersion', () => {
     assert.equal(read('CHANGELOG.md'), '## 77.0.0-rc.1\n');
     assert.equal(JSON.parse(read('package-lock.json')).packages['packages/cli'].version, '77.0.0-rc.1');
     for (const path of FILES) {
-      assert.doesNotMatch(read(path), new RegExp(`(zlayer[\\w-]*(": "|-)|LIBRARY_VERSION = ')${old}`), path);
+      assert.doesNotMatch(
+        read(path),
+        new RegExp(`(zlayer[\\w-]*(": "|-)|LIBRARY_VERSION = '|^version: )${old}`, 'm'),
+        path,
+      );
       assert.equal(read(path).replaceAll('77.0.0-rc.1', old), readFileSync(join(ROOT, path), 'utf8'), path);
     }
   });

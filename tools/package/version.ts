@@ -6,11 +6,12 @@ import { allWorkspaces, readManifest } from './workspaces.ts';
 
 const SEMANTIC_VERSION = /^(0|[1-9]\d*)(\.(0|[1-9]\d*)){2}(-[a-z]+(\.(0|[1-9]\d*))?)?$/;
 const VERSION_CONSTANT_FILE = 'packages/consensus/src/codec/rpc/node-report.ts';
+const CHART_FILE = 'deploy/chart/Chart.yaml';
 const DEPENDENCY_FIELDS = ['dependencies', 'devDependencies', 'peerDependencies'];
 
 /**
- * Sets the version in the manifests, the lock file, the library's constant and the tarball names of the READMEs, and
- * makes it the heading of the changelog's section "Unreleased". No file is written if the input is invalid.
+ * Sets the version in the manifests, the lock file, the library's constant, the chart and the tarball names of the
+ * READMEs, and makes it the heading of the changelog's section "Unreleased". Invalid input writes no file.
  * @throws UsageError if `version` is malformed, or if the changelog has no section for it
  */
 export function setVersion(root: string, version: string): void {
@@ -36,6 +37,7 @@ export function setVersion(root: string, version: string): void {
   }
   changed.set('package-lock.json', `${JSON.stringify(lock, null, 2)}\n`);
   changed.set(VERSION_CONSTANT_FILE, read(VERSION_CONSTANT_FILE).replace(/(?<=LIBRARY_VERSION = ')[^']+/, version));
+  changed.set(CHART_FILE, read(CHART_FILE).replace(/(?<=^version: ).+/m, version));
   for (const [path, text] of changed) {
     writeFileSync(join(root, path), text);
   }
