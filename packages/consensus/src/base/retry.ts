@@ -70,6 +70,14 @@ export function isLeaderChange(error: unknown): boolean {
   );
 }
 
+/** True if the call had no effect, and another node, or the same node a moment later, may succeed. */
+export function isNodeSpecific(error: unknown): boolean {
+  return (
+    isLeaderChange(error) ||
+    (ConsensusError.is(error) && (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER'))
+  );
+}
+
 /** True if a node has refused a call because an ID, a store or a cluster is not the expected one. */
 export function isIdentityMismatch(error: unknown): error is PeerRefusedError {
   return error instanceof PeerRefusedError && ['node', 'instance', 'cluster'].includes(error.reason);

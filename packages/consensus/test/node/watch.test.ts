@@ -2,9 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
+import { PeerRefusedError } from '../../src/base/errors.ts';
 import { sleep } from '../../src/base/retry.ts';
 import type { Watch } from '../../src/base/watch.ts';
 import { ConsensusClient } from '../../src/features/client/index.ts';
+import { Reader } from '../../src/node/reader.ts';
 import { addressOf, type ClusterOptions, type KvRequest, type KvResponse, startCluster } from '../support/cluster.ts';
 
 type State = ReadonlyMap<string, number | string>;
@@ -243,6 +245,14 @@ describe('a client', () => {
     await pause(100);
     await put('a', 2, 2);
     assert.equal(await third, 2);
+  });
+
+  test('leaves a node whose read the leader refuses, as it does after a removal', async (t) => {
+    const { client, put } = await start(t);
+    await put('a', 1);
+    const refusal = new PeerRefusedError('node', 'node 1 is not a member of this cluster');
+    t.mock.method(Reader.prototype, 'read', () => Promise.reject(refusal), { times: 1 });
+    assert.equal(await next(client.watchQuery('a')), 1);
   });
 
   test('waits for a node that has no room for its read', async (t) => {

@@ -5,7 +5,7 @@ import type { Deadline } from '../../base/deadline.ts';
 import { ConsensusError, IndeterminateError, type NotLeaderError, TimeoutError } from '../../base/errors.ts';
 import type { PeerConnection, PeerRequest, PeerResponse } from '../../base/ports/network.ts';
 import { isError } from '../../base/realm.ts';
-import { isIdentityMismatch, isLeaderChange, retry, sleep } from '../../base/retry.ts';
+import { isIdentityMismatch, isNodeSpecific, retry, sleep } from '../../base/retry.ts';
 import type { Freshness } from '../../base/watch.ts';
 import {
   callError,
@@ -303,12 +303,4 @@ function withoutOutsiderError(error: unknown, addresses: readonly string[], prog
 
 function isFromOutsider(error: unknown): boolean {
   return isIdentityMismatch(error) || (ConsensusError.is(error) && error.code === 'NO_CLUSTER');
-}
-
-/** True if the call had no effect, and another node, or the same node a moment later, may succeed. */
-function isNodeSpecific(error: unknown): boolean {
-  return (
-    isLeaderChange(error) ||
-    (ConsensusError.is(error) && (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER'))
-  );
 }

@@ -11,7 +11,7 @@ import { type AccessCall, type Caller, requestAccess } from '../../base/ports/ac
 import { thrownOf } from '../../base/ports/apply-function.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import { MAX_FRAME_BYTES } from '../../base/ports/network.ts';
-import { isLeaderChange } from '../../base/retry.ts';
+import { isNodeSpecific } from '../../base/retry.ts';
 import { resultOf, type Subscription, type WatchSet } from '../../base/watch.ts';
 import type { PolledQuery, PollResponse, QueryUpdate } from '../../codec/rpc/query-poll-schema.ts';
 import { isRemoteError, toRemoteFailure } from '../../codec/rpc/remote-error.ts';
@@ -174,7 +174,7 @@ class Poll {
     // A watch that has had a result does not end because this node has no room for it.
     const isBusy = code === 'BUSY' && (limit !== 'watches' || entry.query.tag !== null);
     const isOfCluster =
-      isRemoteError(error) && (isLeaderChange(error) || isBusy || ['TIMEOUT', 'STOPPED', 'FATAL'].includes(code));
+      isRemoteError(error) && (isNodeSpecific(error) || isBusy || ['TIMEOUT', 'STOPPED', 'FATAL'].includes(code));
     if (isOfCluster || this.#limits.signal.aborted) {
       this.#news.reject(error);
     } else {
