@@ -51,17 +51,23 @@ export function addRows(sum: RowSum, rows: readonly Row[]): RowSum {
   return { hash, sizeBytes };
 }
 
-/** @param getBefore Returns the value that a change replaces. */
+/** Returns the share of one row in the sums. */
+export function sumOfRow(key: RowKey, value: Uint8Array | null): RowSum {
+  return { hash: hashOfRow(key, value), sizeBytes: value?.byteLength ?? 0 };
+}
+
+/** @param replace Receives the new sum of a changed row, and returns its old one. */
 export function addChanges(
   { total, scrubbed, scrubbedKey }: RowSums,
   changes: Iterable<RowChange>,
-  getBefore: (key: RowKey) => Uint8Array | null,
+  replace: (key: RowKey, after: RowSum) => RowSum,
 ): RowSums {
   const [newTotal, newScrubbed] = [{ ...(total ?? NO_ROWS) }, { ...scrubbed }];
   for (const [key, value] of changes) {
-    const before = getBefore(key);
-    const hash = hashOfRow(key, value) - hashOfRow(key, before);
-    const sizeBytes = (value?.byteLength ?? 0) - (before?.byteLength ?? 0);
+    const after = sumOfRow(key, value);
+    const before = replace(key, after);
+    const hash = after.hash - before.hash;
+    const sizeBytes = after.sizeBytes - before.sizeBytes;
     newTotal.hash = (newTotal.hash + hash) >>> 0;
     newTotal.sizeBytes += sizeBytes;
     if (key <= scrubbedKey) {

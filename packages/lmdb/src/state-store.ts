@@ -4,7 +4,7 @@ import { ConsensusError, StorageError } from 'zlayer-consensus';
 import type { AppliedState, SizedChecksum, StateRecord } from 'zlayer-consensus/ports';
 import { backgroundTimers, hex, systemClock } from 'zlayer-consensus/toolkit';
 import { ChangeLayer, RemovedRuns } from './change-layer.ts';
-import { addChanges, addRows, checkTotal, type RowSums, sumsOf } from './row-sums.ts';
+import { addChanges, addRows, checkTotal, type RowSum, type RowSums, sumOfRow, sumsOf } from './row-sums.ts';
 import type { RowChange } from './sorted-changes.ts';
 import { mergedRows } from './sorted-changes.ts';
 import type { StateEnvironment } from './state-environment.ts';
@@ -27,6 +27,9 @@ const PENDING_MAX = Object.freeze({ changes: 4096, bytes: 8 * 1024 * 1024 });
  * A crash loses far fewer changes, so such a replay has already passed the entries that the previous process applied.
  */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
+
+/** The memory for the sums of recently written rows. Reading and hashing an old row adds a third to the cost of a write. */
+const RECENT_SUMS = Object.freeze({ bytesMax: 4 * 1024 * 1024, entryBytes: 100 });
 
 const CHECKSUM_METHOD = 'zlayer-lmdb-sum/1';
 
@@ -71,6 +74,9 @@ export class StateStore implements StateRows {
   #write: Promise<void> | null = null;
   /** The sums of the rows below `#pending`. */
   #sums: RowSums;
+  /** The sums of some of those rows. It is emptied when it is full. */
+  readonly #recentSums = new Map<RowKey, RowSum>();
+  #recentBytes = 0;
   /** True if a scrub has found the total, and no write has stored it yet. */
   #isTotalUnwritten = false;
   #scrubDueMs = Number.NEGATIVE_INFINITY;
@@ -178,7 +184,10 @@ export class StateStore implements StateRows {
   /** The checksum of everything applied so far; `null` while the total is unknown. It reads only the changed rows. */
   checksum(): SizedChecksum | null {
     this.check();
-    const { total } = this.#sums.total === null ? this.#sums : this.#sumsWithPending();
+    const sums = this.#sums;
+    const { total } = sums.total
+      ? addChanges(sums, this.#pending.entries(), (key) => this.#sumBelowPending(key))
+      : sums;
     return total && { method: CHECKSUM_METHOD, value: hex(total.hash), sizeBytes: total.sizeBytes };
   }
 
@@ -220,8 +229,21 @@ export class StateStore implements StateRows {
     this.#writeIfFull();
   }
 
-  #sumsWithPending(): RowSums {
-    return addChanges(this.#sums, this.#pending.entries(), (key) => this.#getBelowPending(key));
+  #sumBelowPending(key: RowKey): RowSum {
+    return this.#recentSums.get(key) ?? sumOfRow(key, this.#getBelowPending(key));
+  }
+
+  /** Remembers the sum of a row that is about to be written, and returns its previous one. */
+  #replaceSum(key: RowKey, after: RowSum): RowSum {
+    const before = this.#sumBelowPending(key);
+    const { size } = this.#recentSums;
+    this.#recentSums.set(key, after);
+    this.#recentBytes += (this.#recentSums.size - size) * (RECENT_SUMS.entryBytes + key.length);
+    if (this.#recentBytes > RECENT_SUMS.bytesMax) {
+      this.#recentSums.clear();
+      this.#recentBytes = 0;
+    }
+    return before;
   }
 
   #openView(): StateView {
@@ -285,7 +307,7 @@ export class StateStore implements StateRows {
       return;
     }
     try {
-      this.#sums = this.#sumsWithPending();
+      this.#sums = addChanges(this.#sums, this.#pending.entries(), (key, after) => this.#replaceSum(key, after));
     } catch (error) {
       this.#fail(error);
       return;

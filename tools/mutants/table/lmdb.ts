@@ -42,8 +42,8 @@ export const LMDB_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/lmdb/src/state-store.ts',
-        search: 'this.#pending.entries(), (key) => this.#getBelowPending(key))',
-        replace: 'this.#pending.entries(), (key) => this.environment.get(key))',
+        search: 'sumOfRow(key, this.#getBelowPending(key))',
+        replace: 'sumOfRow(key, this.environment.get(key))',
       },
     ],
     test: 'packages/lmdb/test/state/row-sums.test.ts',

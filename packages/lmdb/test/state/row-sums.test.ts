@@ -63,6 +63,26 @@ test('the checksum does not depend on when changes were written, or on a restart
   assert.equal(await checksumOf(restored), await checksumOf(buffered));
 });
 
+test('a write reads no row that was written recently', async (context) => {
+  const machine = await openMachine(context);
+  await machine.apply([entry(1, { set: { a: 1 } })]);
+  await untilOnDisk(machine);
+  await machine.apply([entry(2, { set: { a: 2 } })]);
+  const get = context.mock.method(StateEnvironment.prototype, 'get');
+  await untilOnDisk(machine);
+  assert.equal(get.mock.callCount(), 0);
+});
+
+test('the checksum is right if a running write has more rows than are remembered', async (context) => {
+  const rows = Object.fromEntries(Array.from({ length: 3000 }, (_, at) => [keyOf(at).padEnd(1500), at]));
+  const changed = { [keyOf(0).padEnd(1500)]: 'changed' };
+  const [twice, once] = [await openMachine(context), await openMachine(context)];
+  await once.apply([entry(1, { set: { ...rows, ...changed } })]);
+  await twice.apply([entry(1, { set: rows })]);
+  await twice.apply([entry(2, { set: changed })]);
+  assert.equal(await checksumOf(twice), await checksumOf(once));
+});
+
 test('the checksum ignores the order of properties, but not which key has which value', async (context) => {
   const checksumAfter = async (set: Readonly<Record<string, unknown>>): Promise<string | undefined> => {
     const machine = await openMachine(context);
