@@ -1,4 +1,4 @@
-/** A single node with a state in LMDB, for the scenario `scale`. */
+/** A node with a state in LMDB, for the scenario `scale`. */
 import { join } from 'node:path';
 import { type ConsensusNode, startNode } from 'zlayer-consensus';
 import { LmdbStateMachine, type StateReadTransaction } from 'zlayer-consensus-lmdb';
@@ -7,7 +7,11 @@ import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 
 export type ScaleMethods = {
   /** Resolves with the time until the node has answered a read, in ms. */
-  readonly start: { readonly params: { directory: string; address: string }; readonly result: number };
+  readonly start: {
+    readonly params: { directory: string; id: number; peers: readonly string[] };
+    readonly result: number;
+  };
+  readonly lead: { readonly params: null; readonly result: null };
   readonly fill: { readonly params: { bytes: number }; readonly result: null };
   /** Changes a row, and resolves once a checksum covers that change, so that the next start checks its replay. */
   readonly change: { readonly params: null; readonly result: null };
@@ -29,23 +33,27 @@ let calls = 0;
 let onChecksum = (): void => undefined;
 
 serveRpc<ScaleMethods>({
-  async start({ directory, address }) {
+  async start({ directory, id, peers }) {
     const startedMs = performance.now();
     const stateMachine = new LmdbStateMachine<Rows, void>({
       directory: join(directory, 'state'),
       apply(transaction, { from, count, bytes = ROW_BYTES }) {
-        for (let id = from; id < from + count; id += 1) {
+        for (let row = from; row < from + count; row += 1) {
           transaction
             .table('users')
-            .put(id, { id, name: `user ${id}`, roles: ['member'], bio: 'x'.repeat(bytes - 50) });
+            .put(row, { id: row, name: `user ${row}`, roles: ['member'], bio: 'x'.repeat(bytes - 50) });
         }
       },
     });
     const checksum = stateMachine.checksum.bind(stateMachine);
     stateMachine.checksum = () => checksum().finally(onChecksum);
-    node = await startNode({ id: 1, address, peers: [address], directory, stateMachine, config: CONFIG });
+    node = await startNode({ id, address: peers[id - 1] ?? '', peers, directory, stateMachine, config: CONFIG });
     await node.read(() => null, { consistency: 'stale' });
     return performance.now() - startedMs;
+  },
+  async lead() {
+    await node.transferLeadership(node.nodeId);
+    return null;
   },
   async fill({ bytes }) {
     for (let from = 0; from * ROW_BYTES < bytes; from += ROWS_PER_REQUEST) {

@@ -79,8 +79,8 @@ async function longestTurnMs(directory: string, pid: number): Promise<number> {
   return Number(readFileSync(path, 'utf8'));
 }
 
-/** Starts the process of a single node. Disposing of the result kills it. */
-async function startLmdbNode({ directory, address, checkout }: Record<'directory' | 'address' | 'checkout', string>) {
+/** Starts the process of a node. Disposing of the result kills it. */
+async function startLmdbNode(checkout: string, { directory, id, peers }: ScaleMethods['start']['params']) {
   const execArgv = [...turnFlags(directory), `--import=${new URL('../support/use-checkout.ts', import.meta.url)}`];
   const env = { ...process.env, BENCH_CHECKOUT: resolve(checkout) };
   const child = fork(new URL('scale-process.ts', import.meta.url), { execArgv, env });
@@ -91,7 +91,7 @@ async function startLmdbNode({ directory, address, checkout }: Record<'directory
   };
   const rpc = new RpcClient<ScaleMethods>(child);
   try {
-    const startMs = await rpc.call('start', { directory: join(directory, 'node'), address }, CALL_TIMEOUT_MS);
+    const startMs = await rpc.call('start', { directory: join(directory, `node-${id}`), id, peers }, CALL_TIMEOUT_MS);
     return { rpc, startMs, pid: child.pid ?? Number.NaN, [Symbol.asyncDispose]: kill };
   } catch (error) {
     await kill();
@@ -105,11 +105,11 @@ async function* measureSmall(settings: ScenarioSettings): AsyncGenerator<Figure,
   const nodes: { name: string; rpc: RpcClient<ScaleMethods> }[] = [];
   for (const checkout of new Set(['.', settings.checkout])) {
     const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
-    const [address = ''] = await freeAddresses(1);
-    nodes.push({
-      name: resolve(checkout),
-      rpc: cleanup.use(await startLmdbNode({ directory, address, checkout })).rpc,
-    });
+    const peers = await freeAddresses(3);
+    const start = async (id: number) => cleanup.use(await startLmdbNode(checkout, { directory, id, peers }));
+    const [{ rpc }] = await Promise.all([start(1), start(2), start(3)]);
+    await rpc.call('lead', null, CALL_TIMEOUT_MS);
+    nodes.push({ name: resolve(checkout), rpc });
   }
   for (const isWrite of [true, false]) {
     const systems = nodes.map(({ name, rpc }) => ({
@@ -130,9 +130,9 @@ async function* measureStart(settings: ScenarioSettings): AsyncGenerator<Figure,
   for (const bytes of [10 * MB, sizeOf(settings) * 1000 * MB]) {
     await using cleanup = new AsyncDisposableStack();
     const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
-    const [address = ''] = await freeAddresses(1);
+    const peers = await freeAddresses(1);
     const run = async (work: (rpc: RpcClient<ScaleMethods>) => Promise<unknown>): Promise<readonly number[]> => {
-      await using node = await startLmdbNode({ directory, address, checkout });
+      await using node = await startLmdbNode(checkout, { directory, id: 1, peers });
       await work(node.rpc);
       return [node.startMs, await longestTurnMs(directory, node.pid)];
     };
