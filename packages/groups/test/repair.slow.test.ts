@@ -102,12 +102,16 @@ test('a replica is repaired after all hosts have restarted, also while another o
   await hosts.until(() => (log.summary(id)?.lastLogId.index ?? 0) >= lastIndex, 'the repair');
 });
 
-test('a replica whose host lacks its kind causes no wake, and is repaired once the host has the kind again', async () => {
+test('a replica whose host lacks its kind causes no repeated wakes, and is repaired once the host has the kind again', async () => {
   const hosts = await startWithGroups(1);
   hosts.crash(3);
   await write(hosts, '0', 'missed');
-  const terms = termsOf(hosts, 1);
   await hosts.restart(3, { kinds: { other: list } });
+  // The others may wake the group once before the catalogue shows them the new kinds.
+  await hosts.until(() => catalogueOf(hosts).hosts.get(3)?.kinds.join() === 'other', 'the registration');
+  await whenCompared(hosts);
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  const terms = termsOf(hosts, 1);
   await hosts.advance(30_000);
   assert.deepEqual(termsOf(hosts, 1), terms);
   assert.equal(hosts.host(3).parts.repair.unrepaired().length, 1);
