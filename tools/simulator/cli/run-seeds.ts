@@ -20,23 +20,32 @@ export const SEED_WORKERS: WorkerPoolOptions = {
   timeoutMs: 900_000,
 };
 
+/**
+ * A worker is replaced after about this many seeds. Node.js retains a signal from `AbortSignal.any` while it has a listener,
+ * and with it the simulated process that has crashed during a call: about 3 MB for each seed of `coordination`.
+ */
+const SEEDS_PER_WORKER = 300;
+
 /** Resolves when all seeds have run or `onSeed` has returned false. All workers are stopped by then. */
 export async function runSeeds({ options, from, seeds, workers, onSeed }: RunSeedsOptions): Promise<void> {
   let isOver = false;
-  const wanted = function* (): Generator<number, void> {
-    for (let seed = from; seed < from + seeds && !isOver; seed += 1) {
+  const wanted = function* (first: number, count: number): Generator<number, void> {
+    for (let seed = first; seed < Math.min(first + count, from + seeds) && !isOver; seed += 1) {
       yield seed;
     }
   };
-  const pool = new WorkerPool<SeedCommands>(SEED_WORKERS);
-  try {
-    await inParallel(wanted(), workers, async (seed) => {
-      const summary = await pool.call('run', { ...options, seed });
-      if (!isOver) {
-        isOver = !onSeed(summary);
-      }
-    });
-  } finally {
-    pool.close();
+  const seedsPerPool = workers * SEEDS_PER_WORKER;
+  for (let first = from; first < from + seeds && !isOver; first += seedsPerPool) {
+    const pool = new WorkerPool<SeedCommands>(SEED_WORKERS);
+    try {
+      await inParallel(wanted(first, seedsPerPool), workers, async (seed) => {
+        const summary = await pool.call('run', { ...options, seed });
+        if (!isOver) {
+          isOver = !onSeed(summary);
+        }
+      });
+    } finally {
+      pool.close();
+    }
   }
 }
