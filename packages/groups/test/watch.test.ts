@@ -220,6 +220,17 @@ test('a query that throws ends only its own watch, and a stale watch reaches the
   }
 });
 
+test("a client's only watch ends with the error of its query after a quiet period", async () => {
+  const hosts = await TestHosts.start({ kinds: { counted } });
+  const group = hosts.connect().client.group('counted', 'a');
+  await hosts.run(group.propose('a'));
+  const watch = group.watchQuery(1);
+  await hosts.run(watch.next());
+  await hosts.until(() => hosts.awakeCount === 0, 'the group to hibernate');
+  await hosts.run(hosts.host(1).group('counted', 'a').propose('b'));
+  await assert.rejects(hosts.run(watch.next()), { code: 'INVALID_REQUEST', message: /too long/ });
+});
+
 test('commands, queries, timers and effects know their group', async () => {
   const { command, query, effect, define } = appBuilder((): unknown[] => []);
   const note = command({ run: (seen, { result }: { result: unknown }) => void seen.push(result) });

@@ -248,8 +248,12 @@ class Poll {
     let isStarting = this.#entries.some(({ query }) => query.read !== undefined);
     for (const [index, { query, subscription, failure }] of this.#entries.entries()) {
       const unread = { index, staleMs: null, message: 'its first read has not finished' };
+      // The client must receive the error that ends a watch, because every other node would have the same.
+      if (failure !== null || subscription?.topic.failure) {
+        continue;
+      }
       if (subscription === null) {
-        stale.push(...(failure === null ? [unread] : []));
+        stale.push(unread);
         continue;
       }
       const { staleMs, error } = set.freshnessOf(subscription);
@@ -270,7 +274,7 @@ class Poll {
 
   /** True if the client has not had a result of the query from this process, and gets none now. */
   #lacksFirstRead({ tag }: PolledQuery, subscription: Subscription): boolean {
-    const isWaiting = subscription.topic.failure === null && resultOf(subscription) === null;
+    const isWaiting = resultOf(subscription) === null;
     return isWaiting && (!tag?.startsWith(`${this.#prefix}:`) || tag === this.#tagOf(subscription));
   }
 }
