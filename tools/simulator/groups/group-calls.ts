@@ -44,6 +44,8 @@ const ABORT_SHARE = 0.05;
 
 export class GroupCalls {
   readonly keys: readonly string[];
+  /** The first addresses of the first hosts, with which the clients are configured. */
+  readonly endpoints: readonly string[];
   readonly clients: readonly Caller[];
   readonly history: HistoryRecorder<ListInput, string>;
   readonly counts = { ok: 0, failed: 0, unknown: 0 };
@@ -61,6 +63,7 @@ export class GroupCalls {
     this.#deps = deps;
     this.keys = ['a', 'b', 'c', 'd'].slice(0, settings.registers);
     this.history = new HistoryRecorder({ now: () => cluster.hosts.nowMs });
+    this.endpoints = cluster.hosts.ids.map((id) => addressOf(id));
     this.clients = CLIENT_IDS.map((id) => this.#startClient(id));
   }
 
@@ -187,7 +190,7 @@ export class GroupCalls {
     const onSettled = (): void => hosts.time.checkWaits();
     const process = new SimProcess({ timeline, onSettled, startMs: 0, rate: 1, wallOffsetMs: 0 });
     const host = new GroupClient<SimKinds>({
-      endpoints: random.shuffle(hosts.ids).map((each) => addressOf(each)),
+      endpoints: random.shuffle(this.endpoints),
       clusterName: settings.config.clusterName,
       timeoutMs: settings.config.proposeTimeoutMs,
       network: new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 }),

@@ -8,7 +8,7 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 import type { Trace } from '../trace.ts';
 import type { Caller, GroupCalls } from './group-calls.ts';
 import type { GroupKinds } from './group-kinds.ts';
-import { settle } from './healed-hosts.ts';
+import { settle, whenNotBusy } from './healed-hosts.ts';
 import type { HostCluster } from './host-cluster.ts';
 
 export interface GroupWatchersDeps {
@@ -45,11 +45,15 @@ export class GroupWatchers {
   /** Call it after the last write. @throws LivenessFailure */
   async checkFinal(): Promise<void> {
     const { cluster, calls } = this.#deps;
+    // A client is lost if all its endpoints have moved or were removed.
+    const hasEndpoint = cluster.upNodes().some(({ id }) => calls.endpoints.includes(cluster.hosts.addressOf(id)));
+    const isServed = (caller: Caller): boolean =>
+      caller.process.isAlive && (hasEndpoint || !calls.clients.includes(caller));
     for (const key of calls.keys) {
-      const final = await cluster.upNodes()[0]?.host.group('list', key).query(null);
+      const final = await whenNotBusy(cluster, async () => cluster.upNodes()[0]?.host.group('list', key).query(null));
       await settle(cluster, 'watches reach the latest result', () =>
         this.#watchers
-          .filter((each) => each.caller.process.isAlive && each.key === key && each.text !== final)
+          .filter((each) => isServed(each.caller) && each.key === key && each.text !== final)
           .map(({ caller, text }) => `the watch of ${key} on n${caller.id} has '${text}' instead of '${final}'`),
       );
     }

@@ -109,17 +109,23 @@ async function deploy(
   await settle(cluster, 'a deployment ends', () => [...running(), ...unfinished()]);
 }
 
-/** All hosts read the catalogue at once, which may exceed the `maxPendingReads` of 3 that some seeds draw. */
-async function upgrade({ hosts, ids, network, unitMs, releases }: HostCluster): Promise<void> {
-  const { client } = hosts.connect(ids);
+async function upgrade(cluster: HostCluster): Promise<void> {
+  const { client } = cluster.hosts.connect(cluster.ids);
+  try {
+    await whenNotBusy(cluster, () => client.upgrade());
+  } catch (error) {
+    if (!cluster.releases.hasFaultyMigration || Object(error).code !== 'MIGRATION_FAILED') {
+      throw error;
+    }
+  }
+}
+
+/** Repeats a call while the reads of hosts and watchers exceed the `maxPendingReads` of 3 that some seeds draw. */
+export async function whenNotBusy<T>({ network, unitMs }: HostCluster, call: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      await client.upgrade();
-      return;
+      return await call();
     } catch (error) {
-      if (releases.hasFaultyMigration && Object(error).code === 'MIGRATION_FAILED') {
-        return;
-      }
       if (!(error instanceof BusyError && error.limit === 'maxPendingReads') || attempt === LIMIT_TIMEOUTS) {
         throw error;
       }
