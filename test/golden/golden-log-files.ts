@@ -44,7 +44,8 @@ export const goldenLogFiles: GoldenStore = {
   async read(directory) {
     const store = openStore(directory);
     try {
-      const log = await store.open({ ...OPTIONS, newInstanceId: 'another' });
+      // The sizes are an estimate, and no part of the format.
+      const { sizes: _, ...log } = await store.open({ ...OPTIONS, newInstanceId: 'another' });
       return describeValue({ log, entries: await store.read(1, ALL, ALL) });
     } finally {
       await store.close();

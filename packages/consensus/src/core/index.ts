@@ -21,6 +21,7 @@ export { compareLogIds, isSameLogId, logId, NO_LOG_ID } from './ids.ts';
 export type { Input, ReadPolicy, StepTime } from './input.ts';
 export type { InvariantId } from './invariants.ts';
 export { InvariantViolation } from './invariants.ts';
+export type { RangeSize } from './log/log-sizes.ts';
 export type { BasicNode, JsonValue, Membership, MembershipChange, StoredMembership } from './membership/membership.ts';
 export { EMPTY_MEMBERSHIP, NO_MEMBERSHIP } from './membership/membership.ts';
 export type {

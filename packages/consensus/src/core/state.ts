@@ -3,7 +3,7 @@ import type { HardState } from './hard-state.ts';
 import type { LogId, LogIndex, NodeId, Term } from './ids.ts';
 import type { StepTime } from './input.ts';
 import { LogIds } from './log/log-ids.ts';
-import { LogSizes } from './log/log-sizes.ts';
+import { LogSizes, type RangeSize } from './log/log-sizes.ts';
 import { type StoredMembership, voterIds } from './membership/membership.ts';
 import { MembershipState } from './membership/membership-state.ts';
 import type { SnapshotMeta } from './message.ts';
@@ -20,6 +20,8 @@ export interface InitialState {
   readonly last: LogId;
   readonly committed: LogId;
   readonly applied: LogId;
+  /** See `LogStoreState.sizes`. */
+  readonly sizes?: readonly RangeSize[];
   readonly snapshot: LogId;
   /** The approximate size of the state; 0 or absent if it is unknown. */
   readonly stateBytes?: number;
@@ -172,7 +174,7 @@ export function createState(options: CoreOptions, init: InitialState, nowMs: num
     lastLedTerm: 0,
     recoveryId: 0,
     log,
-    sizes: new LogSizes(init.last.index),
+    sizes: new LogSizes(init.last.index, { stored: init.sizes }),
     durable: new DurableLog(init.last.index),
     durableIndex: init.last.index,
     commitIndex,

@@ -135,6 +135,23 @@ test('a write that exceeds the tail of the log leaves no gap while the store is 
   await until(() => database.node.metrics().purged.index >= large);
 });
 
+test('the log stays limited if the node restarts before it has written snapshotLogBytesSinceLast', async (t) => {
+  const store = new MemoryStore();
+  const config = { ...CONFIG, snapshotLogBytesSinceLast: 200_000 };
+  const open = await newCluster(t, 1, backingUpTo(store));
+  const positions: number[] = [];
+  for (let id = 1; id <= 8; id += 1) {
+    const database = await open(1, { config });
+    positions.push(await insert(database, id, 100_000));
+    await untilStored(store, database.position);
+    if (id === 8) {
+      await until(() => database.node.metrics().purged.index >= (positions[1] ?? 0));
+    }
+    await database.close();
+  }
+  assert.deepEqual(await recoverIds(t, { store }), upTo(8));
+});
+
 test('an outage does not keep the log from being compacted, and leaves a gap that is reported', async (t) => {
   const store = new MemoryStore();
   const warnings: string[] = [];

@@ -7,6 +7,7 @@
 
 export type { Entry, EntryKind } from '../../core/entry.ts';
 export type { HardState, LossMark } from '../../core/hard-state.ts';
+export type { RangeSize } from '../../core/log/log-sizes.ts';
 export type { Message, SnapshotMeta, SnapshotOffer } from '../../core/message.ts';
 export type { AccessCall, Authorize, Caller, Identity, Role } from './access.ts';
 export type { Clock, NodePorts, Random, TimerHandle, Timers } from './clock.ts';

@@ -2,6 +2,7 @@
 import type { Entry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
+import type { RangeSize } from '../../core/log/log-sizes.ts';
 
 /** Identifies the node and the cluster that a store belongs to. */
 export interface StoreIdentity {
@@ -44,6 +45,11 @@ export interface LogStoreState {
   readonly lastPurged: LogId;
   /** The term and the last index of the last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
+  /**
+   * The approximate sizes of consecutive ranges that cover `(lastPurged, lastLogId]`, in ascending order. The node applies
+   * `snapshotLogBytesSinceLast` to these entries one range at a time. Default: only the replayed entries count.
+   */
+  readonly sizes?: readonly RangeSize[];
   /** A non-fatal problem to report to the operator. */
   readonly warning?: string;
 }

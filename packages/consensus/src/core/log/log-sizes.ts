@@ -7,6 +7,20 @@ import { isCounter, type LogIndex } from '../ids.ts';
 const DEFAULT_CAPACITY = 65_536;
 const INITIAL_SLOTS = 8;
 
+/** The size of the entries after the previous range, up to and including `lastIndex`. */
+export interface RangeSize {
+  readonly lastIndex: LogIndex;
+  /** A non-negative integer. */
+  readonly sizeBytes: number;
+}
+
+export interface LogSizesOptions {
+  /** The number of sizes to retain, at least 1. */
+  readonly capacity?: number | undefined;
+  /** The entries that the log had when the node started, in ascending order. */
+  readonly stored?: readonly RangeSize[] | undefined;
+}
+
 /**
  * ```text
  *   position     base | first known ... last
@@ -19,6 +33,8 @@ const INITIAL_SLOTS = 8;
  */
 export class LogSizes {
   readonly #capacity: number;
+  /** The entries that the log had when the node started. Each range is recorded as if it were one entry. */
+  readonly #stored: LogSizes | null;
   /** The values of position p are in slot p modulo the length. Valid from `#base` to `#last`. */
   #sums: Float64Array;
   #lastIndexes: Float64Array;
@@ -26,12 +42,13 @@ export class LogSizes {
   #base = 0;
   #last = 0;
 
-  /** Starts empty, expecting the entry after `lastIndex`. `capacity` is the number of sizes to retain, at least 1. */
-  constructor(lastIndex: LogIndex, capacity: number = DEFAULT_CAPACITY) {
+  /** Starts empty, expecting the entry after `lastIndex`. */
+  constructor(lastIndex: LogIndex, { capacity = DEFAULT_CAPACITY, stored = [] }: LogSizesOptions = {}) {
     if (!isCounter(capacity) || capacity < 1) {
       throw new RangeError(`capacity must be a positive integer, not ${capacity}`);
     }
     this.#capacity = capacity;
+    this.#stored = stored.length === 0 ? null : sizesOfRanges(stored);
     this.#sums = new Float64Array(Math.min(capacity + 1, INITIAL_SLOTS));
     this.#lastIndexes = new Float64Array(this.#sums.length);
     this.resetTo(lastIndex);
@@ -123,17 +140,21 @@ export class LogSizes {
 
   /**
    * Returns the start of the longest range before `toIndexExclusive` that has at most `maxIndexes` indexes and
-   * `maxBytes` bytes. It may lie within an entry. Entries of unknown size count as 0 bytes.
+   * `maxBytes` bytes. It may lie within an entry. Entries from before the node started count as their store
+   * has reported, and other entries of unknown size as 0 bytes.
    */
   startWithin(toIndexExclusive: LogIndex, maxIndexes: number, maxBytes: number): LogIndex {
     const first = toIndexExclusive - maxIndexes;
-    if (!this.#knows(toIndexExclusive - 1, toIndexExclusive)) {
-      return first;
+    const leftBytes = maxBytes - this.knownBytesBetween(0, toIndexExclusive);
+    if (leftBytes >= 0) {
+      const stored = this.#stored;
+      if (stored === null) {
+        return first;
+      }
+      const end = Math.min(toIndexExclusive, stored.#lastIndexAt(stored.#last) + 1, this.firstKnownIndex);
+      return Math.max(first, stored.startWithin(end, maxIndexes, leftBytes));
     }
-    const minSum = this.#sumAt(this.#positionBefore(toIndexExclusive)) - maxBytes;
-    if (this.#sumAt(this.#base) >= minSum) {
-      return first;
-    }
+    const minSum = this.#sumAt(this.#base) - leftBytes;
     return Math.max(first, this.#lastIndexAt(this.#lastBelow(this.#sums, minSum) + 1) + 1);
   }
 
@@ -188,4 +209,18 @@ export class LogSizes {
     this.#lastIndexes[position % this.#sums.length] = lastIndex;
     this.#sums[position % this.#sums.length] = sum;
   }
+}
+
+/** @throws RangeError if a size is invalid, or the ranges do not ascend */
+function sizesOfRanges(ranges: readonly RangeSize[]): LogSizes {
+  const sizes = new LogSizes(0, { capacity: ranges.length });
+  let previousIndex = 0;
+  for (const { lastIndex, sizeBytes } of ranges) {
+    if (!isCounter(lastIndex) || lastIndex <= previousIndex) {
+      throw new RangeError(`the sizes of the log store must ascend, but index ${lastIndex} follows ${previousIndex}`);
+    }
+    sizes.append(sizeBytes, lastIndex - previousIndex);
+    previousIndex = lastIndex;
+  }
+  return sizes;
 }

@@ -124,6 +124,13 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
   const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
   const tail = await scanTail(deps, lastApplied.index + 1, last.index);
+  const snapshotId =
+    snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
+  const { sizes = [] } = logState;
+  // A durable state replays only its last entries, so the store must tell the size of the others.
+  const storedBytes = sizes
+    .filter(({ lastIndex }) => lastIndex > snapshotId.index && lastIndex <= lastApplied.index)
+    .reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   return {
     hardState: logState.hardState,
     boundaries: await findBoundaries(logStore, purged, last),
@@ -131,10 +138,11 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     last,
     committed: logState.committed,
     applied: lastApplied,
-    snapshot: snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId,
+    sizes,
+    snapshot: snapshotId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
     stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? stateBytesOf(snapshot),
-    replayedBytes: plan.bumpTo === null ? replayed.logBytes : 0,
+    appliedBytes: plan.bumpTo === null ? Math.max(replayed.logBytes, storedBytes) : 0,
     membership,
     logMemberships: tail.memberships,
     lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),

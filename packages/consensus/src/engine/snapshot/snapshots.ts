@@ -50,8 +50,8 @@ export interface SnapshotsDeps {
 export interface FoundSnapshot extends Pick<InitialState, 'snapshot' | 'applied'> {
   /** The size of the newest snapshot; 0 if there is none. */
   readonly snapshotBytes: number;
-  /** The size of the entries after that snapshot that were applied during startup. */
-  readonly replayedBytes: number;
+  /** The size of the entries after that snapshot that were applied before or during startup. */
+  readonly appliedBytes: number;
 }
 
 /** The size of the state of which this is a snapshot; 0 if the snapshot does not contain the state. */
@@ -190,7 +190,7 @@ export class Snapshots implements SnapshotBarrier {
     await Promise.allSettled([this.receiver.stop(), this.builder.stop()]);
   }
 
-  #createBuilder(lock: StoreLock, { snapshot, snapshotBytes, applied, replayedBytes }: FoundSnapshot): SnapshotBuilder {
+  #createBuilder(lock: StoreLock, { snapshot, snapshotBytes, applied, appliedBytes }: FoundSnapshot): SnapshotBuilder {
     const { config, fail } = this.#env;
     const { group, stateMachine, snapshotStore, logStore } = this.#deps;
     return new SnapshotBuilder(
@@ -213,7 +213,7 @@ export class Snapshots implements SnapshotBarrier {
         backoffMinMs: config.electionTimeoutMaxMs,
         // The core knows only the sizes of entries that were appended after it started.
         logBytes: (afterIndex, index) =>
-          (afterIndex < applied.index ? replayedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
+          (afterIndex < applied.index ? appliedBytes : 0) + group.core.logBytesBetween(afterIndex + 1, index + 1),
         whenAtEntryEnd: () => this.#deps.applier.whenAtEntryEnd(),
         whenDurable: (index) => group.whenDurable(index),
         isSuspended: () => this.#suspendedUntilMs !== null && this.#env.clock.nowMs() < this.#suspendedUntilMs,

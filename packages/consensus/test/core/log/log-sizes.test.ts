@@ -5,7 +5,7 @@ import { LogSizes } from '../../../src/core/log/log-sizes.ts';
 
 /** Creates a `LogSizes` with these sizes for the entries after `lastIndex`. */
 function sizesOf(lastIndex: number, sizes: readonly number[], capacity?: number): LogSizes {
-  const log = new LogSizes(lastIndex, capacity);
+  const log = new LogSizes(lastIndex, { capacity });
   for (const bytes of sizes) {
     log.append(bytes);
   }
@@ -81,6 +81,29 @@ describe('LogSizes', () => {
       assert.equal(log.startWithin(8, 7, 99), 4);
       assert.equal(log.startWithin(3, 2, 1), 1);
     });
+
+    test('counts the entries from before the start in the ranges that their store has reported', () => {
+      const stored = [
+        { lastIndex: 10, sizeBytes: 5 },
+        { lastIndex: 12, sizeBytes: 900 },
+        { lastIndex: 100, sizeBytes: 30 },
+      ];
+      const restarted = new LogSizes(100, { stored });
+      assert.equal(restarted.startWithin(13, 1000, 900), 11);
+      restarted.append(25);
+      assert.equal(restarted.startWithin(102, 1000, 24), 102);
+      assert.equal(restarted.startWithin(102, 1000, 54), 101);
+      assert.equal(restarted.startWithin(102, 1000, 55), 13);
+      assert.equal(restarted.startWithin(102, 101, 960), 1);
+      assert.equal(restarted.startWithin(102, 2, 55), 100);
+    });
+
+    test('rejects invalid sizes from a store', () => {
+      const first = { lastIndex: 10, sizeBytes: 5 };
+      for (const second of [first, { lastIndex: 11, sizeBytes: -1 }, { lastIndex: 11, sizeBytes: Number.NaN }]) {
+        assert.throws(() => new LogSizes(11, { stored: [first, second] }), RangeError);
+      }
+    });
   });
 
   test('evicts the oldest size when it is full', () => {
@@ -132,8 +155,8 @@ describe('LogSizes', () => {
   });
 
   test('throws for an invalid size', () => {
-    assert.throws(() => new LogSizes(0, 0), RangeError);
-    assert.throws(() => new LogSizes(0, 1.5), RangeError);
+    assert.throws(() => new LogSizes(0, { capacity: 0 }), RangeError);
+    assert.throws(() => new LogSizes(0, { capacity: 1.5 }), RangeError);
     const log = new LogSizes(0);
     for (const bytes of [-1, 0.5, Number.NaN, Number.POSITIVE_INFINITY]) {
       assert.throws(() => log.append(bytes), RangeError);
@@ -208,7 +231,7 @@ describe('LogSizes against its model', () => {
   test('matches a list of sizes after any sequence of operations', () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 9 }), fc.array(operation, { maxLength: 40 }), (capacity, operations) => {
-        const log = new LogSizes(0, capacity);
+        const log = new LogSizes(0, { capacity });
         const plain = new PlainSizes(capacity);
         for (const { type, amount } of operations) {
           if (type === 'append') {

@@ -52,8 +52,13 @@ export const reopenedBatchChecks: Checks<LogStoreContext> = {
   'continues an empty log with the entry within which it was purged': async (context) => {
     await context.store.purge(logId(2, 6));
     await context.store.append([...LOG.slice(2), batch(2, 10, 2)]);
-    const { lastPurged, lastLogId } = await context.reopen();
+    const { lastPurged, lastLogId, sizes } = await context.reopen();
     assert.deepEqual([{ ...lastPurged }, { ...lastLogId }], [logId(2, 6), logId(2, 11)]);
+    if (sizes !== undefined) {
+      const isValid = ({ lastIndex, sizeBytes }: (typeof sizes)[number], at: number): boolean =>
+        lastIndex > (sizes[at - 1]?.lastIndex ?? 6) && Number.isSafeInteger(sizeBytes) && sizeBytes >= 0;
+      assert.ok(sizes.every(isValid) && sizes.at(-1)?.lastIndex === 11, 'the sizes must cover the log in order');
+    }
     expectEntries(await readAll(context.store), [...LOG.slice(2), batch(2, 10, 2)]);
   },
 };

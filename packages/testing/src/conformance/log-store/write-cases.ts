@@ -11,7 +11,7 @@ const LOG = sampleLog();
 
 export const writeChecks: Checks<LogStoreContext> = {
   'starts empty, with the identity passed to open': async ({ state }) => {
-    assert.deepEqual(structuredClone(state), structuredClone(PRISTINE_STATE));
+    assert.deepEqual(structuredClone({ sizes: [], ...state }), structuredClone({ ...PRISTINE_STATE, sizes: [] }));
   },
 
   'rejects a first entry that leaves a gap': ({ store }) => expectAppendRejected(store, [], [sampleEntry(1, 2)]),

@@ -141,6 +141,7 @@ export class FileLogStore implements LogStore {
         committed,
         lastPurged: bounds.lastPurged,
         lastLogId: bounds.last,
+        sizes: log.sizes,
         ...(warnings.length > 0 ? { warning: warnings.join('; ') } : {}),
       };
     } catch (error) {

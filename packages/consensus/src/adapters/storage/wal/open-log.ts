@@ -26,6 +26,7 @@ interface OpenedLogDeps {
   readonly segments: SegmentWriter;
   readonly highWater: HighWaterFile;
   readonly reader: LogReader;
+  readonly sizes: RecoveredLog['sizes'];
   readonly warning: string | undefined;
   readonly onCleanupFailure: LogStoreOpenOptions['onCleanupFailure'];
 }
@@ -34,8 +35,9 @@ interface OpenedLogDeps {
 export class OpenedLog {
   /** The metadata of the durable log. */
   readonly image: LogImage;
-  /** The identity of the log at the time it was opened. */
+  /** The identity and the sizes of the log at the time it was opened. */
   readonly identity: StoreIdentity;
+  readonly sizes: RecoveredLog['sizes'];
   readonly warning: string | undefined;
   readonly writer: LogWriter;
   readonly #segments: SegmentWriter;
@@ -45,9 +47,10 @@ export class OpenedLog {
   #firstSegment: number;
   #dropping: Promise<void> = Promise.resolve();
 
-  constructor({ image, identity, segments, highWater, reader, warning, onCleanupFailure }: OpenedLogDeps) {
+  constructor({ image, identity, sizes, segments, highWater, reader, warning, onCleanupFailure }: OpenedLogDeps) {
     this.image = image;
     this.identity = identity;
+    this.sizes = sizes;
     this.warning = warning;
     this.writer = new LogWriter(image, segments, highWater);
     this.#highWater = highWater;
@@ -179,7 +182,8 @@ export async function openLog(deps: SegmentWriterDeps, options: LogStoreOpenOpti
   }
   const reader = new LogReader(fileSystem, directory);
   const warning = warningOf(deps, recovered);
-  return new OpenedLog({ image, identity, segments, highWater, reader, warning, onCleanupFailure });
+  const sizes = recovered?.sizes ?? [];
+  return new OpenedLog({ image, identity, sizes, segments, highWater, reader, warning, onCleanupFailure });
 }
 
 type LogFiles = Pick<OpenedLogDeps, 'segments' | 'highWater'>;

@@ -7,6 +7,7 @@ import type { StoreIdentity } from '../../../base/ports/log-store.ts';
 import { storeName } from '../../../base/storage/store-identity.ts';
 import { withLossMark } from '../../../core/hard-state.ts';
 import { compareLogIds } from '../../../core/ids.ts';
+import type { RangeSize } from '../../../core/log/log-sizes.ts';
 import { isMissing } from '../../system/file-io.ts';
 import { decodeHighWaterMark, HIGH_WATER_BYTES, HIGH_WATER_NAME, type HighWaterMark } from './high-water-mark.ts';
 import {
@@ -38,6 +39,8 @@ export interface RecoveredLog {
   /** The segment in which the log ends. */
   readonly segment: { readonly number: number; readonly sizeBytes: number; readonly crc: number };
   readonly end: LogEnd;
+  /** See `LogStoreState.sizes`. */
+  readonly sizes: readonly RangeSize[];
   /** The last intact batch, or `null` if that is the first batch of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
   /** Why writes after the end may have been lost; `null` if none were. */
@@ -75,10 +78,10 @@ export class LogRecovery {
       return null;
     }
     // Read first: on a running node, the mark must not be newer than the segment.
-    const markBytes = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
-    const bytes = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
+    const mark = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
+    const { bytes } = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
     const header = this.#header(last, bytes);
-    const highWater = markBytes && decodeHighWaterMark(markBytes, header.storeCrc);
+    const highWater = mark && decodeHighWaterMark(mark.bytes, header.storeCrc);
     const { image, end, lastBatch } = this.#replay(last, header, bytes);
     const { identity } = image;
     if (identity === null) {
@@ -87,7 +90,7 @@ export class LogRecovery {
     const firstNeeded = image.positions.all[0]?.segment ?? last;
     const unneeded = numbers.filter((number) => number < firstNeeded);
     await this.#checkUnneeded(unneeded, header, identity);
-    await this.#checkOlder(numbers, header, { positions: image.positions, identity });
+    const fileBytes = await this.#checkOlder(numbers, header, { positions: image.positions, identity });
     if (header.successor !== null) {
       throw this.#missing(header.successor, 'it contained the end of the log');
     }
@@ -96,6 +99,7 @@ export class LogRecovery {
       identity,
       segment: { number: last, sizeBytes: bytes.byteLength, crc: header.crc },
       end,
+      sizes: rangeSizes(image, (segment) => fileBytes.get(segment) ?? end.offset),
       lastBatch,
       loss: this.#markLoss(image, { header, bytes, end, highWater }),
       highWater,
@@ -196,26 +200,32 @@ export class LogRecovery {
     }
   }
 
-  /** Checks that every segment with live entries exists and belongs to this log. */
+  /**
+   * Checks that every segment with live entries exists and belongs to this log. Returns the file size of each of those
+   * segments except the newest.
+   */
   async #checkOlder(
     numbers: readonly number[],
     newest: ParsedSegmentHeader,
     { positions, identity }: { readonly positions: LogPositions; readonly identity: StoreIdentity },
-  ): Promise<void> {
+  ): Promise<Map<number, number>> {
     const storeCrc = storeCrcOf(identity);
+    const fileBytes = new Map<number, number>();
     for (const number of new Set([...positions.all.map(({ segment }) => segment), newest.number])) {
       if (!numbers.includes(number)) {
         const { index } = positions.all.find(({ segment }) => segment === number) ?? { index: 0 };
         throw this.#missing(number, `it contained the entries from ${index} on`);
       }
-      const header =
-        number === newest.number
-          ? newest
-          : this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
+      const older = number === newest.number ? null : await this.#read(segmentName(number), SEGMENT_HEADER_BYTES);
+      const header = older === null ? newest : this.#header(number, older.bytes);
       if (header.storeCrc !== storeCrc) {
         throw this.#foreignSegment(number, newest, identity);
       }
+      if (older !== null) {
+        fileBytes.set(number, older.fileBytes);
+      }
     }
+    return fileBytes;
   }
 
   /**
@@ -229,8 +239,8 @@ export class LogRecovery {
   ): Promise<void> {
     for (const number of numbers) {
       try {
-        const header = this.#header(number, await this.#read(segmentName(number), SEGMENT_HEADER_BYTES));
-        if (header.storeCrc === newest.storeCrc) {
+        const { bytes } = await this.#read(segmentName(number), SEGMENT_HEADER_BYTES);
+        if (this.#header(number, bytes).storeCrc === newest.storeCrc) {
           continue;
         }
       } catch (error) {
@@ -262,11 +272,12 @@ export class LogRecovery {
     return header;
   }
 
-  async #read(name: string, lengthMax: number): Promise<Buffer> {
+  async #read(name: string, lengthMax: number): Promise<{ readonly bytes: Buffer; readonly fileBytes: number }> {
     const file = await this.#fileSystem.openForReading(join(this.#directory, name));
     try {
-      const bytes = await file.read(0, Math.min(await file.sizeBytes(), lengthMax));
-      return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+      const fileBytes = await file.sizeBytes();
+      const bytes = await file.read(0, Math.min(fileBytes, lengthMax));
+      return { bytes: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength), fileBytes };
     } finally {
       await file.close();
     }
@@ -280,4 +291,17 @@ export class LogRecovery {
   #corrupt(number: number, problem: string): CorruptionError {
     return new CorruptionError(`${join(this.#directory, segmentName(number))}: ${problem}; ${CORRUPTION_HINT}`);
   }
+}
+
+/** Measures the distances between the indexed positions. `endOf` returns the offset at which a segment's entries end. */
+function rangeSizes({ positions: { all }, bounds }: LogImage, endOf: (segment: number) => number): RangeSize[] {
+  return all.map(({ index, segment, offset }, slot) => {
+    const next = all[slot + 1];
+    const lastIndex = next === undefined ? bounds.last.index : next.index - 1;
+    // An older segment that is truncated is reported only when it is read.
+    const bytes = Math.max(0, (next?.segment === segment ? next.offset : endOf(segment)) - offset);
+    // The first range may begin with entries that are purged.
+    const liveShare = Math.min(1, (lastIndex - bounds.lastPurged.index) / (lastIndex - index + 1));
+    return { lastIndex, sizeBytes: Math.round(bytes * liveShare) };
+  });
 }
