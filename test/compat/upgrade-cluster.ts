@@ -97,7 +97,7 @@ export class Cluster {
     }
   }
 
-  /** What all processes have printed. */
+  /** The output of all processes. */
   get output(): string {
     return this.history.map(({ member }) => member.output).join('');
   }

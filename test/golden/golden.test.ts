@@ -39,7 +39,7 @@ for (const release of RELEASES) {
 }
 
 /** The formats that were added since the newest release. Empty it when you record the next one. */
-const UNRELEASED_FORMATS = { 'state verdict': { number: 16, version: 1 } };
+const UNRELEASED_FORMATS = {};
 
 test('the newest golden directory has the current formats (if not, add one with test/golden/record.ts)', () => {
   const recorded = Object(readJson(join(NEWEST_RELEASE, 'formats.json')));

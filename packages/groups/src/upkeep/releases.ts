@@ -45,7 +45,7 @@ interface Stored {
   readonly summary: GroupSummary;
 }
 
-/** What a host has stored. */
+/** The stored data of a host. */
 export interface HostData {
   readonly timers: Timers;
   readonly log: SharedLog;

@@ -7,7 +7,7 @@ import type { LogIndex, NodeId, Term } from '../../core/ids.ts';
 import * as is from './schema.ts';
 
 /** The version of this library. A test compares it with package.json, which a bundled program does not have. */
-export const LIBRARY_VERSION = '0.1.0';
+export const LIBRARY_VERSION = '0.2.0';
 
 /**
  * `requested`: the node is waiting for permission to stop. `granted`: a leader gave it, which only a restart undoes.
