@@ -132,21 +132,30 @@ for (const hasReplica of [true, false]) {
       assert.deepEqual(seen.results, ['a', 'ab']);
     });
 
-    test('loses its client to another host when it is cut off', async () => {
-      const hosts = await start();
-      await append(hosts, 1, 'a');
-      const id = choose(hosts);
-      const seen = watchFromClient(hosts, [id, ...hosts.ids.filter((other) => other !== id)]);
-      await untilAllSee(hosts, [seen], 'a');
-      await untilAsleep(hosts);
-      const isHost = (other: number): boolean => hosts.ids.includes(other);
-      hosts.network.add({
-        applies: (from, to) => isHost(from) && isHost(to) && (from === id || to === id),
-        condition: { isCut: true },
+    for (const startsWatches of [false, true]) {
+      test(`loses ${startsWatches ? 'a client that keeps starting watches' : 'its client'} when it is cut off`, async () => {
+        const hosts = await start();
+        await append(hosts, 1, 'a');
+        const id = choose(hosts);
+        const { client } = hosts.connect([id, ...hosts.ids.filter((other) => other !== id)]);
+        const seen = new Seen(client.group('list', 'room').watchQuery(null));
+        await untilAllSee(hosts, [seen], 'a');
+        await untilAsleep(hosts);
+        const isHost = (other: number): boolean => hosts.ids.includes(other);
+        hosts.network.add({
+          applies: (from, to) => isHost(from) && isHost(to) && (from === id || to === id),
+          condition: { isCut: true },
+        });
+        await append(hosts, id === 1 ? 2 : 1, 'b');
+        for (let step = 0; step < 6; step += 1) {
+          if (startsWatches) {
+            new Seen(client.group('list', `other ${step}`).watchQuery(null));
+          }
+          await hosts.advance(3000);
+        }
+        assert.deepEqual(seen.results, ['a', 'ab']);
       });
-      await append(hosts, id === 1 ? 2 : 1, 'b');
-      await untilAllSee(hosts, [seen], 'ab');
-    });
+    }
   });
 }
 

@@ -129,6 +129,11 @@ export class Failover {
     }
   }
 
+  /** Makes the next call try another node first. */
+  changeNode(): void {
+    this.#selector.demoteNext();
+  }
+
   async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#isClosed = true;

@@ -92,6 +92,11 @@ export class NodeSelector {
     this.#preferred = this.#preferred === address ? null : this.#preferred;
   }
 
+  /** Demotes the node that the next call would go to. */
+  demoteNext(): void {
+    this.demote(this.next().address);
+  }
+
   #avoidedForMs(address: string): number {
     return Math.max(0, (this.#avoidedUntilMs.get(address) ?? 0) - this.#clock.nowMs());
   }

@@ -39,6 +39,8 @@ export class QueryPoller {
   #isRunning = false;
   /** Why the latest poll has failed. */
   #error: Error | null = null;
+  /** Since when no response has had a query that is in contact; `null` if the latest one had. */
+  #noContactSinceMs: number | null = null;
 
   constructor(deps: ClientDeps, failover: Failover) {
     const { clock, timers } = deps;
@@ -128,6 +130,7 @@ export class QueryPoller {
     const receivedMs = clock.nowMs();
     this.#error = null;
     this.#recordContact(topics, result.stale);
+    this.#leaveIfCutOff(result, queries.length);
     for (const { index, ...update } of result.updates) {
       const topic = topics[index];
       if (topic !== undefined && set.topics.get(topic.key) === topic) {
@@ -168,6 +171,20 @@ export class QueryPoller {
       const staleMs = problem === undefined ? 0 : (problem.staleMs ?? Number.POSITIVE_INFINITY);
       source.currentAtMs = Math.max(source.currentAtMs, nowMs - staleMs);
       source.error = problem === undefined ? null : new ConsensusError('NOT_LEADER', problem.message);
+    }
+  }
+
+  /**
+   * A node rejects a poll in which no query is in contact, unless the poll begins a read. A client that keeps starting
+   * watches sends only such polls, and so must leave the node by itself.
+   */
+  #leaveIfCutOff({ stale, updates }: PollResponse, queryCount: number): void {
+    const nowMs = this.#deps.clock.nowMs();
+    const hasContact = stale.length + updates.filter(({ failure }) => failure !== undefined).length < queryCount;
+    this.#noContactSinceMs = hasContact ? null : (this.#noContactSinceMs ?? nowMs);
+    if (this.#noContactSinceMs !== null && nowMs - this.#noContactSinceMs >= POLL_TIMEOUT_MS / 2) {
+      this.#noContactSinceMs = null;
+      this.#failover.changeNode();
     }
   }
 

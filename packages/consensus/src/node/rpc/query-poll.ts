@@ -248,7 +248,7 @@ class Poll {
     let isStarting = this.#entries.some(({ query }) => query.read !== undefined);
     for (const [index, { query, subscription, failure }] of this.#entries.entries()) {
       const unread = { index, staleMs: null, message: 'its first read has not finished' };
-      // The client must receive the error that ends a watch, because every other node would have the same.
+      // A failed query is not out of contact. The client must receive its error, and not try another node.
       if (failure !== null || subscription?.topic.failure) {
         continue;
       }
