@@ -152,7 +152,7 @@ async function openLocally(
   const state = new SqliteStateMachine(join(directory, 'db'), code, {
     minFreeDiskBytes: resolveConfig(config).minFreeDiskBytes,
   });
-  const started = await startDatabaseNode(nodeOptions, state, thread);
+  const started = await startDatabaseNode({ ...nodeOptions, hasBackup: backupConfig !== null }, state, thread);
   const { node } = started;
   state.connect(node);
   try {

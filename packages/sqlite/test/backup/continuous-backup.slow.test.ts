@@ -135,6 +135,20 @@ test('a write that exceeds the tail of the log leaves no gap while the store is 
   await until(() => database.node.metrics().purged.index >= large);
 });
 
+test('a migration that exceeds the tail of the log leaves no gap', async (t) => {
+  const store = new MemoryStore();
+  const config = { ...CONFIG, snapshotLogBytesSinceLast: 50_000 };
+  const options = backingUpTo(store);
+  const open = await newCluster(t, 1, options);
+  const before = await open(1, { config });
+  await untilStored(store, await insert(before, 1));
+  await before.close();
+  const large = 'CREATE TABLE large (data); INSERT INTO large VALUES (randomblob(8000000))';
+  const migrations = { ...Object(options.migrations), '002': large, '003': 'CREATE TABLE small (data)' };
+  await untilStored(store, await insert(await open(1, { config, migrations }), 2));
+  assert.equal((await listBackups(store)).length, 1);
+});
+
 test('the log stays limited if the node restarts before it has written snapshotLogBytesSinceLast', async (t) => {
   const store = new MemoryStore();
   const config = { ...CONFIG, snapshotLogBytesSinceLast: 200_000 };

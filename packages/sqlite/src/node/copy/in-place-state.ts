@@ -53,6 +53,8 @@ import { FileMarkers } from './file-markers.ts';
 
 export interface NodeOptions extends CommonNodeOptions {
   readonly directory: string;
+  /** True if the database has a continuous backup, which starts after the node. */
+  readonly hasBackup?: boolean;
 }
 
 export interface InPlaceDeps {

@@ -48,7 +48,7 @@ export interface StandaloneCalls extends DatabaseCalls, NodeCalls {
 /** Starts a node on `file` and returns its handlers. `callProxy` calls its `NodeProxy` and its `Relay`. */
 export async function startNodeOver(
   file: RemoteFile,
-  options: NodeOptions,
+  { hasBackup = false, ...options }: NodeOptions,
   callProxy: Call<ProxyCalls & RelayedCalls>,
 ): Promise<Handlers<StandaloneCalls>> {
   const stateMachine = new InPlaceState(file, {
@@ -64,7 +64,12 @@ export async function startNodeOver(
     isOpen ? null : `node ${options.id} is opening its database: wait for its import and its migrations`;
   // Unlike code after `startNode`, this runs before the node answers its first probe.
   const attach = <Node extends ConsensusNode<unknown, unknown>>(node: Node): Node => {
-    handleOf(node).extend({ startupProblem, intercept: interceptWith(callProxy) });
+    const handle = handleOf(node);
+    handle.extend({ startupProblem, intercept: interceptWith(callProxy) });
+    // A migration or a catch-up could otherwise compact the log before the backup has said which entries it needs.
+    if (hasBackup && handle.appliedLogId.index > 0) {
+      handle.retainLog(0);
+    }
     return node;
   };
   try {
