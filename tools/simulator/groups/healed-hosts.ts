@@ -120,7 +120,7 @@ async function upgrade(cluster: HostCluster): Promise<void> {
   }
 }
 
-/** Repeats a call while the reads of hosts and watchers exceed the `maxPendingReads` of 3 that some seeds draw. */
+/** Retries a call after `BUSY`. Some seeds set `maxPendingReads` to 3, which the reads of hosts and watchers exceed. */
 export async function whenNotBusy<T>({ network, unitMs }: HostCluster, call: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {
