@@ -39,12 +39,12 @@ async function checkTraffic(t: TestContext, root: string, name: string): Promise
   await whileRunning(productNamed(name).start(settings), async (follower) => {
     const list = () => follower.list({ consistency: 'stale' });
     assert.deepEqual(await list(), ['a']);
-    await replayTraffic(
-      packets.filter(({ node }) => node === 3),
-      settings.address,
-      AbortSignal.timeout(TIMEOUT_MS),
-    );
-    await t.waitFor(async () => assert.deepEqual(await list(), ['a', 'b', 'c']), { timeout: TIMEOUT_MS });
+    const received = packets.filter(({ node }) => node === 3);
+    // The reads keep a group awake. Its host cannot register without real peers, and so would not wake it for a message.
+    await Promise.all([
+      replayTraffic(received, settings.address, AbortSignal.timeout(TIMEOUT_MS)),
+      t.waitFor(async () => assert.deepEqual(await list(), ['a', 'b', 'c']), { timeout: TIMEOUT_MS, interval: 10 }),
+    ]);
   });
 }
 
