@@ -63,6 +63,8 @@ class InstallChecker implements CrashChecker {
           return this.#account.check(leader.rows());
         }
         await whenLeading(leader.node);
+        // The leader sends entries before its own write is durable. If it has lost them, it replaces them on the learner.
+        this.#matched = Math.min(this.#matched, leader.node.metrics().lastLogIndex);
         const checked = this.#account.check(leader.rows());
         if (!leader.node.learnerIds().includes(2)) {
           return checked;
