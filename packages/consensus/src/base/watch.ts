@@ -28,7 +28,8 @@ export interface Freshness {
  * The iterator throws the signal's reason, the error of the query, `BUSY` if there are too many watches, the errors of a
  * read until it has its first result, and `FATAL` if its own node fails. It ends when its node or client stops.
  */
-export interface Watch<Result> extends AsyncIterableIterator<Result, void, undefined> {
+export interface Watch<Result> extends AsyncIterator<Result, void, undefined> {
+  [Symbol.asyncIterator](): Watch<Result>;
   /** Tells whether the watch is out of contact with its cluster, and for how long. */
   freshness(): Freshness;
 }
