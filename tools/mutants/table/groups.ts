@@ -108,7 +108,7 @@ export const GROUP_MUTANTS: readonly AnyMutant[] = [
         faults: [[0, { type: 'crash', target: 'follower', afterCalls: 200, downMs: 0 }]],
       }),
     },
-    pinned: [13],
+    pinned: [9],
   },
   {
     name: 'deleted-without-seal',

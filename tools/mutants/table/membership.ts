@@ -52,7 +52,7 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [116],
+    pinned: [222],
   },
   {
     name: 'joint-commit-with-one-majority',
@@ -178,23 +178,43 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         search: 'return isVoter(membership, id) && membership.nodes.get(id)?.instanceId === instanceId;',
         replace: "return isVoter(membership, id) && instanceId !== '';",
       },
+      // An empty node would otherwise start from a snapshot, and never read the old membership.
+      {
+        file: 'packages/consensus/src/core/leader/replication.ts',
+        search: 'return nextIndex <= 2 && state.hasAppliedRequests;',
+        replace: 'return nextIndex <= 0 && state.hasAppliedRequests;',
+      },
     ],
     options: {
       nodes: 3,
       // The first entry has this node as the only voter, and the second entry arrives late.
-      settings: { isGrownOneByOne: true, config: { maxPayloadEntries: 1, maxInflightAppends: 1 } },
-      durationMs: 10_000,
+      settings: {
+        isGrownOneByOne: true,
+        latencyMaxMs: 1,
+        syncMaxMs: 1,
+        config: {
+          maxPayloadEntries: 1,
+          maxInflightAppends: 1,
+          snapshotLogsSinceLast: 0,
+          snapshotLogBytesSinceLast: 0,
+          electionTimeoutMinMs: 120,
+          electionTimeoutMaxMs: 240,
+          heartbeatIntervalMs: 40,
+          rpcTimeoutMs: 120,
+        },
+      },
+      durationMs: 5000,
       schedule: repeatedFaults({
         everyMs: 10_000,
         times: 1,
         faults: [
-          // The first node is wiped, re-added under its ID, and loses most messages while it catches up.
+          // The first node is wiped, re-added under its ID, and loses half of its messages while it catches up.
           [1500, { type: 'disk-loss', target: 1, downMs: 100 }],
-          [2000, { type: 'link', links: { type: 'to', targets: [1] }, condition: { lossRate: 0.8 }, forMs: 8000 }],
+          [1500, { type: 'link', links: { type: 'to', targets: [1] }, condition: { lossRate: 0.5 }, forMs: 8000 }],
         ],
       }),
     },
-    pinned: [231],
+    pinned: [5],
   },
   {
     name: 'instance-id-ignored',

@@ -94,7 +94,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [8],
+    pinned: [14],
   },
   {
     name: 'vote-despite-live-leader',

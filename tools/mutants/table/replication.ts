@@ -109,7 +109,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           '  commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],
-    pinned: [92],
+    pinned: [7],
   },
   {
     name: 'log-time-by-one-clock',

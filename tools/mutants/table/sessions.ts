@@ -69,7 +69,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [19],
+    pinned: [27],
   },
   {
     name: 'session-responses-evicted-early',
@@ -83,7 +83,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [19],
+    pinned: [2],
   },
   {
     name: 'client-calls-share-any-deadline',
