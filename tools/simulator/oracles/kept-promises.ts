@@ -17,6 +17,11 @@ export class KeptPromises implements Oracle {
   /** The last vote of each disk. */
   readonly #votes = new Map<string, string>();
 
+  /** True if the leader of the previous term has asked this node to take over. */
+  wasRequested(candidate: NodeId, term: Term): boolean {
+    return this.#requested.has(`${candidate} in term ${term}`);
+  }
+
   sent(_node: NodeView, to: NodeId, message: Message): void {
     if (message.type === 'timeout-now') {
       this.#requested.add(`${to} in term ${message.term + 1}`);

@@ -35,6 +35,7 @@ export interface OracleBoardDeps {
 }
 
 export class OracleBoard implements Required<Oracle> {
+  readonly promises: KeptPromises = new KeptPromises();
   readonly committed: CommittedLog = new CommittedLog();
   readonly known: KnownEntries = new KnownEntries();
   readonly #oracles: readonly Oracle[];
@@ -48,7 +49,7 @@ export class OracleBoard implements Required<Oracle> {
     this.#oracles = [
       new ElectionSafety(),
       new DurablePromises(),
-      new KeptPromises(),
+      this.promises,
       new LogMatching(known),
       // Fills the committed log, so it must precede the oracles that read it.
       new StateMachineSafety({ committed, known, disksOf }),

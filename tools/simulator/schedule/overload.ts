@@ -1,6 +1,6 @@
 /**
  * Offers more writes than the cluster's CPUs can apply. Only the excess may fail: it must be rejected with `BUSY`, the
- * other writes must succeed, and the leader must stay in place.
+ * other writes must succeed, and the leader must not be deposed.
  */
 import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
@@ -95,8 +95,11 @@ class Overload {
     if (this.#leader === null) {
       return null;
     }
-    const now = leaderOf(this.#deps.cluster);
-    if (now?.term !== this.#leader.term) {
+    const { cluster } = this.#deps;
+    const now = leaderOf(cluster);
+    // A leader whose `apply` is more than an election timeout behind transfers its leadership on purpose.
+    const wasTransferred = now?.term === this.#leader.term + 1 && cluster.board.promises.wasRequested(now.id, now.term);
+    if (now?.term !== this.#leader.term && !wasTransferred) {
       return `the leader of term ${this.#leader.term} was lost, now it is term ${now?.term}`;
     }
     // A node that has not joined its cluster yet returns NO_CLUSTER under any load.
