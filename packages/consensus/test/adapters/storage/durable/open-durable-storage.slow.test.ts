@@ -128,7 +128,8 @@ describe('acknowledged data is recovered byte for byte', () => {
     await storage.close();
 
     const reopened = await openDurableStorage({ directory });
-    const state = await reopened.logStore.open({ ...CLUSTER, newInstanceId: 'ignored' });
+    const { sizes, ...state } = await reopened.logStore.open({ ...CLUSTER, newInstanceId: 'ignored' });
+    assert.equal(sizes?.at(-1)?.lastIndex, 179);
     assert.deepEqual(structuredClone(state), {
       identity: IDENTITY,
       hardState: { term: 7, votedFor: 3, promiseMs: 0, lostUpTo: null },
