@@ -95,7 +95,7 @@ export class ValueWriter {
 
   /** Writes the first occurrence of an object. */
   protected writeObject(value: object, depth: number): void {
-    const type = containerTypeOf(value);
+    const type = containerTypeOf(value) ?? (inheritsNothing(value) ? 'dictionary' : null);
     if (type === null) {
       this.writeLeaf(value, depth);
       return;
@@ -508,4 +508,10 @@ export class ObjectMap<Value extends number | object> {
     }
     this.#last.set(key, value);
   }
+}
+
+/** True if the prototype is empty and has none itself. Fastify's `params` and `query` are such objects. */
+function inheritsNothing(value: object): boolean {
+  const prototype: object = Object.getPrototypeOf(value);
+  return Object.getPrototypeOf(prototype) === null && Reflect.ownKeys(prototype).length === 0;
 }

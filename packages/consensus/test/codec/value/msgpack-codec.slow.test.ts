@@ -47,6 +47,13 @@ describe('the msgpack codec', () => {
     }
   });
 
+  test("accepts an object that inherits nothing, such as Fastify's parameters", () => {
+    const inheriting = (inherited: object): object =>
+      Object.assign(Object.create(Object.assign(Object.create(null), inherited)), { room: 'a' });
+    assert.deepStrictEqual(roundTrip(inheriting({})), Object.assign(Object.create(null), { room: 'a' }));
+    assert.throws(() => roundTrip(inheriting({ user: 'b' })), { code: 'SERIALIZATION' });
+  });
+
   test('encodes every NaN identically, so that equal states have equal checksums', () => {
     const view = new DataView(new ArrayBuffer(8));
     for (const bits of [0x7ff8_0000_0000_0000n, 0xfff8_0000_0000_0000n, 0x7ff8_0000_0000_0001n]) {
