@@ -91,6 +91,13 @@ describe('the node of a database', () => {
     await assert.rejects(aborted, { message: 'enough' });
   });
 
+  test('is ready at once when it has opened, although it reported its health during a long migration', async (t) => {
+    const numbers = 'WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000000)';
+    const migrations = { '001': `CREATE TABLE total AS ${numbers} SELECT sum(i) FROM n` };
+    const { node } = await (await newCluster(t, 1))(1, { migrations });
+    assert.equal(node.health().ready, true);
+  });
+
   test('passes acceptLogLoss and acceptClockJump to the node', async (t) => {
     const { node } = await (await newCluster(t, 1))(1);
     await assert.rejects(node.acceptLogLoss(), { code: 'PROTOCOL', message: /entries/ });

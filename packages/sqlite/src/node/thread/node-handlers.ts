@@ -80,11 +80,14 @@ export async function startNodeOver(
     const { handlers, lease, backup, moreMetrics } = serveNode(node, { file, stateMachine });
     forwardEvents(node, callProxy, moreMetrics);
     handleOf(node).extend({ metrics: databaseMetrics(lease, backup) });
+    // Otherwise `health()` would return the previous report until the next one is due.
+    const reportHealth = (): Promise<void> => callProxy('saveHealth', [node.health()]);
     return {
       ...handlers,
       relay: (signal, to, request) => sendRelayed(handleOf(node), to, request, signal),
       markOpen() {
         isOpen = true;
+        return reportHealth();
       },
       markStopping() {
         const reason = { code: 'DRAINING', message: `node ${options.id} has been told to stop` };
@@ -94,6 +97,7 @@ export async function startNodeOver(
             reasons: [reason, ...reasons.filter(({ code }) => code !== reason.code)],
           }),
         });
+        return reportHealth();
       },
     };
   } finally {
