@@ -22,8 +22,8 @@ const REUSED_BYTES_MAX = 1024 * 1024;
  *
  * Any other value throws a `SerializationError` that gives its path: functions, symbols, class instances, symbol keys,
  * and collections with extra properties, such as the result of `match`. Requests may nest 256 levels deep and must not
- * have a `__proto__` field; responses may nest 512 levels deep. Getters become plain values, an empty prototype becomes
- * `null`, and decoded values are not frozen.
+ * have a `__proto__` field; responses may nest 512 levels deep. Getters become plain values, and decoded values are not
+ * frozen. An object whose prototype is empty, such as Fastify's `params`, is decoded without a prototype.
  *
  * A response may also be an `Error`. Its name, message and own properties are preserved, but its class and stack are
  * not.
