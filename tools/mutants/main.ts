@@ -7,14 +7,31 @@ import { MUTANTS } from './all-mutants.ts';
 import type { AnyMutant } from './mutant.ts';
 import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
-import { reportJson, runMutants } from './run-mutants.ts';
+import { readPins, updatePins } from './pinned-seeds.ts';
+import { type MutantsReport, reportJson, runMutants } from './run-mutants.ts';
 
 async function run(mutants: readonly AnyMutant[], args: MutantArguments): Promise<number> {
-  const report = await runMutants({ ...args, mutants, print: console.error });
+  const report = await runMutants({ ...args, mutants, pins: readPins(), print: console.error });
+  if (args.file === null) {
+    pinSeeds(report);
+  }
   if (args.isJson) {
     console.log(JSON.stringify(reportJson(report), null, 2));
   }
   return report.exitCode;
+}
+
+/** A seed that also fails without the mutant has caught nothing. */
+function pinSeeds({ results, baselineFailures }: MutantsReport): void {
+  const seeds = results.flatMap(({ mutant, caught }) =>
+    caught === null || baselineFailures.some(({ seed }) => seed === caught.seed)
+      ? []
+      : [[mutant.name, caught.seed] as const],
+  );
+  const names = MUTANTS.map(({ name }) => name);
+  if (updatePins(names, new Map(seeds))) {
+    console.error('updated tools/mutants/pinned-seeds.json');
+  }
 }
 
 function list(mutants: readonly AnyMutant[]): number {

@@ -38,7 +38,7 @@ export function parseMutantArguments(argv: readonly string[], processors: number
     .option('--seeds <n>', `maximum number of seeds per mutant (default: ${DEFAULT_SEEDS})`, integer({ min: 1 }))
     .option('--from <seed>', 'the first seed (default: 1)', integer({ min: 0 }))
     .addOption(
-      new Option('--reduced', 'quick check: the pinned seeds of each mutant, then at most 300 others').conflicts([
+      new Option('--reduced', 'quick check: the pinned seed of each mutant, then at most 300 others').conflicts([
         'seeds',
         'from',
       ]),

@@ -35,11 +35,7 @@ function mutantOf(item: unknown, where: string): AnyMutant {
   if ('test' in item && (typeof item['test'] !== 'string' || item['test'] === '')) {
     throw new UsageError(`${where}: test must be the path of a test file`);
   }
-  const pinned = item['pinned'] ?? [];
-  if (!Array.isArray(pinned) || !pinned.every(Number.isSafeInteger)) {
-    throw new UsageError(`${where}: pinned must be a list of seeds`);
-  }
-  return { bug: '', origin: '', ...item, name: item['name'], patches, pinned };
+  return { bug: '', origin: '', ...item, name: item['name'], patches };
 }
 
 function isPatch(value: unknown): value is Patch {

@@ -37,8 +37,6 @@ export interface Mutant extends MutantBase {
   readonly options?: SeedOptions;
   /** The outcomes that count as catching it. Default: only `safety`, because a node that merely stops proves little. */
   readonly outcomes?: readonly SimOutcome[];
-  /** Seeds that catch it, cheapest first. The reduced run starts with them. */
-  readonly pinned: readonly number[];
 }
 
 export type AnyMutant = Mutant | TestMutant;

@@ -15,14 +15,6 @@ export function resultLine({ mutant, caught, seeds, seconds }: HuntResult): stri
   return `${mutant.name.padEnd(36)} ${cost}  ${verdict}`;
 }
 
-/** Any change to the library can change the course of a seed, so a stale pin is reported but is not a failure. */
-export function stalePinLine({ mutant, caught }: HuntResult): string | null {
-  if (caught === null || mutant.pinned.includes(caught.seed)) {
-    return null;
-  }
-  return `  the pinned seeds of ${mutant.name} no longer catch it: pin ${caught.seed} instead of ${mutant.pinned.join(', ')}`;
-}
-
 export function baselineLine({ options, seed, summary }: BaselineFailure): string {
   return `the unmodified library fails seed ${seed} with ${JSON.stringify(options)}: ${summary.outcome}: ${summary.message ?? ''}`;
 }

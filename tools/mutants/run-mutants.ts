@@ -4,13 +4,13 @@ import { type BaselineFailure, baselineRuns, runBaseline } from './baseline.ts';
 import { type HuntResult, hunt } from './hunt.ts';
 import type { AnyMutant, Mutant, TestMutant } from './mutant.ts';
 import type { MutantArguments } from './mutant-arguments.ts';
-import { baselineLine, resultJson, resultLine, stalePinLine } from './result-text.ts';
+import { baselineLine, resultJson, resultLine } from './result-text.ts';
 import { runTestFile } from './run-test-file.ts';
 
 /** A baseline failure takes precedence over a missed mutant. */
 const EXIT_CODES = { ok: 0, missed: 2, baseline: 3 } as const;
 
-/** Number of further seeds that a reduced run tries if the pinned seeds no longer catch a mutant. */
+/** Number of further seeds that a reduced run tries if the pinned seed no longer catches a mutant. */
 const REDUCED_SEEDS = 300;
 
 /** Progress is printed after this many seeds. */
@@ -18,6 +18,8 @@ const PROGRESS_SEEDS = 100;
 
 export interface RunMutantsOptions extends Pick<MutantArguments, 'seeds' | 'from' | 'isReduced' | 'workers'> {
   readonly mutants: readonly AnyMutant[];
+  /** The seed with which a reduced run starts, by the name of the mutant. */
+  readonly pins: ReadonlyMap<string, number>;
   /** Prints a line of progress. */
   readonly print: (text: string) => void;
 }
@@ -51,10 +53,6 @@ export async function runMutants(options: RunMutantsOptions): Promise<MutantsRep
   const results = await inParallel(simulated, workers, async (mutant) => {
     const result = await hunt(mutant, { seeds: seedsFor(mutant, options), onSeed: progressOf(print) });
     print(resultLine(result));
-    const stale = stalePinLine(result);
-    if (options.isReduced && stale !== null) {
-      print(stale);
-    }
     return result;
   });
   const missed = [...results, ...testResults].filter(({ caught }) => caught === null);
@@ -111,14 +109,8 @@ export function reportJson({
 }
 
 /** Returns the seeds to try, in order. */
-function seedsFor(
-  { pinned }: Pick<Mutant, 'pinned'>,
-  { isReduced, from, seeds }: Pick<RunMutantsOptions, 'isReduced' | 'from' | 'seeds'>,
-): readonly number[] {
-  if (!isReduced) {
-    return range(from, seeds);
-  }
-  return [...pinned, ...range(1, REDUCED_SEEDS).filter((seed) => !pinned.includes(seed))];
+function seedsFor({ name }: Mutant, { isReduced, from, seeds, pins }: RunMutantsOptions): readonly number[] {
+  return isReduced ? [...new Set([pins.get(name) ?? 1, ...range(1, REDUCED_SEEDS)])] : range(from, seeds);
 }
 
 function range(from: number, count: number): readonly number[] {

@@ -15,7 +15,6 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
       { file: EXECUTOR, search: 'context.timeMs < timer.dueMs', replace: 'timer.dueMs < 0' },
     ],
     options,
-    pinned: [1],
   },
   {
     name: 'timers-not-indexed-after-restore',
@@ -30,7 +29,6 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     ],
     options,
     outcomes: ['liveness'],
-    pinned: [2],
   },
   {
     name: 'effects-start-before-catch-up',
@@ -50,7 +48,6 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [3],
   },
   {
     name: 'unmatched-outcome-is-a-duplicate',

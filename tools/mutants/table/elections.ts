@@ -17,7 +17,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.ceil(voters.length / 2);',
       },
     ],
-    pinned: [16, 22, 15],
   },
   {
     name: 'vote-without-log-check',
@@ -30,7 +29,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'return lastLogId.index >= 0 || compareLogIds(lastLogId, core.state.log.lastLogId()) >= 0;',
       },
     ],
-    pinned: [13, 4, 17],
   },
   {
     name: 'log-check-by-length',
@@ -55,7 +53,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [5],
   },
   {
     name: 'vote-not-persisted',
@@ -68,7 +65,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: 'state.hardState = { ...state.hardState, votedFor: from }',
       },
     ],
-    pinned: [19, 13, 20],
   },
   {
     name: 'vote-reply-before-persist',
@@ -81,7 +77,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: "out.add({ type: 'send', to: from, message: response, replyId });",
       },
     ],
-    pinned: [13, 21, 11],
   },
   {
     name: 'stale-vote-counted',
@@ -94,7 +89,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         replace: "if ((message.term < term && message.type !== 'vote-response') || ",
       },
     ],
-    pinned: [68],
   },
   {
     name: 'pre-vote-updates-term',
@@ -109,7 +103,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
           '  const { hardState, log } = core.state;\n  const isLive',
       },
     ],
-    pinned: [2],
   },
   {
     name: 'unbounded-term-jump',
@@ -123,7 +116,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
-    pinned: [7],
   },
   {
     name: 'false-leader-claim-stops-node',
@@ -137,7 +129,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
-    pinned: [1],
   },
   {
     name: 'timeout-now-from-any-node',
@@ -162,7 +153,6 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [8],
   },
   {
     name: 'transfer-flag-always-trusted',
@@ -176,6 +166,5 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
-    pinned: [18],
   },
 ];

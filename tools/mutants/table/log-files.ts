@@ -17,7 +17,6 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: 'segment.file.write(this.#offset, bytes.slice()).catch(() => undefined);',
       },
     ],
-    pinned: [4],
   },
   {
     name: 'log-segment-without-vote',
@@ -30,7 +29,6 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         replace: "      { type: 'hard-state', hardState: { ...hardState, votedFor: null } },\n",
       },
     ],
-    pinned: [5],
   },
   {
     name: 'vote-after-corrupt-tail',
@@ -56,7 +54,6 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [3],
   },
   {
     name: 'vote-after-rollback',
@@ -81,6 +78,5 @@ export const LOG_FILES_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [1],
   },
 ];

@@ -52,7 +52,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [222],
   },
   {
     name: 'joint-commit-with-one-majority',
@@ -65,7 +64,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         replace: 'let lowest = Number.POSITIVE_INFINITY;\n  for (const voters of configs.slice(-1)) {',
       },
     ],
-    pinned: [22],
   },
   {
     name: 'membership-effective-on-commit',
@@ -87,7 +85,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
           '.membership.configs, role.ballot.votes)',
       },
     ],
-    pinned: [14, 17, 9],
   },
   {
     name: 'membership-rollback-forgotten',
@@ -106,7 +103,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options: CHURN,
-    pinned: [101],
   },
   {
     name: 'removal-rollback-forgotten',
@@ -140,7 +136,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [2],
   },
   {
     name: 'promoted-before-caught-up',
@@ -153,7 +148,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         replace: 'if (status.matchIndex < targetIndex) return true;\n    if (status.matchIndex < targetIndex)',
       },
     ],
-    pinned: [5],
   },
   {
     name: 'learner-counted-in-quorum',
@@ -166,7 +160,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         replace: 'const configs = [[...state.membership.effective.membership.nodes.keys()]];',
       },
     ],
-    pinned: [11, 22, 5],
   },
   {
     name: 'wiped-node-uses-old-membership',
@@ -214,7 +207,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [5],
   },
   {
     name: 'instance-id-ignored',
@@ -246,7 +238,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         ],
       }),
     },
-    pinned: [1],
   },
   {
     name: 'bootstrap-without-all-peers',
@@ -264,7 +255,6 @@ export const MEMBERSHIP_MUTANTS: readonly AnyMutant[] = [
         replace: 'return unreached.length >= 0 ? null :',
       },
     ],
-    pinned: [12],
   },
   {
     name: 'substitute-keeps-its-vote',

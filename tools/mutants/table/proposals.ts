@@ -16,7 +16,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'each.count === entry.count',
       },
     ],
-    pinned: [17],
   },
   {
     name: 'timed-out-as-not-applied',
@@ -29,7 +28,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: "if (call?.mayHaveEffect === true && call.kind.countedAs !== 'request')",
       },
     ],
-    pinned: [2],
   },
   {
     name: 'forwarded-proposal-sent-again',
@@ -42,7 +40,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: '',
       },
     ],
-    pinned: [19],
   },
   {
     name: 'appended-request-resent',
@@ -51,7 +48,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       { file: TRACKER, search: 'batch.term < this.#applied.term', replace: 'batch.term <= this.#applied.term' },
     ],
-    pinned: [2],
   },
   {
     name: 'batch-appended-in-later-term',
@@ -65,7 +61,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'if (batch.term > core.term)',
       },
     ],
-    pinned: [34],
   },
   {
     name: 'batch-overtakes-predecessor',
@@ -78,7 +73,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'false',
       },
     ],
-    pinned: [17],
   },
   {
     name: 'batch-overtakes-earlier-term',
@@ -91,7 +85,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
         replace: 'batch.term === core.term && batch.firstIndex === null',
       },
     ],
-    pinned: [17],
   },
   {
     name: 'apply-error-stops-cluster',
@@ -105,7 +98,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       },
     ],
     outcomes: ['crash'],
-    pinned: [1, 4, 8],
   },
   {
     name: 'undecodable-request-committed',
@@ -119,7 +111,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['hostile'] },
-    pinned: [20],
   },
   {
     name: 'writes-from-non-members',
@@ -133,7 +124,6 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['hostile'] },
-    pinned: [7],
   },
   {
     name: 'no-admission-control',
@@ -148,6 +138,5 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     ],
     options: { faults: ['overload'], nodes: 3, intensity: 3 },
     outcomes: ['liveness'],
-    pinned: [7],
   },
 ];

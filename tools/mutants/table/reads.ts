@@ -69,7 +69,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [4],
   },
   {
     name: 'promise-shortened-by-restart',
@@ -94,7 +93,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [14],
   },
   {
     name: 'vote-despite-live-leader',
@@ -126,7 +124,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [5],
   },
   {
     name: 'lease-on-revocable-promise',
@@ -140,7 +137,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: FALSE_HINTS,
-    pinned: [7],
   },
   {
     name: 'early-election-despite-lease',
@@ -154,7 +150,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: FALSE_HINTS,
-    pinned: [1],
   },
   {
     name: 'lease-without-drift-margin',
@@ -185,7 +180,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader'], isOneWay: false, forMs: 6000 }]],
       }),
     },
-    pinned: [14],
   },
   {
     name: 'lease-kept-after-transfer',
@@ -209,7 +203,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [6],
   },
   {
     name: 'read-index-without-own-commit',
@@ -222,7 +215,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: 'return Math.max(core.state.commitIndex, Math.min(leader.blankIndex, 0));',
       },
     ],
-    pinned: [41],
   },
   {
     name: 'read-index-by-earlier-round',
@@ -246,7 +238,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         ],
       }),
     },
-    pinned: [36],
   },
   {
     name: 'read-index-without-quorum',
@@ -268,7 +259,6 @@ export const READ_MUTANTS: readonly Mutant[] = [
         faults: [[0, { type: 'partition', side: ['leader', 'follower'], isOneWay: false, forMs: 3000 }]],
       }),
     },
-    pinned: [2],
   },
   {
     name: 'read-within-apply',
@@ -281,6 +271,5 @@ export const READ_MUTANTS: readonly Mutant[] = [
         replace: '!Number.isNaN(this.startedMs) ?',
       },
     ],
-    pinned: [2],
   },
 ];

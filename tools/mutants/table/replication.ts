@@ -16,7 +16,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'index <= state.commitIndex',
       },
     ],
-    pinned: [11, 25, 10],
   },
   {
     name: 'append-ack-before-persist',
@@ -29,7 +28,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'out.send(from, { ...responseTo(core, request), success: true, matchIndex }, replyId);',
       },
     ],
-    pinned: [24, 20, 16],
   },
   {
     name: 'leader-counts-itself-before-persist',
@@ -42,7 +40,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'id === state.nodeId ? state.log.lastIndex :',
       },
     ],
-    pinned: [17, 15, 14],
   },
   {
     name: 'ack-beyond-verified',
@@ -55,7 +52,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'const matchIndex = state.log.lastIndex;',
       },
     ],
-    pinned: [6],
   },
   {
     name: 'truncation-without-conflict',
@@ -69,7 +65,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       },
       { file: APPEND, search: 'log.has(entry.logId) || ', replace: '' },
     ],
-    pinned: [10],
   },
   {
     name: 'ack-within-batch',
@@ -79,7 +74,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       { file: APPEND, search: 'prevLogId.index : lastIndexOf(last);', replace: 'prevLogId.index : last.logId.index;' },
       { file: COMMIT, search: 'state.sizes.roundDown(upTo)', replace: 'upTo' },
     ],
-    pinned: [5],
   },
   {
     name: 'truncation-within-batch',
@@ -93,7 +87,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           'out.truncate(state.sizes.isWithinEntry(fromIndex + 1) ? fromIndex + 1 : fromIndex);\n  state.sizes.truncateFrom(fromIndex);',
       },
     ],
-    pinned: [153],
   },
   {
     name: 'commit-by-earlier-leader',
@@ -109,7 +102,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
           '  commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],
-    pinned: [7],
   },
   {
     name: 'log-time-by-one-clock',
@@ -123,7 +115,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { nodes: 3, faults: ['clock'] },
-    pinned: [4],
   },
   {
     name: 'heartbeat-commit-beyond-match',
@@ -142,7 +133,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'commitTo(core, Math.min(request.commitIndex, core.state.log.lastIndex));',
       },
     ],
-    pinned: [21, 22, 18],
   },
   {
     name: 'failed-write-ignored',
@@ -155,6 +145,5 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
         replace: 'await segment.file.write(this.#offset, bytes).catch(() => undefined);',
       },
     ],
-    pinned: [4],
   },
 ];

@@ -21,7 +21,6 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options: { settings: { ...options.settings, isStateDurable: false } },
-    pinned: [1],
   },
   {
     name: 'sessions-expire-by-local-clock',
@@ -40,7 +39,6 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options: { settings: { sessionTtlMs: 300 } },
-    pinned: [1],
   },
   {
     name: 'session-response-of-other-client',
@@ -69,7 +67,6 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [27],
   },
   {
     name: 'session-responses-evicted-early',
@@ -83,7 +80,6 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
       },
     ],
     options,
-    pinned: [2],
   },
   {
     name: 'client-calls-share-any-deadline',
@@ -98,6 +94,5 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     ],
     options: { workload: 'clients' },
     outcomes: ['crash'],
-    pinned: [2],
   },
 ];

@@ -29,7 +29,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
       intensity: 4,
       settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
     },
-    pinned: [32],
   },
   {
     name: 'membership-of-snapshot-ignored',
@@ -42,7 +41,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
         replace: '  if (state.membership.effective.logId.index === 0) state.membership.resetTo(membership);\n',
       },
     ],
-    pinned: [5],
   },
   {
     name: 'purge-beyond-snapshot',
@@ -55,7 +53,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
         replace: 'let index = Math.max(wantedIndex, state.applied.index);',
       },
     ],
-    pinned: [9, 21, 23],
   },
   {
     name: 'applied-index-not-atomic',
@@ -71,7 +68,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
           '    await this.#disk.save({ state, applied });\n',
       },
     ],
-    pinned: [7],
   },
   {
     name: 'result-depends-on-batching',
@@ -87,7 +83,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
           '      commands.respond(applyToCopy(new Map(this.#state), ',
       },
     ],
-    pinned: [2],
   },
   {
     name: 'snapshot-behind-its-state',
@@ -105,7 +100,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
         replace: 'lift();',
       },
     ],
-    pinned: [13],
   },
   {
     name: 'snapshot-ahead-of-log',
@@ -118,7 +112,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
         replace: 'if (this.applyQueue.settledIndex < Math.min(index, 0))',
       },
     ],
-    pinned: [32, 27, 34],
   },
   {
     name: 'state-ahead-of-log',
@@ -131,7 +124,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
         replace: 'Math.max(this.committedIndex, log.durableIndex)',
       },
     ],
-    pinned: [24, 7, 16],
   },
   {
     name: 'purge-without-flush',
@@ -140,7 +132,6 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     patches: [{ file: BUILDER, search: 'await state.flush();', replace: '' }],
     options: { workload: 'in-place' },
     outcomes: ['safety', 'crash'],
-    pinned: [2],
   },
   {
     name: 'flush-of-replaced-state',

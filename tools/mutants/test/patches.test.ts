@@ -1,12 +1,15 @@
 /** Tests that every mutant's patches match the sources, and that the sources contain no hooks for mutants. */
+
 import assert from 'node:assert/strict';
-import { existsSync, globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { checkQuorumLeft, parseSchedule } from '../../simulator/schedule/check-schedule.ts';
 import { MUTANTS } from '../all-mutants.ts';
 import { PatchError, patchSource } from '../install-patches.ts';
 import type { AnyMutant } from '../mutant.ts';
+import { readPins, updatePins } from '../pinned-seeds.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
@@ -43,12 +46,10 @@ describe('the mutants', () => {
     });
   }
 
-  test('have a unique name, a description, an origin and a pinned seed or a test file', () => {
+  test('have a unique name, a description and an origin, and name no missing test file', () => {
     assert.equal(new Set(MUTANTS.map(({ name }) => name)).size, MUTANTS.length);
     const isIncomplete = (mutant: AnyMutant): boolean =>
-      mutant.bug === '' ||
-      mutant.origin === '' ||
-      ('test' in mutant ? !existsSync(join(ROOT, mutant.test)) : mutant.pinned.length === 0);
+      mutant.bug === '' || mutant.origin === '' || ('test' in mutant && !existsSync(join(ROOT, mutant.test)));
     assert.deepEqual(
       MUTANTS.filter(isIncomplete).map(({ name }) => name),
       [],
@@ -81,4 +82,14 @@ describe('the mutants', () => {
       .filter((path) => /mutant/i.test(readFileSync(path, 'utf8')));
     assert.deepEqual(knowing, []);
   });
+});
+
+test('a run replaces stale pins, adds new ones, and removes those of deleted mutants', () => {
+  const file = join(temporaryDirectory(), 'pins.json');
+  writeFileSync(file, JSON.stringify({ stale: 1, skipped: 2, deleted: 3 }));
+  const names = ['stale', 'skipped', 'added', 'missed'];
+  const caught = new Map(Object.entries({ stale: 7, added: 8 }));
+  assert.equal(updatePins(names, caught, file), true);
+  assert.deepEqual(Object.fromEntries(readPins(file)), { added: 8, skipped: 2, stale: 7 });
+  assert.equal(updatePins(names, caught, file), false);
 });
