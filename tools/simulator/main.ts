@@ -1,4 +1,5 @@
 /** Runs the simulator from the command line: see `--help` and docs/internals/simulator.md. */
+
 import { availableParallelism } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import process from 'node:process';
@@ -6,11 +7,12 @@ import { EXIT_CODES as COMMON_CODES, runCommand } from '../shared/command.ts';
 import { replayCommand, reportFailure, shrinkCommand, traceSeed } from './cli/failure-report.ts';
 import { type SeedSummary, summaryOf } from './cli/run-guarded.ts';
 import { runSeeds } from './cli/run-seeds.ts';
+import { RunTotals } from './cli/run-totals.ts';
 import { parseArguments, type SimArguments } from './cli/sim-arguments.ts';
 import { hasSchedule } from './run/sim-options.ts';
 
 /** The more certainly a failure indicates a bug in the library, the lower its code. */
-const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3 } as const;
+const EXIT_CODES = { ...COMMON_CODES, safety: 2, liveness: 3, gaps: 5 } as const;
 
 const PROGRESS_EVERY_MS = 5000;
 
@@ -20,8 +22,7 @@ class Session {
   readonly #args: SimArguments;
   readonly #startedMs = performance.now();
   readonly #failures: SeedSummary[] = [];
-  readonly #events = new Map<string, number>();
-  #count = 0;
+  readonly #totals = new RunTotals();
   #virtualMs = 0;
   #undecided = 0;
   #printedMs = 0;
@@ -38,6 +39,8 @@ class Session {
       await runSeeds({ ...this.#args, onSeed: (summary) => this.#onSeed(summary) });
     }
     this.#printProgress();
+    const gaps = this.#totals.gaps(this.#args.options);
+    print([this.#totals.format(), ...gaps].join('\n'));
     const [first] = this.#failures;
     if (first !== undefined) {
       await this.#explain(first);
@@ -45,7 +48,8 @@ class Session {
     if (this.#args.isJson) {
       console.log(JSON.stringify(this.#json(), null, 2));
     }
-    return Math.min(...this.#failures.map(({ outcome }) => EXIT_CODES[outcome]), 5) % 5;
+    const codes = [...this.#failures.map(({ outcome }) => EXIT_CODES[outcome]), ...gaps.map(() => EXIT_CODES.gaps)];
+    return codes.length === 0 ? EXIT_CODES.ok : Math.min(...codes);
   }
 
   async #runTraced(traceFile: string): Promise<void> {
@@ -55,11 +59,8 @@ class Session {
   }
 
   #onSeed(summary: SeedSummary): boolean {
-    this.#count += 1;
+    this.#totals.add(summary);
     this.#virtualMs += summary.atMs;
-    for (const [name, count] of Object.entries(summary.events ?? {})) {
-      this.#events.set(name, (this.#events.get(name) ?? 0) + count);
-    }
     if (summary.isUndecided) {
       this.#undecided += 1;
     }
@@ -71,18 +72,19 @@ class Session {
     if (performance.now() - this.#printedMs > PROGRESS_EVERY_MS) {
       this.#printProgress();
     }
-    return summary.outcome === 'ok' || this.#args.keepGoing;
+    return (summary.outcome === 'ok' || this.#args.keepGoing) && this.#totals.cpuMinutes < this.#args.cpuMinutes;
   }
 
   #printProgress(): void {
     this.#printedMs = performance.now();
     const seconds = (this.#printedMs - this.#startedMs) / 1000;
     const hours = this.#virtualMs / 3_600_000;
-    const rate = this.#count / seconds;
+    const { seeds, cpuMinutes } = this.#totals;
+    const limit = Number.isFinite(this.#args.seeds) ? ` of ${this.#args.seeds}` : '';
     const undecided = this.#undecided === 0 ? '' : `, ${this.#undecided} undecided`;
-    const events = [...this.#events].map(([name, count]) => `, ${count} ${name}`).join('');
     print(
-      `${this.#count} of ${this.#args.seeds} seeds, ${rate.toFixed(1)} seeds/s, ${hours.toFixed(2)} virtual hours, ${this.#failures.length} failed${undecided}${events}`,
+      `${seeds}${limit} seeds, ${(seeds / seconds).toFixed(1)} seeds/s, ${cpuMinutes.toFixed(1)} CPU minutes, ` +
+        `${hours.toFixed(2)} virtual hours, ${this.#failures.length} failed${undecided}`,
     );
   }
 
@@ -104,11 +106,14 @@ class Session {
   #json(): object {
     const seconds = (performance.now() - this.#startedMs) / 1000;
     return {
-      seeds: this.#count,
+      seeds: this.#totals.seeds,
       from: this.#args.from,
       seconds,
       virtualHours: this.#virtualMs / 3_600_000,
       undecided: this.#undecided,
+      cpuMinutes: this.#totals.cpuMinutes,
+      situations: Object.fromEntries(this.#totals.situations),
+      exemptions: Object.fromEntries(this.#totals.exemptions),
       failures: this.#failures,
     };
   }

@@ -9,6 +9,7 @@ import type { CommandTaking } from '../../../packages/consensus/src/features/app
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import type { Tally } from '../tally.ts';
 
 export interface Model {
   /** The timers that must fire. `token` distinguishes a timer from those that it has replaced. */
@@ -28,7 +29,18 @@ export interface WorkloadCalls {
   readonly commands: { set(alarm: Alarm): Promise<unknown>; clear(key: string): Promise<unknown> };
 }
 
+/** Those of timers are counted by every node that applies the entry. */
+export const APP_SITUATIONS = [
+  'effect retried by the same leader',
+  'effect started again by a later leader',
+  'recurring timer skipped an occurrence',
+  'timer replaced while it was due',
+  'timer cancelled while it was due',
+  'snapshot installed',
+] as const;
+
 export interface WorkloadDeps {
+  readonly situations: Tally<(typeof APP_SITUATIONS)[number]>;
   readonly random: SeededRandom;
   /** The longest time that an effect takes. */
   readonly effectMaxMs: number;
@@ -38,7 +50,9 @@ export interface WorkloadDeps {
 const { command, effect, define } = appBuilder((): Model => ({ armed: new Map(), open: new Map(), firings: 0 }));
 
 export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
-  const { random, effectMaxMs, onViolation } = deps;
+  const { random, effectMaxMs, situations, onViolation } = deps;
+  /** The term of the latest attempt of each effect. */
+  const startedIn = new Map<number, Term>();
   /** The term of the entry that completed each effect, once any node has applied it. */
   const completedIn = new Map<number, Term>();
   return {
@@ -49,6 +63,9 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
         if (term > (completedIn.get(token) ?? term)) {
           onViolation('completed effects do not run', `effect ${token} runs again in term ${term}`);
         }
+        situations.count('effect retried by the same leader', term === startedIn.get(token));
+        situations.count('effect started again by a later leader', term > (startedIn.get(token) ?? term));
+        startedIn.set(token, term);
         return new Promise((resolve, reject) => {
           // Some attempts fail, and some never return.
           const outcome = random.pick([
@@ -67,6 +84,9 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
         stateMachine,
         attach(node) {
           own = node;
+          node.raft.runtime.env.events.listen(({ type }) =>
+            situations.count('snapshot installed', type === 'snapshot-installed'),
+          );
           return attach(node);
         },
       };
@@ -75,7 +95,7 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
 }
 
 function definition(
-  { effectMaxMs, onViolation }: WorkloadDeps,
+  { effectMaxMs, situations, onViolation }: WorkloadDeps,
   work: (token: number) => Promise<void>,
   completedIn: Map<number, Term>,
 ): NodeApp<Model, WorkloadCalls> {
@@ -104,6 +124,10 @@ function definition(
         onViolation('timers fire once and not early', `${JSON.stringify({ timer, token, timeMs, armed })}`);
         return;
       }
+      situations.count(
+        'recurring timer skipped an occurrence',
+        armed.everyMs !== undefined && armed.atMs + armed.everyMs <= timeMs,
+      );
       while (armed.everyMs !== undefined && armed.atMs <= timeMs) {
         armed.atMs += armed.everyMs;
       }
@@ -116,12 +140,14 @@ function definition(
   });
   const set = command({
     run({ armed }, { key, afterMs, everyMs }: Alarm, { schedule, timeMs, logId }) {
+      situations.count('timer replaced while it was due', (armed.get(key)?.atMs ?? timeMs) < timeMs);
       schedule(key, ring, logId.index, { afterMs, everyMs });
       armed.set(key, { token: logId.index, atMs: timeMs + afterMs, everyMs });
     },
   });
   const clear = command({
-    run({ armed }, key: string, { cancel }) {
+    run({ armed }, key: string, { cancel, timeMs }) {
+      situations.count('timer cancelled while it was due', (armed.get(key)?.atMs ?? timeMs) < timeMs);
       cancel(key);
       armed.delete(key);
     },

@@ -15,8 +15,9 @@ import {
   type Verdict,
 } from '../run/sim-options.ts';
 import { drawSettings, type SimSettings } from '../settings.ts';
+import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
-import { type Model, type WorkloadCalls, workload } from './app-workload.ts';
+import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from './app-workload.ts';
 
 const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
 const KEYS = Array.from({ length: 12 }, (_, number) => `timer-${number}`);
@@ -50,7 +51,9 @@ class AppRun {
 
   async run(): Promise<SimResult> {
     const { seed, durationMs = DEFAULT_DURATION_MS } = this.#options;
+    const situations = new Tally(APP_SITUATIONS);
     const app = workload({
+      situations,
       random: this.#random.fork('effects'),
       effectMaxMs: 40,
       onViolation: (property, message) => this.#end({ outcome: 'safety', property, message }),
@@ -71,7 +74,7 @@ class AppRun {
       this.#end({ outcome: 'liveness', property: 'timers fire and effects complete', message: String(error) });
     }
     const run = { atMs: this.#nowMs, hash: this.#trace.hash, nodes: this.#settings.nodes, counts: this.#counts };
-    return unscheduledResult(this.#options, this.#verdict, run);
+    return unscheduledResult(this.#options, this.#verdict, { ...run, situations: situations.counts });
   }
 
   /** Sets, replaces and cancels timers through random nodes, except the one that is `down`. */

@@ -32,6 +32,8 @@ export interface SeedSummary extends Omit<SimResult, 'schedule' | 'history' | 'l
   readonly faults: number;
   /** True if the linearizability check ran and reached its limits. */
   readonly isUndecided?: boolean;
+  /** The CPU time of the run, if a worker has measured it. */
+  readonly cpuMs?: number;
 }
 
 export function summaryOf({ schedule, history: _history, linearizability, ...rest }: SimResult): SeedSummary {

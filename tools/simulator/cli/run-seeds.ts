@@ -10,7 +10,7 @@ export interface RunSeedsOptions {
   readonly from: number;
   readonly seeds: number;
   readonly workers: number;
-  /** Called for each seed, in order of completion. Returning false stops the run. */
+  /** Called for each seed, in order of completion. After it has returned false, no further seed starts. */
   readonly onSeed: (summary: SeedSummary) => boolean;
 }
 
@@ -40,9 +40,7 @@ export async function runSeeds({ options, from, seeds, workers, onSeed }: RunSee
     try {
       await inParallel(wanted(first, seedsPerPool), workers, async (seed) => {
         const summary = await pool.call('run', { ...options, seed });
-        if (!isOver) {
-          isOver = !onSeed(summary);
-        }
+        isOver = !onSeed(summary) || isOver;
       });
     } finally {
       pool.close();

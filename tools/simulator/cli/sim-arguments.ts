@@ -6,15 +6,17 @@ import { createCommand, decimal, integer, UsageError } from '../../shared/comman
 import { DEFAULT_DURATION_MS, hasSchedule, type SimOptions, WORKLOADS, type Workload } from '../run/sim-options.ts';
 import { checkQuorumLeft, parseSchedule, ScheduleError } from '../schedule/check-schedule.ts';
 import { DESTRUCTIVE_KINDS, FAULT_KINDS, type FaultKind } from '../schedule/fault-item.ts';
+import { LONG_RUN_MINUTES } from './run-totals.ts';
 
 const DESCRIPTION = "Runs one simulated cluster per seed under random faults, and checks Raft's safety and liveness.";
 
 const EPILOG = `
 Exit codes: 0 all seeds passed, 1 usage error, 2 a safety property was violated, 3 a healed cluster did not elect,
-converge or serve in time, 4 a node or the simulator crashed, 130 interrupted. The lowest failure code is used.`;
+converge or serve in time, 4 a node or the simulator crashed, 5 a run of at least ${LONG_RUN_MINUTES} CPU minutes missed a
+situation or used an exemption too often, 130 interrupted. The lowest failure code is used.`;
 
 type Options = Partial<
-  Record<'seeds' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
+  Record<'seeds' | 'cpuMinutes' | 'from' | 'nodes' | 'durationMs' | 'intensity' | 'workers', number> &
     Record<'faults' | 'schedule' | 'trace' | 'out', string> &
     Record<'workload', Workload> &
     Record<'linearizability' | 'shrink' | 'keepGoing' | 'json', true>
@@ -24,7 +26,9 @@ export interface SimArguments {
   /** The options shared by all runs. */
   readonly options: Omit<SimOptions, 'seed' | 'trace'>;
   readonly from: number;
+  /** The run ends at the first of these two limits. Either may be infinite. */
   readonly seeds: number;
+  readonly cpuMinutes: number;
   readonly workers: number;
   readonly traceFile: string | null;
   /** The file that the schedule was read from. */
@@ -42,10 +46,18 @@ interface ScheduleFile {
   readonly items: unknown;
 }
 
-/** @throws UsageError */
-export function parseArguments(argv: readonly string[], processors: number): SimArguments {
-  const values = createCommand('sim', DESCRIPTION)
-    .option('--seeds <n>', 'number of seeds to run (default: 100)', integer({ min: 1, max: 1e9 }))
+function readOptions(argv: readonly string[]): Options {
+  return createCommand('sim', DESCRIPTION)
+    .option(
+      '--seeds <n>',
+      'number of seeds to run (default: 100, or no limit with --cpu-minutes)',
+      integer({ min: 1, max: 1e9 }),
+    )
+    .option(
+      '--cpu-minutes <x>',
+      'run seeds until all workers together have used this much CPU time',
+      decimal({ min: 0.001 }),
+    )
     .option('--from <seed>', 'the first seed (default: 1)', integer({ min: 0 }))
     .option(
       '--nodes <n>',
@@ -71,6 +83,11 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Options>();
+}
+
+/** @throws UsageError */
+export function parseArguments(argv: readonly string[], processors: number): SimArguments {
+  const values = readOptions(argv);
   checkWorkloadOptions(values);
   const file = values.schedule === undefined ? null : readSchedule(values.schedule);
   const nodes = values.nodes ?? file?.nodes;
@@ -78,6 +95,7 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
   if (schedule !== undefined && nodes !== undefined) {
     checkQuorumLeft(schedule, nodes);
   }
+  const defaultSeeds = file === null ? 100 : 1;
   return {
     options: {
       workload: values.workload,
@@ -89,7 +107,8 @@ export function parseArguments(argv: readonly string[], processors: number): Sim
       checksLinearizability: values.linearizability ?? false,
     },
     from: values.from ?? file?.seed ?? 1,
-    seeds: values.seeds ?? (file === null ? 100 : 1),
+    seeds: values.seeds ?? (values.cpuMinutes === undefined ? defaultSeeds : Number.POSITIVE_INFINITY),
+    cpuMinutes: values.cpuMinutes ?? Number.POSITIVE_INFINITY,
     workers: values.workers ?? Math.min(8, processors),
     traceFile: values.trace ?? null,
     scheduleFile: values.schedule ?? null,

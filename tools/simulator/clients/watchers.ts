@@ -13,7 +13,9 @@ import type { SimProcess } from '../../../packages/testing/src/simulated/time/si
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SettledCall } from '../observation/client-call.ts';
 import { HEALED_LIMITS, LivenessFailure } from '../run/healed-phase.ts';
+import { LOST_CLIENT } from '../run/sim-options.ts';
 import { timeUnitMs } from '../settings.ts';
+import { Tally } from '../tally.ts';
 import { DIGEST_QUERY, digestOfNode, type RemoteClient } from './remote-client.ts';
 
 export interface WatchersDeps {
@@ -31,8 +33,16 @@ interface Watcher {
   digest: number | null;
 }
 
+const SITUATIONS = [
+  'watch failed before its first result',
+  'watch skipped a result',
+  'watch of a node continued under a new leader',
+  'watch of a client continued under a new leader',
+] as const;
+
 export class Watchers {
-  resultCount = 0;
+  readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
+  readonly exemptions: Tally<typeof LOST_CLIENT> = new Tally([LOST_CLIENT]);
   readonly #deps: WatchersDeps;
   readonly #watchers: Watcher[] = [];
 
@@ -79,6 +89,9 @@ export class Watchers {
       }
       await cluster.after(timeUnitMs(cluster.settings));
     }
+    for (const { id, digest } of this.#watchers) {
+      this.exemptions.count(LOST_CLIENT, !cluster.has(id) && digest !== final);
+    }
   }
 
   #add(id: number, process: SimProcess, start: Watcher['start']): void {
@@ -96,6 +109,7 @@ export class Watchers {
         await this.#follow(watcher);
       } catch (error) {
         const code = ConsensusError.is(error) ? error.code : null;
+        this.situations.count('watch failed before its first result', watcher.digest === null);
         if (code === null || (watcher.digest !== null && code !== 'FATAL')) {
           cluster.fail({ message: `the watch on ${watcher.id} failed: ${Object(error).stack}`, isInvariant: false });
         }
@@ -120,13 +134,23 @@ export class Watchers {
       if (watcher.process.isAlive && (position > committed.lastIndex || digest === watcher.digest)) {
         onViolation(`the watch on ${watcher.id} yielded ${digest}, which is no new result at index ${from} or later`);
       }
+      if (watcher.digest !== null) {
+        this.#countSituations(watcher, from, position);
+      }
       watcher.digest = digest;
-      this.resultCount += 1;
       if (random.chance(0.01)) {
         return;
       }
       await (random.chance(0.1) && sleep(watcher.process, random.between(0, timeUnitMs(cluster.settings))));
     }
+  }
+
+  #countSituations({ id, digest }: Watcher, from: LogIndex, to: LogIndex): void {
+    const { cluster } = this.#deps;
+    const [before, after] = [from, to].map((index) => cluster.board.committed.at(index)?.entry.logId.term);
+    const owner = cluster.has(id) ? 'node' : 'client';
+    this.situations.count(`watch of a ${owner} continued under a new leader`, from > 0 && before !== after);
+    this.situations.count('watch skipped a result', this.#digestAt(to - 1) !== digest);
   }
 
   #digestAt(index: LogIndex): number {

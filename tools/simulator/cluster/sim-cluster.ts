@@ -12,6 +12,7 @@ import { Timeline } from '../../../packages/testing/src/simulated/time/timeline.
 import { OracleBoard } from '../oracles/oracle-board.ts';
 import { drawNodeConfig, type SimSettings } from '../settings.ts';
 import { Trace, type TraceSink } from '../trace.ts';
+import { ClusterSituations } from './cluster-situations.ts';
 import { OverheardMessages } from './overheard.ts';
 import { SimNode, type SimNodeDeps } from './sim-node.ts';
 
@@ -29,6 +30,7 @@ export class SimCluster {
   readonly board: OracleBoard;
   readonly network: VirtualNetwork;
   readonly overheard: OverheardMessages;
+  readonly situations: ClusterSituations = new ClusterSituations(() => this.nodes);
   readonly #nodes = new Map<NodeId, SimNode>();
   readonly #nodeDeps: SimNodeDeps;
   #failure: UnexplainedFailure | null = null;
@@ -48,6 +50,7 @@ export class SimCluster {
       nodeOf: (id) => this.#nodes.get(id),
       disksOf: (id) => this.#nodes.get(id)?.disks ?? [],
       hasSessions: settings.sessionTtlMs !== null,
+      observers: [this.situations],
       onViolation: (violation) => {
         this.trace.line(null, `VIOLATION ${violation.message}`);
         this.timeline.halt();
@@ -67,7 +70,10 @@ export class SimCluster {
       syncMaxMs: settings.syncMaxMs,
       driftMax: settings.driftMax,
       maxInFlight: settings.maxInFlight,
-      onUp: (node) => this.onUp(node),
+      onUp: (node) => {
+        node.node?.raft.runtime.env.events.listen((event) => this.situations.onEvent(event));
+        this.onUp(node);
+      },
       onFailed: (node, error) => this.#onFailed(node, error),
     };
   }

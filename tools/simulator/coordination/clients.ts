@@ -10,13 +10,23 @@ import type { SimProcess } from '../../../packages/testing/src/simulated/time/si
 import type { Random } from '../../../test/support/random.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { GUARDED, type Holders, LOCK, PERMITS, SEMAPHORE } from './holders.ts';
-import type { Incarnation } from './member.ts';
+import type { Incarnation, MemberSituation } from './member.ts';
 import type { Oracle } from './oracle.ts';
 
 const TIMEOUT = { timeoutMs: 2000 };
 
+const SITUATION_OF_CODE: ReadonlyMap<string, MemberSituation> = new Map([
+  ['LEASE_ENDED', 'lock or lease lost by a running process'],
+  ['LOCK_HELD', 'wait for a permit refused'],
+  ['CONDITION_FAILED', 'conditional put rejected'],
+]);
+
 /** Repeats a call forever, ignoring the errors that faults are expected to cause. */
-async function repeat(process: SimProcess, pauseMs: () => number, call: () => Promise<unknown>): Promise<never> {
+async function repeat(
+  { process, situations }: Pick<Incarnation, 'process' | 'situations'>,
+  pauseMs: () => number,
+  call: () => Promise<unknown>,
+): Promise<never> {
   for (;;) {
     try {
       await call();
@@ -25,6 +35,10 @@ async function repeat(process: SimProcess, pauseMs: () => number, call: () => Pr
         ConsensusError.is(error) || (error instanceof CoordinationError && error.code.startsWith('LEASE_'));
       if (!isExpected) {
         throw error;
+      }
+      const situation = SITUATION_OF_CODE.get(error.code);
+      if (situation !== undefined) {
+        situations.count(situation);
       }
     }
     await pause(process, pauseMs());
@@ -36,9 +50,13 @@ async function pause(process: SimProcess, ms: number): Promise<void> {
 }
 
 /** Proposes random requests. */
-export async function request({ process, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
+export async function request(
+  { process, keys, situations }: Incarnation,
+  random: Random,
+  oracle: Oracle,
+): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(100),
     async () => {
       const { knownRevision, store } = oracle;
@@ -50,9 +68,13 @@ export async function request({ process, keys }: Incarnation, random: Random, or
   );
 }
 
-export async function read({ process, state, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
+export async function read(
+  { process, state, keys, situations }: Incarnation,
+  random: Random,
+  oracle: Oracle,
+): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(200),
     async () => {
       const { knownRevision, store } = oracle;
@@ -64,7 +86,7 @@ export async function read({ process, state, keys }: Incarnation, random: Random
 
 /** Resumes where the watch of the previous process stopped. */
 export async function watch(
-  { process, state }: Incarnation,
+  { process, state, situations }: Incarnation,
   random: Random,
   expected: ExpectedChanges,
 ): Promise<never> {
@@ -80,14 +102,19 @@ export async function watch(
       if (!(error instanceof RevisionCompactedError)) {
         throw error;
       }
+      situations.count('watch interrupted by a compaction');
       expected.skip(error);
     }
   }
 }
 
-export async function lock({ process, keys }: Incarnation, random: Random, holders: Holders): Promise<never> {
+export async function lock(
+  { process, keys, situations }: Incarnation,
+  random: Random,
+  holders: Holders,
+): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(500),
     async () => {
       await keys.lock(LOCK, { ttlMs: 1500 + random.below(2000) }, async (held) => {
@@ -102,13 +129,13 @@ export async function lock({ process, keys }: Incarnation, random: Random, holde
 
 /** Holds a permit of the semaphore, and sometimes limits the wait for it. */
 export async function permit(
-  { process, keys }: Incarnation,
+  { process, keys, situations }: Incarnation,
   random: Random,
   oracle: Oracle,
   holders: Holders,
 ): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(1000),
     async () => {
       const limit = random.once(2) && { waitMs: random.below(3) * 400 };
@@ -121,9 +148,9 @@ export async function permit(
 }
 
 /** Replaces a key that expires, if no other process has written it since it was listed. Sometimes deletes its prefix. */
-export async function swap({ process, keys }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
+export async function swap({ process, keys, situations }: Incarnation, random: Random, oracle: Oracle): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(1000),
     async () => {
       const page = await keys.list('swap/', { ...TIMEOUT, limit: 1 });
@@ -142,9 +169,13 @@ export async function swap({ process, keys }: Incarnation, random: Random, oracl
   );
 }
 
-export async function lease({ process, keys }: Incarnation, random: Random, holders: Holders): Promise<never> {
+export async function lease(
+  { process, keys, situations }: Incarnation,
+  random: Random,
+  holders: Holders,
+): Promise<never> {
   return await repeat(
-    process,
+    { process, situations },
     () => random.below(1000),
     async () => {
       const held = await keys.lease({ ...TIMEOUT, ttlMs: 1500 + random.below(2000) });

@@ -1,10 +1,12 @@
 /** Tracks which processes believe that they hold locks and leases, and checks that against the store. */
+
 import assert from 'node:assert/strict';
 import { prefixRange } from '../../../packages/coordination/src/client/items.ts';
 import { contenderPrefix, type HeldLock } from '../../../packages/coordination/src/client/lock.ts';
 import type { Lease } from '../../../packages/coordination/src/lease/lease.ts';
 import type { ReferenceStore } from '../../../packages/coordination/test/support/reference-store.ts';
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import { Tally } from '../tally.ts';
 
 /** The contended lock, and the key that only its holder may write. */
 export const LOCK = 'lock';
@@ -18,12 +20,19 @@ interface Holding<Held> {
   readonly held: Held;
 }
 
+const SITUATIONS = [
+  'lock acquired after the crash of its holder',
+  'last permit of the semaphore acquired',
+  'lease of a crashed process expired',
+] as const;
+
 export class Holders {
+  readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
   #lock: Holding<HeldLock> | null = null;
   #leases: readonly Holding<Lease>[] = [];
   #permits: readonly Holding<HeldLock>[] = [];
   /** The number of ended leases, and of acquisitions. */
-  readonly counts = { leases: 0, locks: 0, permits: 0 };
+  readonly counts = { leases: 0, locks: 0 };
 
   /** Asserts that the previous holder's signal has aborted and that its token is smaller. */
   lockAcquired(process: SimProcess, held: HeldLock): void {
@@ -31,6 +40,7 @@ export class Holders {
     if (before !== null) {
       assert.ok(held.token > before.held.token, `token ${held.token} came after ${before.held.token}`);
       assert.ok(!before.process.isAlive || before.held.signal.aborted, 'two processes hold the lock');
+      this.situations.count('lock acquired after the crash of its holder', !before.held.signal.aborted);
     }
     this.#lock = { process, held };
     this.counts.locks += 1;
@@ -43,7 +53,7 @@ export class Holders {
     assert.ok(others.length < PERMITS, `${others.length + 1} processes hold the semaphore`);
     assert.ok(older.length < PERMITS, `token ${held.token} has overtaken an older contender`);
     this.#permits = [...others, { process, held }];
-    this.counts.permits += 1;
+    this.situations.count('last permit of the semaphore acquired', this.#permits.length === PERMITS);
   }
 
   leaseGranted(process: SimProcess, held: Lease): void {
@@ -61,6 +71,7 @@ export class Holders {
     const ended = this.#leases.filter(({ held }) => !store.hasLease(held.id));
     for (const { process, held } of ended) {
       assert.ok(!process.isAlive || held.signal.aborted, `lease ${held.id} expired early`);
+      this.situations.count('lease of a crashed process expired', !held.signal.aborted);
     }
     this.#leases = this.#leases.filter((each) => !ended.includes(each));
     this.counts.leases += ended.length;

@@ -1,4 +1,5 @@
 /** A simulated machine: a disk and, unless it has crashed, a process with a node and its workloads. */
+
 import assert from 'node:assert/strict';
 import { ConsensusNodeBuilder, FailedRequest, type LogIndex, type NodeId } from 'zlayer-consensus';
 import type { Command } from 'zlayer-consensus/ports';
@@ -13,6 +14,17 @@ import { SimTransport } from '../../../packages/testing/src/simulated/network/si
 import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { addressOf } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
+import type { Tally } from '../tally.ts';
+
+export const MEMBER_SITUATIONS = [
+  'snapshot installed',
+  'watch interrupted by a compaction',
+  'lock or lease lost by a running process',
+  'wait for a permit refused',
+  'conditional put rejected',
+] as const;
+
+export type MemberSituation = (typeof MEMBER_SITUATIONS)[number];
 
 /** One run of a member's process, after its node has started. */
 export interface Incarnation {
@@ -20,11 +32,13 @@ export interface Incarnation {
   readonly process: SimProcess;
   readonly state: CoordinationStateMachine;
   readonly keys: Coordination;
+  readonly situations: Tally<MemberSituation>;
 }
 
 export interface MemberDeps {
   readonly network: VirtualNetwork;
   readonly random: SeededRandom;
+  readonly situations: Tally<MemberSituation>;
   readonly peers: readonly string[];
   readonly onApplied: (index: LogIndex, request: Request, response: Response) => void;
   readonly onUp: (incarnation: Incarnation) => void;
@@ -82,7 +96,7 @@ export class Member {
 
   /** Never resolves if the process is killed first. */
   async #run(process: SimProcess, random: SeededRandom): Promise<void> {
-    const { network, peers, onUp } = this.#deps;
+    const { network, peers, situations, onUp } = this.#deps;
     const { id } = this;
     const ports = { clock: process, timers: process, random };
     const transport = new SimTransport({ network, process, nodeId: id, addr: addressOf(id), maxInFlight: 1000 });
@@ -92,11 +106,15 @@ export class Member {
       .withConfig(CONFIG)
       .withPorts(ports)
       .buildWith(this.#disk.openStores(process), state, transport);
+    node.raft.runtime.env.events.listen(({ type }) =>
+      situations.count('snapshot installed', type === 'snapshot-installed'),
+    );
     await node.bootstrapIfNeeded({ peers });
     onUp({
       id,
       process,
       state,
+      situations,
       keys: coordinate(node, state, {
         ...ports,
         retainedRevisions: RETAINED_REVISIONS,

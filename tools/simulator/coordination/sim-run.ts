@@ -2,6 +2,7 @@
  * The simulator's workload `coordination`. Nodes crash, pause, are partitioned and have drifting clocks while clients
  * use every feature. At the end all faults are healed, and the cluster must make progress again.
  */
+
 import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 import { ExpectedChanges } from '../../../packages/coordination/test/support/expected-changes.ts';
@@ -17,10 +18,11 @@ import {
   unscheduledResult,
   type Verdict,
 } from '../run/sim-options.ts';
+import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { lease, lock, permit, read, request, swap, watch } from './clients.ts';
 import { Holders } from './holders.ts';
-import { type Incarnation, Member } from './member.ts';
+import { type Incarnation, MEMBER_SITUATIONS, Member } from './member.ts';
 import { Oracle } from './oracle.ts';
 
 const FAULTS = ['crash', 'partition', 'stall', 'clock rate', 'clock jump', 'no fault'] as const;
@@ -35,6 +37,7 @@ export class CoordinationRun {
   readonly #trace: Trace;
   readonly #oracle = new Oracle();
   readonly #holders = new Holders();
+  readonly #situations = new Tally(MEMBER_SITUATIONS);
   readonly #random: Random;
   readonly #timeline = new Timeline();
   readonly #network: VirtualNetwork;
@@ -67,6 +70,7 @@ export class CoordinationRun {
       return new Member(id, {
         network: this.#network,
         random: random.fork(id),
+        situations: this.#situations,
         peers: ids.map((each) => addressOf(each)),
         onApplied: (index, request, response) => {
           this.#trace.note(0, id, index);
@@ -88,7 +92,12 @@ export class CoordinationRun {
       hash: this.#trace.hash,
       nodes,
       counts: { ok: 0, failed: 0, unknown: 0, committed: 0, starts: nodes + this.#crashes, terms: 0, memberships: 1 },
-      events: { revisions: this.#oracle.store.revision, ...this.#holders.counts, crashes: this.#crashes },
+      situations: {
+        crashes: this.#crashes,
+        ...this.#holders.counts,
+        ...this.#holders.situations.counts,
+        ...this.#situations.counts,
+      },
     });
   }
 

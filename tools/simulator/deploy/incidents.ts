@@ -3,6 +3,7 @@
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { VirtualNetwork } from '../../../packages/testing/src/simulated/network/virtual-network.ts';
 import type { DeployMachine } from './deploy-machine.ts';
+import type { DeploySituation } from './deploy-situations.ts';
 import type { Release } from './releases.ts';
 
 /** What an incident needs from its run. */
@@ -17,7 +18,7 @@ export interface IncidentDeps {
   readonly load: (forMs: number) => Promise<void>;
   /** Returns the error that ends the run. */
   readonly violation: (outcome: 'safety' | 'liveness', property: string) => Error;
-  readonly count: (name: string) => void;
+  readonly count: (name: DeploySituation) => void;
 }
 
 /** The limit for each wait, in election timeouts. */

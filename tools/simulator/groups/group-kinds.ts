@@ -5,7 +5,8 @@ import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import { type Kind, type MemoryCalls, memoryKind } from '../../../packages/groups/src/index.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
-import { type Model, type WorkloadCalls, workload } from '../app/app-workload.ts';
+import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from '../app/app-workload.ts';
+import { Tally } from '../tally.ts';
 
 interface ListState {
   text: string;
@@ -23,6 +24,8 @@ export type SimKinds = {
 };
 
 export class GroupKinds {
+  /** Of the groups with timers and effects. */
+  readonly situations: Tally<(typeof APP_SITUATIONS)[number]> = new Tally(APP_SITUATIONS);
   /** The hosts whose next new entry of a list makes the state of its replica wrong. */
   readonly pendingWrongStates: Set<NodeId> = new Set();
   /** The entries that have done so, each with its host. A replay does it again, so no replica may refuse its start. */
@@ -49,6 +52,7 @@ export class GroupKinds {
   /** Returns the kinds of a release whose lists have these versions. If `isFaulty`, the migration of some throws. */
   release(versions: RequestVersions, isFaulty: boolean): SimKinds {
     const [alarms, random, onViolation] = [this.#alarms, this.#random, this.#onViolation];
+    const { situations } = this;
     // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
     return {
       list: {
@@ -69,7 +73,7 @@ export class GroupKinds {
       },
       alarm: {
         instantiate(host, { id }) {
-          const app = alarms.get(id) ?? workload({ random: random.fork(id), effectMaxMs: 20, onViolation });
+          const app = alarms.get(id) ?? workload({ random: random.fork(id), effectMaxMs: 20, situations, onViolation });
           alarms.set(id, app);
           return app.instantiate({ ...host, guard: undefined });
         },

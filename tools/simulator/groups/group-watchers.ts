@@ -2,9 +2,12 @@
  * The workload `group-watches`: every host and every client watches every list. Each result must be the text after a
  * later entry than the last, or one of a later group, and in the end every watcher must have the final text.
  */
+
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { sleep } from '../../../packages/consensus/src/base/retry.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { LOST_CLIENT } from '../run/sim-options.ts';
+import { Tally } from '../tally.ts';
 import type { Trace } from '../trace.ts';
 import type { Caller, GroupCalls } from './group-calls.ts';
 import type { GroupKinds } from './group-kinds.ts';
@@ -28,8 +31,16 @@ interface Watcher {
   text: string | undefined | null;
 }
 
+const SITUATIONS = [
+  'watch failed before its first result',
+  'watch ended by a failed migration',
+  'watch saw the deletion of its group',
+  'watch continued in a new group with the same key',
+] as const;
+
 export class GroupWatchers {
-  resultCount = 0;
+  readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
+  readonly exemptions: Tally<typeof LOST_CLIENT> = new Tally([LOST_CLIENT]);
   readonly #deps: GroupWatchersDeps;
   readonly #watchers: Watcher[] = [];
 
@@ -56,6 +67,9 @@ export class GroupWatchers {
           .filter((each) => isServed(each.caller) && each.key === key && each.text !== final)
           .map(({ caller, text }) => `the watch of ${key} on n${caller.id} has '${text}' instead of '${final}'`),
       );
+      for (const each of this.#watchers) {
+        this.exemptions.count(LOST_CLIENT, each.caller.process.isAlive && each.key === key && each.text !== final);
+      }
     }
   }
 
@@ -76,7 +90,9 @@ export class GroupWatchers {
         await this.#follow(watcher);
       } catch (error) {
         const code = ConsensusError.is(error) ? error.code : null;
+        this.situations.count('watch failed before its first result', watcher.text === null);
         if (code === 'MIGRATION_FAILED') {
+          this.situations.count('watch ended by a failed migration');
           // Each new watch would wake the group.
           while (cluster.releases.hasFaultyMigration) {
             await sleep(watcher.caller.process, cluster.unitMs);
@@ -110,9 +126,13 @@ export class GroupWatchers {
       if (!isLater || text === watcher.text) {
         onViolation('watches never go back', `the watch of ${key} on n${id} yielded '${text}' after '${watcher.text}'`);
       }
+      this.situations.count('watch saw the deletion of its group', Boolean(watcher.text) && text === undefined);
+      this.situations.count(
+        'watch continued in a new group with the same key',
+        last.group > 0 && position?.group !== last.group,
+      );
       last = position ?? last;
       watcher.text = text;
-      this.resultCount += 1;
       if (random.chance(0.03)) {
         return;
       }

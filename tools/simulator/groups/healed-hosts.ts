@@ -121,7 +121,10 @@ async function upgrade(cluster: HostCluster): Promise<void> {
 }
 
 /** Retries a call after `BUSY`. Some seeds set `maxPendingReads` to 3, which the reads of hosts and watchers exceed. */
-export async function whenNotBusy<T>({ network, unitMs }: HostCluster, call: () => Promise<T>): Promise<T> {
+export async function whenNotBusy<T>(
+  { network, unitMs, exemptions }: Pick<HostCluster, 'network' | 'unitMs' | 'exemptions'>,
+  call: () => Promise<T>,
+): Promise<T> {
   for (let attempt = 1; ; attempt += 1) {
     try {
       return await call();
@@ -130,6 +133,7 @@ export async function whenNotBusy<T>({ network, unitMs }: HostCluster, call: () 
         throw error;
       }
     }
+    exemptions.count('final call retried after BUSY');
     await new Promise<void>((resolve) => network.timeline.after(unitMs, resolve));
   }
 }

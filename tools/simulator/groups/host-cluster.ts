@@ -13,6 +13,7 @@ import type { VirtualNetwork } from '../../../packages/testing/src/simulated/net
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Targets } from '../schedule/targets.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
+import { Tally } from '../tally.ts';
 import type { Trace } from '../trace.ts';
 import type { SimKinds } from './group-kinds.ts';
 import type { HostReleases } from './host-releases.ts';
@@ -41,6 +42,7 @@ export class HostCluster implements Targets {
   readonly hosts: TestHosts<SimKinds>;
   readonly releases: HostReleases;
   readonly network: VirtualNetwork;
+  readonly exemptions: Tally<'final call retried after BUSY'> = new Tally(['final call retried after BUSY']);
   /** The longest election timeout. */
   readonly unitMs: number;
   /** The fraction of the batches of replica messages that are delivered a second time, much later. */

@@ -53,7 +53,7 @@ export class CommittedLog {
   readonly #versions = new Map<string, Version[]>();
   readonly #indexOfCall = new Map<number, LogIndex>();
   readonly #memberships: LogId[] = [];
-  readonly #sessions = new SessionModel();
+  readonly sessions: SessionModel = new SessionModel();
   #membership: StoredMembership | null = null;
 
   get lastIndex(): LogIndex {
@@ -99,7 +99,7 @@ export class CommittedLog {
 
   #given(entry: Entry): readonly Entry[] {
     try {
-      return this.#sessions.given(entry);
+      return this.sessions.given(entry);
     } catch {
       throw invalidRequest(entry.logId);
     }

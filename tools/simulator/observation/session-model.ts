@@ -7,6 +7,7 @@ import { requestsOf } from '../../../packages/consensus/src/codec/batch.ts';
 import { unwrap } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import { blankEntry, type Entry, normalEntry } from '../../../packages/consensus/src/core/entry.ts';
 import type { LogId } from '../../../packages/consensus/src/core/ids.ts';
+import { Tally } from '../tally.ts';
 
 interface KnownSession {
   readonly ttlMs: number;
@@ -15,7 +16,10 @@ interface KnownSession {
   readonly applied: Set<number>;
 }
 
+const SITUATIONS = ['request of a session committed again', 'request of an expired session committed'] as const;
+
 export class SessionModel {
+  readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
   readonly #sessions = new Map<number, KnownSession>();
 
   /** Returns, for each index of the next committed entry, what the state machine must receive. */
@@ -49,9 +53,11 @@ export class SessionModel {
     const { sessionId, number, acknowledgedUpTo, request } = wrapped;
     const session = this.#sessions.get(sessionId);
     if (session === undefined || timeMs > session.usedMs + session.ttlMs) {
+      this.situations.count('request of an expired session committed', session !== undefined);
       return blankEntry(logId, timeMs);
     }
     const isNew = number > session.acknowledgedUpTo && !session.applied.has(number);
+    this.situations.count('request of a session committed again', session.applied.has(number));
     session.usedMs = timeMs;
     session.acknowledgedUpTo = Math.max(session.acknowledgedUpTo, acknowledgedUpTo);
     session.applied.add(number);

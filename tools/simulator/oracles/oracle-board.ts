@@ -32,6 +32,8 @@ export interface OracleBoardDeps {
   readonly onViolation: (violation: SafetyViolation) => void;
   /** True if the clients use sessions, which promise no order. */
   readonly hasSessions?: boolean;
+  /** These receive the same events as the oracles. */
+  readonly observers?: readonly Oracle[];
 }
 
 export class OracleBoard implements Required<Oracle> {
@@ -43,7 +45,7 @@ export class OracleBoard implements Required<Oracle> {
   readonly #listening: { readonly [Hook in keyof Oracle]-?: readonly Oracle[] };
   #violation: SafetyViolation | null = null;
 
-  constructor({ nodeOf, disksOf, onViolation, hasSessions = false }: OracleBoardDeps) {
+  constructor({ nodeOf, disksOf, onViolation, hasSessions = false, observers = [] }: OracleBoardDeps) {
     const { committed, known } = this;
     this.#onViolation = onViolation;
     this.#oracles = [
@@ -65,6 +67,7 @@ export class OracleBoard implements Required<Oracle> {
       ...(hasSessions ? [] : [new CallOrder()]),
       new ReadSafety(committed),
       new CallTruth(committed),
+      ...observers,
     ];
     const listeners = (hook: keyof Oracle): readonly Oracle[] =>
       this.#oracles.filter((oracle) => oracle[hook] !== undefined);

@@ -2,12 +2,14 @@
  * Offers more writes than the cluster's CPUs can apply. Only the excess may fail: it must be rejected with `BUSY`, the
  * other writes must succeed, and the leader must not be deposed.
  */
+
 import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SettledCall } from '../observation/client-call.ts';
 import { timeUnitMs } from '../settings.ts';
+import type { Counts } from '../tally.ts';
 import type { FaultAction, FaultItem } from './fault-item.ts';
 
 type OverloadAction = Extract<FaultAction, { type: 'overload' }>;
@@ -20,6 +22,8 @@ export interface OverloadsDeps {
 
 interface OverloadDeps extends OverloadsDeps {
   readonly random: SeededRandom;
+  /** The terms in which the leader's `apply` was more than an election timeout behind, during any overload. */
+  readonly laggingTerms: Set<Term>;
 }
 
 /** The client ID of the overload's calls. */
@@ -41,6 +45,7 @@ const BACKLOG_MAX = 2;
 export class Overloads {
   readonly #deps: OverloadsDeps;
   readonly #overloads: Overload[] = [];
+  readonly #laggingTerms = new Set<Term>();
 
   constructor(deps: OverloadsDeps) {
     this.#deps = deps;
@@ -48,7 +53,7 @@ export class Overloads {
 
   /** Starts an overload, and returns a function that ends it. */
   start(action: OverloadAction, random: SeededRandom): () => void {
-    const overload = new Overload({ ...this.#deps, random }, action);
+    const overload = new Overload({ ...this.#deps, random, laggingTerms: this.#laggingTerms }, action);
     this.#overloads.push(overload);
     return () => overload.end();
   }
@@ -60,8 +65,21 @@ export class Overloads {
 
   /** Describes a failure beyond the excess load. `null` if there was none, or if other faults could explain it. */
   get problem(): string | null {
-    const isAlone = this.#deps.schedule.every(({ action }) => action.type === 'overload');
-    return isAlone ? (this.#overloads.map(({ problem }) => problem).find((problem) => problem !== null) ?? null) : null;
+    return this.#checked.map(({ problem }) => problem).find((problem) => problem !== null) ?? null;
+  }
+
+  get situations(): Counts {
+    return { 'overload without other faults': this.#checked.length };
+  }
+
+  get exemptions(): Counts {
+    return {
+      'overloaded leader has transferred leadership': Number(this.#checked.some((each) => each.hasExemptTransfer)),
+    };
+  }
+
+  get #checked(): readonly Overload[] {
+    return this.#deps.schedule.every(({ action }) => action.type === 'overload') ? this.#overloads : [];
   }
 }
 
@@ -74,6 +92,8 @@ class Overload {
   #endMs = Number.POSITIVE_INFINITY;
   #offered = 0;
   #backlogMax: LogIndex = 0;
+  /** The leader's commit indexes that it has not applied yet, oldest first, with the time before they were seen. */
+  #unapplied: { readonly index: LogIndex; readonly sinceMs: number }[] = [];
 
   constructor(deps: OverloadDeps, action: OverloadAction) {
     this.#deps = deps;
@@ -90,16 +110,25 @@ class Overload {
     this.#setCosts(null);
   }
 
+  /** A leader may transfer its leadership, but only if its `apply` was more than an election timeout behind. */
+  get hasExemptTransfer(): boolean {
+    const { cluster, laggingTerms } = this.#deps;
+    const now = leaderOf(cluster);
+    return (
+      this.#leader !== null &&
+      laggingTerms.has(this.#leader.term) &&
+      now?.term === this.#leader.term + 1 &&
+      cluster.board.promises.wasRequested(now.id, now.term)
+    );
+  }
+
   /** Describes a violated expectation, assuming that no other fault was active, or returns `null`. */
   get problem(): string | null {
     if (this.#leader === null) {
       return null;
     }
-    const { cluster } = this.#deps;
-    const now = leaderOf(cluster);
-    // A leader whose `apply` is more than an election timeout behind transfers its leadership on purpose.
-    const wasTransferred = now?.term === this.#leader.term + 1 && cluster.board.promises.wasRequested(now.id, now.term);
-    if (now?.term !== this.#leader.term && !wasTransferred) {
+    const now = leaderOf(this.#deps.cluster);
+    if (now?.term !== this.#leader.term && !this.hasExemptTransfer) {
       return `the leader of term ${this.#leader.term} was lost, now it is term ${now?.term}`;
     }
     // A node that has not joined its cluster yet returns NO_CLUSTER under any load.
@@ -168,7 +197,24 @@ class Overload {
     for (const { core } of nodes) {
       this.#backlogMax = Math.max(this.#backlogMax, (core?.log.lastIndex ?? 0) - (core?.applied.index ?? 0));
     }
-    cluster.timeline.after(this.#action.msPerApply / this.#action.times, () => this.#offer());
+    const intervalMs = this.#action.msPerApply / this.#action.times;
+    this.#measureApplyLag(intervalMs);
+    cluster.timeline.after(intervalMs, () => this.#offer());
+  }
+
+  /** Uses the leader's clock and indexes, but not its own measurement, which could be the bug. */
+  #measureApplyLag(intervalMs: number): void {
+    const { core, node } = this.#deps.cluster.leader() ?? {};
+    if (!core || !node || core.hardState.term !== this.#leader?.term) {
+      return;
+    }
+    const { clock, config } = node.raft.runtime.env;
+    this.#unapplied.push({ index: core.commitIndex, sinceMs: clock.nowMs() - intervalMs });
+    this.#unapplied = this.#unapplied.filter(({ index }) => index > core.applied.index);
+    const [oldest] = this.#unapplied;
+    if (oldest !== undefined && clock.nowMs() + intervalMs - oldest.sinceMs > config.electionTimeoutMaxMs) {
+      this.#deps.laggingTerms.add(core.hardState.term);
+    }
   }
 }
 

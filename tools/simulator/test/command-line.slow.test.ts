@@ -59,6 +59,13 @@ describe('the command', () => {
     assert.match(stderr, /4 of 4 seeds, .* seeds\/s, .* virtual hours, 0 failed/);
   });
 
+  test('runs seeds until its CPU time is used up, and prints the situations', () => {
+    const { status, stdout, stderr } = run('--cpu-minutes', '0.02', '--duration-ms', '200', '--workers', '1', '--json');
+    assert.equal(status, 0, stderr);
+    assert.ok(JSON.parse(stdout).cpuMinutes >= 0.02);
+    assert.match(stderr, /^snapshot installed +\d+ +\d+$/m);
+  });
+
   test('runs a schedule from a file and writes its trace', (t) => {
     const directory = mkdtempSync(join(tmpdir(), 'sim-'));
     t.after(() => rmSync(directory, { recursive: true, maxRetries: 5 }));

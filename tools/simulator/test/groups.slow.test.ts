@@ -13,9 +13,10 @@ test('groups hibernate and move under faults, and a seed repeats exactly', async
   }
   const [first, second, repeated] = results.map(({ hash }) => hash);
   assert.deepEqual([first === second, first === repeated], [false, true]);
-  for (const name of ['faults', 'calls', 'hibernations', 'creations', 'moves']) {
+  assert.ok(results.some(({ schedule, counts }) => schedule.length > 0 && counts.ok > 0));
+  for (const name of ['hibernations', 'creations', 'moves']) {
     assert.ok(
-      results.some(({ events }) => (events?.[name] ?? 0) > 0),
+      results.some(({ situations }) => (situations[name] ?? 0) > 0),
       `no ${name}`,
     );
   }
@@ -24,6 +25,6 @@ test('groups hibernate and move under faults, and a seed repeats exactly', async
 test('a host is rolled back, and its groups lose nothing', async () => {
   // The simulator skips a rollback that the hosts need not detect, so not every seed injects one.
   const schedule = [{ id: 1, atMs: 100, action: { type: 'rollback', target: 2, forMs: 200 } }] as const;
-  const { outcome, message, events } = await runSeed({ workload: 'groups', seed: 4, durationMs: 600, schedule });
-  assert.deepEqual([outcome, message, events?.['rollbacks']], ['ok', null, 1]);
+  const { outcome, message, situations } = await runSeed({ workload: 'groups', seed: 4, durationMs: 600, schedule });
+  assert.deepEqual([outcome, message, situations['rollbacks']], ['ok', null, 1]);
 });
