@@ -6,6 +6,7 @@ import { describe, test } from 'node:test';
 import { Kysely } from 'kysely';
 import type { Database } from '../src/database/database.ts';
 import { ReplicatedDialect } from '../src/orm/kysely.ts';
+import { ExclusiveSession, Session } from '../src/orm/session.ts';
 import { sql } from '../src/sql/sql.ts';
 import { openAlone } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
@@ -32,11 +33,25 @@ describe('temporary objects', () => {
 
   test('work in every kind of transaction, and are invisible to the next one, even in the same batch', async (t) => {
     const database = await openAlone(t, { migrations: { '001': 'CREATE TABLE item (text)', '002': USE } });
-    await Promise.all([database.exec(USE), database.exec(USE)]);
+    await Promise.all([
+      database.exec(`BEGIN; ${USE}; COMMIT`),
+      database.transaction((transaction) => transaction.exec(USE)),
+    ]);
     await database.transactionAsync(async (transaction) => transaction.exec(USE));
     await assert.rejects(database.exec(`${USE}; INSERT INTO item VALUES (1)`), /refused/);
     const left = await database.transaction((transaction) => transaction.all(sql`SELECT name FROM temp.sqlite_schema`));
     assert.deepEqual([left, column(database, 'SELECT count(*) FROM item')], [[{ name: 'zlayer_counters' }], [4]]);
+  });
+
+  test('are refused outside a transaction if they would end before the next call, as are savepoints', async (t) => {
+    const database = await openAlone(t);
+    await assert.rejects(database.exec(USE), /temporary object outside a transaction/);
+    await assert.rejects(database.exec('SAVEPOINT a; SAVEPOINT b; RELEASE b; ROLLBACK TO a'), /RELEASE of savepoint a/);
+    const session = new Session(database, {}, { enforcesForeignKeys: false });
+    await assert.rejects(session.execute('CREATE TEMP TABLE kept (a)'), /temporary object outside a transaction/);
+    await database.exec(`SAVEPOINT a; SAVEPOINT b; CREATE TEMP TABLE kept AS SELECT 'b';
+      INSERT INTO item (text) SELECT * FROM kept; DROP TABLE kept; RELEASE "A"`);
+    assert.deepEqual(column(database, 'SELECT text FROM item'), ['b']);
   });
 });
 
@@ -60,6 +75,56 @@ describe('a script with its own transaction', () => {
     await assert.rejects(database.exec(`${script} ROLLBACK`), /can't be used/);
     await database.exec(script);
     assert.deepEqual(column(database, 'SELECT text FROM item'), ['a']);
+  });
+});
+
+describe('the foreign key pragmas of a script', () => {
+  const migrations = {
+    1: `CREATE TABLE shelf (id INTEGER PRIMARY KEY); CREATE TABLE book (shelf REFERENCES shelf ON DELETE CASCADE);
+      CREATE TABLE note (text); INSERT INTO shelf VALUES (1), (2), (3); INSERT INTO book SELECT * FROM shelf`,
+  };
+
+  test('are found after comments and other statements, but not in strings', async (t) => {
+    const text = 'a\nPRAGMA foreign_keys = OFF;\nPRAGMA foreign_keys = ON;\nDELETE b';
+    const script = `INSERT INTO note VALUES ('${text}'); /* rebuild */ PRAGMA main.foreign_keys('off'); DELETE FROM shelf;
+      INSERT INTO shelf SELECT * FROM book; PRAGMA foreign_keys = ON; UPDATE note SET text = text;
+      CREATE TRIGGER IF NOT EXISTS moved AFTER UPDATE ON shelf BEGIN DELETE FROM shelf; END`;
+    const database = await openAlone(t, { migrations: { ...migrations, 2: script } });
+    await database.exec(script);
+    assert.deepEqual(
+      [column(database, 'SELECT * FROM note'), column(database, 'SELECT * FROM book')],
+      [
+        [text, text],
+        [1, 2, 3],
+      ],
+    );
+  });
+
+  test('keep cascades unless they turn foreign keys off, and then no cascade is missed silently', async (t) => {
+    const database = await openAlone(t, { migrations });
+    await database.exec('PRAGMA foreign_keys = ON;\nDELETE FROM shelf WHERE id = 1');
+    const defer = 'PRAGMA defer_foreign_keys = ON; INSERT INTO book VALUES (4);';
+    await assert.rejects(database.exec(`${defer} PRAGMA defer_foreign_keys = OFF`), /FOREIGN KEY/);
+    await database.exec(`BEGIN; ${defer} REPLACE INTO shelf VALUES (2), (4); COMMIT`);
+    await database.exec('CREATE TRIGGER noted AFTER INSERT ON note BEGIN REPLACE INTO shelf VALUES (3); END');
+    await assert.rejects(
+      database.exec('INSERT INTO note VALUES (1);\nPRAGMA foreign_keys = OFF;'),
+      /not cascade to book/,
+    );
+    assert.deepEqual(column(database, 'SELECT * FROM book'), [3, 4]);
+  });
+
+  test("turn an ORM's foreign keys on again in any spelling", async (t) => {
+    const database = await openAlone(t, { migrations });
+    const session = new ExclusiveSession(database, {});
+    for (const text of [
+      'PRAGMA foreign_keys = OFF',
+      "/**/ PRAGMA main.foreign_keys('on')",
+      'REPLACE INTO shelf VALUES (1)',
+    ]) {
+      await session.execute(text);
+    }
+    assert.deepEqual(column(database, 'SELECT * FROM book'), [2, 3]);
   });
 });
 

@@ -2,11 +2,12 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { findPending, readMigrations } from '../src/database/migrations.ts';
+import { readMigrations } from '../src/database/migration-files.ts';
+import { findPending } from '../src/database/migrations.ts';
 import { sql } from '../src/sql/sql.ts';
-import { openAlone } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster, openAlone, SILENT, type TestOptions } from './support/databases.ts';
 import { newPath } from './support/replica.ts';
 
 test('readMigrations reads the directory layouts of Drizzle and Prisma', () => {
@@ -50,7 +51,99 @@ test('a migration counts as applied with either line ending, also if Drizzle app
     );
   }
   for (const ending of ['\n', '\r\n']) {
-    assert.deepEqual(findPending(database, { a: text('a', ending), b: text('b', ending), c: text('c', ending) }), []);
+    assert.deepEqual(
+      findPending(database, { migrations: { a: text('a', ending), b: text('b', ending), c: text('c', ending) } }),
+      [],
+    );
   }
-  assert.throws(() => findPending(database, { a: text('a', ' ') }), /was modified/);
+  assert.throws(() => findPending(database, { migrations: { a: text('a', ' ') } }), /was modified/);
+});
+
+function directoryWith(files: Readonly<Record<string, string>>): string {
+  const directory = temporaryDirectory();
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    writeFileSync(join(directory, name), text);
+  }
+  return directory;
+}
+
+const [CREATE, EMPTY] = ['CREATE TABLE item (text);', 'DELETE FROM item;'];
+const add = (text: string): string => `INSERT INTO item VALUES ('${text}');`;
+
+/** Runs `script` on a new database. The result restarts it with other options, and returns the rows of `item`. */
+async function existing(t: TestContext, script: string): Promise<(options: TestOptions) => Promise<unknown[]>> {
+  const open = await newCluster(t, 1, IN_THIS_THREAD);
+  const first = await open(1);
+  await first.exec(script);
+  await first.close();
+  return async (options) => {
+    const database = await open(1, options);
+    const texts = database.prepare('SELECT text FROM item').pluck().all();
+    await database.close();
+    return texts;
+  };
+}
+
+test('only up files and up sections run', async (t) => {
+  const files = {
+    '0.sql': CREATE,
+    '1/up.sql': add('1'),
+    '1/down.sql': EMPTY,
+    '2.up.sql': add('2'),
+    '2.down.sql': EMPTY,
+    '3.sql': `-- +goose Up\r\n${add('\n-- +goose Down\n')}\r\n-- +goose Down\r\n${EMPTY}`,
+    '4.sql': `-- migrate:down\n${EMPTY}\n-- migrate:up transaction:false\n${add('4')}`,
+    '5-up.sql': add('5'),
+    '5-down.sql': EMPTY,
+    '6_scale_down.sql': `${add('6')} -- down`,
+    'V7__a.sql': add('7'),
+    'U7__a.sql': EMPTY,
+  };
+  const start = await existing(t, '');
+  const expected = ['1', '2', '\n-- +goose Down\n', '4', '5', '6', '7'];
+  assert.deepEqual(await start({ migrations: directoryWith(files) }), expected);
+  assert.deepEqual(await start({ migrations: { '8.up.sql': add('8'), '8.down.sql': EMPTY } }), [...expected, '8']);
+});
+
+test('a directory without migrations, and a down section that is unclear, are refused before anything runs', async (t) => {
+  for (const files of [{}, { '1.down.sql': EMPTY }, { 'sqlite/1.sql': CREATE }]) {
+    assert.throws(() => readMigrations(directoryWith(files)), /has no migrations/);
+  }
+  const start = await existing(t, CREATE);
+  for (const marker of ['-- Down', '-- +goose Down', '---- create above / drop below ----']) {
+    await assert.rejects(
+      start({ migrations: { a: add('a'), b: `${marker}\n${EMPTY}` } }),
+      /migration b .*down section/,
+    );
+  }
+  assert.deepEqual(await start({}), []);
+});
+
+test('a database that 0.2.0 migrated starts, and runs neither a recorded file nor one that was ignored', async (t) => {
+  const recorded = { '1.down': EMPTY, '1.up': CREATE, 2: `-- +goose Up\n${EMPTY}\n-- +goose Down\n`, 3: '-- Down' };
+  const rows = Object.entries(recorded).map(([name, text]) => `('${name}', '${text}')`);
+  const start = await existing(
+    t,
+    `${CREATE} ${add('old')} CREATE TABLE zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL);
+    INSERT INTO zlayer_migration VALUES ${rows}`,
+  );
+  const files = Object.entries({ ...recorded, '4/up': EMPTY, '5/up': add('5'), 6: add('6') });
+  const migrations = directoryWith(Object.fromEntries(files.map(([name, text]) => [`${name}.sql`, text])));
+  const warnings: unknown[] = [];
+  const logger = { ...SILENT, warn: (_fields: unknown, message: unknown) => void warnings.push(message) };
+  assert.deepEqual(await start({ migrations, logger }), ['old', '6']);
+  assert.match(warnings.join(), /4\/up.sql .*migrationsBaseline/);
+  assert.deepEqual(await start({ migrations, migrationsBaseline: '4' }), ['old', '6', '5']);
+  assert.deepEqual(await start({ migrations }), ['old', '6', '5']);
+});
+
+test('NAME/up.sql runs on existing tables only with a baseline, which a new database ignores', async (t) => {
+  const migrations = directoryWith({ '1/up.sql': `DROP TABLE IF EXISTS item; ${CREATE}`, '2/up.sql': add('2') });
+  const start = await existing(t, CREATE + add('old'));
+  await assert.rejects(start({ migrations }), /1\/up.sql .*migrationsBaseline/);
+  await assert.rejects(start({ migrations, migrationsBaseline: '0' }), /the name of a migration/);
+  assert.deepEqual(await start({ migrations, migrationsBaseline: '1' }), ['old', '2']);
+  assert.deepEqual(await (await existing(t, CREATE + add('old')))({ migrations, migrationsBaseline: 'none' }), ['2']);
+  assert.deepEqual(await (await existing(t, ''))({ migrations, migrationsBaseline: '2' }), ['2']);
 });

@@ -1,9 +1,7 @@
 /** Schema migrations. Each runs once per cluster, on whichever node reaches it first, after it has confirmed its file. */
 
 import { createHash } from 'node:crypto';
-import { readdirSync, readFileSync, statSync } from 'node:fs';
-import { join } from 'node:path';
-import { ConsensusError } from 'zlayer-consensus';
+import { ConsensusError, type Logger } from 'zlayer-consensus';
 import { type Rule, rule } from 'zlayer-consensus/toolkit';
 import { type ScrubTarget, scrubFile } from '../file/scrub.ts';
 import type { DatabaseNode } from '../node/thread/database-node.ts';
@@ -12,14 +10,19 @@ import { Connection } from '../sql/connection.ts';
 import { isClusterError, isCorruption } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
 import type { View } from '../sql/view.ts';
-import { checkForeignKeys, runTransaction, type Transaction } from './transaction.ts';
+import { type Migrations, readMigrations, UP_FILE, upMigrationsOf, upSectionsOf } from './migration-files.ts';
+import { checkForeignKeys, runMigrationScript, runTransaction, type Transaction } from './transaction.ts';
 
-/**
- * SQL scripts by name. They run in lexicographic order of their names: `{ '001-items': 'CREATE TABLE item (text)' }`.
- */
-export interface Migrations {
-  readonly [name: string]: string;
+/** The options `migrations` and `migrationsBaseline`, after they have been read and checked. */
+export interface MigrationPlan {
+  readonly migrations: Migrations;
+  readonly baseline?: string | undefined;
 }
+
+/** The value of `migrationsBaseline` for existing tables that have none of the migrations. */
+const NO_BASELINE = 'none';
+/** This row of `zlayer_migration` shows that the other rows account for the existing tables: see `adoptTables`. */
+const ADOPTED = 'zlayer:baseline';
 
 /** The rule for the option `migrations`. */
 export const MIGRATIONS: Rule<Migrations | string> = rule(
@@ -32,10 +35,22 @@ const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMAR
 /** One day. Indexing a large table is slow, and the cluster may still be forming. */
 export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
 
-const FOREIGN_KEYS = /^\s*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*\w+\s*;/gim;
-/** Matches from a pragma that enables foreign keys up to the next foreign key pragma, or the end of the script. */
-const WHILE_ON = /^\s*PRAGMA\s+foreign_keys\s*=\s*(?:on|1|true|yes)\b.*?(?=^\s*PRAGMA\s+foreign_keys|$(?!.))/gims;
-const MAY_CASCADE = /\b(?<!\bON\s+)(?:DELETE|UPDATE|REPLACE)\s/i;
+/** @throws TypeError if the baseline names no migration; the errors of `readMigrations` */
+export function planMigrations(given: Migrations | string = {}, baseline?: string): MigrationPlan {
+  const migrations = typeof given === 'string' ? readMigrations(given) : given;
+  const names = upMigrationsOf(migrations).map(([name]) => name);
+  if (names.length === 0 && Object.keys(migrations).length > 0) {
+    throw new TypeError('the option `migrations` has only down migrations, which are never run');
+  }
+  if (baseline === undefined || baseline === NO_BASELINE) {
+    return { migrations, baseline };
+  }
+  const found = names.find((name) => [baseline, baseline + UP_FILE, `${baseline}.up`].includes(name));
+  if (found === undefined) {
+    throw new TypeError(`migrationsBaseline must be '${NO_BASELINE}' or the name of a migration, not '${baseline}'`);
+  }
+  return { migrations, baseline: found };
+}
 
 /**
  * After a crash, the file may contain a batch that never reached the log, which the application must not read. Writing
@@ -71,11 +86,15 @@ export async function confirmFile(
 export async function migrate(
   node: DatabaseNode,
   state: SqliteStateMachine,
-  { migrations, signal }: { readonly migrations: Migrations; readonly signal: AbortSignal | undefined },
+  {
+    plan,
+    signal,
+    logger,
+  }: { readonly plan: MigrationPlan; readonly signal: AbortSignal | undefined; readonly logger: Logger },
 ): Promise<void> {
   const options = { signal, timeoutMs: START_TIMEOUT_MS };
   const readPending = (): Promise<ReturnType<typeof findPending>> =>
-    node.read((view) => findPending(view, migrations), options);
+    node.read((view) => findPending(view, plan), options);
   const pending = await readPending().catch(async (error: unknown) => {
     // A damaged page can look like a modified migration, and would then keep this node from ever starting its scrub.
     if (isClusterError(error) || signal?.aborted || !(await isDamaged(state, error))) {
@@ -84,14 +103,21 @@ export async function migrate(
     await confirmFile(node, state, signal);
     return await readPending();
   });
-  for (const [name, text] of pending) {
+  const withheld = findWithheld(state.view, plan);
+  if (withheld.length > 0) {
+    logger.warn({ migrations: withheld }, describeWithheld(withheld));
+  }
+  // A file that is refused must be found before the first one runs.
+  const scripts = pending.map(([name, text]) => ({ name, text, sections: upSectionsOf(name, text) }));
+  for (const { name, text, sections } of scripts) {
     const run = (transaction: Transaction): void => {
+      transaction.run(CREATE);
+      adoptTables(transaction, plan);
       // Another node may have applied the migration in the meantime.
-      if (hasRun(transaction, name, text)) {
+      if (hasRun(transaction, name, text) || findWithheld(transaction, plan).includes(name)) {
         return;
       }
-      transaction.run(CREATE);
-      transaction.execFile(stripForeignKeyPragmas(text));
+      runMigrationScript(transaction, sections);
       transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
       checkForeignKeys(transaction, state.view, `migration ${name}`);
     };
@@ -113,25 +139,71 @@ export async function isDamaged(target: ScrubTarget, symptom: unknown): Promise<
 }
 
 /**
- * Removes the foreign key pragmas with which ORMs surround a table rebuild. They have no effect inside a transaction,
- * and migrations already run with foreign keys disabled.
- * @throws TypeError if the script re-enables foreign keys and then runs a statement that might rely on a cascade
+ * Decides once per database which migrations its existing tables already have, and records those without running them.
+ * Release 0.2.0 ignored `NAME/up.sql`, so another tool may have applied such a file, and only the user can know.
+ * @throws TypeError if that needs a baseline, and the database has never been migrated
  */
-export function stripForeignKeyPragmas(text: string): string {
-  if (text.match(WHILE_ON)?.some((part) => MAY_CASCADE.test(part))) {
-    throw new TypeError(
-      'PRAGMA foreign_keys = ON has no effect in a migration, so a later DELETE, UPDATE or REPLACE would not cascade: ' +
-        'move it to the end, and update the referencing rows explicitly',
-    );
+function adoptTables(transaction: Transaction, plan: MigrationPlan): void {
+  const { migrations, baseline } = plan;
+  const upFiles = Object.keys(migrations).filter((name) => name.endsWith(UP_FILE));
+  const history = upFiles.length > 0 || baseline !== undefined ? readHistory(transaction) : 'adopted';
+  if (history === 'unknown' && baseline === undefined) {
+    throw new TypeError(describeWithheld(upFiles));
   }
-  return text.replace(FOREIGN_KEYS, '');
+  if (history === 'adopted' || (history === 'recorded' && baseline === undefined)) {
+    return;
+  }
+  if (history !== 'empty' && baseline !== undefined && baseline !== NO_BASELINE) {
+    for (const [name, text] of findPending(transaction, plan)) {
+      if (name <= baseline && (history === 'unknown' || upFiles.includes(name))) {
+        transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
+      }
+    }
+  }
+  transaction.run(sql`INSERT INTO zlayer_migration VALUES (${ADOPTED}, ${baseline ?? NO_BASELINE})`);
+}
+
+/**
+ * What is known about the origin of the application's tables:
+ * - `empty`: there are none;
+ * - `unknown`: no migration is recorded, as after an import;
+ * - `recorded`: migrations are recorded, but the files `NAME/up.sql` may have been ignored;
+ * - `adopted`: every migration that is not recorded has yet to run.
+ */
+function readHistory(view: View): 'empty' | 'unknown' | 'recorded' | 'adopted' {
+  const names = hasTable(view, 'zlayer_migration')
+    ? view.prepare('SELECT name FROM zlayer_migration').pluck<string>().all()
+    : [];
+  if (names.some((name) => name === ADOPTED || name.endsWith(UP_FILE))) {
+    return 'adopted';
+  }
+  if (
+    view.get(sql`SELECT 1 FROM sqlite_schema WHERE tbl_name NOT GLOB 'zlayer_*' AND tbl_name NOT GLOB 'sqlite_*'`) ===
+    undefined
+  ) {
+    return 'empty';
+  }
+  return names.length > 0 ? 'recorded' : 'unknown';
+}
+
+/** The migrations that a database which has been migrated before starts without, until it is given a baseline. */
+function findWithheld(view: View, { migrations, baseline }: MigrationPlan): readonly string[] {
+  const upFiles = Object.keys(migrations).filter((name) => name.endsWith(UP_FILE));
+  return upFiles.length > 0 && baseline === undefined && readHistory(view) === 'recorded' ? upFiles : [];
+}
+
+function describeWithheld(names: readonly string[]): string {
+  return (
+    `${names[0]}.sql and any other up.sql were not run, because the existing tables may have these migrations ` +
+    `already: set migrationsBaseline to the name of the last one that they have, or to '${NO_BASELINE}' to run all`
+  );
 }
 
 /**
  * Returns the migrations that have yet to run, in order. An imported database may have had some applied by Prisma or
  * Drizzle, which record them by name and by SHA-256 respectively.
  */
-export function findPending(view: View, migrations: Migrations): readonly (readonly [name: string, text: string])[] {
+export function findPending(view: View, plan: MigrationPlan): readonly (readonly [name: string, text: string])[] {
   const read = (table: string, text: string): unknown[] =>
     hasTable(view, table) ? view.prepare(text).pluck().all() : [];
   const names = read(
@@ -146,8 +218,9 @@ export function findPending(view: View, migrations: Migrations): readonly (reado
     const index = hashes.findIndex((hash) => own.includes(hash));
     return index >= 0 && hashes.splice(index, 1).length > 0;
   };
-  return Object.entries(migrations)
-    .sort(([left], [right]) => (left < right ? -1 : 1))
+  const withheld = findWithheld(view, plan);
+  return upMigrationsOf(plan.migrations)
+    .filter(([name]) => !withheld.includes(name))
     .filter(([name, text]) => !hasRun(view, name, text) && !names.includes(name) && !takeHash(text));
 }
 
@@ -169,24 +242,4 @@ function hasRun(view: View, name: string, text: string): boolean {
     throw new TypeError(`migration ${name} was modified after it was applied: revert it and add a new migration`);
   }
   return found !== undefined;
-}
-
-/**
- * Reads migrations from a directory. Recognizes `NAME.sql` (Drizzle and most other tools) and `NAME/migration.sql`
- * (Prisma), also through symbolic links, and ignores all other files.
- * @param directory the directory to read
- * @returns the SQL of each migration by name
- * @throws the file system's error if the directory cannot be read, or has a broken link
- */
-export function readMigrations(directory: string): Migrations {
-  // A Kubernetes volume keeps its files in folders whose names begin with two dots, and links to them.
-  const names = readdirSync(directory).filter((name) => !name.startsWith('..'));
-  const migrations = names.flatMap((name) => {
-    const path = join(directory, name);
-    if (statSync(path).isDirectory()) {
-      return readdirSync(path).includes('migration.sql') ? [[name, join(path, 'migration.sql')] as const] : [];
-    }
-    return name.endsWith('.sql') ? [[name.slice(0, -'.sql'.length), path] as const] : [];
-  });
-  return Object.fromEntries(migrations.map(([name, path]) => [name, readFileSync(path, 'utf8')]));
 }

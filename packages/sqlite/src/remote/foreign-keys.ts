@@ -5,11 +5,10 @@
  */
 import { skipGap } from '../sql/check-statement.ts';
 import type { Connection } from '../sql/connection.ts';
-import { toSql } from '../sql/sql.ts';
+import { CASCADING_ACTIONS } from '../sql/script.ts';
+import { quoteName, toSql } from '../sql/sql.ts';
 import { RemoteError } from './protocol.ts';
 
-/** The values of ON DELETE that change the referencing rows. With the others, SQLite itself fails. */
-const ACTIONS: ReadonlySet<unknown> = new Set(['CASCADE', 'SET NULL', 'SET DEFAULT']);
 /** The databases of a connection, by their index. A foreign key never refers to another one. */
 const SCHEMAS = ['main', 'temp'];
 
@@ -21,22 +20,22 @@ export function rejectCascadingDrop(connection: Connection, text: string): void 
   const { rows } = connection.execute(toSql(`EXPLAIN ${skipGap(text)}`, [], false));
   // SQLite resolves the name: https://sqlite.org/opcode.html#DropTable
   const [, , index, , , dropped] = rows.findLast(([, opcode]) => opcode === 'DropTable') ?? [];
-  if (dropped === undefined || !areEnforced(connection)) {
+  if (dropped === undefined || !connection.enforcesForeignKeys) {
     return;
   }
   const schema = SCHEMAS[Number(index)];
   const isDropped = (name: unknown): boolean => String(name).toLowerCase() === String(dropped).toLowerCase();
   const hasRow = (table: unknown, conditions: readonly string[] = ['true']): boolean =>
-    all(`SELECT 1 FROM ${schema}.${quote(table)} WHERE ${conditions.join(' AND ')} LIMIT 1`).length > 0;
+    all(`SELECT 1 FROM ${schema}.${quoteName(table)} WHERE ${conditions.join(' AND ')} LIMIT 1`).length > 0;
   const objects = all(`SELECT type, tbl_name FROM ${schema}.sqlite_schema`);
   // A cascade within the table runs its triggers, which may write to others: findings/sqlite-drop-table-runs-triggers.sh.
   const hasTriggers = objects.some(({ type, tbl_name: table }) => type === 'trigger' && isDropped(table));
   for (const { type, tbl_name: table } of objects) {
     const isRelevant = type === 'table' && (hasTriggers || !isDropped(table));
-    const columns = isRelevant ? all(`PRAGMA ${schema}.foreign_key_list(${quote(table)})`) : [];
-    const acting = columns.filter((column) => isDropped(column['table']) && ACTIONS.has(column['on_delete']));
+    const columns = isRelevant ? all(`PRAGMA ${schema}.foreign_key_list(${quoteName(table)})`) : [];
+    const acting = columns.filter((column) => isDropped(column['table']) && CASCADING_ACTIONS.has(column['on_delete']));
     for (const key of Map.groupBy(acting, ({ id }) => id).values()) {
-      const references = key.map(({ from }) => `${quote(from)} IS NOT NULL`);
+      const references = key.map(({ from }) => `${quoteName(from)} IS NOT NULL`);
       if (hasRow(dropped) && hasRow(table, references)) {
         throw new RemoteError(
           'SQL_REJECTED',
@@ -51,7 +50,7 @@ export function rejectCascadingDrop(connection: Connection, text: string): void 
 
 /** Calls `run` with foreign keys disabled, even within a transaction. It needs the extension limits.c. */
 export function withoutForeignKeys<T>(connection: Connection, run: () => T): T {
-  const [enforce, before] = [connection.prepareOwn('SELECT zlayer_foreign_keys(?)'), areEnforced(connection)];
+  const [enforce, before] = [connection.prepareOwn('SELECT zlayer_foreign_keys(?)'), connection.enforcesForeignKeys];
   enforce.get(0);
   try {
     return run();
@@ -63,13 +62,4 @@ export function withoutForeignKeys<T>(connection: Connection, run: () => T): T {
 /** True if a COMMIT would fail because of a deferred foreign key. It needs the extension limits.c. */
 export function hasDeferredViolations(connection: Connection): boolean {
   return connection.prepareOwn('SELECT zlayer_violations() AS found').get()?.['found'] !== 0;
-}
-
-function areEnforced(connection: Connection): boolean {
-  // Not a cached statement, because SQLite reads the setting while it compiles the pragma.
-  return connection.database.prepare('PRAGMA foreign_keys').get()?.['foreign_keys'] === 1;
-}
-
-function quote(name: unknown): string {
-  return `"${String(name).replaceAll('"', '""')}"`;
 }

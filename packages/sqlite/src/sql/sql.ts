@@ -100,3 +100,8 @@ function isSqlValue(value: unknown): boolean {
   const isPlain = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint';
   return isPlain || value === null || types.isUint8Array(value);
 }
+
+/** Quotes the name of a table, a column or another object. */
+export function quoteName(name: unknown): string {
+  return `"${String(name).replaceAll('"', '""')}"`;
+}

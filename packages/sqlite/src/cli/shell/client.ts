@@ -1,7 +1,7 @@
 /** The shell's client of Hrana. It holds a stream only during a transaction, and never repeats a statement. */
 import { isInTransaction } from '../../remote/batons.ts';
 import { NO_RESULT, type WireBatchResult, type WireError, type WireResult } from '../../remote/protocol.ts';
-import { parseStatement } from '../../remote/sql-text.ts';
+import { parseStatement } from '../../sql/sql-text.ts';
 
 /** The request was certainly not sent. */
 const NOT_CONNECTED: ReadonlySet<unknown> = new Set([

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { isError } from 'zlayer-consensus/toolkit';
 import type { WireResult } from '../../remote/protocol.ts';
-import { parseStatement, splitScript } from '../../remote/sql-text.ts';
+import { parseStatement, splitScript } from '../../sql/sql-text.ts';
 import { ShellClient } from './client.ts';
 import { countOf, printable, toJson, toTable } from './format.ts';
 

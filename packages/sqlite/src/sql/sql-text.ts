@@ -1,8 +1,8 @@
 /**
- * What the server and the shell must know about SQL before SQLite sees it: where a statement ends, whether it reads,
+ * What scripts, the server and the shell need about SQL before SQLite sees it: where a statement ends, whether it reads,
  * writes or controls a transaction, its parameters, and the names that it mentions.
  */
-import { numberPlaceholders, PLACEHOLDER, type Placeholders } from '../sql/parameters.ts';
+import { numberPlaceholders, PLACEHOLDER, type Placeholders } from './parameters.ts';
 
 const GAP = /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/;
 const QUOTED = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?/;
@@ -59,6 +59,38 @@ function* tokensOf(text: string): Generator<Token, void> {
   }
 }
 
+/** Yields the `--` comments of a script. */
+export function* lineCommentsOf(text: string): Generator<Token, void> {
+  for (const { 0: match, index } of text.matchAll(TOKEN)) {
+    if (match.startsWith('--')) {
+      yield { text: match, start: index };
+    }
+  }
+}
+
+/** The beginning of a statement. */
+export interface Head {
+  /** Its first tokens, in lower case and without quotes. */
+  readonly words: readonly string[];
+  /** The length of the statement with its semicolon, or null if it has more tokens than these. */
+  readonly length: number | null;
+}
+
+/** Reads the head of the first statement, at a cost that does not depend on the rest of `text`. */
+export function readHead(text: string): Head {
+  const words: string[] = [];
+  for (const token of tokensOf(text)) {
+    if (token.text === ';') {
+      return { words, length: token.start + 1 };
+    }
+    if (words.length === HEAD_TOKENS) {
+      return { words, length: null };
+    }
+    words.push(token.text.slice(0, NAME_LENGTH_MAX).toLowerCase().replace(QUOTES, ''));
+  }
+  return { words, length: text.length };
+}
+
 export interface SplitScript {
   readonly statements: readonly string[];
   /** The offset after the last of them. */
@@ -107,7 +139,7 @@ export function parseStatement(text: string): ParsedStatement {
     names.add(name);
   }
   return {
-    command: hasChangeWord && CHANGE.test(head[0] ?? '') ? { type: 'change' } : commandOf(head.join(' ')),
+    command: hasChangeWord && CHANGE.test(head[0] ?? '') ? { type: 'change' } : commandOf(head),
     text,
     parameters: numberPlaceholders(parameters),
     names,
@@ -137,7 +169,9 @@ export function findOwnTable({ names }: ParsedStatement): string | undefined {
   return [...names].find((name) => /^zlayer_\w+$/.test(name));
 }
 
-function commandOf(head: string): Command {
+/** Classifies a statement by its head alone, which cannot tell a `change` from the other types. */
+export function commandOf(words: Head['words']): Command {
+  const head = words.join(' ');
   const [begin, lock = 'deferred', readOnly] = BEGIN.exec(head) ?? [];
   if (begin !== undefined) {
     const mode = lock === 'deferred' ? 'deferred' : 'write';

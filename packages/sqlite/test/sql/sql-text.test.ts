@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseStatement, splitScript, withTable } from '../../src/remote/sql-text.ts';
+import { parseStatement, splitScript, withTable } from '../../src/sql/sql-text.ts';
 
 test('splits at semicolons, except in strings, names, comments and triggers', () => {
   const trigger = 'CREATE TEMP TRIGGER t AFTER INSERT ON a BEGIN SELECT CASE 1 WHEN 1 THEN 2 END; DELETE FROM b; END;';
