@@ -8,7 +8,7 @@
  *   build    source     builds a snapshot that is at least as recent        up to here, a failure changes nothing
  *   fence    receivers  stop serving, and save again if they have served a later request
  *   accept   source     clears its verdict
- *   send     source     streams its snapshot; the receiver keeps its log, and applies the later entries again
+ *   send     source     streams its snapshot; the receiver keeps its log, applies the later entries again, and serves
  * ```
  *
  * All receivers are fenced before the first is replaced, because the rest could otherwise still be a majority against it.
@@ -115,7 +115,7 @@ export class StateReplacement {
       await stateCheck.fenceFor(peer, snapshots.currentBackup);
       backup = stateCheck.verdict.backup ?? (await snapshots.saveState());
     } else if (step === 'accept') {
-      await stateCheck.accept();
+      await snapshots.acceptState();
     } else if (step === 'send') {
       await snapshots.sender.sendState(peer, group.status.term, signal);
     }

@@ -4,7 +4,6 @@ import { whenAborted } from '../base/abort.ts';
 import { ConsensusError } from '../base/errors.ts';
 import type { TimerHandle } from '../base/ports/clock.ts';
 import { type Freshness, keyOfBytes, type Subscription, type Topic, type Watch, WatchSet } from '../base/watch.ts';
-import type { LogIndex } from '../core/ids.ts';
 import { checkReadOptions, type Reader, type ReadOptions } from './reader.ts';
 import type { PollSource } from './rpc/query-poll.ts';
 import type { Runtime } from './runtime/runtime.ts';
@@ -33,8 +32,6 @@ export class QueryWatches {
   /** The `#version` at the start of the latest pass over the topics; `null` if another pass is needed regardless. */
   #passVersion: string | null = null;
   #isRunning = false;
-  /** The highest position at which a query has run. The state is behind it for a moment after it was replaced. */
-  #highestIndex: LogIndex = 0;
   #currentAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(runtime: Runtime, reader: Reader, resolveQuery: ResolveQuery) {
@@ -111,10 +108,10 @@ export class QueryWatches {
     return set.join(key, () => ({ run, version: null }), isCurrent ? 0 : set.nextSequence(), notify);
   }
 
-  /** Changes whenever the state may have. */
+  /** Changes whenever the state may have, and when a fence begins or ends. */
   get #version(): string {
-    const { appliedLogId, stateMachine } = this.#runtime;
-    return `${stateMachine.restoreCount}:${appliedLogId.index}`;
+    const { appliedLogId, stateMachine, group } = this.#runtime;
+    return `${stateMachine.restoreCount}:${appliedLogId.index}:${group.applyQueue.isStateWrong}`;
   }
 
   #onJoin(): void {
@@ -170,11 +167,6 @@ export class QueryWatches {
     }
     let read: { readonly at: number; readonly version: string } | null = null;
     const run = (view: unknown): unknown => {
-      const { index } = this.#runtime.appliedLogId;
-      if (index < this.#highestIndex) {
-        return undefined;
-      }
-      this.#highestIndex = index;
       read = { at: set.nextSequence(), version: this.#version };
       return source.run(view);
     };

@@ -11,7 +11,7 @@ import { isError } from '../../base/realm.ts';
 import { discardLogTo } from '../../base/storage/discard-log.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../../core/effect.ts';
-import type { LogId, NodeId } from '../../core/ids.ts';
+import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { Input } from '../../core/input.ts';
 import { checkMembership } from '../../core/membership/plan.ts';
 import type { Message } from '../../core/message.ts';
@@ -47,7 +47,9 @@ export interface SnapshotReceiverDeps {
   readonly beforeReplace: (purpose: SnapshotHeader['purpose']) => Promise<void>;
   /** Returns why this node cannot take the state of `from` as of `lastLogId` and keep its log; `null` if it can. */
   readonly repairProblem: (from: NodeId, lastLogId: LogId) => string | null;
-  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => Promise<void>;
+  readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => void;
+  /** Lets the node serve again, once its new state has applied the entries up to `index`. */
+  readonly liftFenceAt: (index: LogIndex, signal: AbortSignal) => Promise<void>;
 }
 
 /** A transfer that this node has accepted. */
@@ -70,7 +72,7 @@ export class SnapshotReceiver {
   #received: Transfer | null = null;
   /** The leader keeps offering a snapshot that was rejected. Remembering it avoids transferring it again. */
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
-  #isStopped = false;
+  readonly #stopping = new AbortController();
 
   constructor(env: Environment, deps: SnapshotReceiverDeps) {
     this.#env = env;
@@ -89,7 +91,7 @@ export class SnapshotReceiver {
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    this.#stopping.abort(new SnapshotError('this node is stopping'));
     await this.#inbox.stop();
   }
 
@@ -151,9 +153,7 @@ export class SnapshotReceiver {
         throw this.#reject(header, problem, cause);
       });
     }
-    if (this.#isStopped) {
-      throw new SnapshotError('this node is stopping');
-    }
+    this.#stopping.signal.throwIfAborted();
     const lease = this.#deps.lock.tryAcquire();
     if (lease === null) {
       throw new SnapshotError('another snapshot is being installed; retry later');
@@ -189,11 +189,14 @@ export class SnapshotReceiver {
     return response;
   }
 
-  /** Replaces only the state, without involving the core. Later entries are then applied again from this node's log. */
+  /**
+   * Replaces only the state, without involving the core. Later entries are then applied again from this node's log. Until
+   * the state is back at its former position, the node stays fenced, and the pinned lease keeps other snapshots out.
+   */
   async #repair(transfer: Transfer): Promise<Message> {
     await this.#pinAndVerify(transfer);
     const { term, epoch, meta } = transfer.header.offer;
-    const { applier, onRepaired } = this.#deps;
+    const { applier, onRepaired, liftFenceAt } = this.#deps;
     try {
       this.#requireRepairable(transfer.from, meta.lastLogId);
     } catch (error) {
@@ -202,14 +205,17 @@ export class SnapshotReceiver {
     }
     applier.hold();
     await applier.whenIdle();
-    let applied = applier.queue.applied;
+    const former = applier.queue.applied;
     try {
-      const snapshot = await this.#restoreAndPublish(transfer);
-      applied = meta.lastLogId;
-      await onRepaired(snapshot, transfer.from);
+      const snapshot = await this.#restoreAndPublish(transfer).catch((error: unknown) => {
+        applier.resume(former);
+        throw error;
+      });
+      onRepaired(snapshot, transfer.from);
+      applier.resume(meta.lastLogId);
+      await liftFenceAt(former.index, this.#stopping.signal);
     } finally {
       transfer.lease.unpin();
-      applier.resume(applied);
     }
     return { type: 'snapshot-response', term, epoch, matchIndex: 0 };
   }
@@ -285,7 +291,7 @@ export class SnapshotReceiver {
     } catch (cause) {
       const message = isError(cause) ? cause.message : String(cause);
       // A stop closes the store and the state machine, so the failure says nothing about the snapshot.
-      const error = this.#isStopped
+      const error = this.#stopping.signal.aborted
         ? new SnapshotError(`snapshot ${meta.id} was not verified: the node is stopping`, cause)
         : this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
       await discard(transfer);

@@ -65,7 +65,8 @@ async function makeKit(inner?: SnapshotStore) {
     saveState: () => assert.fail('unexpected backup'),
     beforeReplace: async () => undefined,
     repairProblem: () => (repair.isNeeded ? null : 'no operator has asked for that'),
-    onRepaired: () => assert.fail('unexpected repair'),
+    onRepaired: () => undefined,
+    liftFenceAt: async () => undefined,
   });
   return {
     time,
