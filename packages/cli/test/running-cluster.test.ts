@@ -98,12 +98,21 @@ describe('the command line on a running cluster', () => {
     await cluster.node(1).propose('ID');
     const hint = /node 3 reports STATE_DIVERGED: .*`zlayer-consensus replace-state --url URL --from \d --to 3`/;
     await t.waitFor(async () => assert.match(await cluster.run('status'), hint), { timeout: 60_000 });
+    await t.waitFor(
+      async () => assert.match(await cluster.run('status'), /NO further voter may fail.*3 +voter, fenced/s),
+      { timeout: 60_000 },
+    );
+    for (const words of ['status --check', 'can-stop --id 2', 'drain']) {
+      const { code, output, errors } = await cluster.tryRun(words);
+      assert.deepEqual([code, /STATE_DIVERGED/.test(output + errors)], [1, true], words);
+    }
     assert.match((await cluster.tryRun('replace-state --from 1 --to 9')).errors, /node 9 is not a member/);
     assert.match(
       await cluster.run('replace-state --from 2 --to 3', 3),
       /^node 3 has the state of node 2; its own is saved as /,
     );
     assert.deepEqual(await cluster.node(3).read((lines) => [...lines]), ['false']);
+    await t.waitFor(() => cluster.run('status --check'), { timeout: 60_000 });
   });
 
   test('reports a dead node and replaces it through a follower', async (t) => {

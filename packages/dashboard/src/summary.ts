@@ -51,14 +51,6 @@ export function stateOf({ health, isReachable, details, ...member }: MemberStatu
   return { name, ...STATES[name] };
 }
 
-/** Returns how many more voters may fail. Unlike `faultTolerance`, it does not count on voters that may stop. */
-export function spareVoters({ faultTolerance, members }: ClusterStatus): number {
-  const drained = members.filter(
-    ({ role, health, isDrained }) => role !== 'learner' && health === 'healthy' && isDrained,
-  );
-  return Math.max(0, (faultTolerance ?? 0) - drained.length);
-}
-
 type Latest = Pick<StatusUpdate, 'status' | 'leader' | 'leaderError'>;
 
 /** The verdict comes from the leader's status alone, unless that is not current. */
@@ -132,7 +124,7 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if (health.reasons.some(({ code }) => code === 'LOG_STALLED')) {
     return verdict('bad', 'Writes are stalled', 'A majority responds, but nothing commits.');
   }
-  const spare = spareVoters(status);
+  const spare = faultTolerance ?? 0;
   const outlook =
     spare === 0
       ? 'One more voter failure can stop writes.'

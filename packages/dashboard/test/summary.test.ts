@@ -20,6 +20,7 @@ function memberOf({ code, ...given }: Member, index: number): MemberStatus {
     canStop: true,
     health: 'healthy',
     isReceivingSnapshot: false,
+    verdict: 'trusted',
     details: {
       libraryVersion: '1.0.0',
       maxRequestVersion: 1,
@@ -69,7 +70,11 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a dead voter', updateOf([{}, {}, DEAD], { faultTolerance: 0 }), /^risk At risk: Node 3 is not responding\./],
   ['a dead learner', updateOf([{}, {}, {}, { ...DEAD, role: 'learner' }]), /^risk Degraded: Node 4 .* of 1 voter/],
   ['two dead voters', updateOf([{}, DEAD, DEAD], { faultTolerance: -1 }), /^bad No quorum/],
-  ['a drained voter', updateOf([{}, {}, { isDrained: true, code: 'DRAINING' }]), /^risk At risk: Node 3 is drained/],
+  [
+    'a drained voter',
+    updateOf([{}, {}, { isDrained: true, code: 'DRAINING' }], { faultTolerance: 0 }),
+    /^risk At risk: Node 3 is drained/,
+  ],
   ['a pending drain', updateOf([{}, {}, { code: 'DRAINING' }]), /^risk Degraded: Node 3 is waiting for permission/],
   ['a diverged state', updateOf([{}, {}, { code: 'STATE_DIVERGED' }]), /^bad Replicas differ: Node 3 has diverged/],
   ['a split', updateOf([{}, { code: 'STATES_DIFFER' }]), /^bad Replicas differ: Node 2 has a state that no majority/],

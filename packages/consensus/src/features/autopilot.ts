@@ -5,6 +5,7 @@ import { ConfigError } from '../base/errors.ts';
 import { COUNT, checkOptions, type OptionRules, rule } from '../base/validation.ts';
 import type { ClusterView, MemberView } from '../cluster/cluster-view.ts';
 import type { LeaderPhase } from '../cluster/leader-work.ts';
+import { isAvailable } from '../cluster/policies.ts';
 import type { NodeId } from '../core/ids.ts';
 import { isJoint, isVoter, type Membership, type MembershipChange, voterIds } from '../core/membership/membership.ts';
 import type { ConsensusNode } from '../node/consensus-node.ts';
@@ -122,8 +123,8 @@ export interface AutopilotPlan {
 }
 
 /**
- * Returns the next membership change, or `null`. Every change promotes a healthy learner, so the number of healthy
- * voters never decreases.
+ * Returns the next membership change, or `null`. Every change promotes an available learner, so the number of available
+ * voters never decreases. A fence is no reason to remove a voter, whose state may be the correct one.
  */
 export function planAutopilot(
   view: ClusterView,
@@ -132,14 +133,11 @@ export function planAutopilot(
   const { logId, membership } = view.membership;
   const members = view.members.toSorted((a, b) => b.healthAgeMs - a.healthAgeMs || a.id - b.id);
   const isPeer = peerTest(membership, peers);
-  const learners = members.filter(
-    ({ id, health, healthAgeMs, isDrained, matchIndex, report }) =>
+  const learners = members.filter(isAvailable).filter(
+    ({ id, healthAgeMs, matchIndex, report }) =>
       !isVoter(membership, id) &&
       report?.autoPromote === true &&
-      report.divergedFrom === null &&
-      health === 'healthy' &&
       healthAgeMs >= stableMs &&
-      !isDrained &&
       // A voter must hold the entry that made it a member.
       matchIndex >= logId.index,
   );
@@ -167,7 +165,7 @@ export function planAutopilot(
   // Scaling down stops the members that are not in `peers`, so they must not keep a vote that a peer can hold.
   const substitutes = members.filter(({ id }) => isVoter(membership, id) && !isPeer(id));
   const substitute =
-    substitutes.find(({ health, isDrained }) => health !== 'healthy' || isDrained) ??
+    substitutes.find((member) => !isAvailable(member)) ??
     substitutes.find(({ id }) => id !== view.leaderId) ??
     substitutes[0];
   if (substitute === undefined || !isPeer(learner.id)) {

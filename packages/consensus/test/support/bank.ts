@@ -52,7 +52,7 @@ export class Bank extends NodeCluster<{ readonly node: ConsensusNode<string, voi
     const machine: Machine = new MemStateMachine<Account, string, void>({
       initialState: () => ({ balance: 1000 }),
       apply(account, request) {
-        account.balance -= fee;
+        account.balance -= request === 'look' ? 0 : fee;
         account.note = request === 'link' ? new URL('http://a') : request;
       },
       clock: this.time,

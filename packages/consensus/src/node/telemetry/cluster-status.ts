@@ -4,8 +4,8 @@ import type { NodeHealth } from '../../base/telemetry/health-reason.ts';
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
 import type { ActivitySample } from '../../cluster/activity.ts';
-import type { ClusterView, MemberHealth } from '../../cluster/cluster-view.ts';
-import { canStop, faultTolerance } from '../../cluster/policies.ts';
+import { type ClusterView, type MemberHealth, verdictOf } from '../../cluster/cluster-view.ts';
+import { canStop, faultTolerance, stateDifference } from '../../cluster/policies.ts';
 import type { RequestOf } from '../../codec/rpc/methods.ts';
 import type { NodeReport } from '../../codec/rpc/node-report.ts';
 import type { NodeId } from '../../core/ids.ts';
@@ -53,9 +53,14 @@ export interface MemberStatus {
   readonly isRecovering: boolean;
   /** The leader has approved the member's drain. The member counts as stopped until it has restarted. */
   readonly isDrained: boolean;
-  /** True if writes would continue without delay if the member stopped now. */
+  /**
+   * The verdict on the member's state: `fenced` with the health reason `STATE_DIVERGED`, `split` with `STATES_DIFFER`, and
+   * otherwise `trusted`. `null` if the member has not reported to this node in the current term.
+   */
+  readonly verdict: 'trusted' | 'split' | 'fenced' | null;
+  /** See `ConsensusNode.canStop`. */
   readonly canStop: boolean | null;
-  /** The leader's assessment, on which `faultTolerance` is based; `null` on other nodes. */
+  /** The leader's assessment of the member's replication; `null` on other nodes. */
   readonly health: MemberHealth | null;
   /** The leader is sending the member a snapshot. */
   readonly isReceivingSnapshot: boolean;
@@ -90,8 +95,13 @@ export interface ClusterStatus {
   /** The request version that this node currently applies. */
   readonly requestVersion: number;
   readonly health: NodeHealth;
-  /** The number of further voter failures that the cluster tolerates; `null` unless this node is the leader. */
+  /**
+   * The number of further voter failures that the cluster tolerates, without relying on fenced or drained voters. It is
+   * negative if writes have stalled, and `null` unless this node is the leader.
+   */
   readonly faultTolerance: number | null;
+  /** Says which members are fenced, or that states differ; `null` if neither is so, or this node is not the leader. */
+  readonly stateDifference: string | null;
   readonly members: readonly MemberStatus[];
   readonly durations: Durations;
   /** The timers and effects; `null` unless the node runs an application. */
@@ -125,6 +135,7 @@ export function clusterStatus(raft: Raft<unknown, unknown>): ClusterStatus {
     requestVersion: stateMachine.version,
     health: raft.health(),
     faultTolerance: view && faultTolerance(view),
+    stateDifference: view && stateDifference(view),
     app: metrics.app,
     members: membersOf(metrics, view, { ...runtime.reporter.report(), details: runtime.reporter.details() }),
     durations: {
@@ -155,6 +166,7 @@ function membersOf(metrics: RaftMetrics, view: ClusterView | null, ownReport: No
       ...(own ?? peer ?? unknown),
       isRecovering: known?.isRecovering === true,
       isDrained: metrics.draining.includes(id),
+      verdict: id === ownId ? verdictOf(ownReport) : (viewed?.verdict ?? null),
       canStop: view && canStop(view, id),
       health: viewed?.health ?? null,
       isReceivingSnapshot: known?.state === 'snapshot',

@@ -22,7 +22,7 @@ describe("the leader's view", () => {
       assert.deepEqual([status.nodeId, leaderError], [id, null]);
       assert.ok(leader !== null && leader.ageMs < 100);
       const { nodeId, term, committedIndex, faultTolerance, members } = leader.status;
-      assert.deepEqual([nodeId, term, committedIndex, faultTolerance], [1, currentTerm, committed.index, 1]);
+      assert.deepEqual([nodeId, term, committedIndex, faultTolerance], [1, currentTerm, committed.index, 0]);
       assert.deepEqual(
         members.map(({ health, isDrained, details }) => [health, isDrained, details?.reasons.map(({ code }) => code)]),
         [
