@@ -3,6 +3,7 @@
  * writes or controls a transaction, its parameters, and the names that it mentions.
  */
 import { numberPlaceholders, PLACEHOLDER, type Placeholders } from './parameters.ts';
+import { PreparedStatements } from './prepare.ts';
 
 const GAP = /[ \t\n\v\f\r\ufeff]+|--[^\n]*|\/\*[\s\S]*?(?:\*\/|$)/;
 const QUOTED = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?/;
@@ -120,8 +121,21 @@ export function splitScript(script: string): SplitScript {
   return { statements, end, rest: head.length === 0 ? '' : script.slice(start) };
 }
 
+/** ORMs repeat a few long statements, and tokenizing one costs more than running it. */
+const recent = new PreparedStatements<ParsedStatement>();
+
 /** @throws RangeError for a parameter number that SQLite does not allow */
 export function parseStatement(text: string): ParsedStatement {
+  let parsed = recent.get(text);
+  if (parsed === undefined) {
+    // A copy, because a statement that was sliced from a script would keep all of that in memory.
+    parsed = parseUncached(structuredClone(text));
+    recent.offer(parsed.text, parsed);
+  }
+  return parsed;
+}
+
+function parseUncached(text: string): ParsedStatement {
   const head: string[] = [];
   const names = new Set<string>();
   const parameters: string[] = [];
