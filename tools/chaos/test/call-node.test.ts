@@ -12,6 +12,8 @@ const OPERATION: OperationRequest = {
   level: 'linearizable',
 };
 
+const TIMEOUT_MS = 20_000;
+
 async function listen(handler: RequestListener): Promise<{ readonly server: Server; readonly port: number }> {
   const server = createServer(handler).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -19,12 +21,12 @@ async function listen(handler: RequestListener): Promise<{ readonly server: Serv
   return { server, port: (server.address() as AddressInfo).port };
 }
 
-async function outcomeOf(handler: RequestListener, timeoutMs = 5000): Promise<CallOutcome> {
+async function outcomeOf(handler: RequestListener): Promise<CallOutcome> {
   const { server, port } = await listen(handler);
   const agent = new Agent({ keepAlive: true });
   try {
     const target = { slot: 0, nodeId: 7, host: '127.0.0.1', port };
-    return await callNode(OPERATION, { agent, target, run: '1-2', timeoutMs });
+    return await callNode(OPERATION, { agent, target, run: '1-2', timeoutMs: TIMEOUT_MS });
   } finally {
     agent.destroy();
     server.closeAllConnections();
@@ -102,8 +104,10 @@ describe('callNode', { timeout: 30_000 }, () => {
     assert.equal(outcome.type, 'unknown');
   });
 
-  test('reports unknown on timeout', async () => {
-    const outcome = await outcomeOf(() => undefined, 50);
+  test('reports unknown on timeout', async (t) => {
+    // A timeout before the connection exists would be reported as failed.
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const outcome = await outcomeOf(() => t.mock.timers.tick(TIMEOUT_MS));
     assert.deepEqual(outcome, { type: 'unknown', code: 'CLIENT_TIMEOUT' });
   });
 });

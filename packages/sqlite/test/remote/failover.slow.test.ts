@@ -19,11 +19,14 @@ test('a write whose outcome is unknown is reported as such, and is not run again
     open(1, { remote: { address, ...GENEROUS }, functions: { executed } }),
     open(2),
   ]);
+  const client = createClient({ url: `http://${address}` });
+  // Node 2 may still have the write lease of the migration, and node 1 could not take it without a majority.
+  await client.execute("INSERT INTO item (text) VALUES ('first')");
   // Without a majority, the write stays in flight.
   await second.close();
-  const write = createClient({ url: `http://${address}` }).execute('INSERT INTO item (text) VALUES (executed())');
+  const write = client.execute('INSERT INTO item (text) VALUES (executed())');
   const failed = assert.rejects(write, { code: 'INDETERMINATE' });
-  await hasRun;
+  await Promise.race([hasRun, failed]);
   await first.close();
   await failed;
   assert.equal(runCount, 1);

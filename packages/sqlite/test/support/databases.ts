@@ -42,7 +42,8 @@ export async function newCluster(t: TestContext, nodeCount: number, common: Test
   const directoryOf = (id: number): string => join(root, `${id}`);
   const open = async (id: number, options: TestOptions = {}): Promise<Database> => {
     const own = { id, address: peers[id - 1] ?? '', peers, directory: directoryOf(id) };
-    const { thread, ...all } = { ...own, config: CONFIG, logger: SILENT, ...common, ...options };
+    // If one node fails to open, the signal ends the others' wait for a quorum.
+    const { thread, ...all } = { ...own, config: CONFIG, logger: SILENT, signal: t.signal, ...common, ...options };
     const database = await (thread === undefined ? openDatabase(all) : openDatabaseOn(thread, all));
     databases.push(database);
     return database;
