@@ -172,4 +172,39 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/consensus/test/engine/snapshot/far-behind.test.ts',
   },
+  {
+    name: 'full-window-never-retransmits',
+    bug: 'A follower whose window is full of lost appends gets nothing more once its next entry is purged.',
+    origin: 'etcd/raft testdata/slow_follower_after_compaction',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/heartbeat.ts',
+        search: '    if (verifiedIndex <= progress.matchIndex) {',
+        replace:
+          '    if (progress.inflights.isFull && progress.nextIndex <= core.state.log.purged.index) return;\n' +
+          '    if (verifiedIndex <= progress.matchIndex) {',
+      },
+      // The first patch alone changes nothing, because the step that purges the entry also starts the snapshot.
+      {
+        file: 'packages/consensus/src/core/leader/replication.ts',
+        search: 'if (progress.nextIndex - 1 < log.purged.index || lacksData(core, progress)) {',
+        replace:
+          'if (progress.inflights.isFull) return;\n  if (progress.nextIndex - 1 < log.purged.index || lacksData(core, progress)) {',
+      },
+    ],
+    test: 'packages/consensus/test/core/scenarios/snapshots.test.ts',
+  },
+  {
+    name: 'waits-for-needless-snapshot',
+    bug: 'The leader waits for a snapshot although the peer has acknowledged an index from which the log continues.',
+    origin: 'etcd/raft testdata/snapshot_succeed_via_app_resp_behind',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/append-entries.ts',
+        search: 'progress.matchIndex < core.state.log.purged.index;',
+        replace: 'progress.matchIndex < progress.snapshotIndex;',
+      },
+    ],
+    test: 'packages/consensus/test/core/scenarios/snapshots.test.ts',
+  },
 ];
