@@ -87,6 +87,7 @@ async function isSafe(
     console.log(formatRow([workload.name, ...counts, seconds], WIDTHS));
     if (options.isPowerCut === true) {
       console.log(`    ${String(totals.tornPoints).padStart(5)} kills lost unflushed sectors`);
+      console.log(`    ${String(totals.exemptPoints).padStart(5)} exemptions: a leader lost entries that it had sent`);
     }
     for (const [name, count] of [...totals.pointsByName].sort()) {
       console.log(`    ${String(count).padStart(5)} ${name}`);

@@ -42,7 +42,7 @@ class InstallChecker implements CrashChecker {
     this.#kind = kind;
   }
 
-  async check({ directory, reports }: KilledProcess): Promise<Checked> {
+  async check({ directory, reports, isPowerCut }: KilledProcess): Promise<Checked> {
     this.#account.add(reports);
     for (const { name, number } of reports) {
       if (name === 'matched') {
@@ -63,9 +63,14 @@ class InstallChecker implements CrashChecker {
           return this.#account.check(leader.rows());
         }
         await whenLeading(leader.node);
-        // The leader sends entries before its own write is durable. If it has lost them, it replaces them on the learner.
-        this.#matched = Math.min(this.#matched, leader.node.metrics().lastLogIndex);
-        const checked = this.#account.check(leader.rows());
+        // The leader sends entries before its own write is durable. If a power cut has discarded them, it replaces
+        // them on the learner.
+        const leaderIndex = leader.node.metrics().lastLogIndex;
+        const isExempt = isPowerCut && leaderIndex < this.#matched;
+        if (isExempt) {
+          this.#matched = leaderIndex;
+        }
+        const checked = { ...this.#account.check(leader.rows()), isExempt };
         if (!leader.node.learnerIds().includes(2)) {
           return checked;
         }

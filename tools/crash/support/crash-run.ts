@@ -22,6 +22,8 @@ export interface KilledProcess {
   /** The seed of the workload. */
   readonly seed: number;
   readonly reports: readonly Report[];
+  /** True if the kill also discarded the unflushed writes. */
+  readonly isPowerCut: boolean;
 }
 
 /** The result of a successful check. */
@@ -30,6 +32,8 @@ export interface Checked {
   readonly acknowledged: number;
   /** The number of writes that were in flight at the kill and survived. */
   readonly unacknowledged: number;
+  /** True if a learner may give up acknowledged entries from now on, because its leader lost them in a power cut. */
+  readonly isExempt?: boolean;
 }
 
 export interface CrashWorkload {
@@ -43,6 +47,8 @@ export interface CrashTotals extends Checked {
   readonly points: number;
   /** The number of kills at which the disk lost unflushed sectors. */
   readonly tornPoints: number;
+  /** The number of kills with `Checked.isExempt`. */
+  readonly exemptPoints: number;
   /** The number of kills, by the name of the report that triggered them. */
   readonly pointsByName: ReadonlyMap<string, number>;
 }
@@ -74,6 +80,7 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
   const totals = {
     points: 0,
     tornPoints: 0,
+    exemptPoints: 0,
     acknowledged: 0,
     unacknowledged: 0,
     pointsByName: new Map<string, number>(),
@@ -81,6 +88,7 @@ export async function runCrashPoints(options: CrashRunOptions): Promise<CrashTot
   const add = (killPoint: KillPoint, checked: Checked, isTorn: boolean): void => {
     totals.points += 1;
     totals.tornPoints += isTorn ? 1 : 0;
+    totals.exemptPoints += checked.isExempt ? 1 : 0;
     totals.acknowledged += checked.acknowledged;
     totals.unacknowledged += checked.unacknowledged;
     totals.pointsByName.set(killPoint.name, (totals.pointsByName.get(killPoint.name) ?? 0) + 1);
@@ -144,7 +152,8 @@ async function runPoints(
     try {
       reports = await runVictim(task, () => volume?.cutPower());
       const lostSectors = (await volume?.restart()) ?? 0;
-      onPoint(killPoint, await checker.check({ directory, seed: task.seed, reports }), lostSectors > 0);
+      const checked = await checker.check({ directory, seed: task.seed, reports, isPowerCut: run.isPowerCut });
+      onPoint(killPoint, checked, lostSectors > 0);
     } catch (error) {
       if (volume !== null) {
         cpSync(volume.directory, join(folder, 'recovered'), { recursive: true });

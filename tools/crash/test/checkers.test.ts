@@ -1,26 +1,37 @@
 /** Feeds violations to the crash checkers, without killing a process. */
+
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
+import { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
+import { openDurableStorage } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
+import { entriesOf } from '../../../packages/consensus/test/support/core-kit.ts';
 import { LOG_IDENTITY } from '../../../packages/testing/src/conformance/fixture.ts';
 import { issueWrite } from '../../../packages/testing/src/conformance/log-store/log-model.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { logCrashes } from '../log/log-crashes.ts';
 import { LogPlan } from '../log/log-plan.ts';
 import { modelOf, openLog } from '../log/opened-log.ts';
+import { addressOf, startDurableNode, whenLeading } from '../nodes/durable-node.ts';
+import { installCrashes } from '../nodes/install-crashes.ts';
 import { IDS_PER_PROCESS, LedgerAccount, type LedgerRow, ledgerRequest } from '../nodes/ledger.ts';
 import { CRASH_CODEC_ID, crashBytes, crashMeta } from '../snapshots/crash-snapshot.ts';
 import { snapshotCrashes } from '../snapshots/snapshot-crashes.ts';
-import type { CrashChecker } from '../support/crash-run.ts';
+import type { Checked, CrashChecker } from '../support/crash-run.ts';
 import type { Report } from '../support/victim.ts';
 
 const SEED = 5;
 
-function checks(checker: CrashChecker, directory: string, reports: readonly Report[]): Promise<unknown> {
-  return checker.check({ directory, seed: SEED, reports });
+function checks(
+  checker: CrashChecker,
+  directory: string,
+  reports: readonly Report[],
+  isPowerCut = false,
+): Promise<Checked> {
+  return checker.check({ directory, seed: SEED, reports, isPowerCut });
 }
 
 describe('the log checker', () => {
@@ -152,6 +163,49 @@ describe('the snapshot checker', () => {
     bytes[bytes.byteLength >> 1] = (bytes[bytes.byteLength >> 1] ?? 0) ^ 1;
     writeFileSync(path, bytes);
     await assert.rejects(checks(snapshotCrashes.createChecker(), directory, reports), { code: 'CORRUPTION' });
+  });
+});
+
+describe('the checker of a learner', () => {
+  /** Returns a directory whose learner has acknowledged ten entries that its leader lacks, and the report of that. */
+  async function learnerAheadOfLeader(): Promise<{ directory: string; report: Report }> {
+    const directory = temporaryDirectory();
+    const hub = new MemHub();
+    const start = (id: number, name: string) =>
+      startDurableNode({ id, directory: join(directory, name), kind: 'memory', hub });
+    const [{ node: leader }, { node: learner }] = [await start(1, 'leader'), await start(2, 'learner')];
+    await leader.bootstrapIfNeeded({ peers: [leader.address] });
+    await whenLeading(leader);
+    await leader.addLearner(2, addressOf(2));
+    await learner.wait().appliedIndexAtLeast(leader.metrics().lastLogIndex);
+    await learner.shutdown();
+    await leader.shutdown();
+    const { logStore } = await openDurableStorage({ directory: join(directory, 'learner') });
+    const { lastLogId } = await logStore.open({ nodeId: 2, clusterName: 'crash', newInstanceId: 'unused' });
+    await logStore.append(entriesOf(new Array(10).fill(lastLogId.term), lastLogId.index + 1));
+    await logStore.close();
+    return { directory, report: { name: 'matched', number: lastLogId.index + 10 } };
+  }
+
+  test('lets the leader replace entries that it has lost in a power cut', async () => {
+    const { directory, report } = await learnerAheadOfLeader();
+    const checker = installCrashes('memory').createChecker();
+    assert.equal((await checks(checker, directory, [report], true)).isExempt, true);
+    assert.equal((await checks(checker, directory, [], true)).isExempt, false);
+  });
+
+  test('detects the loss of those entries without a power cut', async () => {
+    const { directory, report } = await learnerAheadOfLeader();
+    const checker = installCrashes('memory').createChecker();
+    await checks(checker, directory, [report]);
+    await assert.rejects(checks(checker, directory, []), /the learner acknowledged index/);
+  });
+
+  test('detects an acknowledged entry that the learner itself has lost in a power cut', async () => {
+    const { directory, report } = await learnerAheadOfLeader();
+    const reports = [{ ...report, number: report.number + 1 }];
+    const checker = installCrashes('memory').createChecker();
+    await assert.rejects(checks(checker, directory, reports, true), /the learner acknowledged index/);
   });
 });
 

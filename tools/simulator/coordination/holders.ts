@@ -31,6 +31,8 @@ export class Holders {
   #lock: Holding<HeldLock> | null = null;
   #leases: readonly Holding<Lease>[] = [];
   #permits: readonly Holding<HeldLock>[] = [];
+  /** The locks and leases that were held when their process crashed. */
+  readonly #orphans = new WeakSet<HeldLock | Lease>();
   /** The number of ended leases, and of acquisitions. */
   readonly counts = { leases: 0, locks: 0 };
 
@@ -40,7 +42,7 @@ export class Holders {
     if (before !== null) {
       assert.ok(held.token > before.held.token, `token ${held.token} came after ${before.held.token}`);
       assert.ok(!before.process.isAlive || before.held.signal.aborted, 'two processes hold the lock');
-      this.situations.count('lock acquired after the crash of its holder', !before.held.signal.aborted);
+      this.situations.count('lock acquired after the crash of its holder', this.#orphans.has(before.held));
     }
     this.#lock = { process, held };
     this.counts.locks += 1;
@@ -60,6 +62,15 @@ export class Holders {
     this.#leases = [...this.#leases, { process, held }];
   }
 
+  /** Must be called just before a process crashes. */
+  beforeCrash(crashing: SimProcess): void {
+    for (const holding of [this.#lock, ...this.#leases]) {
+      if (holding?.process === crashing && !holding.held.signal.aborted) {
+        this.#orphans.add(holding.held);
+      }
+    }
+  }
+
   /** Must be called after each applied request. */
   check(store: ReferenceStore): void {
     this.#checkLeases(store);
@@ -71,7 +82,7 @@ export class Holders {
     const ended = this.#leases.filter(({ held }) => !store.hasLease(held.id));
     for (const { process, held } of ended) {
       assert.ok(!process.isAlive || held.signal.aborted, `lease ${held.id} expired early`);
-      this.situations.count('lease of a crashed process expired', !held.signal.aborted);
+      this.situations.count('lease of a crashed process expired', this.#orphans.has(held));
     }
     this.#leases = this.#leases.filter((each) => !ended.includes(each));
     this.counts.leases += ended.length;

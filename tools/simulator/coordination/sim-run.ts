@@ -153,6 +153,7 @@ export class CoordinationRun {
     this.#trace.line(member.id, fault);
     switch (fault) {
       case 'crash':
+        this.#holders.beforeCrash(process);
         member.crash();
         this.#crashes += 1;
         break;

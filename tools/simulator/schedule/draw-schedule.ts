@@ -60,12 +60,13 @@ const RATES: Readonly<Record<FaultKind, number>> = {
 /** The possible fractions of all kinds that a run includes. */
 const KIND_SHARES = [0.15, 0.3, 0.6, 0.9];
 
+/** The share of seeds whose only fault is an overload. */
+const ONLY_OVERLOAD_SHARE = 0.03;
+
 export function drawSchedule(random: SeededRandom, options: DrawOptions): readonly FaultItem[] {
   const { settings, durationMs, intensity } = options;
   const possible = options.kinds.filter((kind) => settings.nodes >= 3 || !DESTRUCTIVE_KINDS.has(kind));
-  const share = random.pick(KIND_SHARES);
-  // A short list of kinds was requested explicitly, so use all of it. From a long list, draw a subset.
-  const kinds = possible.length < FAULT_KINDS.length / 2 ? possible : random.subset(possible, share);
+  const kinds = drawKinds(random, possible);
   const unitMs = timeUnitMs(settings);
   const drawn: { atMs: number; action: FaultAction }[] = [];
   for (const kind of kinds) {
@@ -82,6 +83,18 @@ export function drawSchedule(random: SeededRandom, options: DrawOptions): readon
   }
   drawn.sort((a, b) => a.atMs - b.atMs);
   return drawn.map((item, position) => ({ id: position + 1, ...item }));
+}
+
+/** A short list of kinds was requested explicitly, and is used whole. From a long list, this draws a subset. */
+function drawKinds(random: SeededRandom, possible: readonly FaultKind[]): readonly FaultKind[] {
+  if (possible.length < FAULT_KINDS.length / 2) {
+    return possible;
+  }
+  // What an overload may cost is checked only in a run without other faults.
+  if (possible.includes('overload') && random.fork('only overload').chance(ONLY_OVERLOAD_SHARE)) {
+    return ['overload'];
+  }
+  return random.subset(possible, random.pick(KIND_SHARES));
 }
 
 /** Draws the parameters that many actions share. */

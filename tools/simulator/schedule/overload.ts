@@ -102,6 +102,7 @@ class Overload {
     this.#leader = leaderOf(deps.cluster);
     this.#setCosts(action);
     this.#offer();
+    this.#measureApplyLag();
   }
 
   /** Returns to the normal load. */
@@ -197,16 +198,22 @@ class Overload {
     for (const { core } of nodes) {
       this.#backlogMax = Math.max(this.#backlogMax, (core?.log.lastIndex ?? 0) - (core?.applied.index ?? 0));
     }
-    const intervalMs = this.#action.msPerApply / this.#action.times;
-    this.#measureApplyLag(intervalMs);
-    cluster.timeline.after(intervalMs, () => this.#offer());
+    cluster.timeline.after(this.#action.msPerApply / this.#action.times, () => this.#offer());
   }
 
-  /** Uses the leader's clock and indexes, but not its own measurement, which could be the bug. */
-  #measureApplyLag(intervalMs: number): void {
-    const { core, node } = this.#deps.cluster.leader() ?? {};
+  /**
+   * Uses the leader's clock and indexes, but not its own measurement, which could be the bug. It continues after the
+   * overload until the leader has applied its log, because the admitted writes may be committed only then.
+   */
+  #measureApplyLag(): void {
+    const { cluster } = this.#deps;
+    const { core, node } = cluster.leader() ?? {};
     if (!core || !node || core.hardState.term !== this.#leader?.term) {
       return;
+    }
+    const intervalMs = this.#action.msPerApply;
+    if (cluster.timeline.nowMs < this.#endMs || core.applied.index < core.log.lastIndex) {
+      cluster.timeline.after(intervalMs, () => this.#measureApplyLag());
     }
     const { clock, config } = node.raft.runtime.env;
     this.#unapplied.push({ index: core.commitIndex, sinceMs: clock.nowMs() - intervalMs });
