@@ -1,4 +1,5 @@
 /** Renders the Helm chart, and runs each program with the variables and probes of its pod. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -10,9 +11,10 @@ import { parseAllDocuments } from 'yaml';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
+import { skipUnless } from '../support/programs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
-const skip = spawnSync('helm', ['version']).status !== 0 && 'helm is not installed';
+const skip = skipUnless(spawnSync('helm', ['version']).status === 0, 'the conda-forge package kubernetes-helm');
 
 const PROGRAMS: Readonly<Record<string, string>> = {
   'zlayer-sqlite': 'packages/sqlite/src/cli/main.ts',

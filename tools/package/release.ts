@@ -23,9 +23,12 @@ await runCommand(async (argv) => {
   }
   rmSync(RELEASE_FOLDER, { recursive: true, force: true });
   packWorkspaces(publishedWorkspaces(), RELEASE_FOLDER);
-  for (const file of ['test/compat/rehearsal.ts', 'test/compat/upgrade.ts']) {
-    const args = ['tools/test.ts', '--test-timeout=3600000', file];
-    if (spawnSync(process.execPath, args, { cwd: ROOT, stdio: 'inherit' }).status !== 0) {
+  for (const [program, ...args] of [
+    [process.execPath, 'tools/test.ts', '--test-timeout=3600000', 'test/compat/rehearsal.ts'],
+    [process.execPath, 'tools/test.ts', '--test-timeout=3600000', 'test/compat/upgrade.ts'],
+    ['bash', '.ci/run', 'sqlite-versions'],
+  ] as const) {
+    if (spawnSync(program, args, { cwd: ROOT, stdio: 'inherit' }).status !== 0) {
       console.error(`the rehearsal failed; do not publish the tarballs in ${RELEASE_FOLDER}`);
       return REHEARSAL_FAILED;
     }

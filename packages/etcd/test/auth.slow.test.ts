@@ -7,6 +7,7 @@ import { inspect } from 'node:util';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { ChangeQueue, type SingleRequest } from 'zlayer-coordination/store';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { skipUnless } from '../../../test/support/programs.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { GrpcServer } from '../src/grpc/grpc-server.ts';
@@ -68,7 +69,7 @@ async function startEnabled(t: TestContext) {
   return { ...member, address: member.clientAddresses[0] ?? '' };
 }
 
-const skip = !hasEtcd && 'needs Debian package etcd-server';
+const skip = skipUnless(hasEtcd, 'the Debian package etcd-server');
 
 test(`manages and enforces users and roles like etcd ${etcdVersion}`, { skip }, async (t) => {
   const alice = (method: string, ...requests: readonly object[]) =>

@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Etcd3 } from 'etcd3';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { skipUnless } from '../../../test/support/programs.ts';
 import { type Etcd, startEtcd } from '../src/start/start-etcd.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
@@ -93,7 +94,7 @@ describe('etcd clients', () => {
   });
 
   test("runs the documented examples of Debian's python3-etcd3", {
-    skip: !hasPythonClient && 'needs Debian package python3-etcd3',
+    skip: skipUnless(hasPythonClient, 'the Debian package python3-etcd3'),
   }, async () => {
     const [host = '', port = ''] = address.split(':');
     const { stdout } = await promisify(execFile)(PYTHON, [SCENARIO, host, port]);

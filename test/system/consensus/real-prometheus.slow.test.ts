@@ -1,4 +1,5 @@
 /** A real Prometheus, configured as in docs/reference/metrics.md, scrapes a cluster. */
+
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,6 +13,7 @@ import { closeServer, listen } from '../../../packages/consensus/test/adapters/n
 import { REAL_TIME, startCluster, writeMany } from '../../../packages/consensus/test/support/cluster.ts';
 import { findCodeBlocks, readRepositoryFile } from '../../docs/markdown.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
+import { skipUnless } from '../../support/programs.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const ALERTS = new URL('../../../examples/monitoring/alerts.yml', import.meta.url);
@@ -57,11 +59,9 @@ async function startPrometheus(t: TestContext, targets: readonly string[], token
   };
 }
 
-test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { timeout: 60_000 }, async (t) => {
-  if (spawnSync('prometheus', ['--version']).error !== undefined) {
-    t.skip('LEFT OUT: prometheus is not installed (Debian: apt-get install prometheus)');
-    return;
-  }
+const skip = skipUnless(spawnSync('prometheus', ['--version']).status === 0, 'the Debian package prometheus');
+
+test('Prometheus gets the metrics of all nodes, and evaluates the alerts', { skip, timeout: 60_000 }, async (t) => {
   const cluster = await startCluster(t, { ids: [1, 2, 3], ports: REAL_TIME });
   await writeMany(cluster.node(1), 7);
   const targets: string[] = [];

@@ -23,6 +23,7 @@ import {
   URGENT_REQUEST,
 } from '../../../packages/testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../packages/testing/src/conformance/network/recording-handler.ts';
+import { skipUnless } from '../../support/programs.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 /** The error that includes the remedy. */
@@ -146,7 +147,7 @@ async function startProgram(t: TestContext, program: ProxyProgram, target: strin
   const places = [...(process.env['PATH'] ?? '').split(':'), '/usr/sbin'].map((place) => join(place, program.name));
   const path = places.find((place) => existsSync(place));
   if (path === undefined) {
-    t.skip(`LEFT OUT: ${program.name} is not installed (Debian: apt-get install ${program.debianPackage})`);
+    t.skip(String(skipUnless(false, `the Debian package ${program.debianPackage}`)));
     return null;
   }
   const directory = temporaryDirectory();

@@ -4,6 +4,7 @@ import { describe, test } from 'node:test';
 import { OWN_PROGRAM, type Program } from '../../../packages/etcd/test/support/cluster.ts';
 import { probeOne, probeThree } from '../../../packages/etcd/test/support/probes.ts';
 import { etcdVersion } from '../../../packages/etcd/test/support/real-etcd.ts';
+import { skipUnless } from '../../support/programs.ts';
 
 const document = readFileSync(new URL('../../../docs/guide/etcd.md', import.meta.url), 'utf8');
 const [table = ''] = /^\| Case \|.*?(?=\n\n)/ms.exec(document) ?? [];
@@ -13,7 +14,10 @@ describe('the documented table of differences', { concurrency: true }, () => {
   test('matches zlayer-etcd', () => checkColumn('zlayer-etcd', OWN_PROGRAM));
 
   const column = `etcd ${etcdVersion}`;
-  const skip = !columns.includes(column) && 'needs an etcd version from the table, such as Debian package etcd-server';
+  const skip = skipUnless(
+    columns.includes(column),
+    'an etcd version from the table, such as the Debian package etcd-server',
+  );
   test(`matches ${column}`, { skip }, () => checkColumn(column, ['etcd']));
 });
 

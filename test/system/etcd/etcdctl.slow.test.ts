@@ -7,11 +7,12 @@ import { after, before, describe, test } from 'node:test';
 import { EtcdProcess } from '../../../packages/etcd/test/support/etcd-process.ts';
 import { quickDirectory } from '../../../packages/etcd/test/support/quick-directory.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
+import { skipUnless } from '../../support/programs.ts';
 
 const ENVIRONMENT = { ...process.env, ETCDCTL_API: '3' };
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;
 
-describe('etcdctl', { skip: !hasEtcdctl && 'needs Debian package etcd-client' }, () => {
+describe('etcdctl', { skip: skipUnless(hasEtcdctl, 'the Debian package etcd-client') }, () => {
   const dataDir = quickDirectory();
   let member: EtcdProcess;
 

@@ -11,12 +11,13 @@ import { randomCall } from '../../../packages/etcd/test/support/random-messages.
 import { etcdVersion, hasEtcd, RealEtcd } from '../../../packages/etcd/test/support/real-etcd.ts';
 import { WatchCall } from '../../../packages/etcd/test/support/watch-call.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
+import { skipUnless } from '../../support/programs.ts';
 import { Random } from '../../support/random.ts';
 
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;
 const CALLS = 300;
 
-describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian package etcd-server' }, () => {
+describe(`compared with etcd ${etcdVersion}`, { skip: skipUnless(hasEtcd, 'the Debian package etcd-server') }, () => {
   const dataDir = quickDirectory();
   let real: RealEtcd;
   let own: Etcd;
@@ -154,7 +155,7 @@ describe(`compared with etcd ${etcdVersion}`, { skip: !hasEtcd && 'needs Debian 
     ['back to it', 1, 0],
   ] as const) {
     test(`keys are mirrored on the way ${title}`, {
-      skip: !hasEtcdctl && 'needs Debian package etcd-client',
+      skip: skipUnless(hasEtcdctl, 'the Debian package etcd-client'),
     }, async () => {
       const [source, target] = [clients[from], clients[to]];
       assert.ok(source !== undefined && target !== undefined);

@@ -12,9 +12,12 @@ import { quickDirectory } from '../../../packages/etcd/test/support/quick-direct
 import { hasEtcd, RealEtcd } from '../../../packages/etcd/test/support/real-etcd.ts';
 import { startMember } from '../../../packages/etcd/test/support/start-member.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
+import { skipUnless } from '../../support/programs.ts';
 
-const skip =
-  !(hasEtcd && spawnSync('etcdctl', ['version']).status === 0) && 'needs Debian packages etcd-server, etcd-client';
+const skip = skipUnless(
+  hasEtcd && spawnSync('etcdctl', ['version']).status === 0,
+  'the Debian packages etcd-server and etcd-client',
+);
 const ALL = { key: Buffer.of(0), rangeEnd: Buffer.of(0) };
 
 test('moves all keys and leases to etcd and back with snapshots', {

@@ -1,9 +1,11 @@
 /** The directory and a real S3 server: the contract of `BackupStore`, and a backup that the command line restores. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
+import { skipUnless } from '../../../../test/support/programs.ts';
 import { s3Store } from '../../src/backup/s3.ts';
 import { type BackupStore, resolveStore } from '../../src/backup/store.ts';
 import { runCli } from '../../src/cli/run-cli.ts';
@@ -57,7 +59,7 @@ test('backs up to a directory', (t) =>
     await checkCommands(t, resolveStore(directory), [directory]);
   }));
 
-test('backs up to S3', { skip: !hasSeaweedFs() && 'needs `weed`, from the conda-forge package seaweedfs' }, (t) =>
+test('backs up to S3', { skip: skipUnless(hasSeaweedFs(), 'the conda-forge package seaweedfs') }, (t) =>
   withLocation(true, async (endpoint) => {
     Object.assign(process.env, S3_ENVIRONMENT);
     const client = await clientFor(endpoint);

@@ -1,7 +1,9 @@
 /** Nodes that serve remote SQL, and clients for them. */
+
 import type { TestContext } from 'node:test';
 import { type Client, createClient } from '@libsql/client/http';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
+import { skipUnless } from '../../../../test/support/programs.ts';
 import { buildForThisMachine } from '../../build-extension.ts';
 import type { Database, RemoteOptions } from '../../src/index.ts';
 import type { WireError, WireResult } from '../../src/remote/protocol.ts';
@@ -16,7 +18,7 @@ export const SLOW_ROWS = 10_000_000;
 
 const HAS_EXTENSION = buildForThisMachine();
 /** The options of a test that needs the limits of a statement. */
-export const NEEDS_EXTENSION: { readonly skip: string | false } = { skip: !HAS_EXTENSION && 'needs a C compiler' };
+export const NEEDS_EXTENSION: { readonly skip: string | false } = { skip: skipUnless(HAS_EXTENSION, 'a C compiler') };
 
 /** No pause of a busy machine reaches these limits. A test of a limit lowers that one. */
 export const GENEROUS: Omit<RemoteOptions, 'address'> = {

@@ -1,4 +1,5 @@
 /** Compares the metrics for Prometheus and OpenTelemetry with docs/reference/metrics.md. */
+
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
@@ -11,6 +12,7 @@ import {
   MeterProvider,
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
+import { skipUnless } from '../../../../../test/support/programs.ts';
 import { hostMetrics } from '../../../../groups/src/status/metrics.ts';
 import { databaseMetrics } from '../../../../sqlite/src/node/thread/monitoring.ts';
 import { appMetrics } from '../../../src/features/app/metrics.ts';
@@ -33,6 +35,9 @@ const ALL_METRICS = [
   ].filter(({ name }) => !METRICS.some((own) => own.name === name)),
 ];
 
+const NEEDS_PROMTOOL = {
+  skip: skipUnless(spawnSync('promtool', ['--version']).status === 0, 'the Debian package prometheus'),
+};
 const ROOT = new URL('../../../../../', import.meta.url);
 
 /** Returns the value of the line with this name and these labels. */
@@ -146,13 +151,9 @@ describe('metrics', () => {
     }
   });
 
-  test('promtool accepts the alerts, and their tests pass', (t) => {
+  test('promtool accepts the alerts, and their tests pass', NEEDS_PROMTOOL, () => {
     const cwd = new URL('examples/monitoring/', ROOT);
     const run = (...words: string[]) => spawnSync('promtool', words, { cwd, encoding: 'utf8' });
-    if (run('--version').error !== undefined) {
-      t.skip('LEFT OUT: promtool is not installed (Debian: apt-get install prometheus)');
-      return;
-    }
     for (const words of [
       ['check', 'rules', 'alerts.yml'],
       ['test', 'rules', 'alerts.test.yml'],
@@ -162,15 +163,11 @@ describe('metrics', () => {
     }
   });
 
-  test('promtool accepts the exposition format', async (t) => {
+  test('promtool accepts the exposition format', NEEDS_PROMTOOL, async (t) => {
     const cluster = await startCluster(t, { ids: [1, 2, 3] });
     await writeMany(cluster.node(1), 3);
     const input = prometheusText(cluster.node(1).raft);
-    const { error, status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
-    if (error !== undefined) {
-      t.skip('LEFT OUT: promtool is not installed (Debian: apt-get install prometheus)');
-      return;
-    }
+    const { status, stderr } = spawnSync('promtool', ['check', 'metrics'], { input, encoding: 'utf8' });
     assert.equal(status, 0, stderr);
   });
 });
