@@ -8,6 +8,7 @@ import {
   ReplayDiffersError,
 } from '../../../packages/consensus/src/base/errors.ts';
 import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
+import { isDisputed } from '../../../packages/consensus/src/base/verdict.ts';
 import type { LogId, NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Leader } from '../../../packages/consensus/src/core/leader/leader.ts';
 import type { Membership } from '../../../packages/consensus/src/core/membership/membership.ts';
@@ -216,7 +217,7 @@ export class SimNode implements NodeView {
   /** True if the node is fenced or part of a split, so that it waits for an operator. */
   get isDisputed(): boolean {
     const verdict = this.#node?.raft.runtime.stateCheck.verdict;
-    return verdict !== undefined && (verdict.divergedFrom !== null || verdict.splitAt !== null);
+    return verdict !== undefined && isDisputed(verdict);
   }
 
   /** Calls `listener` once when the process ends. Returns a function that removes the listener. */

@@ -129,7 +129,7 @@ export class DeployMachine {
   #onSettled(): void {
     const { running } = this;
     if (running !== null) {
-      this.oracle.settled(running.node.raft.runtime.group.applyQueue.isStateWrong, running.ledger);
+      this.oracle.settled(running.node.raft.runtime.group.applyQueue.isFenced, running.ledger);
     }
     this.#deps.onSettled();
   }

@@ -1,6 +1,7 @@
 /** The properties that must hold once the faults have ended. */
 
 import { BusyError } from '../../../packages/consensus/src/base/errors.ts';
+import { mayBeSource } from '../../../packages/consensus/src/base/verdict.ts';
 import { isLost } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
 import { LivenessFailure } from '../run/healed-phase.ts';
 import { ALARM_KEYS, type GroupCalls } from './group-calls.ts';
@@ -69,7 +70,8 @@ export async function checkStates(cluster: HostCluster, calls: GroupCalls): Prom
     const from = hosts.find((host) => !fenced.includes(host)) ?? split[0] ?? fenced[0];
     const limit = { timeoutMs: LIMIT_TIMEOUTS * cluster.unitMs };
     // A replica of a split that has caught up with a snapshot is refused as a source until it has been accepted.
-    if (from !== undefined && split.includes(from) && cluster.hosts.host(from).parts.log.summary(id)?.verdict?.backup) {
+    const verdict = from === undefined ? undefined : cluster.hosts.host(from).parts.log.summary(id)?.verdict;
+    if (from !== undefined && verdict !== undefined && !mayBeSource(verdict)) {
       await client.replaceState({ ...limit, group: { kind, key }, from, to: [] });
     }
     await client.replaceState({ ...limit, group: { kind, key }, from, to: hosts.filter((host) => host !== from) });

@@ -21,6 +21,7 @@ import type { Environment } from '../base/environment.ts';
 import { ConsensusError, MembershipError, SnapshotError } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 import { checkNodeId } from '../base/validation.ts';
+import { mayBeSource, originalSavedAs, savedAs } from '../base/verdict.ts';
 import {
   type CallContext,
   callPeer,
@@ -104,8 +105,8 @@ export class StateReplacement {
     if (step === 'save') {
       backup = await snapshots.saveState();
     } else if (step === 'build') {
-      const { isCopy, backup: own } = stateCheck.verdict;
-      if (isCopy && own !== null) {
+      if (!mayBeSource(stateCheck.verdict)) {
+        const own = originalSavedAs(stateCheck.verdict);
         const remedy = `to use that copy, first make the call with node ${nodeId} and no receivers`;
         throw new SnapshotError(`it has caught up with a leader's snapshot, and its own state is in ${own}; ${remedy}`);
       }
@@ -113,7 +114,7 @@ export class StateReplacement {
     } else if (step === 'fence') {
       snapshots.suspendBuilds(limit.timeoutMs);
       await stateCheck.fenceFor(peer, snapshots.currentBackup);
-      backup = stateCheck.verdict.backup ?? (await snapshots.saveState());
+      backup = savedAs(stateCheck.verdict) ?? (await snapshots.saveState());
     } else if (step === 'accept') {
       await snapshots.acceptState();
     } else if (step === 'send') {

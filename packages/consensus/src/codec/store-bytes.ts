@@ -1,14 +1,13 @@
 /** The encoding of stored metadata: the hard state, the store identity, snapshot metadata and the applied position. */
 
 import type { StoreIdentity } from '../base/ports/log-store.ts';
-import type { StateVerdict, StoredSnapshot } from '../base/ports/snapshot-store.ts';
-import type { AppliedState, StateChecksum } from '../base/ports/state-machine.ts';
+import type { StoredSnapshot } from '../base/ports/snapshot-store.ts';
+import type { AppliedState } from '../base/ports/state-machine.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { SnapshotMeta } from '../core/message.ts';
 import { type ByteReader, type ByteWriter, corruptionErrorIn, type MakeError } from './bytes.ts';
 import { beginChecksummed, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
-import * as is from './rpc/schema.ts';
 
 export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs, lostUpTo }: HardState): void {
   writer.counter(term);
@@ -118,25 +117,4 @@ export function decodeAppliedState(bytes: Uint8Array, makeError: MakeError): App
   };
   reader.end();
   return applied;
-}
-
-const verdictSchema = is.object<StateVerdict>({
-  divergedFrom: is.nullable(is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string })),
-  splitAt: is.nullable(is.logId),
-  agreeing: is.array(is.array(is.nodeId)),
-  isCopy: is.boolean,
-  backup: is.nullable(is.string),
-  source: is.nullable(is.nodeId),
-});
-
-/**
- * Parses a verdict that was stored as JSON.
- * @throws CorruptionError
- */
-export function parseVerdict(json: string): StateVerdict {
-  try {
-    return is.validate(verdictSchema, JSON.parse(json));
-  } catch (cause) {
-    throw corruptionErrorIn('verdict on the state')('it has an unknown form', cause);
-  }
 }

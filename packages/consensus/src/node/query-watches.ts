@@ -111,7 +111,7 @@ export class QueryWatches {
   /** Changes whenever the state may have, and when a fence begins or ends. */
   get #version(): string {
     const { appliedLogId, stateMachine, group } = this.#runtime;
-    return `${stateMachine.restoreCount}:${appliedLogId.index}:${group.applyQueue.isStateWrong}`;
+    return `${stateMachine.restoreCount}:${appliedLogId.index}:${group.applyQueue.isFenced}`;
   }
 
   #onJoin(): void {

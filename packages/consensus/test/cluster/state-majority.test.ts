@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StateChecksum } from '../../src/base/ports/state-machine.ts';
-import { findMajority } from '../../src/cluster/state-check.ts';
+import { findMajority } from '../../src/cluster/state-majority.ts';
 import { logId, type NodeId } from '../../src/core/ids.ts';
 import { membershipOf } from '../support/core-kit.ts';
 

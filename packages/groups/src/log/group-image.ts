@@ -235,11 +235,6 @@ export class GroupImage {
   }
 }
 
-/** True if the replica is fenced or part of a split, so that its state must be saved before it is removed. */
-export function isDisputed(verdict: StateVerdict | undefined): boolean {
-  return verdict !== undefined && (verdict.divergedFrom !== null || verdict.splitAt !== null);
-}
-
 /** True if the indexes from `first` to `last` come next after `previous`, which with `mayOverlap` may be among them. */
 export function continues(first: LogIndex, last: LogIndex, previous: LogIndex, mayOverlap: boolean): boolean {
   return last > previous && (first === previous + 1 || (mayOverlap && first <= previous));

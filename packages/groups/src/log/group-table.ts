@@ -1,7 +1,9 @@
 /** The index of the shared log: the current state of every group, kept equal to what a replay of the journal gives. */
+
 import { CorruptionError } from 'zlayer-consensus';
+import { decodeVerdict, isDisputed } from 'zlayer-consensus/toolkit';
 import { positionCountOf } from './archive.ts';
-import { type GroupChange, type GroupHead, type GroupId, GroupImage, isDisputed } from './group-image.ts';
+import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
@@ -160,7 +162,7 @@ export class GroupTable {
   /** Adds a group to the totals, or subtracts it. */
   #count(group: GroupId, image: GroupImage, sign: 1 | -1): void {
     const { snapshot, verdict } = image.head;
-    if (isDisputed(verdict)) {
+    if (isDisputed(decodeVerdict(verdict ?? null))) {
       this.#disputed[sign === 1 ? 'add' : 'delete'](group);
     }
     this.#largeSnapshotBytes += snapshot?.type === 'large' ? sign * snapshot.sizeBytes : 0;

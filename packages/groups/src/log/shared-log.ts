@@ -1,4 +1,5 @@
 /** The storage that all groups on a host share. `docs/internals/groups.md` describes how it works. */
+
 import { join, resolve } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
@@ -10,7 +11,6 @@ import type {
   LogStoreOpenOptions,
   NodeStorage,
   StateChecksum,
-  StateVerdict,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
 import { FileLogStore } from 'zlayer-consensus/storage/files';
@@ -18,10 +18,12 @@ import { MemLogStore } from 'zlayer-consensus/storage/memory';
 import {
   checkedFileSystem,
   checkOwner,
+  decodeVerdict,
   isCounter,
   recordOf,
   retryTransient,
   systemFileSystemWith,
+  type Verdict,
 } from 'zlayer-consensus/toolkit';
 import { Compactor } from './compactor.ts';
 import {
@@ -83,7 +85,7 @@ export interface GroupSummary {
   readonly version: number;
   /** The latest checksum of the state. */
   readonly checksum: StateChecksum | null;
-  readonly verdict: StateVerdict | undefined;
+  readonly verdict: Verdict;
   /** True if the group has applied requests since it last saved its state, as far as its checksum shows. */
   readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
@@ -205,7 +207,7 @@ export class SharedLog {
       wakeAtMs,
       version: saved.version,
       checksum,
-      verdict,
+      verdict: decodeVerdict(verdict ?? null),
       needsReplay: image.replayChecksum !== null,
       isSuspect: this.#parts.loss.isSuspect(group, image.head),
       hasLossMark: hardState.lostUpTo !== null,

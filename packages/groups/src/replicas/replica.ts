@@ -5,7 +5,7 @@ import { BusyError, NotLeaderError } from 'zlayer-consensus';
 import type { ReplicaHandle } from 'zlayer-consensus/extension';
 import type { AppliedState, Identity, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
 import type { AppInstance } from 'zlayer-consensus/toolkit';
-import { clientId, Deadline, isVotingStore, type TimeLimit } from 'zlayer-consensus/toolkit';
+import { clientId, Deadline, isVotingStore, mayServe, type TimeLimit } from 'zlayer-consensus/toolkit';
 import type { GroupId } from '../log/shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 import { StateComparison } from './state-comparison.ts';
@@ -92,7 +92,7 @@ export class Replica implements ReplicaId {
 
   /** True if its state has differed from the majority's, so that it serves no calls. */
   get isFenced(): boolean {
-    return this.handle.verdict.divergedFrom !== null;
+    return !mayServe(this.handle.verdict);
   }
 
   /** True if the log contains the group's seal, which may not be committed yet. */

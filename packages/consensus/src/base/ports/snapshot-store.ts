@@ -48,7 +48,10 @@ export interface CorruptSnapshot {
   readonly problem: string;
 }
 
-/** The result of comparing a node's state with the other replicas. It is plain JSON data. */
+/**
+ * The stored result of comparing a node's state with the other replicas. It is plain JSON data, which a store must return
+ * unchanged and need not interpret.
+ */
 export interface StateVerdict {
   /** Set while the node is fenced: the checksum of the majority that its state differed from. */
   readonly divergedFrom: StateChecksum | null;

@@ -22,7 +22,7 @@ export class ApplyQueue {
   /** The monotonic time at which the current `apply` call started; `null` between calls. */
   startedMs: number | null = null;
   /** True while the node is fenced: its state has differed from the majority's, and no operator has decided yet. */
-  isStateWrong = false;
+  isFenced = false;
   readonly #deps: ApplyQueueDeps;
 
   constructor(deps: ApplyQueueDeps, applied: LogId) {

@@ -119,7 +119,7 @@ export class BatchTracker {
   }
 
   /** See `ApplierDeps.claim`. The results of a diverged state reach no caller. */
-  claim(entry: Entry, isStateWrong: boolean = false): BatchReceiver | null {
+  claim(entry: Entry, isFenced: boolean = false): BatchReceiver | null {
     this.#claimedIndex = lastIndexOf(entry);
     if (entry.kind !== 'normal' || this.#batches.length === 0) {
       return null;
@@ -136,7 +136,7 @@ export class BatchTracker {
       batch.firstIndex = entry.logId.index;
       batch.onAppended(entry.logId);
     }
-    if (isStateWrong) {
+    if (isFenced) {
       this.remove(batch);
       batch.onUnknown("this node's state differs from the majority's, so it does not know the result");
       return null;

@@ -2,13 +2,15 @@
 
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
-import type { StateVerdict, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
+import type { StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
 import { Slices } from '../../base/slices.ts';
 import { discardLogTo } from '../../base/storage/discard-log.ts';
 import { planRecovery, type RecoveryPlan, shouldRestore } from '../../base/storage/recovery-plan.ts';
 import { checkNewStore } from '../../base/storage/store-identity.ts';
+import { UNREADABLE, type Verdict } from '../../base/verdict.ts';
 import { bumpIndexIn } from '../../codec/session-bytes.ts';
+import { decodeVerdict } from '../../codec/stored-verdict.ts';
 import { blankEntry, type Entry, lastIndexOf, lastLogIdOf } from '../../core/entry.ts';
 import { isSameLogId, type LogId, type LogIndex, logId } from '../../core/ids.ts';
 import type { StoredMembership } from '../../core/membership/membership.ts';
@@ -37,8 +39,7 @@ export type StartState = InitialState & FoundSnapshot;
 export interface OpenedStores {
   readonly identity: StoreIdentity;
   readonly initial: StartState;
-  /** `unreadable` if the stored verdict is corrupt. */
-  readonly verdict: StateVerdict | 'unreadable' | null;
+  readonly verdict: Verdict;
   /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
   readonly onLateFailure: (listener: (error: unknown) => void) => void;
 }
@@ -73,11 +74,11 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
     throw isLibraryError(error) ? error : fatalError(nodeId, error);
   });
-  const verdict = await Promise.resolve(snapshotStore.loadVerdict?.() ?? null).catch((error: unknown) => {
+  const verdict = await Promise.resolve(snapshotStore.loadVerdict?.() ?? null).then(decodeVerdict, (error: unknown) => {
     if (corruptionIn(error) === null) {
       throw error;
     }
-    return 'unreadable' as const;
+    return UNREADABLE;
   });
   return { identity, initial, verdict, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
 }

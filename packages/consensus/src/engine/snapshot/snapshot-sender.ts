@@ -28,7 +28,7 @@ export interface SnapshotSenderDeps {
   /** See `ReplicatedState.changedIndex`. */
   readonly changedIndex: () => LogIndex;
   /** True if this node's state has diverged from the majority's. Its snapshots must not be sent. */
-  readonly isStateWrong: () => boolean;
+  readonly isFenced: () => boolean;
   readonly post: (input: Input) => void;
   readonly onFailed: (peer: NodeId, error: unknown) => void;
 }
@@ -180,7 +180,7 @@ export class SnapshotSender {
   }
 
   #assertNotFenced(): void {
-    if (this.#deps.isStateWrong()) {
+    if (this.#deps.isFenced()) {
       throw new SnapshotError('the state of this node has diverged, so it cannot be sent to a peer');
     }
   }

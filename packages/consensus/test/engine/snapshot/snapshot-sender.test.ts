@@ -51,7 +51,7 @@ async function makeKit({ isStored = true, canBuild = true, isFlushedAfterBuild =
       connection: (peer) => (peer === 2 ? connection : null),
       snapshotIndex: () => kit.snapshotIndex,
       changedIndex: () => kit.changedIndex,
-      isStateWrong: () => false,
+      isFenced: () => false,
       rebuild: async () => {
         kit.builds += 1;
         if (canBuild) {

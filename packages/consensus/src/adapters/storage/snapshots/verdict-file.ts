@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import type { StateVerdict } from '../../../base/ports/snapshot-store.ts';
 import { corruptionErrorIn } from '../../../codec/bytes.ts';
 import { beginChecksummed, finishChecksummed, openChecksummed } from '../../../codec/checksummed-bytes.ts';
-import { parseVerdict } from '../../../codec/store-bytes.ts';
+import { parseVerdict } from '../../../codec/stored-verdict.ts';
 import type { ChecksumFile } from './checksum-file.ts';
 
 const NAME = 'state-verdict';

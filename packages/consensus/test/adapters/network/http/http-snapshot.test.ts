@@ -81,7 +81,7 @@ test('a snapshot transfer resumes at its offset after each broken connection', a
       connection: () => connection,
       snapshotIndex: () => 0,
       changedIndex: () => 0,
-      isStateWrong: () => false,
+      isFenced: () => false,
       rebuild: async () => assert.fail('there is one'),
       post: (input) => posted.push(input),
       onFailed: (_peer, error) => assert.fail(String(error)),

@@ -1,0 +1,65 @@
+/** Converts between a `Verdict` and the form in which a snapshot store keeps it, which is that of release 0.2.0. */
+
+import type { StateVerdict } from '../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../base/ports/state-machine.ts';
+import { type FenceReason, type Origin, TRUSTED, type Verdict } from '../base/verdict.ts';
+import { NO_LOG_ID } from '../core/ids.ts';
+import { corruptionErrorIn } from './bytes.ts';
+import * as is from './rpc/schema.ts';
+
+/** Takes the place of the majority's checksum for a node that is fenced without a comparison. */
+export const NO_CHECKSUM: StateChecksum = Object.freeze({ at: NO_LOG_ID, method: 'none', value: '' });
+
+const storedVerdict = is.object<StateVerdict>({
+  divergedFrom: is.nullable(is.object<StateChecksum>({ at: is.logId, method: is.string, value: is.string })),
+  splitAt: is.nullable(is.logId),
+  agreeing: is.array(is.array(is.nodeId)),
+  isCopy: is.boolean,
+  backup: is.nullable(is.string),
+  source: is.nullable(is.nodeId),
+});
+
+/**
+ * Parses a verdict that was stored as JSON.
+ * @throws CorruptionError
+ */
+export function parseVerdict(json: string): StateVerdict {
+  try {
+    return is.validate(storedVerdict, JSON.parse(json));
+  } catch (cause) {
+    throw corruptionErrorIn('verdict on the state')('it has an unknown form', cause);
+  }
+}
+
+/** Returns `null` for a verdict that need not be stored. */
+export function encodeVerdict({ standing, origin }: Verdict): StateVerdict | null {
+  const isCopy = origin.type === 'copy';
+  const original = isCopy ? origin.originalSavedAs : null;
+  const common = { divergedFrom: null, splitAt: null, agreeing: [], isCopy, backup: original, source: null };
+  if (standing.type === 'trusted') {
+    return isCopy ? common : null;
+  }
+  if (standing.type === 'split') {
+    return { ...common, splitAt: standing.at, agreeing: standing.agreeing };
+  }
+  const { reason, agreeing, savedAs, source } = standing;
+  const divergedFrom = reason.type === 'outvoted' ? reason.majority : NO_CHECKSUM;
+  return { ...common, divergedFrom, agreeing, backup: savedAs, source };
+}
+
+/** The inverse of `encodeVerdict`. */
+export function decodeVerdict(stored: StateVerdict | null): Verdict {
+  if (stored === null) {
+    return TRUSTED;
+  }
+  const { divergedFrom, splitAt, agreeing, isCopy, backup, source } = stored;
+  const origin: Origin = isCopy ? { type: 'copy', originalSavedAs: backup } : TRUSTED.origin;
+  if (divergedFrom === null) {
+    return { standing: splitAt === null ? TRUSTED.standing : { type: 'split', at: splitAt, agreeing }, origin };
+  }
+  const reason: FenceReason =
+    divergedFrom.method === NO_CHECKSUM.method
+      ? { type: source === null ? 'unreadable' : 'operator' }
+      : { type: 'outvoted', majority: divergedFrom };
+  return { standing: { type: 'fenced', reason, agreeing, savedAs: backup, source }, origin };
+}
