@@ -112,6 +112,10 @@ export class StateReplacement {
       }
       await snapshots.buildCurrent();
     } else if (step === 'fence') {
+      // The installation has passed its check of the verdict, and would replace a fenced state that is not saved.
+      if (snapshots.isReplacing) {
+        throw new SnapshotError('it is receiving another state');
+      }
       snapshots.suspendBuilds(limit.timeoutMs);
       await stateCheck.fenceFor(peer, snapshots.currentBackup);
       backup = savedAs(stateCheck.verdict) ?? (await snapshots.saveState());

@@ -1,4 +1,9 @@
-/** Converts between a `Verdict` and the form in which a snapshot store keeps it, which is that of release 0.2.0. */
+/**
+ * Converts between a `Verdict` and the form in which a snapshot store keeps it.
+ *
+ * Version 1, that of release 0.2.0, has one field for both backups of a verdict. Version 2 adds a second, and is written
+ * only for a fenced copy whose two backups differ. A rollback of the library can therefore read every other verdict.
+ */
 
 import type { StateVerdict } from '../base/ports/snapshot-store.ts';
 import type { StateChecksum } from '../base/ports/state-machine.ts';
@@ -17,6 +22,8 @@ const storedVerdict = is.object<StateVerdict>({
   isCopy: is.boolean,
   backup: is.nullable(is.string),
   source: is.nullable(is.nodeId),
+  version: is.optional(is.matching('2', (value) => value === 2)),
+  originalBackup: is.optional(is.nullable(is.string)),
 });
 
 /**
@@ -44,7 +51,8 @@ export function encodeVerdict({ standing, origin }: Verdict): StateVerdict | nul
   }
   const { reason, agreeing, savedAs, source } = standing;
   const divergedFrom = reason.type === 'outvoted' ? reason.majority : NO_CHECKSUM;
-  return { ...common, divergedFrom, agreeing, backup: savedAs, source };
+  const stored = { ...common, divergedFrom, agreeing, backup: savedAs, source };
+  return isCopy && original !== savedAs ? { ...stored, version: 2, originalBackup: original } : stored;
 }
 
 /** The inverse of `encodeVerdict`. */
@@ -52,8 +60,8 @@ export function decodeVerdict(stored: StateVerdict | null): Verdict {
   if (stored === null) {
     return TRUSTED;
   }
-  const { divergedFrom, splitAt, agreeing, isCopy, backup, source } = stored;
-  const origin: Origin = isCopy ? { type: 'copy', originalSavedAs: backup } : TRUSTED.origin;
+  const { divergedFrom, splitAt, agreeing, isCopy, backup, source, originalBackup = backup } = stored;
+  const origin: Origin = isCopy ? { type: 'copy', originalSavedAs: originalBackup } : TRUSTED.origin;
   if (divergedFrom === null) {
     return { standing: splitAt === null ? TRUSTED.standing : { type: 'split', at: splitAt, agreeing }, origin };
   }

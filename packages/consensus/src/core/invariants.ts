@@ -2,7 +2,7 @@
 import type { CoreState } from './state.ts';
 
 /** Identifies an invariant. docs/internals/invariants.md describes each one. */
-export type InvariantId = 'I1' | 'I2' | 'I3' | 'I4' | 'I5' | 'I6' | 'I7' | 'I8' | 'I9' | 'I10';
+export type InvariantId = 'I1' | 'I2' | 'I3' | 'I4' | 'I5' | 'I6' | 'I7' | 'I8' | 'I9' | 'I10' | 'I11' | 'I12';
 
 /**
  * Thrown when a bug, a faulty disk or a faulty peer has led to an impossible state. The node must not write or send

@@ -65,6 +65,10 @@ export interface StateVerdict {
   readonly backup: string | null;
   /** The node whose state an operator has told this one to take. */
   readonly source: NodeId | null;
+  /** Present together with `originalBackup`. */
+  readonly version?: 2 | undefined;
+  /** For a fenced copy: where the state that the copy replaced is saved, unless that is `backup`. */
+  readonly originalBackup?: string | null | undefined;
 }
 
 /** Stores a node's latest snapshot, and the one that is being built or received (§7). */
