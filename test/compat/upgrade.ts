@@ -10,12 +10,11 @@ import { type TestContext, test } from 'node:test';
 import { stopOnSignals } from 'zlayer-consensus';
 import { RELEASE_FOLDER } from '../../tools/package/tarballs.ts';
 import { ROOT } from '../../tools/package/workspaces.ts';
-import { hashesOf } from '../support/hashes-of.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 
-/** The commit of release 0.1.0. Change it after each release. */
-const PREVIOUS_RELEASE = '6b99de05';
+/** The commit of release 0.2.0. Change it after each release. */
+const PREVIOUS_RELEASE = '5b0c827a';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'etcd', 'groups'];
@@ -29,11 +28,9 @@ test('the upgrade from the previous release', async (t) => {
     previous: await install(t, PREVIOUS_TARBALLS ?? (await packPreviousRelease(t))),
     current: await install(t, CURRENT_TARBALLS),
   };
-  const script = `import { PROTOCOL_MAX } from 'zlayer-consensus/ports'; process.stdout.write(String(PROTOCOL_MAX))`;
-  const protocol = Number(await projects.previous.run(`node --input-type=module --eval "${script}"`));
   const folders = { previous: projects.previous.folder, current: projects.current.folder };
   for (const product of PRODUCTS) {
-    await t.test(product, (inner) => new Upgrade(inner, product, new Cluster(inner, product, folders), protocol).run());
+    await t.test(product, (inner) => new Upgrade(inner, product, new Cluster(inner, product, folders)).run());
   }
 });
 
@@ -57,17 +54,14 @@ async function install(t: TestContext, tarballs: string): Promise<Project> {
 class Upgrade {
   readonly #product: string;
   readonly #cluster: Cluster;
-  /** The newest protocol version of the previous release. Version 2 added watches, and cluster version 2. */
-  readonly #previousProtocol: number;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
 
-  constructor(t: TestContext, product: string, cluster: Cluster, previousProtocol: number) {
+  constructor(t: TestContext, product: string, cluster: Cluster) {
     this.#product = product;
     this.#cluster = cluster;
-    this.#previousProtocol = previousProtocol;
     t.after(() => this.#saveLogs());
   }
 
@@ -84,10 +78,6 @@ class Upgrade {
     await this.#step('roll back', () => this.#roll('previous'));
     await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
     await this.#step('upgrade again', () => this.#roll('current'));
-    // In groups, a migration that throws would stop the load.
-    if (['memory', 'lmdb'].includes(this.#product) && this.#previousProtocol < 2) {
-      await this.#step('end the rollback', () => this.#endRollback());
-    }
     await this.#step('restore a new backup on the previous release', async () =>
       (await this.#backUp('after'))('previous'),
     );
@@ -143,16 +133,16 @@ class Upgrade {
       ? step('removal of that node', () => this.#remove(id))
       : step('divergence and removal of that node', () => this.#diverge(id, other), true));
     assert.equal((await cluster.member(victim).status()).isLeader, false, `the ${other} release has taken over`);
-    if (!['sqlite', 'etcd'].includes(this.#product) && this.#previousProtocol < 2) {
-      const watch = (id: number): Promise<unknown> => cluster.member(1).call('watch', cluster.addressOf(id));
-      await assert.rejects(watch(3), { code: 'PROTOCOL', message: /unknown method "watchQueries".*newer release/ });
-      assert.ok(Array.isArray(await watch(1)));
+    if (!['sqlite', 'etcd'].includes(this.#product)) {
+      for (const watched of [1, 3]) {
+        assert.ok(Array.isArray(await cluster.member(1).call('watch', cluster.addressOf(watched))));
+      }
     }
   }
 
-  async #roll(release: Release, settings: object = {}): Promise<void> {
+  async #roll(release: Release): Promise<void> {
     for (const id of [1, 2, 3]) {
-      await this.#cluster.replace(id, release, settings);
+      await this.#cluster.replace(id, release);
     }
   }
 
@@ -185,7 +175,7 @@ class Upgrade {
       file.close();
       assert.match((await cluster.start(id, release)).output, ALARM);
     } else {
-      await this.#divergeAndReplace(id, release);
+      await this.#divergeAndReplace(id);
     }
     await cluster.check();
     await this.#remove(id);
@@ -199,42 +189,18 @@ class Upgrade {
     }
   }
 
-  async #divergeAndReplace(id: number, release: Release): Promise<void> {
+  async #divergeAndReplace(id: number): Promise<void> {
     const cluster = this.#cluster;
     await cluster.member(id).call('diverge');
-    if (this.#product === 'lmdb' && release === 'previous' && this.#previousProtocol < 2) {
-      // Its kind of checksum is not the majority's, so it is not fenced. The leader compares it with node 3.
-      await retry(() => assert.match(cluster.output, new RegExp(`nodes 3, ${id} do not all have the same state`)));
-    } else {
-      await retry(() => assert.match(cluster.member(id).output, ALARM));
-    }
+    await retry(() => assert.match(cluster.member(id).output, ALARM));
     if (this.#product === 'groups') {
-      // Hosts of 0.1.0 cannot take part in `replaceState`. The removal of the host replaces its replicas.
+      // The removal of the host replaces its replicas.
       return;
-    }
-    if (release === 'previous') {
-      await cluster.stop(id);
-      await cluster.launch(id, 'current').whenPrinted(/^started$/m);
     }
     const member = cluster.member(id);
     await retry(() => member.call('replaceState', 1));
     await retry(() => member.call('list'));
     cluster.serving.set(id, member);
-  }
-
-  /** Recording a failed migration raises the cluster version. The previous release must then refuse the data. */
-  async #endRollback(): Promise<void> {
-    const cluster = this.#cluster;
-    await this.#roll('current', { hasFailingMigration: true });
-    await retry(() => assert.match(cluster.output, /activated cluster version 2/));
-    await cluster.check();
-    await cluster.stop(1);
-    const before = hashesOf(cluster.directoryOf(1));
-    const refused = cluster.launch(1, 'previous');
-    assert.deepEqual(await refused.exit, [1, null]);
-    assert.match(refused.stderr, /has format version 2, .*use the release that wrote it/);
-    assert.deepEqual(hashesOf(cluster.directoryOf(1)), before);
-    await cluster.start(1, 'current', { hasFailingMigration: true });
   }
 
   /** Makes a backup, and returns a function that restores it as a cluster of one node and checks that. */

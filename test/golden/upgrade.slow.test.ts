@@ -1,4 +1,4 @@
-/** Real nodes of this commit run on the data, the backups and the traffic of every release. */
+/** Real nodes of this commit run on the data and the backups of every release, and on the traffic of those it can run beside. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -9,6 +9,9 @@ import { archivesIn, NEWEST_RELEASE, RELEASES, unpack } from './releases.ts';
 import { decodeTraffic, type Packet, replayTraffic } from './traffic.ts';
 
 const TIMEOUT_MS = 30_000;
+
+/** The releases whose protocol versions are all below `PROTOCOL_MIN`. */
+const REFUSED_PEERS: readonly string[] = ['0.1.0'];
 
 async function whileRunning(starting: Promise<Running>, run: (node: Running) => Promise<void>): Promise<void> {
   const node = await starting;
@@ -56,7 +59,7 @@ for (const release of RELEASES) {
           checkData(unpack(t, release, `${name}.data`), name, source));
       }
     }
-    for (const name of archivesIn(release, 'traffic')) {
+    for (const name of REFUSED_PEERS.includes(basename(release)) ? [] : archivesIn(release, 'traffic')) {
       test(`${name}: a follower catches up from the recorded traffic`, (t) =>
         checkTraffic(t, unpack(t, release, `${name}.traffic`), name));
     }

@@ -8,7 +8,7 @@ import type { PeerRequest } from '../../../packages/consensus/src/base/ports/net
 import { encodeBatch } from '../../../packages/consensus/src/codec/batch.ts';
 import { decodeMessage, encodeMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import { encodeRequest } from '../../../packages/consensus/src/codec/rpc/methods.ts';
-import type { NodeReport } from '../../../packages/consensus/src/codec/rpc/node-report.ts';
+import type { WireReport } from '../../../packages/consensus/src/codec/rpc/node-report.ts';
 import { wrapPlain } from '../../../packages/consensus/src/codec/session-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Message } from '../../../packages/consensus/src/core/message.ts';
@@ -115,7 +115,7 @@ export class HostilePeer {
       return;
     }
     const checksum = { at: { term: 1, index: random.below(100) }, method: 'crc32', value: String(random.below(10)) };
-    const report: NodeReport = {
+    const report: WireReport = {
       term: node.core?.hardState.term ?? 1,
       hasDiskSpace: true,
       appliedIndex: 0,

@@ -10,7 +10,7 @@
 
 import { withTimeout } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';
-import { ConsensusError, MembershipError, TimeoutError } from '../base/errors.ts';
+import { MembershipError, TimeoutError } from '../base/errors.ts';
 import type { MigrationFailure } from '../base/migrations.ts';
 import type { ApplyContext } from '../base/ports/apply-function.ts';
 import { Slices } from '../base/slices.ts';
@@ -18,7 +18,6 @@ import { type CallContext, callPeer, type ResponseOf } from '../codec/rpc/method
 import { type LogIndex, logId, type NodeId } from '../core/ids.ts';
 import { isQuorum } from '../core/quorum.ts';
 import type { ReplicatedState } from '../engine/apply/replicated-state.ts';
-import type { ClusterVersion } from '../engine/cluster-version.ts';
 import type { ConditionWaiters } from '../engine/condition-waiters.ts';
 import type { Group } from '../engine/group.ts';
 import type { Peers } from '../engine/replication/peers.ts';
@@ -34,7 +33,6 @@ export interface MigrationTrialDeps {
   readonly group: Group;
   readonly waiters: ConditionWaiters;
   readonly peers: Pick<Peers, 'connection'>;
-  readonly clusterVersion: Pick<ClusterVersion, 'protocolOf'>;
   readonly stateMachine: Pick<
     ReplicatedState,
     'version' | 'versions' | 'tryMigration' | 'lastRequestIndex' | 'applied'
@@ -48,8 +46,6 @@ export interface TrialRules {
   readonly members: readonly NodeId[];
   /** If true, a quorum is enough, so that a group can be upgraded while a host is down. */
   readonly needsOnlyQuorum: boolean;
-  /** If true, a member with release 0.1.0, which has no trials, counts as a success. */
-  readonly acceptsOldReleases: boolean;
 }
 
 export class MigrationTrial {
@@ -128,7 +124,7 @@ export class MigrationTrial {
     const passed = new Set<NodeId>();
     const errors: unknown[] = [];
     for (const id of rules.members) {
-      void this.#ask(id, context, rules)
+      void this.#ask(id, context)
         .then(
           (message) => (message === null ? passed.add(id) : this.onReport(id, { version, message })),
           (error: unknown) => errors.push(error),
@@ -187,26 +183,18 @@ export class MigrationTrial {
     return { logId: logId(lastApplied.term, lastApplied.index + 1), timeMs, version, nonce };
   }
 
-  async #ask(id: NodeId, context: ApplyContext, { acceptsOldReleases }: TrialRules): Promise<string | null> {
+  async #ask(id: NodeId, context: ApplyContext): Promise<string | null> {
     const { timers, stopSignal } = this.#env;
-    const { peers, clusterVersion } = this.#deps;
+    const { peers } = this.#deps;
     const connection = peers.connection(id);
     if (connection === null) {
       throw new MembershipError(`node ${id} is no longer a member`);
     }
     const timeoutMs = this.#limitMs;
-    try {
-      const { error } = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
-        callPeer(connection, 'tryMigration', context, { signal, timeoutMs, peerAddr: `node ${id}` }),
-      );
-      return error;
-    } catch (error) {
-      const isOld = ConsensusError.is(error) && error.code === 'PROTOCOL' && clusterVersion.protocolOf(id) === 1;
-      if (isOld && acceptsOldReleases) {
-        return null;
-      }
-      throw error;
-    }
+    const { error } = await withTimeout(timers, { timeoutMs, signal: stopSignal }, (signal) =>
+      callPeer(connection, 'tryMigration', context, { signal, timeoutMs, peerAddr: `node ${id}` }),
+    );
+    return error;
   }
 
   /** Resolves with the migration's error, or `null`. */

@@ -12,7 +12,6 @@ import { withTimeout } from '../base/deadline.ts';
 import type { Environment } from '../base/environment.ts';
 import { ConsensusError } from '../base/errors.ts';
 import { callPeer, type MethodName, type RequestOf, type ResponseOf } from '../codec/rpc/methods.ts';
-import { reportFor } from '../codec/rpc/node-report.ts';
 import type { NodeId } from '../core/ids.ts';
 import { voterIds } from '../core/membership/membership.ts';
 import { isQuorum } from '../core/quorum.ts';
@@ -75,8 +74,8 @@ export class UnreachableLeader {
     const { membership } = group.status.membership;
     const reached = new Set([nodeId]);
     // Every release accepts a report, and ignores one of an earlier term.
-    const ping = { ...reportFor(1, report), term: 0, details: reporter.details() };
     const probe = async (id: NodeId): Promise<void> => {
+      const ping = reporter.wireReport(id, { ...report, term: 0 });
       if ((await this.#call(id, 'report', ping, config.electionTimeoutMinMs)) !== null) {
         reached.add(id);
       }
@@ -105,7 +104,7 @@ export class UnreachableLeader {
     await leaderWork.handOver(() => group.changes.transfer(successor, { timeoutMs: config.electionTimeoutMaxMs }));
   }
 
-  /** Resolves with `null` if the call fails or times out. That includes a release that lacks the method. */
+  /** Resolves with `null` if the call fails or times out. */
   async #call<Name extends MethodName>(
     id: NodeId,
     method: Name,

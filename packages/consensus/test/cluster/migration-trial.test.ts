@@ -5,7 +5,7 @@ import { appBuilder } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from '../../src/adapters/storage/memory/index.ts';
-import { ProtocolError, StorageError } from '../../src/base/errors.ts';
+import { StorageError } from '../../src/base/errors.ts';
 import type { Network } from '../../src/base/ports/network.ts';
 import type { StateMachine } from '../../src/base/ports/state-machine.ts';
 import type { NodeId } from '../../src/core/ids.ts';
@@ -235,35 +235,6 @@ test('writes continue if a member hangs in its trial', async (t) => {
   await cluster.time.until(() => hasBegun);
   await cluster.write('b');
   assert.deepEqual(await cluster.states(), thrice('1 a,b'));
-});
-
-test('a member with release 0.1.0 does not block the activation, and no failure is recorded beside it', async (t) => {
-  const cluster = await Releases.start(t, 'bad');
-  const asOld = (isOld: boolean) => (network: Network) =>
-    override(network, {
-      open: (inbound, config) =>
-        network.open(
-          override(inbound, {
-            admit: (envelope) =>
-              inbound.admit(isOld || envelope.from === 3 ? { ...envelope, protocolMax: 1 } : envelope),
-            request: (from, request, options) =>
-              isOld && request.method === 'tryMigration'
-                ? Promise.reject(new ProtocolError('unknown method'))
-                : inbound.request(from, request, options),
-          }),
-          config,
-        ),
-    });
-  await cluster.deploy({ migration: throwsOnBad, wrap: asOld(false) }, [1, 2]);
-  await cluster.elected().then(({ node }) => cluster.run(node.transferLeadership(1)));
-  await cluster.deploy({ migration: throwsOnBad, wrap: asOld(true) }, [3]);
-  const { lastLogIndex } = cluster.member(1).node.metrics();
-  await cluster.time.advance(5000);
-  assert.deepEqual(cluster.nodes.map(codesOf), [['MIGRATION_FAILED'], ['MIGRATION_FAILED'], []]);
-  assert.equal(cluster.member(1).node.metrics().lastLogIndex, lastLogIndex);
-  cluster.member(3).node.raft.runtimeConfig().elect(false);
-  await cluster.deploy({ migration: migrate, wrap: asOld(false) }, [1, 2]);
-  await cluster.time.until(() => cluster.member(1).node.requestVersion() === 2);
 });
 
 test('a release that needs the new version rejects writes with the error of the migration', async (t) => {

@@ -1,4 +1,4 @@
-/** A cluster in which some nodes run release 0.1.0, which has protocol version 1. */
+/** A cluster in which some nodes run release 0.2.0, which has protocol version 2. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { InboundHandler, Network } from '../../src/base/ports/network.ts';
@@ -8,7 +8,7 @@ import { handleOf } from '../../src/node/node-handle.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 import { override } from '../support/override.ts';
 
-/** The nodes in `old` seem to have version 1, and see that version in all others. */
+/** The nodes in `old` seem to have version 2, and see that version in all others. */
 async function startMixed(t: TestContext, old: Set<NodeId>) {
   /** The fields of the reports that the old nodes have received. */
   const fields = new Set<string>();
@@ -18,7 +18,7 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
         network.open(
           override(inbound, {
             admit: (envelope) =>
-              inbound.admit(old.has(id) || old.has(envelope.from) ? { ...envelope, protocolMax: 1 } : envelope),
+              inbound.admit(old.has(id) || old.has(envelope.from) ? { ...envelope, protocolMax: 2 } : envelope),
             request(from, request, options) {
               if (old.has(id) && request.method === 'report') {
                 for (const name of Object.keys(decodeRequest('report', request.body))) {
@@ -32,7 +32,7 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
         ),
       async handshake(address, options) {
         const response = await network.handshake(address, options);
-        return old.has(response.nodeId) ? { ...response, protocolMax: 1 } : response;
+        return old.has(response.nodeId) ? { ...response, protocolMax: 2 } : response;
       },
     });
   const cluster = await new FakeCluster({ wrap }).form();
@@ -40,7 +40,7 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
   const versions = (): number[] => cluster.members.map(({ node }) => handleOf(node).clusterVersion.active);
   const request = (): void => {
     for (const { node } of cluster.members) {
-      handleOf(node).clusterVersion.request(2);
+      handleOf(node).clusterVersion.request(3);
     }
   };
   return { cluster, fields, versions, request };
@@ -49,7 +49,7 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
 test('sends an old leader only the fields of a report that it knows', async (t) => {
   const { cluster, fields } = await startMixed(t, new Set([1]));
   await cluster.time.advance(1000);
-  assert.deepEqual([fields.has('maxVersion'), fields.has('protocolVersion')], [true, false]);
+  assert.deepEqual([fields.has('protocolVersion'), fields.has('isSplit')], [true, false]);
 });
 
 test('appends nothing unless a feature requests the new version', async (t) => {
@@ -69,30 +69,30 @@ test('raises the cluster version only once the last member is upgraded and runni
   await cluster.time.advance(3000);
   assert.deepEqual(versions(), [1, 1, 1]);
   await cluster.restart(3);
-  await cluster.time.until(() => versions().every((version) => version === 2));
+  await cluster.time.until(() => versions().every((version) => version === 3));
 });
 
 test('keeps the cluster version in a snapshot, without a leader', async (t) => {
   const { cluster, versions, request } = await startMixed(t, new Set());
   request();
-  await cluster.time.until(() => versions().every((version) => version === 2));
+  await cluster.time.until(() => versions().every((version) => version === 3));
   await cluster.run(cluster.node(2).node.raft.trigger().snapshot());
   await cluster.close();
   await cluster.restart(2);
-  assert.equal(versions()[1], 2);
+  assert.equal(versions()[1], 3);
 });
 
 test('refuses an old release once the cluster version has risen', async (t) => {
   const old = new Set([4]);
   const { cluster, versions, request } = await startMixed(t, old);
   request();
-  await cluster.time.until(() => versions().every((version) => version === 2));
+  await cluster.time.until(() => versions().every((version) => version === 3));
   await cluster.add(4);
-  const refusal = { code: 'PEER_REFUSED', reason: 'version', message: /the cluster uses 2: upgrade the library/ };
+  const refusal = { code: 'PEER_REFUSED', reason: 'version', message: /the cluster uses 3: upgrade the library/ };
   await assert.rejects(drive(cluster.time, cluster.leader.node.addLearner(4, 'n4:1')), refusal);
   const { inbound, identity } = cluster.leader.runtime;
   const { clusterId, instanceId: toInstanceId } = identity.local;
-  const envelope = { protocolMin: 1, protocolMax: 1, clusterId, fromInstanceId: '', to: 1, toInstanceId };
+  const envelope = { protocolMin: 1, protocolMax: 2, clusterId, fromInstanceId: '', to: 1, toInstanceId };
   assert.throws(() => inbound.admit({ ...envelope, from: 2 }), refusal);
   inbound.admit({ ...envelope, from: 2 ** 52 });
 });

@@ -299,8 +299,8 @@ function readSaved(reader: ByteReader): SavedState {
 }
 
 /**
- * The verdict shares the field of the checksum, as JSON after the name of its method. Release 0.1.0 can therefore read
- * the journal: it ignores a checksum whose method it does not know.
+ * The verdict shares the field of the checksum, as JSON after the name of its method. That is the format of release 0.2.0,
+ * which must be able to read the journal after a rollback.
  */
 function writeChecksum(writer: ByteWriter, { checksum, verdict }: ChecksumFields): void {
   const stored = checksum ?? (verdict === undefined ? null : { at: NO_LOG_ID, method: '', value: '' });

@@ -3,8 +3,9 @@
 import type { NodeHealth } from '../../base/telemetry/health-reason.ts';
 import { BUCKET_ENDS_MS } from '../../base/telemetry/histogram.ts';
 import type { RaftMetrics } from '../../base/telemetry/metrics.ts';
+import { standingOf } from '../../base/verdict.ts';
 import type { ActivitySample } from '../../cluster/activity.ts';
-import { type ClusterView, type MemberHealth, verdictOf } from '../../cluster/cluster-view.ts';
+import type { ClusterView, MemberHealth } from '../../cluster/cluster-view.ts';
 import { canStop, faultTolerance, stateDifference } from '../../cluster/policies.ts';
 import type { RequestOf } from '../../codec/rpc/methods.ts';
 import type { NodeReport } from '../../codec/rpc/node-report.ts';
@@ -159,6 +160,7 @@ function membersOf(metrics: RaftMetrics, view: ClusterView | null, ownReport: No
     const unknown = { lag: null, contactAgeMs: null, isReachable: null };
     const role = roleOf(membership, id);
     const viewed = view?.members.find((member) => member.id === id);
+    const verdict = id === ownId ? ownReport.verdict : (viewed?.verdict ?? null);
     return {
       id,
       address: addr,
@@ -166,7 +168,7 @@ function membersOf(metrics: RaftMetrics, view: ClusterView | null, ownReport: No
       ...(own ?? peer ?? unknown),
       isRecovering: known?.isRecovering === true,
       isDrained: metrics.draining.includes(id),
-      verdict: id === ownId ? verdictOf(ownReport) : (viewed?.verdict ?? null),
+      verdict: verdict && standingOf(verdict),
       canStop: view && canStop(view, id),
       health: viewed?.health ?? null,
       isReceivingSnapshot: known?.state === 'snapshot',

@@ -65,7 +65,7 @@ export function requireProtocol(headers: IncomingHttpHeaders): Pick<Envelope, 'p
     return range;
   }
   const what = header === undefined ? 'sent no version' : `supports ${header}`;
-  const message = `protocol version mismatch: the other side ${what}, this side supports ${OWN_PROTOCOL}; update the older one`;
+  const message = `protocol version mismatch: the other side ${what}, this side supports ${OWN_PROTOCOL}; upgrade the older one, one minor version at a time`;
   throw new PeerRefusedError('version', message);
 }
 
