@@ -1,5 +1,10 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
 
+import { readVerdict, writeVerdict } from '../../adapters/storage/snapshots/verdict-file.ts';
+import type { ChecksumFile } from '../../adapters/storage/snapshots/checksum-file.ts';
+import { storeName } from '../../base/storage/store-identity.ts';
+import { originalSavedAs, standingOf, TRUSTED, UNREADABLE, type Verdict } from '../../base/verdict.ts';
+import { decodeVerdict } from '../../codec/stored-verdict.ts';
 import { removeChecksum } from '../../adapters/storage/snapshots/checksum-file.ts';
 import { amendLog } from '../../adapters/storage/wal/file-log-store.ts';
 import { LogView } from '../../adapters/storage/wal/log-view.ts';
@@ -122,6 +127,13 @@ export interface RecoverQuorumPlan {
   readonly isLogDiscarded: boolean;
   /** The request that `skipEntry` discards. */
   readonly skipped: SkippedEntry | null;
+  /**
+   * The verdict on the survivor's state, which the recovery clears. Unless it is `trusted`, the state has differed from that
+   * of other members and may be wrong. The recovered node serves it, and runs its pending effects and timers.
+   */
+  readonly verdict: 'trusted' | 'split' | 'fenced';
+  /** If a leader's snapshot has replaced a state that differed: the backup of that state, which is not recovered. */
+  readonly originalBackup: string | null;
 }
 
 /** The survivor's Raft state before or after `recoverQuorum`. */
@@ -214,6 +226,8 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * each other. Every entry in the log becomes committed, and none is changed except `skipEntry`. At its first start the node
  * moves its log to `bumpIndex`, so that no log index or fencing token of the old cluster is used again.
  *
+ * A fenced node serves its state again, which may be wrong: see `RecoverQuorumPlan.verdict`.
+ *
  * If several nodes survive, recover the one that `compareStorages` names. It has every write that was acknowledged by a
  * majority that included a survivor, unless that survivor has lost entries (`mayHaveLostEntries`).
  * @throws StorageError if the directory is in use, or cannot be read or written
@@ -248,6 +262,10 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
         await removeChecksum(systemFileSystem, paths.snapshots);
       }
       await amendLog(paths.log, identity, writes);
+      // This comes last: without its verdict, a node that is still a member of the old cluster would serve there.
+      if (await systemFileSystem.exists?.(paths.snapshots)) {
+        await writeVerdict(verdictFile(paths, identity), null);
+      }
     }
     return { plan, isDone: isConfirmed };
   } finally {
@@ -266,8 +284,26 @@ async function prepare(
     const planned = createPlan(scan, options);
     const { skipEntry } = options;
     const skip = skipEntry === undefined ? null : await planSkip(view, scan, { ...options, skipEntry });
-    const plan = { ...planned, skipped: skip?.entry ?? null };
+    const verdict = await storedVerdict(paths, scan.identity);
+    const skipped = skip?.entry ?? null;
+    const plan = { ...planned, skipped, verdict: standingOf(verdict), originalBackup: originalSavedAs(verdict) };
     return { plan, writes: [...(skip?.writes ?? []), ...planWrites(plan, scan)] };
+  });
+}
+
+function verdictFile(paths: StoragePaths, identity: StoreIdentity): ChecksumFile {
+  return { fileSystem: systemFileSystem, directory: paths.snapshots, owner: storeName(identity) };
+}
+
+async function storedVerdict(paths: StoragePaths, identity: StoreIdentity): Promise<Verdict> {
+  if (!(await systemFileSystem.exists?.(paths.snapshots))) {
+    return TRUSTED;
+  }
+  return await readVerdict(verdictFile(paths, identity)).then(decodeVerdict, (error: unknown) => {
+    if (error instanceof CorruptionError) {
+      return UNREADABLE;
+    }
+    throw error;
   });
 }
 
@@ -329,7 +365,7 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, bumpIndex }: R
   }
 }
 
-function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped'> {
+function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped' | 'verdict' | 'originalBackup'> {
   const { nodeId } = options;
   const { paths, identity, hardState, end, committed } = scan;
   const { membership } = scan.membership.effective;

@@ -1,3 +1,4 @@
+import { cp } from 'node:fs/promises';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../../src/base/errors.ts';
@@ -18,6 +19,30 @@ async function firstRejection(node: KvNode): Promise<Error | null> {
 }
 
 describe('recoverQuorum', () => {
+  test('a recovered copy of a fenced node serves its state, and the original stays fenced', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const [first, second, third] = await workspace.three();
+    // Safe: the state is a `Map`.
+    (third.state() as Map<string, number>).set('wrong', 1);
+    const isFenced = (node: KvNode): boolean => node.health().reasons.some(({ code }) => code === 'STATE_DIVERGED');
+    while (!isFenced(third.node)) {
+      await write(first.node, 1);
+    }
+    for (const { node } of [third, second, first]) {
+      await node.shutdown();
+    }
+    const [directory, original] = [workspace.directory(3), `${workspace.directory(3)}-original`];
+    await cp(directory, original, { recursive: true });
+
+    const { plan } = await recoverQuorum({ directory, nodeId: 3 });
+    assert.deepEqual([plan.verdict, plan.originalBackup], ['fenced', null]);
+    const { node } = await workspace.start(3);
+    await node.wait().state('leader');
+    assert.equal(await node.read((state) => Object(state).get('wrong')), 1);
+    assert.equal(isFenced(node), false);
+    assert.equal((await recoverQuorum({ directory: original, nodeId: 3, dryRun: true })).plan.verdict, 'fenced');
+  });
+
   test('keeps every entry of the survivor, which serves alone and rejects the old members', async (t) => {
     const workspace = await Workspace.prepare(t);
     const [first, second, third] = await workspace.three();
