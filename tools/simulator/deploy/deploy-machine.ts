@@ -6,6 +6,7 @@ import type { NodeStorage } from '../../../packages/consensus/src/base/ports/nod
 import type { NodeEvent } from '../../../packages/consensus/src/base/telemetry/events.ts';
 import type { HealthCode } from '../../../packages/consensus/src/base/telemetry/health-reason.ts';
 import { withTuning } from '../../../packages/consensus/src/base/tuning.ts';
+import type { Verdict } from '../../../packages/consensus/src/base/verdict.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import { ConsensusNodeBuilder } from '../../../packages/consensus/src/node/consensus-node-builder.ts';
@@ -26,6 +27,8 @@ export interface DeployMachineDeps {
   /** Called after each callback of the process. */
   readonly onSettled: () => void;
   readonly onEvent: (id: NodeId, event: NodeEvent) => void;
+  /** Called when a process starts, and whenever its verdict has changed. */
+  readonly onVerdict: (verdict: Verdict) => void;
   readonly onViolation: (property: string, message: string) => void;
 }
 
@@ -54,6 +57,7 @@ export class DeployMachine {
   readonly #disk: SimDisk;
   #starts = 0;
   #hasCrashed = false;
+  #verdict: Verdict | null = null;
   #kill: (() => void) | null = null;
 
   constructor(id: NodeId, release: Release, deps: DeployMachineDeps) {
@@ -66,6 +70,11 @@ export class DeployMachine {
 
   has(code: HealthCode): boolean {
     return this.running?.node.health().reasons.some((reason) => reason.code === code) === true;
+  }
+
+  /** Adds latency to every sync; 0 removes it. */
+  slowDownSyncs(extraMs: number): void {
+    this.#disk.conditions.slowDown(extraMs);
   }
 
   /** Starts `release`. Resolves with the error if the start is refused. */
@@ -123,13 +132,19 @@ export class DeployMachine {
     this.#kill?.();
     this.#kill = null;
     this.running = null;
+    this.#verdict = null;
     this.#disk.crash(mayCutPower);
   }
 
   #onSettled(): void {
     const { running } = this;
     if (running !== null) {
-      this.oracle.settled(running.node.raft.runtime.group.applyQueue.isFenced, running.ledger);
+      const { group, stateCheck } = running.node.raft.runtime;
+      this.oracle.settled(group.applyQueue.isFenced, running.ledger);
+      if (stateCheck.verdict !== this.#verdict) {
+        this.#verdict = stateCheck.verdict;
+        this.#deps.onVerdict(stateCheck.verdict);
+      }
     }
     this.#deps.onSettled();
   }
