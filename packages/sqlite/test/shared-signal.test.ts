@@ -4,6 +4,7 @@ import { describe, test } from 'node:test';
 import { MessageChannel } from 'node:worker_threads';
 import { ThreadRpc } from '../src/node/thread/thread-rpc.ts';
 import { awaitWithTimeout } from '../src/replica/waiting-transaction.ts';
+import { SYSTEM_TIME } from '../src/sql/system/pause.ts';
 
 /** `call` must resolve if `ends` is true, and otherwise wait for its signal. */
 async function assertShared(call: (signal: AbortSignal, ends: boolean) => Promise<unknown>): Promise<void> {
@@ -22,7 +23,9 @@ describe('a shared signal gets one listener', () => {
   test('and aborts all transactions that use it', async () => {
     await assertShared((signal, ends) => {
       const { promise, reject } = Promise.withResolvers<void>();
-      return awaitWithTimeout(() => ({ done: ends ? Promise.resolve() : promise, abort: reject }), { signal });
+      return awaitWithTimeout(SYSTEM_TIME.timers, () => ({ done: ends ? Promise.resolve() : promise, abort: reject }), {
+        signal,
+      });
     });
   });
 

@@ -60,7 +60,7 @@ export class ApplyBuffer implements PageSource {
   }
 
   /**
-   * Atomically adds a batch. Returns the numbers of its pages.
+   * Atomically adds a batch. Returns the numbers of the pages that it changes.
    * @throws ReplicaFileError `DIVERGED` unless the database then has the checksum `expected`
    */
   add({ read, length, pageCount }: PageStream, expected: Checksum): readonly number[] {
@@ -76,6 +76,7 @@ export class ApplyBuffer implements PageSource {
     const hashOf = (number: number): bigint => this.#pages.get(number)?.hash ?? hashes.hashOf(number);
     const state = stateAfter({ sum, usedPages, hashOf }, { pages, pageCount });
     checkApplied(formatChecksum(state.sum), expected);
+    const changed = pages.filter(({ number, hash }) => hash !== hashOf(number));
     // The batch shrinks the database, and a commit cannot contain pages beyond its end.
     if (pageCount < this.pageCount) {
       this.append();
@@ -85,7 +86,7 @@ export class ApplyBuffer implements PageSource {
     }
     this.#pageCount = pageCount;
     this.#state = state;
-    return pages.map(({ number }) => number);
+    return changed.map(({ number }) => number);
   }
 
   /** Appends the buffered pages to the file. If that fails, they remain buffered. */

@@ -23,7 +23,7 @@ async function open(path: string): Promise<{ readonly state: SqliteStateMachine;
   const state = new SqliteStateMachine(path);
   const file = localFile(state);
   await file.open(IDENTITY);
-  state.connect({ propose: async (batch) => (await file.apply([{ batch, applied: APPLIED }]))[0] ?? 'rejected' });
+  state.connect({ propose: async (entry) => (await file.apply([{ entry, applied: APPLIED }]))[0] ?? 'rejected' });
   return { state, file };
 }
 

@@ -122,7 +122,7 @@ describe('SQL means what it means in SQLite', () => {
     const next = database.begin();
     first.run(sql`INSERT INTO item (text) VALUES ('a')`);
     await first.commit();
-    assert.notEqual((await next).readStartingBatchId(), reader.readStartingBatchId());
+    assert.notEqual((await next).dataVersion, reader.dataVersion);
   });
 
   test('a setting can be read, and incremental_vacuum frees every page', async (t) => {

@@ -20,9 +20,11 @@ export class ManualDatabase extends BaseDatabase {
   readonly #log: Entry[];
   /** Replace it to withhold or refuse entries. */
   propose: (entry: Uint8Array) => unknown = (entry) => this.append(entry);
+  /** Called for each linearizable read, which by default applies nothing. */
+  onRead: () => void = () => undefined;
 
   private constructor(path: string, log: Entry[], machine: SqliteStateMachine) {
-    super(new DatabaseReader(async () => undefined, machine), machine, {
+    super(new DatabaseReader(async () => this.onRead(), machine), machine, {
       timeoutMs: TIMEOUT_MS,
       maxIdempotencyKeys: 10,
     });

@@ -67,8 +67,7 @@ class Workload {
       }
     } catch (error) {
       assert.match(Object(error).code, fails ? /^SQLITE_|^TIMEOUT$/ : /^TIMEOUT$/, String(error));
-      // A synchronous transaction that fails its whole batch reports that without a log entry.
-      last = Object(error).code === 'TIMEOUT' || isSync ? 0 : last;
+      last = Object(error).code === 'TIMEOUT' ? 0 : last;
     }
     this.seen.add(last);
     this.runningCount -= 1;

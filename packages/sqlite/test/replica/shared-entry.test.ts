@@ -15,7 +15,7 @@ import { knexConfig } from '../../src/orm/knex.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
 import { PrismaReplicated } from '../../src/orm/prisma.ts';
 import { decodeEnvelope } from '../../src/replica/envelope.ts';
-import { APPEND_MS, JOIN_MS } from '../../src/replica/shared-entry.ts';
+import { APPEND_MS, JOIN_MS } from '../../src/replica/pending-entry.ts';
 import { REQUEST_INTERVAL_MS } from '../../src/replica/write-token.ts';
 import { sql } from '../../src/sql/sql.ts';
 import type { View } from '../../src/sql/view.ts';

@@ -55,7 +55,7 @@ export class NumberMachine implements StateMachine<number, ApplyOutcome> {
     // A closed machine cannot execute a batch, so let it throw its own error.
     const command = this.#isClosed ? null : commands.next();
     const batch = command === null ? null : await this.#batchFor(command.request);
-    const [outcome] = this.#machine.applySteps([{ batch, applied: commands.applied }]);
+    const [outcome] = this.#machine.applySteps([{ entry: batch, applied: commands.applied }]);
     if (outcome !== undefined) {
       // The suite expects the same result on every machine, including the one that executed the batch.
       commands.respond(outcome === 'confirmed' ? 'applied' : outcome);

@@ -6,12 +6,12 @@ import type { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-
 
 const CODEC = msgpackCodec<Uint8Array, unknown>();
 
-/** The payload of each normal entry is one encoded batch. The membership does not change. */
+/** The payload of each normal entry is one entry of a writer. The membership does not change. */
 export function applyEntries(machine: SqliteStateMachine, entries: readonly Entry[]): Outcomes {
   const { membership } = machine.applied();
   return machine.applySteps(
     entries.map(({ logId, timeMs, kind, payload }) => ({
-      batch: kind === 'normal' ? CODEC.decodeRequest(payload) : null,
+      entry: kind === 'normal' ? CODEC.decodeRequest(payload) : null,
       applied: { lastApplied: logId, lastTimeMs: timeMs, membership },
     })),
   );

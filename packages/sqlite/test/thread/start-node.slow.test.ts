@@ -112,7 +112,7 @@ describe('the node of a database', () => {
     await database.run(sql`INSERT INTO item (text) VALUES (hex(randomblob(1000000)))`);
     assert.deepEqual(database.get(sql`SELECT length(text) AS size FROM item`)?.['size'], 2_000_000);
     const payloads = apply.mock.calls.flatMap((call) =>
-      call.arguments[0].flatMap(({ batch }) => (batch === null ? [] : [batch])),
+      call.arguments[0].flatMap(({ entry }) => (entry === null ? [] : [entry])),
     );
     const checked = validate.mock.calls.map((call) => call.arguments[0]);
     for (const copies of [payloads, checked]) {

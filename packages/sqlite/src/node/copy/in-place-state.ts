@@ -37,7 +37,7 @@ import { fileId, releaseBuffer, retryTransient } from 'zlayer-consensus/toolkit'
 import { checksumsPathOf } from '../../file/page-checksums.ts';
 import type { ApplyOutcome } from '../../replica/replica.ts';
 import {
-  checkBatch,
+  checkEntry,
   NOTHING_APPLIED,
   type Outcomes,
   respondAll,
@@ -128,7 +128,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   validate(entry: unknown): void {
-    checkBatch(entry);
+    checkEntry(entry);
     // The library decoded this copy only for validation.
     releaseBuffer(entry);
   }
@@ -307,6 +307,6 @@ function targetFor({ lastLogId, membership: { membership } }: SnapshotMeta): Cop
   return { atLeast: lastLogId.index, membership };
 }
 
-function resultOfDuplicate({ batch }: Step): ApplyOutcome | undefined {
-  return batch === null ? undefined : 'duplicate';
+function resultOfDuplicate({ entry }: Step): ApplyOutcome | undefined {
+  return entry === null ? undefined : 'duplicate';
 }

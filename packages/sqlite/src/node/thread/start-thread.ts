@@ -4,6 +4,7 @@ import { Worker } from 'node:worker_threads';
 import { type CommonNodeOptions, consoleLogger, FatalError, type Logger, StoppedError } from 'zlayer-consensus';
 import type { AccessCall, Identity } from 'zlayer-consensus/ports';
 import { adaptLogger, checkAccess } from 'zlayer-consensus/toolkit';
+import { withoutCaller } from '../../sql/system/async-context.ts';
 import { callFunctions, type Outcomes, refreshFunctions } from './function-options.ts';
 import type { NodeProxy } from './node-proxy.ts';
 import { type Caller, type Handlers, ThreadRpc, typedCall } from './thread-rpc.ts';
@@ -49,7 +50,16 @@ export interface ApplicationSide {
   close(): Promise<unknown>;
 }
 
+/** The thread works for all callers, so its calls to this one run in the context of none. */
 export function startThread<Calls>(
+  program: 'node' | 'host',
+  options: CommonNodeOptions,
+  side: ApplicationSide,
+): Thread<Calls> {
+  return withoutCaller(() => createThread(program, options, side));
+}
+
+function createThread<Calls>(
   program: 'node' | 'host',
   { logger: given, signal, authorize, ...options }: CommonNodeOptions,
   side: ApplicationSide,

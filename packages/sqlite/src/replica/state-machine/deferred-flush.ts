@@ -6,18 +6,20 @@
  * The library considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
  * and reads that promise freshness must fail until a copy replaces the file.
  */
-import { after } from '../../sql/system/pause.ts';
+import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 export const FLUSH_DELAY_MS = 100;
 
 export class DeferredFlush {
+  readonly #timers: Timers;
   readonly #flush: () => void;
   readonly #onFailure: () => void;
   /** Null unless a flush is scheduled. */
-  #cancelTimer: (() => void) | null = null;
+  #timer: TimerHandle | null = null;
   #failure: { readonly error: unknown } | null = null;
 
-  constructor({ flush, onFailure }: { readonly flush: () => void; readonly onFailure: () => void }) {
+  constructor(timers: Timers, { flush, onFailure }: { readonly flush: () => void; readonly onFailure: () => void }) {
+    this.#timers = timers;
     this.#flush = flush;
     this.#onFailure = onFailure;
   }
@@ -28,16 +30,16 @@ export class DeferredFlush {
 
   /** Call when a batch has been buffered. */
   schedule(): void {
-    this.#cancelTimer ??= after(FLUSH_DELAY_MS, () => this.tryNow());
+    this.#timer ??= this.#timers.setTimer(FLUSH_DELAY_MS, () => this.tryNow());
   }
 
   /** Flushes if a flush is scheduled. Never throws, so the caller may see an older state afterwards. */
   tryNow(): void {
-    if (this.#cancelTimer === null) {
+    if (this.#timer === null) {
       return;
     }
-    this.#cancelTimer();
-    this.#cancelTimer = null;
+    this.#timer.cancel();
+    this.#timer = null;
     try {
       this.#flush();
     } catch (error) {

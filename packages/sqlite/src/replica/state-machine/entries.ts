@@ -8,33 +8,33 @@ import type { ApplyOutcome } from '../replica.ts';
 export const SNAPSHOT_CODEC_ID = 'zlayer-sqlite/1';
 
 /** Rejects a proposal that is not a byte array, before it reaches the log. */
-export function checkBatch(entry: unknown): asserts entry is Uint8Array {
+export function checkEntry(entry: unknown): asserts entry is Uint8Array {
   if (types.isUint8Array(entry)) {
     return;
   }
-  throw new TypeError('the proposal is not a transaction batch: use `Database.transaction` instead of `propose`');
+  throw new TypeError('the proposal is not an entry of a database: use `Database.transaction` instead of `propose`');
 }
 
-/** A batch to apply, and the position that the file has afterwards. Without a batch, only the position changes. */
+/** An entry to apply (envelope.ts), and the position that the file has afterwards. Without one, only the position changes. */
 export interface Step {
-  readonly batch: Uint8Array | null;
+  readonly entry: Uint8Array | null;
   readonly applied: AppliedState;
 }
 
-/** The outcome of each step; `undefined` for a step without a batch. */
+/** The outcome of each step; `undefined` for a step without an entry. */
 export type Outcomes = readonly (ApplyOutcome | undefined)[];
 
 /** Takes all commands of a call at once, because they are applied together. */
 export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonly Step[] {
   const steps: Step[] = [];
   for (let command = commands.next(); command !== null; command = commands.next()) {
-    // A request that is not binary data becomes an empty batch, which the replica rejects.
-    const batch = types.isUint8Array(command.request) ? command.request : new Uint8Array(0);
-    steps.push({ batch, applied: commands.applied });
+    // A request that is not binary data becomes an empty entry, which the replica rejects.
+    const entry = types.isUint8Array(command.request) ? command.request : new Uint8Array(0);
+    steps.push({ entry, applied: commands.applied });
   }
   const { applied } = commands;
   const isLast = steps.at(-1)?.applied.lastApplied.index === applied.lastApplied.index;
-  return isLast ? steps : [...steps, { batch: null, applied }];
+  return isLast ? steps : [...steps, { entry: null, applied }];
 }
 
 export function respondAll(commands: Commands<Uint8Array, ApplyOutcome>, outcomes: Outcomes): void {
