@@ -1,0 +1,71 @@
+/** Bugs in the writer of replicated SQLite that the simulator must catch. */
+import assert from 'node:assert/strict';
+import type { Mutant } from '../mutant.ts';
+import { SQLITE_MUTANTS } from './sqlite.ts';
+
+const REPLICA = 'packages/sqlite/src/replica/replica.ts';
+
+const options = { workload: 'sqlite' } as const;
+
+/** Gives the simulator a mutant of shared entries that a test also catches. */
+function simulated(name: string, outcomes: NonNullable<Mutant['outcomes']> = ['safety']): Mutant {
+  const { bug, origin, patches } = SQLITE_MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(name);
+  return { name: `${name}-simulated`, bug, origin, patches, options, outcomes };
+}
+
+export const SQLITE_WRITER_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'sqlite-error-from-stale-state',
+    bug: 'An error that rolls back the whole SQLite transaction is reported without a log entry.',
+    origin: 'release 0.2.0, where valid inserts on followers failed a deferred foreign key',
+    patches: [{ file: REPLICA, search: 'runs.length === 1 && !ConsensusError.is(error)', replace: 'false' }],
+    options,
+  },
+  {
+    name: 'sqlite-error-from-other-caller',
+    bug: 'SQLITE_FULL fails all transactions that ran together, although one of them has caused it.',
+    origin: 'release 0.2.0, with an exhausted AUTOINCREMENT',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/transaction-queue.ts',
+        search: 'error instanceof NoSpaceError',
+        replace: 'error instanceof NoSpaceError || Object(error).errcode === 13',
+      },
+    ],
+    options,
+  },
+  {
+    name: 'sqlite-busy-without-change',
+    bug: "Another node's empty batch counts as a change, so a deferred transaction gets SQLITE_BUSY for nothing.",
+    origin: 'release 0.2.0, where GORM committed 3 of 200 transactions',
+    patches: [{ file: REPLICA, search: 'this.#changedPages.length > 1', replace: 'this.#changedPages.length > 0' }],
+    options,
+  },
+  {
+    name: 'sqlite-busy-misses-change',
+    bug: "Another node's write does not count as a change, so a deferred transaction commits on an outdated read.",
+    origin: 'SQLite: SQLITE_BUSY_SNAPSHOT',
+    patches: [{ file: REPLICA, search: 'this.#changedPages.length > 1', replace: 'this.#changedPages.length < 0' }],
+    options,
+  },
+  {
+    name: 'sqlite-lease-restarts-turn',
+    bug: 'Each lease restarts the turn of a crashed holder of the token, so a restarted node never writes again.',
+    origin: 'release 0.2.0; found by the simulator',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/write-token.ts',
+        search: 'this.#usedMsOf.set(first, this.#clock.nowMs() - this.#sinceMs);',
+        replace: '',
+      },
+    ],
+    options,
+    outcomes: ['liveness'],
+  },
+  simulated('sqlite-shared-failure-fails-others', ['crash']),
+  simulated('sqlite-shared-rollback-does-not-wait'),
+  simulated('sqlite-shared-reader-sees-pending'),
+  simulated('sqlite-shared-commit-is-requeued'),
+  simulated('sqlite-shared-recovery-undoes-one-commit', ['crash']),
+  simulated('sqlite-shared-entry-grows-after-shrinking', ['crash']),
+];

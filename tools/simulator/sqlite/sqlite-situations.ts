@@ -1,0 +1,25 @@
+/** The situations that the workload `sqlite` exists to reach. */
+
+export const SQLITE_SITUATIONS = [
+  'batch undone by that of another node',
+  'duplicate entry',
+  'part of a large batch',
+  'transaction repeated under the lease',
+  'open transaction lost after it had begun',
+  'commit lost with the lease',
+  'transaction on top of a pending batch',
+  'transaction lost with the batch below it',
+  'error under a lease that is older than its call',
+  'error that rolls back the whole SQLite transaction',
+  'error of a stale attempt withheld',
+  'SQLITE_BUSY',
+  'commit of a deferred transaction',
+  'unknown outcome that was applied',
+  'unknown outcome that was not applied',
+  'crash with a transaction in the file',
+  'torn WAL',
+  'snapshot installed',
+  'graceful restart',
+] as const;
+
+export type SqliteSituation = (typeof SQLITE_SITUATIONS)[number];
