@@ -52,6 +52,17 @@ describe('functions and extensions', () => {
 
   test('are checked before the node starts', async (t) => {
     await assert.rejects(openAlone(t, { extensions: ['/absent.so'] }), /cannot load the SQLite extension \/absent.so/);
-    await assert.rejects(openAlone(t, { functions: { RandomBlob: () => 1 } }), /cannot be replaced/);
+    await assert.rejects(openAlone(t, { functions: { Changes: () => 1 } }), /cannot be replaced/);
+  });
+
+  test('may replace the functions of SQLite, because replication uses none', async (t) => {
+    const constant = { call: () => 1, varargs: true };
+    const functions = Object.fromEntries(
+      ['abs', 'hex', 'lower', 'random', 'randomblob'].map((name) => [name, constant]),
+    );
+    const database = await openAlone(t, { functions });
+    await database.exec('CREATE TABLE other (a)');
+    await database.run(sql`INSERT INTO other VALUES (random())`);
+    assert.deepEqual(database.all(sql`SELECT a FROM other`), [{ a: 1 }]);
   });
 });

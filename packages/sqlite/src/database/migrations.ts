@@ -9,7 +9,7 @@ import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-m
 import { Connection } from '../sql/connection.ts';
 import { isClusterError, isCorruption } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
-import type { View } from '../sql/view.ts';
+import { View } from '../sql/view.ts';
 import { type Migrations, readMigrations, UP_FILE, upMigrationsOf, upSectionsOf } from './migration-files.ts';
 import { checkForeignKeys, runMigrationScript, runTransaction, type Transaction } from './transaction.ts';
 
@@ -103,7 +103,7 @@ export async function migrate(
     await confirmFile(node, state, signal);
     return await readPending();
   });
-  const withheld = findWithheld(state.view, plan);
+  const withheld = View.readOwnTables(state.view, () => findWithheld(state.view, plan));
   if (withheld.length > 0) {
     logger.warn({ migrations: withheld }, describeWithheld(withheld));
   }
@@ -204,6 +204,10 @@ function describeWithheld(names: readonly string[]): string {
  * Drizzle, which record them by name and by SHA-256 respectively.
  */
 export function findPending(view: View, plan: MigrationPlan): readonly (readonly [name: string, text: string])[] {
+  return View.readOwnTables(view, () => listPending(view, plan));
+}
+
+function listPending(view: View, plan: MigrationPlan): ReturnType<typeof findPending> {
   const read = (table: string, text: string): unknown[] =>
     hasTable(view, table) ? view.prepare(text).pluck().all() : [];
   const names = read(

@@ -41,6 +41,7 @@ import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { DatabaseSync } from '../sql/system/node-sqlite.ts';
 import { randomId } from '../sql/system/random-id.ts';
+import { SQLITE_CORRUPT } from '../sql/unreadable-schema.ts';
 import { CopyVerifier } from './copy-format.ts';
 import { type Checksum, checksumsPathOf, formatChecksum, hashPage, type PageChecksums } from './page-checksums.ts';
 
@@ -92,8 +93,7 @@ function emptyDatabase(pageBytes: number): Uint8Array {
 
 /** A copy is synced in steps of this size. One huge sync would delay the syncs of the Raft log, and so all writes. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
-/** SQLite result codes. */
-export const SQLITE_CORRUPT = 11;
+/** SQLite's result code for a file that is not a database. */
 const SQLITE_NOTADB = 26;
 
 /** Runs `writeCopy` and `installCopy`. Safe for concurrent backups to the same path: the last one to finish wins. */

@@ -11,6 +11,7 @@ import type { LogIndex } from 'zlayer-consensus';
 import { recoveryIndex } from 'zlayer-consensus/toolkit';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
+import { despiteSchema } from '../sql/unreadable-schema.ts';
 import { readPosition } from './position.ts';
 import { decodeAppliedState } from './state-machine/entries.ts';
 
@@ -19,7 +20,9 @@ const READ = sql`SELECT value FROM zlayer_offset`;
 
 /** Returns the stored offset, or 0 if the database was not imported. */
 export function readOffset(connection: Connection): number {
-  return connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ)).value);
+  return despiteSchema(connection.database, () =>
+    connection.get(HAS_TABLE) === undefined ? 0 : Number(Object(connection.get(READ)).value),
+  );
 }
 
 /**

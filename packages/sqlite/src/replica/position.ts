@@ -6,6 +6,8 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { Checksum } from '../file/page-checksums.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
+import { randomId } from '../sql/system/random-id.ts';
+import { despiteSchema } from '../sql/unreadable-schema.ts';
 
 export interface Position {
   /** Random ID of the latest batch; 32 zeros before the first batch. */
@@ -33,13 +35,13 @@ const NO_POSITION: Position = {
 const CREATE = `CREATE TABLE IF NOT EXISTS zlayer_position
   (id INTEGER PRIMARY KEY, batch_id TEXT NOT NULL, previous_id TEXT NOT NULL, previous_checksum TEXT NOT NULL,
   applied_before BLOB NOT NULL)`;
-const MOVE = `REPLACE INTO zlayer_position VALUES (0, lower(hex(randomblob(16))), ?, ?, ?) RETURNING batch_id`;
+const MOVE = `REPLACE INTO zlayer_position VALUES (0, ?, ?, ?, ?)`;
 const HAS_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'`;
 const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, previous_checksum AS previousChecksum,
   applied_before AS appliedBefore FROM zlayer_position`;
 
 export function readPosition(connection: Connection): Position {
-  const row = connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ);
+  const row = despiteSchema(connection.database, () => connection.get(HAS_TABLE) && connection.get(READ));
   // Safe: READ selects exactly these fields.
   return (row as Position | undefined) ?? NO_POSITION;
 }
@@ -51,5 +53,8 @@ export function movePosition(
 ): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();
-  return String(connection.prepareOwn(MOVE).get(previousId, previousChecksum, appliedBefore)?.['batch_id']);
+  // Not drawn in SQL, where an extension could replace the functions.
+  const batchId = randomId(16);
+  connection.prepareOwn(MOVE).get(batchId, previousId, previousChecksum, appliedBefore);
+  return batchId;
 }

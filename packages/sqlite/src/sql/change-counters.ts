@@ -7,6 +7,7 @@
  * covers views, triggers and column defaults, on every version of Node.js.
  */
 import type { DatabaseSync, StatementResultingChanges, StatementSync } from 'node:sqlite';
+import { despiteSchema } from './unreadable-schema.ts';
 
 /** The temporary table that `reset` writes. Callers must not change it. */
 export const COUNTERS_TABLE = 'zlayer_counters';
@@ -28,7 +29,7 @@ export class ChangeCounters {
     this.#database = database;
     database.function('last_insert_rowid', () => this.#lastInsertRowid());
     database.function('changes', () => this.#changes());
-    this.#probe = database.prepare('SELECT total_changes() AS total');
+    this.#probe = despiteSchema(database, () => database.prepare('SELECT total_changes() AS total'));
     this.#probe.setReadBigInts(true);
   }
 

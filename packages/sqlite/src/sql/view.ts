@@ -3,6 +3,7 @@ import { BOOLEAN, checkOptions, type OptionRules } from 'zlayer-consensus/toolki
 import type { Connection, StatementResult } from './connection.ts';
 import { type Parameter, Prepared, type PrepareOptions } from './prepared.ts';
 import type { Sql, SqlValue } from './sql.ts';
+import { despiteSchema } from './unreadable-schema.ts';
 
 /** A result row, keyed by column name. */
 export interface Row {
@@ -26,6 +27,11 @@ export class View {
   /** The connection on which the view's statements run. @internal */
   static connectionOf(view: View): Connection {
     return view.#connection();
+  }
+
+  /** Runs the package's own queries, even if SQLite cannot parse the application's schema. @internal */
+  static readOwnTables<T>(view: View, read: () => T): T {
+    return despiteSchema(view.#connection().database, read);
   }
 
   /** Runs `query` and returns its first row, or undefined if there is none. */

@@ -1,0 +1,47 @@
+/**
+ * Keeps the package's own statements working while SQLite cannot parse the application's schema. That happens if another
+ * node has created an index on a function that this one declares differently, or has a newer SQLite. SQLite then fails
+ * every statement that needs any table, and most pragmas.
+ */
+import type { DatabaseSync } from 'node:sqlite';
+import { isError } from 'zlayer-consensus/toolkit';
+
+/** SQLite's result code for a damaged file, and also for a schema that it cannot parse. */
+export const SQLITE_CORRUPT = 11;
+
+/** Node.js 24 does not allow the pragmas of the schema in defensive mode. Node.js 22 has no such mode. */
+export function withoutDefenses<T>(database: DatabaseSync, run: () => T): T {
+  const { enableDefensive }: { readonly enableDefensive?: (isEnabled: boolean) => void } = Object(database);
+  enableDefensive?.call(database, false);
+  try {
+    return run();
+  } finally {
+    enableDefensive?.call(database, true);
+  }
+}
+
+/**
+ * Calls `run`. If the schema cannot be parsed, calls it again while SQLite skips the objects that it cannot parse:
+ * https://sqlite.org/pragma.html#pragma_writable_schema. `run` must not write to the application's tables, whose indexes
+ * may be among those.
+ * @param onError receives the error of the first call, if there is a second
+ */
+export function despiteSchema<T>(database: DatabaseSync, run: () => T, onError?: (error: Error) => void): T {
+  try {
+    return run();
+  } catch (error) {
+    if (!(isError(error) && 'errcode' in error && error.errcode === SQLITE_CORRUPT)) {
+      throw error;
+    }
+    onError?.(error);
+  }
+  return withoutDefenses(database, () => {
+    database.exec('PRAGMA writable_schema = on');
+    try {
+      return run();
+    } finally {
+      // Discards the partial schema, so that no statement of the application runs on it.
+      database.exec('PRAGMA writable_schema = reset');
+    }
+  });
+}
