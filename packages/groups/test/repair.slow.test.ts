@@ -205,7 +205,7 @@ test('a replica whose state machine finds corruption when it wakes is replaced',
 
 test('a host logs why it cannot compare its replicas with those of another', async () => {
   const hosts = await startWithGroups(1);
-  hosts.host(3).parts.repair.handle = () => assert.fail('a bug');
+  hosts.host(3).parts.repair.positionOf = () => assert.fail('a bug');
   await write(hosts, '0', 'x');
   const isLogged = (): boolean => /replica-positions to host 3 failed.*a bug/.test(hosts.logLines.join('\n'));
   await hosts.until(isLogged, 'the warning');

@@ -4,11 +4,9 @@ import type { LogIndex } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import { abortable, schema as is, type Schema } from 'zlayer-consensus/toolkit';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
+import { bodyOf, type RemoteMethod } from './remote-method.ts';
 import type { Replicas } from './replicas.ts';
 import type { ReplicaId } from './shared-network.ts';
-
-/** The remote method that calls `ProgressService.poll`. */
-export const REPLICA_PROGRESS = 'replica-progress';
 
 /** The number of groups that one host can watch. Each poll names all of those that have a replica on the other host. */
 export const WATCHED_GROUPS_MAX = 10_000;
@@ -27,12 +25,12 @@ export interface Progress {
 /** A replica, and the `textOf` the progress that the caller knows, or `null`. */
 export type ProgressQuery = ReplicaId & { readonly known: string | null };
 
-export const progressQueries: Schema<readonly ProgressQuery[]> = is.array(
+const progressQueries: Schema<readonly ProgressQuery[]> = is.array(
   is.object<ProgressQuery>({ group: is.counter, generation: is.counter, known: is.nullable(is.string) }),
   WATCHED_GROUPS_MAX,
 );
 
-export const progressList: Schema<readonly Progress[]> = is.array(
+const progressList: Schema<readonly Progress[]> = is.array(
   is.object<Progress>({
     index: is.counter,
     changedIndex: is.nullable(is.counter),
@@ -41,6 +39,13 @@ export const progressList: Schema<readonly Progress[]> = is.array(
   }),
   WATCHED_GROUPS_MAX,
 );
+
+/** The remote method that calls `ProgressService.poll`. */
+export const REPLICA_PROGRESS: RemoteMethod<readonly ProgressQuery[], readonly Progress[]> = {
+  name: 'replica-progress',
+  request: bodyOf(progressQueries),
+  response: bodyOf(progressList),
+};
 
 export function textOf({ index, changedIndex, mark, isReliable }: Progress): string {
   return `${index} ${changedIndex} ${mark} ${isReliable}`;

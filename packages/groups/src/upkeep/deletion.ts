@@ -14,8 +14,9 @@ import type { Catalogue } from '../catalogue/catalogue.ts';
 import { type GroupRecord, isRemoved } from '../catalogue/catalogue-state.ts';
 import { labelOf } from '../catalogue/names.ts';
 import type { SharedLog } from '../log/shared-log.ts';
+import { EMPTY_BODY, type RemoteMethod, serve } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
-import type { Maintenance, Router } from '../routing/router.ts';
+import type { Maintenance, MaintenanceCall, Router } from '../routing/router.ts';
 
 export interface DeletionDeps {
   readonly node: NodeHandle;
@@ -25,14 +26,16 @@ export interface DeletionDeps {
   readonly router: Router;
 }
 
-export const SEAL = 'seal';
-
-const NO_BYTES = new Uint8Array(0);
-
-export const seal: Maintenance = async (leader, _body, limit) => {
-  await leader.seal(limit);
-  return NO_BYTES;
+export const SEAL: RemoteMethod<null, null> = {
+  name: 'seal',
+  request: EMPTY_BODY,
+  response: EMPTY_BODY,
 };
+
+export const seal: Maintenance = serve(SEAL, async (_request, { replica, limit }: MaintenanceCall) => {
+  await replica.seal(limit);
+  return null;
+});
 
 export class Deletion {
   readonly #deps: DeletionDeps;
@@ -99,7 +102,7 @@ export class Deletion {
   async #finish(record: GroupRecord, deadline: Deadline): Promise<void> {
     const { catalogue, router } = this.#deps;
     try {
-      await router.maintain(record, SEAL, NO_BYTES, deadline);
+      await router.maintain(record, SEAL, null, deadline);
     } catch (error) {
       // Another call has finished this deletion.
       if (ConsensusError.is(error) && error.code === 'NO_GROUP') {

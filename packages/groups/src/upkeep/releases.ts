@@ -16,6 +16,7 @@ import { labelOf } from '../catalogue/names.ts';
 import { type OwnStores, replicaIn } from '../catalogue/own-stores.ts';
 import { inSteps } from '../catalogue/scan.ts';
 import type { GroupSummary, SharedLog } from '../log/shared-log.ts';
+import { bodyOf, type RemoteMethod } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 
 export interface ReleasesDeps {
@@ -26,7 +27,11 @@ export interface ReleasesDeps {
 }
 
 /** The remote method that returns a host's part of `Releases.listPending`. */
-export const PENDING_UPGRADES = 'pending-upgrades';
+export const PENDING_UPGRADES: RemoteMethod<number, readonly number[]> = {
+  name: 'pending-upgrades',
+  request: bodyOf(is.counter),
+  response: bodyOf(is.array(is.counter)),
+};
 
 /** The replicas of one host that need an older version than the active one. */
 export interface Outdated {
@@ -37,8 +42,6 @@ export interface Outdated {
 
 /** Keeps a response below 100 kB. */
 const PAGE_IDS_MAX = 10_000;
-
-const groupIds = is.array(is.counter);
 
 interface Stored {
   readonly record: GroupRecord;
@@ -120,28 +123,25 @@ export class Releases {
     return firstPage(pages.flat());
   }
 
-  /** Handles `PENDING_UPGRADES` from a host that the caller has authenticated. */
-  async handle(body: Uint8Array): Promise<Uint8Array> {
+  /** Returns this host's part of `listPending`. */
+  async ownPending(after: number): Promise<readonly number[]> {
     const { catalogue, replicas } = this.#deps;
-    const after = is.decodeBody(is.counter, body);
     // With an older copy of the catalogue, the replicas would seem to be up to date.
     await catalogue.sync(catalogue.newDeadline());
     const isPending = (stored: Stored): boolean =>
       this.#isOutdated(stored) || (stored.summary.needsReplay && !replicas.awake.has(stored.record.id));
-    return is.encodeBody(groupIds, firstPage((await this.#find(isPending, after)).map(({ id }) => id)));
+    return firstPage((await this.#find(isPending, after)).map(({ id }) => id));
   }
 
   /** Retries for half of the remaining time, because the host may still be starting after the deployment. */
   async #ask(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
-    const { node, replicas } = this.#deps;
-    const { nodeId, clock, timers, config } = node.env;
-    const body = is.encodeBody(is.counter, after);
+    const { nodeId, clock, timers, config } = this.#deps.node.env;
     const deadline = new Deadline(clock, { signal }, Math.max(1, Math.floor(remainingMs / 2)));
     do {
-      const request = { method: PENDING_UPGRADES, body, timeoutMs: deadline.rest.timeoutMs };
-      const response = await (host === nodeId ? this.handle(body) : askHost(node, replicas, host, request));
-      if (response !== null) {
-        return is.decodeBody(groupIds, response);
+      const call = { request: after, timeoutMs: deadline.rest.timeoutMs };
+      const ids = await (host === nodeId ? this.ownPending(after) : askHost(this.#deps, host, PENDING_UPGRADES, call));
+      if (ids !== null) {
+        return ids;
       }
       await sleep(timers, config.heartbeatIntervalMs, signal);
     } while (deadline.remainingMs > 0);

@@ -6,6 +6,7 @@ import { Kysely } from 'kysely';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import { memoryKind, startHost } from 'zlayer-groups';
 import { until } from '../../../../test/support/until.ts';
+import { SEAL } from '../../../groups/src/upkeep/deletion.ts';
 import { sql } from '../../src/index.ts';
 import { ReplicatedDialect } from '../../src/orm/kysely.ts';
 import { DatabaseSync } from '../../src/sql/system/node-sqlite.ts';
@@ -223,7 +224,7 @@ test('a host whose catalogue still lists a sealed database acknowledges no read 
   transaction.run(sql`INSERT INTO item (text) VALUES ('a')`);
   const { router, catalogue, node } = shops.host(1).parts;
   const record = catalogue.find({ kind: 'shop', key: 'sealed' }) ?? assert.fail();
-  await router.maintain(record, 'seal', new Uint8Array(0), new Deadline(node.raft.runtime.env.clock, {}, 60_000));
+  await router.maintain(record, SEAL, null, new Deadline(node.raft.runtime.env.clock, {}, 60_000));
   await assert.rejects(transaction.commit(), { code: 'BUSY', limit: 'deletion' });
   // It is retried until its deadline, and the error is that of the last attempt.
   await assert.rejects(database.read(textsOf, { timeoutMs: 100 }), { code: /^(?:BUSY|TIMEOUT|NOT_LEADER)$/ });
