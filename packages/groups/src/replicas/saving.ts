@@ -1,0 +1,108 @@
+/** What a replica saves before it hibernates, stops or is erased, and when its version has changed. */
+
+import { CorruptionError } from 'zlayer-consensus';
+import type { Environment } from 'zlayer-consensus/extension';
+import type { SnapshotReader } from 'zlayer-consensus/ports';
+import { isDisputed, mayOverwrite, recordOf, standingOf, type Verdict } from 'zlayer-consensus/toolkit';
+import type { GroupId, SharedLog } from '../log/shared-log.ts';
+
+/** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
+export const HIBERNATED_ENTRIES_MAX = 64;
+
+/** A group whose log is larger replaces all of it with a snapshot when it hibernates. */
+const HIBERNATED_LOG_BYTES_MAX = 32 * 1024;
+
+/** `no-leader`: the replica is about to stop, because its group has no leader. `version`: it may have a new version. */
+export type Occasion = 'hibernation' | 'no-leader' | 'version' | 'erasure';
+
+/** What is known of a replica. */
+export interface SaveFacts {
+  readonly verdict: Verdict;
+  readonly logBytes: number;
+  /** `null` unless the replica is awake. */
+  readonly awake: {
+    readonly entriesSinceSnapshot: number;
+    readonly hasChecksum: boolean;
+    readonly hasUnsavedRequests: boolean;
+    /** True if it has already tried to save those requests for lack of a leader. */
+    readonly hasTriedToSave: boolean;
+    /** True if its request version is newer than the one that the shared log has recorded. */
+    readonly hasNewVersion: boolean;
+  } | null;
+}
+
+export interface SavePlan {
+  readonly snapshot: boolean;
+  /** Removes all entries that the snapshot covers. */
+  readonly purge: boolean;
+  /** Writes the stored snapshot and the entries after it to a backup. */
+  readonly backup: boolean;
+}
+
+const NOTHING: SavePlan = { snapshot: false, purge: false, backup: false };
+
+export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Occasion): SavePlan {
+  switch (occasion) {
+    case 'erasure':
+      // A disputed state may be the only correct one. With a current snapshot, its restore applies no request again.
+      return { ...NOTHING, snapshot: awake !== null && isDisputed(verdict), backup: !mayOverwrite(verdict, null) };
+    case 'hibernation': {
+      if (awake === null) {
+        return NOTHING;
+      }
+      const isLarge = logBytes > HIBERNATED_LOG_BYTES_MAX;
+      const isLong = awake.entriesSinceSnapshot > HIBERNATED_ENTRIES_MAX;
+      return {
+        ...NOTHING,
+        snapshot: isLong || isLarge || isDisputed(verdict) || awake.hasUnsavedRequests,
+        // A replica that is away then receives the state, and applies no old request with new code. During a split it must
+        // compute its own, because a copy cannot complete a majority.
+        purge: isLarge || (awake.hasChecksum && standingOf(verdict) !== 'split'),
+      };
+    }
+    case 'no-leader':
+      return { ...NOTHING, snapshot: awake?.hasUnsavedRequests === true && !awake.hasTriedToSave };
+    case 'version':
+      // The entries must go too: a new replica would receive them, and its release may no longer have their version.
+      return awake?.hasNewVersion === true ? { ...NOTHING, snapshot: true, purge: true } : NOTHING;
+  }
+}
+
+/** Passes the snapshot of a stopped replica, and its encoded entries after that, to `save`. A corrupt one is skipped. */
+export async function saveStoredReplica(
+  { nodeId, config, logger }: Environment,
+  log: SharedLog,
+  group: GroupId,
+  save: (reader: SnapshotReader | null, tail: Uint8Array) => Promise<string>,
+): Promise<void> {
+  const instanceId = log.summary(group)?.instanceId ?? '';
+  const { logStore, snapshotStore } = log.storage(group, { instanceId, clusterId: null, firstEntry: null });
+  let reader: SnapshotReader | null = null;
+  try {
+    const stored = await logStore.open({ nodeId, clusterName: config.clusterName, newInstanceId: instanceId });
+    await snapshotStore.open(stored.identity);
+    reader = await snapshotStore.latest();
+    const tail: Uint8Array[] = [];
+    for (let index = (reader?.snapshot.meta.lastLogId.index ?? 0) + 1; index <= stored.lastLogId.index; ) {
+      const entries = await logStore.read(index, stored.lastLogId.index + 1, Number.MAX_SAFE_INTEGER);
+      if (entries[0]?.logId.index !== index) {
+        throw new CorruptionError(`the log of group ${group} does not continue from its snapshot`);
+      }
+      tail.push(Buffer.concat(entries.map((entry) => recordOf(entry))));
+      index += entries.reduce((sum, { count }) => sum + count, 0);
+    }
+    const location = await save(reader, Buffer.concat(tail));
+    logger.warn({ nodeId, location }, `saved the state of group ${group} as ${location} before erasing its replica`);
+  } catch (error) {
+    if (!(error instanceof CorruptionError)) {
+      throw error;
+    }
+    logger.error(
+      { nodeId, error },
+      `erasing the replica of group ${group}, whose state is corrupt and cannot be saved`,
+    );
+  } finally {
+    await reader?.close();
+    await logStore.close();
+  }
+}

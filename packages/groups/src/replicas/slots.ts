@@ -1,0 +1,166 @@
+/**
+ * The life of each replica on a host. A replica that hibernates, or does not exist, has no slot.
+ *
+ * ```text
+ *   from                         transition    to
+ *   no slot, stopping, failed    start         starting
+ *   starting                     awaken        awake
+ *   starting                     (it ends)     failed if a failure is recorded; otherwise stopping
+ *   awake                        stop          stopping
+ *   stopping                     fail          failed
+ *   failed                       forget        stopping
+ *   no slot                      exclusive     stopping
+ *   stopping                     (no work)     no slot
+ * ```
+ */
+
+import type { GroupId } from '../log/shared-log.ts';
+import type { NoReplicaError } from './errors.ts';
+import type { Replica } from './replica.ts';
+
+/** Why a replica has stopped or did not start. */
+export interface ReplicaFailure {
+  readonly error: NoReplicaError;
+  readonly atMs: number;
+}
+
+export type Life =
+  /** An earlier failure counts until the start has succeeded. */
+  | { readonly type: 'starting'; readonly started: Promise<Replica>; readonly failure: ReplicaFailure | null }
+  | { readonly type: 'awake'; readonly replica: Replica }
+  /** The replica serves nothing, and is being stopped, erased or restored. */
+  | { readonly type: 'stopping' }
+  /** Its last start has failed, or has ended in a fatal error. */
+  | { readonly type: 'failed'; readonly failure: ReplicaFailure };
+
+interface Slot {
+  life: Life;
+  /** The end of the group's queue of exclusive work; `null` if that is empty. It never rejects. */
+  work: Promise<unknown> | null;
+}
+
+const STOPPING: Life = { type: 'stopping' };
+
+export class Slots {
+  readonly #slots = new Map<GroupId, Slot>();
+  /** Two indexes of the slots, which only `#enter` changes. */
+  readonly #awake = new Map<GroupId, Replica>();
+  readonly #starting = new Set<GroupId>();
+
+  get awake(): ReadonlyMap<GroupId, Replica> {
+    return this.#awake;
+  }
+
+  get starting(): ReadonlySet<GroupId> {
+    return this.#starting;
+  }
+
+  /** The groups that have a slot. */
+  groups(): Iterable<GroupId> {
+    return this.#slots.keys();
+  }
+
+  lifeOf(group: GroupId): Life | null {
+    return this.#slots.get(group)?.life ?? null;
+  }
+
+  failureOf(group: GroupId): ReplicaFailure | null {
+    const life = this.lifeOf(group);
+    return life?.type === 'failed' || life?.type === 'starting' ? life.failure : null;
+  }
+
+  /** False if the group has no slot, or has failed and is left alone. */
+  isActive(group: GroupId): boolean {
+    const slot = this.#slots.get(group);
+    return slot !== undefined && (slot.life.type !== 'failed' || slot.work !== null);
+  }
+
+  /** Records a start, which must call `awaken` if it succeeds. Returns the promise that other callers share. */
+  start(group: GroupId, starting: Promise<Replica>): Promise<Replica> {
+    this.#require(group, 'start', [null, 'stopping', 'failed']);
+    const started = starting.finally(() => {
+      const life = this.lifeOf(group);
+      if (life?.type === 'starting' && life.started === started) {
+        this.#enter(group, life.failure === null ? STOPPING : { type: 'failed', failure: life.failure });
+      }
+    });
+    this.#enter(group, { type: 'starting', started, failure: this.failureOf(group) });
+    return started;
+  }
+
+  awaken(replica: Replica): void {
+    this.#require(replica.group, 'awaken', ['starting']);
+    this.#enter(replica.group, { type: 'awake', replica });
+  }
+
+  /** The replica has begun to stop. No other work on its group begins until `close` has ended. */
+  stop(group: GroupId, close: () => Promise<void>): void {
+    this.#require(group, 'stop', ['awake']);
+    void this.exclusive(group, close);
+    this.#enter(group, STOPPING);
+  }
+
+  fail(group: GroupId, failure: ReplicaFailure): void {
+    this.#require(group, 'fail', ['starting', 'stopping']);
+    const life = this.lifeOf(group);
+    this.#enter(group, life?.type === 'starting' ? { ...life, failure } : { type: 'failed', failure });
+  }
+
+  /** Forgets the failure of a replica that was erased. */
+  forget(group: GroupId): void {
+    this.#require(group, 'forget', ['starting', 'stopping', 'failed']);
+    const life = this.lifeOf(group);
+    this.#enter(group, life?.type === 'starting' ? { ...life, failure: null } : STOPPING);
+  }
+
+  /** Runs the starts, stops and erasures of one group one at a time. */
+  async exclusive<T>(group: GroupId, run: () => Promise<T>): Promise<T> {
+    const slot = this.#slots.get(group) ?? { life: STOPPING, work: null };
+    const result = (slot.work ?? Promise.resolve()).then(run);
+    const settled = Promise.allSettled([result]).then(() => {
+      if (slot.work === settled) {
+        slot.work = null;
+        this.#removeIfUnused(group, slot);
+      }
+    });
+    slot.work = settled;
+    this.#slots.set(group, slot);
+    return await result;
+  }
+
+  /** Resolves once no group has exclusive work. */
+  async whenIdle(): Promise<void> {
+    const pending = (): Promise<unknown>[] => [...this.#slots.values()].flatMap(({ work }) => work ?? []);
+    for (let work = pending(); work.length > 0; work = pending()) {
+      await Promise.all(work);
+    }
+  }
+
+  #require(group: GroupId, transition: string, allowed: readonly (Life['type'] | null)[]): void {
+    const type = this.lifeOf(group)?.type ?? null;
+    if (!allowed.includes(type)) {
+      throw new Error(
+        `the replica of group ${group} is ${type ?? 'hibernating'}, which does not allow '${transition}'`,
+      );
+    }
+  }
+
+  #enter(group: GroupId, life: Life): void {
+    const slot = this.#slots.get(group) ?? { life, work: null };
+    slot.life = life;
+    this.#slots.set(group, slot);
+    this.#starting[life.type === 'starting' ? 'add' : 'delete'](group);
+    if (life.type === 'awake') {
+      this.#awake.set(group, life.replica);
+    } else {
+      this.#awake.delete(group);
+    }
+    this.#removeIfUnused(group, slot);
+  }
+
+  #removeIfUnused(group: GroupId, { life, work }: Slot): void {
+    if (life.type === 'stopping' && work === null) {
+      this.#slots.delete(group);
+    }
+  }
+}
