@@ -140,6 +140,7 @@ export class HostCluster implements Targets {
     for (const { id, host, isAlive } of this.#up) {
       this.releases.observe(host.parts.catalogue.state);
       oracles.observeCatalogue(host.parts.catalogue.state);
+      oracles.observeSlots(id, host.parts.replicas.slots);
       for (const replica of host.parts.replicas.awake.values()) {
         oracles.observe(id, replica, isAlive);
       }

@@ -1,10 +1,14 @@
 /** Checks the properties of all replicas after every callback of a host. */
 
+import type { Verdict } from '../../../packages/consensus/src/base/verdict.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import { Status } from '../../../packages/consensus/src/core/status.ts';
 import type { CatalogueState } from '../../../packages/groups/src/catalogue/catalogue-state.ts';
 import type { Replica } from '../../../packages/groups/src/replicas/replica.ts';
+import type { Life, Slots } from '../../../packages/groups/src/replicas/slots.ts';
+import { Tally } from '../tally.ts';
 import type { Trace } from '../trace.ts';
+import { situationsOf, VERDICT_SITUATIONS, type VerdictSituation } from '../verdict-situations.ts';
 
 /** The latest start of a replica. It may have stopped, or its host may have crashed. */
 interface Seen {
@@ -12,11 +16,23 @@ interface Seen {
   /** False once the host's process has ended. */
   readonly isAlive: () => boolean;
   traced: string;
+  verdict: Verdict | null;
 }
 
 const VERDICTS: ReadonlySet<string> = new Set(['STATE_DIVERGED', 'STATES_DIFFER']);
 
+const LIFE_SITUATIONS = [
+  'replica: starting',
+  'replica: starting after a failure',
+  'replica: awake',
+  'replica: stopping',
+  'replica: failed',
+] as const;
+
+type Situation = VerdictSituation | (typeof LIFE_SITUATIONS)[number];
+
 export class ReplicaOracles {
+  readonly situations: Tally<Situation> = new Tally([...LIFE_SITUATIONS, ...VERDICT_SITUATIONS]);
   readonly counts = { hibernations: 0, creations: 0, deletions: 0, moves: 0, 'saved states': 0 };
   /** Set once the operator has begun to replace states. */
   mayClearVerdicts = false;
@@ -36,6 +52,8 @@ export class ReplicaOracles {
   /** The latest generation in each group's last settled replicas, as of `#catalogueIndex`. */
   readonly #generations = new Map<number, number>();
   readonly #deleted = new Set<number>();
+  /** The state of each slot at the previous call of `observeSlots`, by host. */
+  readonly #lives = new Map<NodeId, ReadonlyMap<number, Life | null>>();
   #catalogueIndex = 0;
 
   constructor(trace: Trace, onViolation: (property: string, message: string) => void) {
@@ -93,6 +111,18 @@ export class ReplicaOracles {
     }
   }
 
+  /** Counts the states that the replicas of a host have entered. */
+  observeSlots(host: NodeId, slots: Slots): void {
+    const lives = new Map([...slots.groups()].map((group) => [group, slots.lifeOf(group)]));
+    for (const [group, life] of lives) {
+      if (life !== null && life.type !== this.#lives.get(host)?.get(group)?.type) {
+        const isRetry = life.type === 'starting' && life.failure !== null;
+        this.situations.count(isRetry ? 'replica: starting after a failure' : `replica: ${life.type}`);
+      }
+    }
+    this.#lives.set(host, lives);
+  }
+
   /** Call it for every awake replica, and then call `checkLease` for each. */
   observe(host: NodeId, replica: Replica, isAlive: () => boolean): void {
     const { group, generation } = replica;
@@ -100,7 +130,7 @@ export class ReplicaOracles {
     const ofGroup = this.#seen.get(group) ?? new Map<NodeId, Seen>();
     let seen = ofGroup.get(host);
     if (seen?.replica !== replica) {
-      seen = { replica, isAlive, traced: '' };
+      seen = { replica, isAlive, traced: '', verdict: null };
       this.#seen.set(group, ofGroup.set(host, seen));
       this.#trace.note(1, host, group, generation);
       runtime.env.stopSignal.addEventListener('abort', () => {
@@ -119,6 +149,12 @@ export class ReplicaOracles {
       this.#watchVerdict(host, replica, isAlive);
       if (this.#erased.has(`${host}/${group}/${generation}`)) {
         this.#onViolation('no replica comes back empty', `host ${host} has erased group ${group}, and starts it again`);
+      }
+    }
+    if (seen.verdict !== replica.handle.verdict) {
+      seen.verdict = replica.handle.verdict;
+      for (const name of situationsOf(seen.verdict)) {
+        this.situations.count(name);
       }
     }
     const { isLeader, term } = runtime.group.core;
