@@ -3,7 +3,7 @@
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { CorruptionError } from 'zlayer-consensus';
 import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
-import type { Entry, HardState, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
+import type { Entry, HardState, LogStoreState, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
 import { EntryList, entryBytes } from 'zlayer-consensus/toolkit';
 
 /** Identifies a Raft group. A non-negative safe integer that is never reused. */
@@ -120,6 +120,14 @@ export class GroupImage {
   get replayChecksum(): StateChecksum | null {
     const { checksum, saved } = this.head;
     return checksum !== null && checksum.at.index > saved.index ? checksum : null;
+  }
+
+  /** See `LogStoreState.sizes`. */
+  sizes(): NonNullable<LogStoreState['sizes']> {
+    return [
+      ...this.head.extents.map(({ last, sizeBytes }) => ({ lastIndex: last.index, sizeBytes })),
+      ...this.tailEntries().map((entry) => ({ lastIndex: lastIndexOf(entry), sizeBytes: entryBytes(entry) })),
+    ];
   }
 
   tailEntries(): Entry[] {

@@ -161,7 +161,7 @@ export class GroupLogStore implements LogStore {
     // Every start needs the last entry. If it is corrupt, the replica must not start.
     await this.#read(group, lastLogId.index, lastLogId.index + 1, 0);
     const { hardState, committed, lastPurged } = head;
-    return { identity: group.identity, hardState, committed, lastPurged, lastLogId };
+    return { identity: group.identity, hardState, committed, lastPurged, lastLogId, sizes: group.image.sizes() };
   }
 
   async #write(action: string, write: Write): Promise<void> {

@@ -243,3 +243,16 @@ test('arbitrary bytes in the journal cause no other error than CORRUPTION, or ST
   }
   assert.ok(rejectedCount > 200, `${rejectedCount} were rejected`);
 });
+
+test('a group that is opened again knows the sizes of its entries, in the journal and in the archive', async () => {
+  const disk = new SharedDisk({ checkpointBytes: 4096 });
+  const log = await disk.open();
+  for (let entries = 0; entries < 20; entries += 1) {
+    await appendText(log, 1, 'x'.repeat(1000));
+  }
+  await log.close();
+  const { sizes = [], lastLogId } = (await openReplica(await disk.open(), 1)).state;
+  const totalBytes = sizes.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  assert.equal(sizes.at(-1)?.lastIndex, lastLogId.index);
+  assert.ok(totalBytes >= 20_000 && totalBytes < 24_000, String(totalBytes));
+});
