@@ -96,8 +96,8 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
       },
       {
         file: 'packages/consensus/src/engine/snapshot/snapshot-builder.ts',
-        search: 'this.#barrier = view.then(lift, lift);',
-        replace: 'lift();',
+        search: 'this.#barrier = barrier;',
+        replace: '',
       },
     ],
   },

@@ -17,13 +17,20 @@ import type { SnapshotInfo } from './protocol.ts';
  * @throws CorruptionError only if the replica's own snapshot is corrupt
  */
 export async function saveReplacedState(
-  { backups }: Pick<SharedLog, 'backups'>,
+  log: Pick<SharedLog, 'backups' | 'freeBytes'>,
   { id: group, kind, key }: GroupRecord,
   id: string,
   { reader, tail }: { readonly reader: SnapshotReader | null; readonly tail: Uint8Array },
 ): Promise<string> {
+  const { backups } = log;
   if (backups === undefined) {
     throw new SnapshotError('this host has no data directory in which to save the state of a replica');
+  }
+  const [neededBytes, freeBytes] = [(reader?.snapshot.sizeBytes ?? 0) + tail.byteLength, await log.freeBytes()];
+  if (neededBytes > freeBytes) {
+    throw new SnapshotError(
+      `saving the state of group ${group} needs ${neededBytes} free bytes, but ${freeBytes} are free`,
+    );
   }
   const { fileSystem } = backups;
   const { lastLogId, lastTimeMs } = reader?.snapshot.meta ?? { lastLogId: NO_LOG_ID, lastTimeMs: 0 };

@@ -50,6 +50,7 @@ interface Unfinished {
 export class GroupSnapshotStore implements SnapshotStore {
   readonly isDurable: boolean;
   readonly saveBackup?: NonNullable<SnapshotStore['saveBackup']>;
+  readonly freeBytes?: () => Promise<number>;
   readonly #groupOf: () => OpenGroup | null;
   #group: OpenGroup | null = null;
   #options: StoreOptions = {};
@@ -64,8 +65,15 @@ export class GroupSnapshotStore implements SnapshotStore {
   #queue: Promise<unknown> = Promise.resolve();
 
   /** @param groupOf Returns the group while its log store is open. */
-  constructor(isDurable: boolean, groupOf: () => OpenGroup | null, saveBackup?: SnapshotStore['saveBackup']) {
+  constructor(
+    { isDurable, freeBytes }: Pick<SnapshotStore, 'isDurable' | 'freeBytes'>,
+    groupOf: () => OpenGroup | null,
+    saveBackup?: SnapshotStore['saveBackup'],
+  ) {
     this.isDurable = isDurable;
+    if (freeBytes !== undefined) {
+      this.freeBytes = freeBytes;
+    }
     this.#groupOf = groupOf;
     if (saveBackup !== undefined) {
       this.saveBackup = saveBackup;

@@ -180,7 +180,6 @@ export class SharedLog {
   ): NodeStorage {
     checkGroupId(group);
     const { isDurable, freeBytes } = this.#options.log;
-    const snapshotStore = new GroupSnapshotStore(isDurable, () => logStore.group, saveBackup);
     const logStore: GroupLogStore = new GroupLogStore({
       isDurable,
       open: (options) => this.#openGroup(group, initial, options),
@@ -188,6 +187,7 @@ export class SharedLog {
       closeSnapshots: () => snapshotStore.close(),
       freeBytes: freeBytes === undefined ? undefined : () => this.#cachedFreeBytes(),
     });
+    const snapshotStore: GroupSnapshotStore = new GroupSnapshotStore(logStore, () => logStore.group, saveBackup);
     return { logStore, snapshotStore };
   }
 

@@ -89,6 +89,11 @@ export interface SnapshotStore {
    * Opens the latest snapshot. Resolves with `null` if there is none, or if it was found to be corrupt after `open`.
    */
   latest(): Promise<SnapshotReader | null>;
+  /**
+   * Removes the latest snapshot, if it has this `meta.id`, as soon as its readers have closed. The node calls it to make
+   * room, and only beside an intact `InPlaceSnapshot`. Without this method, the disk must hold both snapshots.
+   */
+  remove?(id: string): Promise<void>;
   /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
   /**

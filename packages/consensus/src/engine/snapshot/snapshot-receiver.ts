@@ -34,8 +34,8 @@ export interface SnapshotReceiverDeps {
   readonly applier: Applier;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
-  /** Resolves with the number of bytes of disk space that a snapshot may use. */
-  readonly availableBytes: () => Promise<number>;
+  /** See `DiskRoom.makeRoomToInstall`. */
+  readonly makeRoom: (snapshot: StoredSnapshot, receivedBytes: number) => Promise<string | null>;
   /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
   readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
   readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
@@ -266,13 +266,11 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Checks the free space before any data is sent, because a full disk stops the node. */
+  /** Runs before any data is sent, and again before the state changes: a restore that fails is repeated at every start. */
   async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
-    const neededBytes = header.snapshot.sizeBytes - offsetBytes;
-    const availableBytes = await this.#deps.availableBytes();
-    if (neededBytes > availableBytes) {
-      const problem = `it needs ${neededBytes} bytes, but only ${Math.max(0, availableBytes)} are available`;
-      throw this.#reject(header, `${problem}; free up disk space`);
+    const problem = await this.#deps.makeRoom(header.snapshot, offsetBytes);
+    if (problem !== null) {
+      throw this.#reject(header, problem);
     }
   }
 
@@ -296,6 +294,12 @@ export class SnapshotReceiver {
         : this.#rejectPermanently(header, `${message}; ${UPGRADE_HINT}`, cause);
       await discard(transfer);
       throw error;
+    }
+    if (this.#deps.stateMachine.isDurable) {
+      await this.#requireSpace(header, writer).catch(async (error: unknown) => {
+        await discard(transfer);
+        throw error;
+      });
     }
   }
 

@@ -26,7 +26,6 @@ async function flushing() {
     {
       inPlace: {
         state: { flush: () => kit.flush.promise, sizeBytes: () => 100 },
-        requireSpace: async () => undefined,
         onFlushed: ({ lastLogId }) => kit.flushed.push(lastLogId.index),
         fail: (error) => kit.failures.push(error),
       },

@@ -58,7 +58,7 @@ async function makeKit(inner?: SnapshotStore) {
     lock,
     post: (input) => posted.push(input),
     onRejected: (_header, error) => refused.push(error.message),
-    availableBytes: async () => room.bytes,
+    makeRoom: async ({ sizeBytes }, receivedBytes) => (sizeBytes - receivedBytes > room.bytes ? 'no room' : null),
     onInstalled: ({ meta }) => installed.push(meta.lastLogId.index),
     mayOverwrite: () => true,
     onDifference: () => undefined,
@@ -391,7 +391,7 @@ describe('a snapshot that this node cannot use', () => {
     kit.room.bytes = BYTES.byteLength - 5;
     const error = await offer(kit, header);
     assert.ok(error instanceof SnapshotError);
-    assert.match(error.message, /it needs 5 bytes, but only 4 are available; free up disk space/);
+    assert.match(error.message, /was rejected: no room/);
     assert.deepEqual(kit.refused, [error.message]);
     kit.room.bytes += 1;
     assert.equal((await accepted(kit, header)).offsetBytes, 4);

@@ -157,6 +157,15 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
+  remove(id: string): Promise<void> {
+    return this.#exclusive(async () => {
+      this.#checkOpen('remove');
+      if (this.#retained.newest()?.snapshot.meta.id === id) {
+        await this.#retained.replaceWith(null);
+      }
+    });
+  }
+
   async saveChecksum(checksum: StateChecksum | null): Promise<void> {
     try {
       await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
@@ -280,7 +289,7 @@ export class FileSnapshotStore implements SnapshotStore {
     const retained = new RetainedSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
     await retained.pin(unfinished.file);
     this.#unfinished = null;
-    await this.#retained.add(retained);
+    await this.#retained.replaceWith(retained);
     return this.#retained.read(retained);
   }
 

@@ -38,7 +38,7 @@ export class RetainedSnapshots {
     }
     this.#newest = null;
     for (const { sequence, file } of snapshots) {
-      await this.add(new RetainedSnapshot(fileSystem, sequence, file));
+      await this.replaceWith(new RetainedSnapshot(fileSystem, sequence, file));
     }
   }
 
@@ -52,8 +52,8 @@ export class RetainedSnapshots {
     return this.#newest?.corruption === null ? this.#newest : null;
   }
 
-  /** Adds a new snapshot, whose name must be durable, and removes the previous one unless it is corrupt. */
-  async add(retained: RetainedSnapshot): Promise<void> {
+  /** Removes the newest snapshot unless it is corrupt. The name of the one that replaces it must be durable. */
+  async replaceWith(retained: RetainedSnapshot | null): Promise<void> {
     const previous = this.newest();
     this.#newest = retained;
     await previous?.retire();
