@@ -20,7 +20,10 @@ async function startNode(context: TestContext, id = 1, hub = new MemHub(), direc
   const disk = { bytes: 100 * STATE_BYTES };
   const files = (): string[] => readdirSync(folder).filter((name) => /\.(snapshot|backup)$/.test(name));
   storage.snapshotStore.freeBytes = async () =>
-    files().reduce((free, name) => free - (statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0), disk.bytes);
+    files().reduce(
+      (free, name) => free - (statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0),
+      disk.bytes,
+    );
   const machine = new LmdbStateMachine<number, void>({
     directory: storage.stateDirectory,
     apply(transaction, rows) {

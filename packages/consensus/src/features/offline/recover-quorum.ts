@@ -1,11 +1,8 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
 
-import { readVerdict, writeVerdict } from '../../adapters/storage/snapshots/verdict-file.ts';
 import type { ChecksumFile } from '../../adapters/storage/snapshots/checksum-file.ts';
-import { storeName } from '../../base/storage/store-identity.ts';
-import { originalSavedAs, standingOf, TRUSTED, UNREADABLE, type Verdict } from '../../base/verdict.ts';
-import { decodeVerdict } from '../../codec/stored-verdict.ts';
 import { removeChecksum } from '../../adapters/storage/snapshots/checksum-file.ts';
+import { readVerdict, writeVerdict } from '../../adapters/storage/snapshots/verdict-file.ts';
 import { amendLog } from '../../adapters/storage/wal/file-log-store.ts';
 import { LogView } from '../../adapters/storage/wal/log-view.ts';
 import type { LogWrite } from '../../adapters/storage/wal/log-writer.ts';
@@ -13,6 +10,7 @@ import { isDirectoryInUse, lockDirectory } from '../../adapters/system/directory
 import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { storeName } from '../../base/storage/store-identity.ts';
 import { systemClock } from '../../base/system/system-ports.ts';
 import {
   BOOLEAN,
@@ -24,8 +22,10 @@ import {
   required,
   STRING,
 } from '../../base/validation.ts';
+import { originalSavedAs, standingOf, TRUSTED, UNREADABLE, type Verdict } from '../../base/verdict.ts';
 import { encodeBatch, requestsOf, tagOf } from '../../codec/batch.ts';
 import { encodeDiscarded, requestIn } from '../../codec/session-bytes.ts';
+import { decodeVerdict } from '../../codec/stored-verdict.ts';
 import { type Entry, normalEntry } from '../../core/entry.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import { COUNTER_MAX, compareLogIds, type LogId, type LogIndex, type NodeId } from '../../core/ids.ts';
@@ -365,7 +365,10 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, bumpIndex }: R
   }
 }
 
-function createPlan(scan: StorageScan, options: RecoverQuorumOptions): Omit<RecoverQuorumPlan, 'skipped' | 'verdict' | 'originalBackup'> {
+function createPlan(
+  scan: StorageScan,
+  options: RecoverQuorumOptions,
+): Omit<RecoverQuorumPlan, 'skipped' | 'verdict' | 'originalBackup'> {
   const { nodeId } = options;
   const { paths, identity, hardState, end, committed } = scan;
   const { membership } = scan.membership.effective;

@@ -1,5 +1,5 @@
-import { cp } from 'node:fs/promises';
 import assert from 'node:assert/strict';
+import { cp } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../../src/base/errors.ts';
 import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
