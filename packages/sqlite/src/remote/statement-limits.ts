@@ -2,6 +2,7 @@
  * Bounds how long remote statements block the event loop. `withLimits` stops a single statement, by means of the
  * extension limits.c, and `Turns` keeps many statements from running back to back.
  */
+import type { ReadOptions } from 'zlayer-consensus';
 import type { Connection } from '../sql/connection.ts';
 import { nowMs, pause } from '../sql/system/pause.ts';
 
@@ -42,20 +43,59 @@ export function isInterrupt(error: unknown): boolean {
   return Object(error).errcode === SQLITE_INTERRUPT;
 }
 
+/** Calls `run` and returns its result, or returns null if this turn is used up. */
+export type TryRun = <T>(run: () => T) => T | null;
+
+/** Once the first attempt of a read has waited for the latest state, the file is recent enough for the later ones. */
+export function readOptionsOf(isFirst: boolean): ReadOptions {
+  return isFirst ? {} : { consistency: 'stale' };
+}
+
 /** Shares each turn of the event loop between all remote statements and the application. */
 export class Turns {
   #usedMs = 0;
   /** Resolves in the next turn. Null if nothing has run in this one. */
   #next: Promise<void> | null = null;
+  /** The callers of `repeat` that have been refused, in that order. */
+  readonly #refused = new Set<TryRun>();
+  /** The caller that may run in this turn even if it is used up, because it has waited longest. */
+  #preferred: TryRun | undefined;
 
-  /** Calls `run`, unless this turn is used up, in which case it returns null. */
-  tryRun<T>(run: () => T): T | null {
-    if (this.#usedMs >= TURN_MS) {
+  /** Repeats `attempt` in later turns until its result is not null. `isFirst` is true for the first attempt. */
+  async repeat<T>(attempt: (tryRun: TryRun, isFirst: boolean) => T | null | Promise<T | null>): Promise<T> {
+    const tryRun: TryRun = (run) => this.#tryRun(tryRun, run);
+    try {
+      for (let isFirst = true; ; isFirst = false) {
+        const result = await attempt(tryRun, isFirst);
+        if (result !== null) {
+          return result;
+        }
+        await this.#next;
+      }
+    } finally {
+      this.#refused.delete(tryRun);
+    }
+  }
+
+  /** Calls `run` in this turn or a later one. */
+  run<T extends object>(run: () => T): Promise<T> {
+    return this.repeat((tryRun) => tryRun(run));
+  }
+
+  #tryRun<T>(caller: TryRun, run: () => T): T | null {
+    if (this.#usedMs >= TURN_MS && caller !== this.#preferred) {
+      this.#refused.add(caller);
       return null;
     }
+    this.#refused.delete(caller);
     this.#next ??= pause(0).then(() => {
       this.#usedMs = 0;
       this.#next = null;
+      // A write may wait for long before its next attempt, so the preference passes on with every turn.
+      [this.#preferred] = this.#refused;
+      if (this.#preferred !== undefined) {
+        this.#refused.delete(this.#preferred);
+      }
     });
     const startMs = nowMs();
     try {
@@ -63,21 +103,5 @@ export class Turns {
     } finally {
       this.#usedMs += nowMs() - startMs;
     }
-  }
-
-  /** Repeats `attempt`, which calls `tryRun`, in later turns until its result is not null. */
-  async repeat<T>(attempt: () => T | null | Promise<T | null>): Promise<T> {
-    for (;;) {
-      const result = await attempt();
-      if (result !== null) {
-        return result;
-      }
-      await this.#next;
-    }
-  }
-
-  /** Calls `run` in this turn or a later one. */
-  run<T extends object>(run: () => T): Promise<T> {
-    return this.repeat(() => this.tryRun(run));
   }
 }
