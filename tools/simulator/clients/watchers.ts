@@ -16,6 +16,7 @@ import { HEALED_LIMITS, LivenessFailure } from '../run/healed-phase.ts';
 import { LOST_CLIENT } from '../run/sim-options.ts';
 import { timeUnitMs } from '../settings.ts';
 import { Tally } from '../tally.ts';
+import { KnownAddresses } from './known-addresses.ts';
 import { DIGEST_QUERY, digestOfNode, type RemoteClient } from './remote-client.ts';
 
 export interface WatchersDeps {
@@ -31,6 +32,8 @@ interface Watcher {
   readonly process: SimProcess;
   readonly start: () => Watch<number>;
   digest: number | null;
+  /** Used only for a client. */
+  readonly known: KnownAddresses;
 }
 
 const SITUATIONS = [
@@ -75,11 +78,11 @@ export class Watchers {
     const { cluster } = this.#deps;
     const final = this.#digestAt(cluster.board.committed.lastIndex);
     const members = [...(cluster.membership()?.nodes.keys() ?? [])];
-    const isEndpoint = (id: number): boolean =>
-      id <= cluster.settings.nodes && cluster.node(id).isUp && cluster.node(id).address === addressOf(id);
-    // A node that was removed receives no entries, and a client is lost if none of its endpoints is left.
-    const isBehind = ({ id, process, digest }: Watcher): boolean =>
-      process.isAlive && digest !== final && (cluster.has(id) ? members.includes(id) : members.some(isEndpoint));
+    // A node that was removed receives no entries, and a client is lost if it had no contact since the members changed.
+    const isBehind = ({ id, process, digest, known }: Watcher): boolean =>
+      process.isAlive &&
+      digest !== final &&
+      (cluster.has(id) ? members.includes(id) : known.includesAny(this.#memberAddresses));
     // A client's poll of a node that has vanished takes 10 s to time out.
     const endMs = cluster.timeline.nowMs + 30_000 + HEALED_LIMITS.serve * timeUnitMs(cluster.settings);
     while (this.#watchers.some(isBehind)) {
@@ -95,7 +98,10 @@ export class Watchers {
   }
 
   #add(id: number, process: SimProcess, start: Watcher['start']): void {
-    const watcher = { id, process, start, digest: null };
+    const endpoints = Array.from({ length: this.#deps.cluster.settings.nodes }, (_, position) =>
+      addressOf(position + 1),
+    );
+    const watcher = { id, process, start, digest: null, known: new KnownAddresses(endpoints) };
     this.#watchers.push(watcher);
     process.io(() => void this.#run(watcher));
   }
@@ -138,6 +144,7 @@ export class Watchers {
         this.#countSituations(watcher, from, position);
       }
       watcher.digest = digest;
+      watcher.known.onResult(cluster.timeline.nowMs, this.#memberAddresses);
       if (random.chance(0.01)) {
         return;
       }
@@ -151,6 +158,13 @@ export class Watchers {
     const owner = cluster.has(id) ? 'node' : 'client';
     this.situations.count(`watch of a ${owner} continued under a new leader`, from > 0 && before !== after);
     this.situations.count('watch skipped a result', this.#digestAt(to - 1) !== digest);
+  }
+
+  /** The addresses of the members that are up. */
+  get #memberAddresses(): readonly string[] {
+    const { cluster } = this.#deps;
+    const members = cluster.membership()?.nodes;
+    return cluster.upNodes().flatMap(({ id, address }) => (members?.get(id)?.addr === address ? address : []));
   }
 
   #digestAt(index: LogIndex): number {

@@ -6,6 +6,7 @@
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
 import { sleep } from '../../../packages/consensus/src/base/retry.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { KnownAddresses } from '../clients/known-addresses.ts';
 import { LOST_CLIENT } from '../run/sim-options.ts';
 import { Tally } from '../tally.ts';
 import type { Trace } from '../trace.ts';
@@ -43,6 +44,8 @@ export class GroupWatchers {
   readonly exemptions: Tally<typeof LOST_CLIENT> = new Tally([LOST_CLIENT]);
   readonly #deps: GroupWatchersDeps;
   readonly #watchers: Watcher[] = [];
+  /** For each client. */
+  readonly #known = new Map<Caller, KnownAddresses>();
 
   constructor(deps: GroupWatchersDeps) {
     const { cluster, calls } = deps;
@@ -56,10 +59,9 @@ export class GroupWatchers {
   /** Call it after the last write. @throws LivenessFailure */
   async checkFinal(): Promise<void> {
     const { cluster, calls } = this.#deps;
-    // A client is lost if all its endpoints have moved or were removed.
-    const hasEndpoint = cluster.upNodes().some(({ id }) => calls.endpoints.includes(cluster.hosts.addressOf(id)));
+    // A client is lost if it had no contact since all the hosts that it knows have moved or were removed.
     const isServed = (caller: Caller): boolean =>
-      caller.process.isAlive && (hasEndpoint || !calls.clients.includes(caller));
+      caller.process.isAlive && (this.#known.get(caller)?.includesAny(this.#hostAddresses) ?? true);
     for (const key of calls.keys) {
       const final = await whenNotBusy(cluster, async () => cluster.upNodes()[0]?.host.group('list', key).query(null));
       await settle(cluster, 'watches reach the latest result', () =>
@@ -73,7 +75,15 @@ export class GroupWatchers {
     }
   }
 
+  get #hostAddresses(): readonly string[] {
+    const { cluster } = this.#deps;
+    return cluster.upNodes().map(({ id }) => cluster.hosts.addressOf(id));
+  }
+
   #add(caller: Caller): void {
+    if (this.#deps.calls.clients.includes(caller)) {
+      this.#known.set(caller, new KnownAddresses(this.#deps.calls.endpoints));
+    }
     for (const key of this.#deps.calls.keys) {
       const watcher = { caller, key, text: null };
       this.#watchers.push(watcher);
@@ -133,6 +143,7 @@ export class GroupWatchers {
       );
       last = position ?? last;
       watcher.text = text;
+      this.#known.get(watcher.caller)?.onResult(this.#deps.cluster.hosts.nowMs, this.#hostAddresses);
       if (random.chance(0.03)) {
         return;
       }

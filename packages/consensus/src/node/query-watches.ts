@@ -3,6 +3,7 @@
 import { whenAborted } from '../base/abort.ts';
 import { ConsensusError } from '../base/errors.ts';
 import type { TimerHandle } from '../base/ports/clock.ts';
+import { withoutCaller } from '../base/system/async-context.ts';
 import { type Freshness, keyOfBytes, type Subscription, type Topic, type Watch, WatchSet } from '../base/watch.ts';
 import { checkReadOptions, type Reader, type ReadOptions } from './reader.ts';
 import type { PollSource } from './rpc/query-poll.ts';
@@ -16,8 +17,22 @@ export type ResolveQuery = (query: unknown) => BoundQuery | Promise<BoundQuery>;
 
 interface Source {
   readonly run: BoundQuery;
-  /** The `#version` at which the query last ran. */
-  version: string | null;
+  /** The version of the state on which the query last ran. */
+  version: Version | null;
+  /** True once a client has polled the query. It then has no subscriber between two polls, but must stay current. */
+  isPolled: boolean;
+}
+
+/** The poll of a client. `joinedAt` is that of the previous poll, or `null` if the client needs a new read. */
+interface Poll {
+  readonly joinedAt: number | null;
+}
+
+/** A period in which the state does not change. */
+interface Version {
+  readonly id: string;
+  /** When it ended, or `null` for the current version. */
+  endedMs: number | null;
 }
 
 /** @internal */
@@ -30,7 +45,8 @@ export class QueryWatches {
   #stopListening: (() => void) | null = null;
   #healthTimer: TimerHandle | null = null;
   /** The `#version` at the start of the latest pass over the topics; `null` if another pass is needed regardless. */
-  #passVersion: string | null = null;
+  #passVersion: Version | null = null;
+  #latestVersion: Version = { id: '', endedMs: null };
   #isRunning = false;
   #currentAtMs = Number.NEGATIVE_INFINITY;
 
@@ -45,7 +61,7 @@ export class QueryWatches {
       lingerMs: config.electionTimeoutMaxMs,
       onJoin: () => this.#onJoin(),
       onDrop: () => this.#onDrop(),
-      freshnessOf: () => this.#freshness(),
+      freshnessOf: ({ source }) => this.#freshnessOf(source),
     });
     whenAborted(stopSignal, () => this.#set.close(stopSignal.reason));
   }
@@ -53,13 +69,13 @@ export class QueryWatches {
   /** See `ConsensusNode.watch`. */
   watch<Result>(run: BoundQuery, options: ReadOptions): Watch<Result> {
     // A function may capture anything, so two watches never share its result.
-    return this.#watch(options, (notify) => this.#join({}, run, notify));
+    return this.#watch(options, (notify) => this.#join({}, run, notify, null));
   }
 
   /** See `ConsensusNode.watchQuery`. */
   watchQuery<Result>(query: unknown, options: ReadOptions): Watch<Result> {
     const payload = this.#runtime.codec.encode(query);
-    return this.#watch(options, (notify) => this.#joinNamed(payload, notify));
+    return this.#watch(options, (notify) => this.#joinNamed(payload, notify, null));
   }
 
   /** Serves one poll of a client. Its queries with the same consistency share one read. */
@@ -76,9 +92,9 @@ export class QueryWatches {
       env,
       codec,
       set: this.#set,
-      subscribe: async ({ payload }, { needs }, notify) => {
+      subscribe: async ({ payload }, { needs, joinedAt }, notify) => {
         await Promise.all(needs.map(whenFresh));
-        return await this.#joinNamed(payload, notify);
+        return await this.#joinNamed(payload, notify, { joinedAt: needs.length === 0 ? joinedAt : null });
       },
     };
   }
@@ -95,23 +111,31 @@ export class QueryWatches {
     return this.#set.watch(subscribe, options.signal, null);
   }
 
-  async #joinNamed(payload: Uint8Array, notify: () => void): Promise<Subscription> {
+  async #joinNamed(payload: Uint8Array, notify: () => void, poll: Poll | null): Promise<Subscription> {
     const key = keyOfBytes(payload);
-    const run =
-      this.#set.topics.get(key)?.source.run ?? (await this.#resolveQuery(this.#runtime.codec.decodeRequest(payload)));
-    return this.#join(key, run, notify);
+    const resolve = () => this.#resolveQuery(this.#runtime.codec.decodeRequest(payload));
+    const run = this.#set.topics.get(key)?.source.run ?? (await withoutCaller(resolve));
+    return this.#join(key, run, notify, poll);
   }
 
-  #join(key: unknown, run: BoundQuery, notify: () => void): Subscription {
+  #join(key: unknown, run: BoundQuery, notify: () => void, poll: Poll | null): Subscription {
     const set = this.#set;
-    const isCurrent = set.topics.get(key)?.source.version === this.#version;
-    return set.join(key, () => ({ run, version: null }), isCurrent ? 0 : set.nextSequence(), notify);
+    const source = set.topics.get(key)?.source ?? { run, version: null, isPolled: false };
+    source.isPolled ||= poll !== null;
+    const sequence = source.version === this.#version ? 0 : set.nextSequence();
+    // A watch that continues from the previous poll accepts the result that was computed in between.
+    return set.join(key, () => source, Math.min(poll?.joinedAt ?? sequence, sequence), notify);
   }
 
   /** Changes whenever the state may have, and when a fence begins or ends. */
-  get #version(): string {
-    const { appliedLogId, stateMachine, group } = this.#runtime;
-    return `${stateMachine.restoreCount}:${appliedLogId.index}:${group.applyQueue.isFenced}`;
+  get #version(): Version {
+    const { env, appliedLogId, stateMachine, group } = this.#runtime;
+    const id = `${stateMachine.restoreCount}:${appliedLogId.index}:${group.applyQueue.isFenced}`;
+    if (id !== this.#latestVersion.id) {
+      this.#latestVersion.endedMs = env.clock.nowMs();
+      this.#latestVersion = { id, endedMs: null };
+    }
+    return this.#latestVersion;
   }
 
   #onJoin(): void {
@@ -133,7 +157,8 @@ export class QueryWatches {
   }
 
   #start(): void {
-    if (!this.#isRunning && this.#passVersion !== this.#version) {
+    // The version is read first, so that the time of a change is recorded during a pass too.
+    if (this.#passVersion !== this.#version && !this.#isRunning) {
       this.#isRunning = true;
       this.#run().catch(this.#runtime.env.fail);
     }
@@ -148,7 +173,7 @@ export class QueryWatches {
       const startedMs = clock.nowMs();
       this.#passVersion = this.#version;
       for (const topic of [...set.topics.values()]) {
-        if (topic.subscribers.size > 0) {
+        if (isWatched(topic)) {
           await this.#refresh(topic);
           await set.whenInBudget();
         }
@@ -165,7 +190,7 @@ export class QueryWatches {
       set.confirm(topic, set.nextSequence());
       return;
     }
-    let read: { readonly at: number; readonly version: string } | null = null;
+    let read: { readonly at: number; readonly version: Version } | null = null;
     const run = (view: unknown): unknown => {
       read = { at: set.nextSequence(), version: this.#version };
       return source.run(view);
@@ -186,15 +211,20 @@ export class QueryWatches {
     const { timers, config } = this.#runtime.env;
     this.#healthTimer = timers.setTimer(config.heartbeatIntervalMs, () => {
       const version = this.#version;
-      if (
-        [...this.#set.topics.values()].some((topic) => topic.subscribers.size > 0 && topic.source.version !== version)
-      ) {
+      if ([...this.#set.topics.values()].some((topic) => isWatched(topic) && topic.source.version !== version)) {
         this.#passVersion = null;
         this.#start();
       }
       this.#onHealthTimer();
     });
     this.#freshness();
+  }
+
+  /** A result is stale while the node is out of contact, and from a change of the state until its query has run again. */
+  #freshnessOf({ version }: Source): Freshness {
+    const { staleMs, error } = this.#freshness();
+    const endedMs = version === this.#version ? null : (version?.endedMs ?? null);
+    return { staleMs: Math.max(staleMs, endedMs === null ? 0 : this.#runtime.env.clock.nowMs() - endedMs), error };
   }
 
   #freshness(): Freshness {
@@ -208,4 +238,8 @@ export class QueryWatches {
     const error = reason === undefined ? null : new ConsensusError('NOT_LEADER', reason.message);
     return { staleMs: error === null ? 0 : env.clock.nowMs() - this.#currentAtMs, error };
   }
+}
+
+function isWatched({ subscribers, source }: Topic<Source>): boolean {
+  return subscribers.size > 0 || source.isPolled;
 }

@@ -1,4 +1,5 @@
 /** The virtual time of a test cluster. It advances only while a caller is waiting for something. */
+import { withoutCaller } from 'zlayer-consensus/toolkit';
 import { Timeline } from '../simulated/time/timeline.ts';
 
 interface Wait {
@@ -55,7 +56,8 @@ export class VirtualTime {
           await Promise.all(this.#holds);
           continue;
         }
-        await this.timeline.run(Math.min(...[...this.#waits].map(({ untilMs }) => untilMs)));
+        const untilMs = Math.min(...[...this.#waits].map((wait) => wait.untilMs));
+        await withoutCaller(() => this.timeline.run(untilMs));
       }
     } catch (error) {
       for (const { reject } of this.#waits) {

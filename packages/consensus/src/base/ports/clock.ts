@@ -14,7 +14,10 @@ export interface TimerHandle {
   cancel(): void;
 }
 
-/** Schedules callbacks. A node uses no other timers, so that a simulator can control time. */
+/**
+ * Schedules callbacks. A node uses no other timers, so that a simulator can control time. A callback must not inherit the
+ * `AsyncLocalStorage` context in which it was scheduled.
+ */
 export interface Timers {
   /**
    * Runs `callback` once, after about `delayMs` milliseconds. Like `setTimeout`, the system timers may fire up to 1 ms

@@ -5,20 +5,24 @@ import { performance } from 'node:perf_hooks';
 // Imported because fake timers replace the globals. A node on real sockets and files must keep running in real time.
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
+import { withoutCaller } from './async-context.ts';
 
 export const systemClock: Clock = Object.freeze({
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
 });
 
-/** The timers of a running node. They keep the process alive until the node is shut down. */
+/**
+ * The timers of a running node. They keep the process alive until the node is shut down. One timer does the work of many
+ * calls, so callbacks run in no caller's asynchronous context.
+ */
 export const systemTimers: Timers = Object.freeze({
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     const timer = startTimer(delayMs, callback);
     return { cancel: () => clearTimeout(timer) };
   },
   scheduleImmediate(callback: () => void): void {
-    setImmediate(callback);
+    withoutCaller(() => setImmediate(callback));
   },
 });
 
@@ -40,5 +44,5 @@ export const systemRandom: Random = Object.freeze({
 const MAX_DELAY_MS = 0x7fff_ffff;
 
 function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {
-  return setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS));
+  return withoutCaller(() => setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS)));
 }

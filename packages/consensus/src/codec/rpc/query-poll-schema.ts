@@ -32,7 +32,10 @@ export interface QueryUpdate {
 
 export interface PollResponse {
   readonly updates: readonly QueryUpdate[];
-  /** The queries for which the node is out of contact. `staleMs` is `null` if it never was in contact. */
+  /**
+   * The queries that are not current. `message` says why the node is out of contact, and is empty if the query has only
+   * yet to run on the latest state. `staleMs` is `null` if the node never was in contact.
+   */
   readonly stale: readonly { readonly index: number; readonly staleMs: number | null; readonly message: string }[];
 }
 

@@ -170,7 +170,7 @@ export class QueryPoller {
       const problem = byIndex.get(index);
       const staleMs = problem === undefined ? 0 : (problem.staleMs ?? Number.POSITIVE_INFINITY);
       source.currentAtMs = Math.max(source.currentAtMs, nowMs - staleMs);
-      source.error = problem === undefined ? null : new ConsensusError('NOT_LEADER', problem.message);
+      source.error = problem?.message ? new ConsensusError('NOT_LEADER', problem.message) : null;
     }
   }
 
@@ -180,7 +180,8 @@ export class QueryPoller {
    */
   #leaveIfCutOff({ stale, updates }: PollResponse, queryCount: number): void {
     const nowMs = this.#deps.clock.nowMs();
-    const hasContact = stale.length + updates.filter(({ failure }) => failure !== undefined).length < queryCount;
+    const cutOffCount = stale.filter(({ message }) => message !== '').length;
+    const hasContact = cutOffCount + updates.filter(({ failure }) => failure !== undefined).length < queryCount;
     this.#noContactSinceMs = hasContact ? null : (this.#noContactSinceMs ?? nowMs);
     if (this.#noContactSinceMs !== null && nowMs - this.#noContactSinceMs >= POLL_TIMEOUT_MS / 2) {
       this.#noContactSinceMs = null;

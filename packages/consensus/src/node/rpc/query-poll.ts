@@ -263,10 +263,13 @@ class Poll {
         // A host may be in contact with a group, and yet fail to read it. The read gets one more poll to finish.
         stale.push(unread);
         isStarting ||= query.tag !== this.#tagOf(subscription);
+      } else if (staleMs > env.config.heartbeatIntervalMs) {
+        stale.push({ index, staleMs, message: '' });
       }
     }
     const [first] = stale;
-    if (first !== undefined && stale.length === this.#entries.length && !isStarting) {
+    const isCutOff = stale.filter(({ message }) => message !== '').length === this.#entries.length;
+    if (first !== undefined && isCutOff && !isStarting) {
       throw Object.assign(new NotLeaderError(env.nodeId, null, null), { message: first.message });
     }
     return stale;

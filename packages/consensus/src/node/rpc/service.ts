@@ -118,6 +118,7 @@ export class NodeService implements Service {
       },
       // Safe: a status is plain data.
       status: () => clusterStatus(raft) as unknown as JsonValue,
+      memberAddresses: () => raft.runtime.inbound.handshakeResponse().addresses,
       // Safe: an update is plain JSON data too.
       watch: (cursor) => leaderUpdate(raft, cursor) as unknown as JsonValue,
     };

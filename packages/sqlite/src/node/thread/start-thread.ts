@@ -3,8 +3,7 @@
 import { Worker } from 'node:worker_threads';
 import { type CommonNodeOptions, consoleLogger, FatalError, type Logger, StoppedError } from 'zlayer-consensus';
 import type { AccessCall, Identity } from 'zlayer-consensus/ports';
-import { adaptLogger, checkAccess } from 'zlayer-consensus/toolkit';
-import { withoutCaller } from '../../sql/system/async-context.ts';
+import { adaptLogger, checkAccess, withoutCaller } from 'zlayer-consensus/toolkit';
 import { callFunctions, type Outcomes, refreshFunctions } from './function-options.ts';
 import type { NodeProxy } from './node-proxy.ts';
 import { type Caller, type Handlers, ThreadRpc, typedCall } from './thread-rpc.ts';
