@@ -8,9 +8,11 @@
 export { ChangeQueue } from './client/change-queue.ts';
 export { type CoordinateOptions, coordinate } from './client/coordination.ts';
 export { checkRequest, KEYS_PER_STEP } from './core/check-request.ts';
+export { accessesOf, type RequestAccess } from './core/request-access.ts';
 export type {
   BatchRequest,
   BatchResponse,
+  CheckpointRequest,
   CompactRequest,
   DoneResponse,
   GrantRequest,

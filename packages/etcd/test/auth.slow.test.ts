@@ -9,6 +9,7 @@ import { ChangeQueue, type SingleRequest } from 'zlayer-coordination/store';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { skipUnless } from '../../../test/support/programs.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
+import { until } from '../../../test/support/until.ts';
 import { makeCertificate } from '../../consensus/test/adapters/network/http/self-signed.ts';
 import { GrpcServer } from '../src/grpc/grpc-server.ts';
 import { status } from '../src/grpc/status.ts';
@@ -159,9 +160,13 @@ test('the access matrix: every credential against every gRPC method and JSON rou
   );
   const ruled = Object.entries(RULES).flatMap(([name, rules]) => Object.keys(rules).map((each) => `/${name}/${each}`));
   assert.deepEqual(served.toSorted(), ruled.toSorted());
-  const overGrpc = (path: string, headers: object) => rawCall(address, { ':path': path, ...headers }, Buffer.alloc(0));
+  // As in etcd, a write without a key is invalid whoever sends it. Alice has no permission for the key `z`.
+  const needsKey = (path: string): boolean => /kv.(put|deleterange)$/i.test(path);
+  const overGrpc = (path: string, headers: object) =>
+    rawCall(address, { ':path': path, ...headers }, Buffer.from(needsKey(path) ? '\n\x01z' : ''));
   const overJson = async (path: string, headers: Record<string, string>): Promise<number> => {
-    const response = await fetch(`http://${address}${path}`, { method: 'POST', headers });
+    const body = needsKey(path) ? JSON.stringify({ key: btoa('z') }) : null;
+    const response = await fetch(`http://${address}${path}`, { method: 'POST', headers, body });
     return JSON.parse((await response.text()) || '{}').code ?? status.OK;
   };
   const entries = [
@@ -297,6 +302,24 @@ test('rejects a token after its expiry, or with another key', () => {
   assert.equal(OWN_TOKENS.userOf(auth, token, 0), user);
   assert.throws(() => OWN_TOKENS.userOf(auth, token, 3_600_000), /invalid auth token/);
   assert.throws(() => OWN_TOKENS.userOf({ ...auth, tokenKey: 'other' }, token, 0), /invalid auth token/);
+});
+
+test('extends a token that is in use, through the log, but not an idle one', async (t) => {
+  const { client, keys } = await startEnabled(t);
+  const [used, idle] = [await login(client, 'root'), await login(client, 'alice')];
+  const isAccepted = async (token: Metadata) =>
+    'count' in (await client.call('KV.Range', { key: Buffer.from('a') }, token));
+  const extensionCount = () => storeNodeOf(keys).read((state) => Object(state).setting('tokens').version);
+  assert.deepEqual([await isAccepted(used), await isAccepted(idle), await extensionCount()], [true, true, 0]);
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  for (const count of [1, 2, 3]) {
+    t.mock.timers.tick(40 * 60_000);
+    assert.equal(await isAccepted(used), true);
+    await until(async () => (await extensionCount()) === count);
+  }
+  assert.equal(await isAccepted(idle), false);
+  t.mock.timers.tick(60 * 60_000);
+  assert.equal(await isAccepted(used), false);
 });
 
 test('logs administrative calls with their user and result, rejections at a limited rate, and no password', async (t) => {

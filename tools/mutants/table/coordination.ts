@@ -1,4 +1,4 @@
-/** Bugs in the leases of the coordination package. */
+/** Bugs in the leases, locks and access checks of the coordination package. */
 import type { TestMutant } from '../mutant.ts';
 
 export const COORDINATION_MUTANTS: readonly TestMutant[] = [
@@ -9,7 +9,7 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/coordination/src/lease/lease-clock.ts',
-        search: 'Math.max(startedAtMs, this.#leaderSinceMs) + ttlMs',
+        search: 'Math.max(startedAtMs, this.#leaderSinceMs) + (leftMs ?? ttlMs)',
         replace: 'startedAtMs + ttlMs',
       },
     ],
@@ -40,5 +40,75 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
       },
     ],
     test: 'packages/coordination/test/lease/leases.test.ts',
+  },
+  {
+    name: 'failure-branch-not-authorized',
+    bug: 'The access check skips the failure branch of a transaction.',
+    origin: 'the prefix hook of release 0.2.0, which saw only the outer request',
+    patches: [
+      {
+        file: 'packages/coordination/src/core/request-access.ts',
+        search: '[...request.success, ...request.failure]',
+        replace: 'request.success',
+      },
+    ],
+    test: 'packages/coordination/test/client/authorize-keys.slow.test.ts',
+    titles: 'every call',
+  },
+  {
+    name: 'lease-authorized-without-its-keys',
+    bug: "A client may revoke a lease that has another client's keys.",
+    origin: 'etcd checks the keys of a lease in LeaseRevoke',
+    patches: [
+      {
+        file: 'packages/coordination/src/client/authorize-keys.ts',
+        search: 'isNew ? [] : rangesOfLease(state, lease)',
+        replace: '[]',
+      },
+    ],
+    test: 'packages/coordination/test/client/authorize-keys.slow.test.ts',
+    titles: 'cannot use a lease',
+  },
+  {
+    name: 'refused-caller-enters-queue',
+    bug: 'A caller that does not wait enters the queue, and makes later callers fail.',
+    origin: 'release 0.2.0',
+    patches: [
+      {
+        file: 'packages/coordination/src/client/lock.ts',
+        search: 'waitMs === 0 ? await',
+        replace: 'waitMs === -1 ? await',
+      },
+    ],
+    test: 'packages/coordination/test/client/shared-node.test.ts',
+    titles: 'queues none',
+  },
+  {
+    name: 'renewal-keeps-checkpoint',
+    bug: 'A renewal without a log entry leaves a checkpoint in place, so the next leader ends the lease early.',
+    origin: 'etcd clears a checkpoint through the log before it renews',
+    patches: [
+      {
+        file: 'packages/coordination/src/lease/lease-clock.ts',
+        search: 'leases.some((lease) => hasCheckpoint(this.#find(lease)))',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/coordination/test/lease/checkpoints.test.ts',
+    titles: 'whole TTL',
+  },
+  {
+    name: 'checkpoint-before-cluster-version',
+    bug: 'A checkpoint is written while a member may run a release that rejects it.',
+    origin: 'the rule of the cluster version',
+    patches: [
+      {
+        file: 'packages/coordination/src/lease/lease-clock.ts',
+        search: 'clusterVersion.active < CHECKPOINT_VERSION',
+        replace: 'false',
+      },
+    ],
+    test: 'packages/coordination/test/lease/checkpoints.test.ts',
+    titles: 'until the cluster version',
   },
 ];

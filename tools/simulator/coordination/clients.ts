@@ -9,7 +9,7 @@ import { randomRange, randomRequest } from '../../../packages/coordination/test/
 import type { SimProcess } from '../../../packages/testing/src/simulated/time/sim-process.ts';
 import type { Random } from '../../../test/support/random.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
-import { GUARDED, type Holders, LOCK, PERMITS, SEMAPHORE } from './holders.ts';
+import { GUARDED, type Holders, LOCK, NO_WAIT, PERMITS, SEMAPHORE } from './holders.ts';
 import type { Incarnation, MemberSituation } from './member.ts';
 import type { Oracle } from './oracle.ts';
 
@@ -138,11 +138,21 @@ export async function permit(
     { process, situations },
     () => random.below(1000),
     async () => {
-      const limit = random.once(2) && { waitMs: random.below(3) * 400 };
-      await keys.lock(SEMAPHORE, { ttlMs: 1500 + random.below(2000), permits: PERMITS, ...limit }, async (held) => {
-        holders.permitAcquired(process, held, oracle.store);
-        await pause(process, random.below(1500));
-      });
+      const waitMs = random.once(2) ? random.below(3) * 400 : null;
+      const limit = waitMs !== null && { waitMs, value: waitMs === 0 ? NO_WAIT : '' };
+      const options = { ttlMs: 1500 + random.below(2000), permits: PERMITS, ...limit };
+      const checkRefusal = holders.beforeRefusal();
+      try {
+        await keys.lock(SEMAPHORE, options, async (held) => {
+          holders.permitAcquired(process, held, oracle.store);
+          await pause(process, random.below(1500));
+        });
+      } catch (error) {
+        if (Object(error).code === 'LOCK_HELD') {
+          checkRefusal();
+        }
+        throw error;
+      }
     },
   );
 }

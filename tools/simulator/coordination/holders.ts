@@ -14,6 +14,8 @@ export const GUARDED = 'guarded';
 
 export const SEMAPHORE = 'semaphore';
 export const PERMITS = 2;
+/** The value of a contender for the semaphore that does not wait. */
+export const NO_WAIT = 'no wait';
 
 interface Holding<Held> {
   readonly process: SimProcess;
@@ -33,6 +35,8 @@ export class Holders {
   #permits: readonly Holding<HeldLock>[] = [];
   /** The locks and leases that were held when their process crashed. */
   readonly #orphans = new WeakSet<HeldLock | Lease>();
+  /** The number of requests after which the semaphore had no room, and whether it has none now. */
+  readonly #full = { count: 0, isNow: false };
   /** The number of ended leases, and of acquisitions. */
   readonly counts = { leases: 0, locks: 0 };
 
@@ -75,6 +79,24 @@ export class Holders {
   check(store: ReferenceStore): void {
     this.#checkLeases(store);
     this.#checkGuarded(store);
+    this.#checkContenders(store);
+  }
+
+  /** Call it when a caller begins to ask for a permit. The result asserts that a refusal of that call had a reason. */
+  beforeRefusal(): () => void {
+    const { count, isNow } = this.#full;
+    return () => assert.ok(isNow || this.#full.count > count, 'a permit was refused while the semaphore had room');
+  }
+
+  /** Asserts that a caller that does not wait is in the queue only as a holder. */
+  #checkContenders(store: ReferenceStore): void {
+    const contenders = store
+      .find(prefixRange(contenderPrefix(SEMAPHORE)))
+      .toSorted((a, b) => a.createRevision - b.createRevision);
+    const isQueued = contenders.slice(PERMITS).some(({ value }) => `${Buffer.from(value)}` === NO_WAIT);
+    assert.ok(!isQueued, 'a caller that does not wait is queued behind the holders');
+    this.#full.isNow = contenders.length >= PERMITS;
+    this.#full.count += Number(this.#full.isNow);
   }
 
   /** Asserts that no lease has ended before its holder's signal aborted. */

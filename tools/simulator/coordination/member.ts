@@ -22,6 +22,7 @@ export const MEMBER_SITUATIONS = [
   'lock or lease lost by a running process',
   'wait for a permit refused',
   'conditional put rejected',
+  'checkpoint of a lease applied',
 ] as const;
 
 export type MemberSituation = (typeof MEMBER_SITUATIONS)[number];

@@ -74,6 +74,7 @@ export class CoordinationRun {
         peers: ids.map((each) => addressOf(each)),
         onApplied: (index, request, response) => {
           this.#trace.note(0, id, index);
+          this.#situations.count('checkpoint of a lease applied', request.type === 'checkpoint');
           this.#trace.line(id, `applies ${index}: ${request.type}`);
           this.#guard(() => this.#oracle.applied(index, request, response) && this.#holders.check(this.#oracle.store));
         },

@@ -17,7 +17,7 @@ export interface KeysAccess {
   /** Reads with the requested consistency. */
   range(request: RangeRequest, options?: ReadOptions): Promise<RangeResponse>;
   /** A monotonic read. A node reads its local state; a client retries until it gets a response or the signal aborts. */
-  readMonotonic(request: RangeRequest, signal: AbortSignal | undefined): RangeResponse | Promise<RangeResponse>;
+  readMonotonic(request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResponse>;
   /** Like `CoordinationStateMachine.watch`, but it fails with the reason of `signal` instead of `CLOSED`. */
   watch(request: WatchRequest, options: WatchOptions): AsyncIterableIterator<WatchedRevision>;
 }

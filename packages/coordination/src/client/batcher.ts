@@ -4,8 +4,8 @@ import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 
 export interface BatcherDeps<Request, Response> {
   /**
-   * Sends a batch and resolves with one response per request. After `PAYLOAD_TOO_LARGE`, the requests are sent again
-   * individually. The signal aborts when the callers of all requests have aborted.
+   * Sends a batch and resolves with one response per request. After `PAYLOAD_TOO_LARGE` or `PERMISSION_DENIED`, the
+   * requests are sent again individually. The signal aborts when the callers of all requests have aborted.
    */
   readonly send: (requests: readonly Request[], signal: AbortSignal | undefined) => Promise<readonly Response[]>;
   readonly requestsMax: number;
@@ -100,7 +100,11 @@ export class Batcher<Request, Response> {
         batch[index]?.resolve(response);
       }
     } catch (error) {
-      if (batch.length > 1 && ConsensusError.is(error) && error.code === 'PAYLOAD_TOO_LARGE') {
+      if (
+        batch.length > 1 &&
+        ConsensusError.is(error) &&
+        ['PAYLOAD_TOO_LARGE', 'PERMISSION_DENIED'].includes(error.code)
+      ) {
         await Promise.all(batch.map((each) => this.#send([each])));
         return;
       }

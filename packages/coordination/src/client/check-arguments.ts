@@ -1,6 +1,15 @@
 /** Runtime checks of arguments, for callers that TypeScript does not protect. They throw before anything is sent. */
 
 import { types } from 'node:util';
+import { BOOLEAN, checkOptions, isCounter, type OptionRules, rule } from 'zlayer-consensus/toolkit';
+import type {
+  Comparison,
+  DeleteRequest,
+  Operation,
+  PutRequest,
+  RangeRequest,
+  TransactionRequest,
+} from '../core/requests.ts';
 
 /** @throws TypeError unless `given` is a string or bytes; `Buffer.from` alone would silently accept an array */
 export function bytesOf(name: 'key' | 'value', given: string | Uint8Array): Buffer {
@@ -10,4 +19,63 @@ export function bytesOf(name: 'key' | 'value', given: string | Uint8Array): Buff
   throw new TypeError(
     `a ${name} must be a string or bytes, not ${typeof given}; convert it with String or JSON.stringify`,
   );
+}
+
+/** @throws TypeError also for an explicit `undefined`, which `item?.modRevision` yields for a missing key */
+export function checkIfRevision(owner: 'put' | 'delete', options: { readonly ifRevision?: number }): void {
+  const { ifRevision } = options;
+  if (ifRevision === undefined && 'ifRevision' in options) {
+    const remedy = 'pass `item?.modRevision ?? 0`, where 0 means that the key must not exist, or omit the option';
+    throw new TypeError(`${owner}: ifRevision is undefined, which would write without a condition; ${remedy}`);
+  }
+  checkOptions(owner, { ifRevision }, { ifRevision: rule('a revision, or 0', isCounter) });
+}
+
+const KEY_RANGE = { key: true, end: true } as const;
+const COMPARISON: OptionRules<Omit<Comparison, 'scanned'>> = { ...KEY_RANGE, field: true, is: true, operand: true };
+
+/** The fields that each operation of `txn` may have. `checkRequest` checks the values that have no rule here. */
+const FIELDS: {
+  readonly range: OptionRules<RangeRequest>;
+  readonly put: OptionRules<PutRequest>;
+  readonly delete: OptionRules<Omit<DeleteRequest, 'keysPerStep' | 'scanned'>>;
+  readonly transaction: OptionRules<Omit<TransactionRequest, 'keysPerStep'>>;
+} = {
+  range: {
+    type: true,
+    ...KEY_RANGE,
+    revision: true,
+    limit: true,
+    limitBytes: true,
+    sortBy: true,
+    isDescending: BOOLEAN,
+    isKeysOnly: BOOLEAN,
+    withCount: BOOLEAN,
+    isCountOnly: BOOLEAN,
+    minModRevision: true,
+    maxModRevision: true,
+    minCreateRevision: true,
+    maxCreateRevision: true,
+  },
+  put: { type: true, key: true, value: true, lease: true, withPrevious: BOOLEAN },
+  delete: { type: true, ...KEY_RANGE, withPrevious: BOOLEAN },
+  transaction: { type: true, compare: true, success: true, failure: true },
+};
+
+/**
+ * Rejects the fields that the store would ignore, such as the options of `put`. The store itself must accept them,
+ * because entries in existing logs may have them.
+ * @param operation Must have passed `checkRequest`.
+ * @throws TypeError
+ */
+export function checkFields(operation: Operation): void {
+  checkOptions<object>(`a ${operation.type} in txn`, operation, FIELDS[operation.type]);
+  if (operation.type === 'transaction') {
+    for (const comparison of operation.compare) {
+      checkOptions<object>('a comparison in txn', comparison, COMPARISON);
+    }
+    for (const each of [...operation.success, ...operation.failure]) {
+      checkFields(each);
+    }
+  }
 }

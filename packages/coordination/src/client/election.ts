@@ -37,7 +37,7 @@ export interface Leadership extends HeldLock {
 }
 
 export interface ElectionDeps extends LockDeps {
-  readonly access: Pick<KeysAccess, 'signal' | 'range' | 'readMonotonic' | 'watch'>;
+  readonly access: Pick<KeysAccess, 'signal' | 'propose' | 'range' | 'readMonotonic' | 'watch'>;
   change(operation: PutRequest, options: ChangeOptions): Promise<unknown>;
 }
 

@@ -55,27 +55,23 @@ export interface WatchedItems extends Omit<WatchedRevision, 'events'> {
   readonly events: readonly ItemEvent[];
 }
 
+/** Copies the value, because the state and other watches may share it, and the application may modify an item. */
 export function itemOf({ key, value, ...rest }: KeyValue): Item {
-  return { key: textOf(key), value: Buffer.from(value.buffer, value.byteOffset, value.byteLength), ...rest };
+  return { key: textOf(key), value: Buffer.from(value), ...rest };
 }
 
 export async function* itemsOf(watched: AsyncIterable<WatchedRevision>): AsyncGenerator<WatchedItems, void, undefined> {
   for await (const { events, ...rest } of watched) {
     const converted = events.map((event): ItemEvent => {
-      const previous = event.previous && copyOf(event.previous);
+      const previous = event.previous && itemOf(event.previous);
       if (event.type === 'delete') {
         return { type: 'delete', key: textOf(event.key), item: null, previous };
       }
-      const item = copyOf(event.keyValue);
+      const item = itemOf(event.keyValue);
       return { type: 'put', key: item.key, item, previous };
     });
     yield { ...rest, events: converted };
   }
-}
-
-/** Watches share their events, and the application may modify an item. */
-function copyOf(keyValue: KeyValue): Item {
-  return itemOf({ ...keyValue, value: new Uint8Array(keyValue.value) });
 }
 
 function textOf(key: Uint8Array): string {

@@ -4,6 +4,7 @@ import { BusyError, type CallOptions, ConsensusError, type ReadOptions } from 'z
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import type { Timers } from 'zlayer-consensus/ports';
 import {
+  abortable,
   CLIENT_OPTIONS,
   checkOptions,
   Deadline,
@@ -33,8 +34,8 @@ import type { ClientCall, WatchBatch } from './serve-clients.ts';
 const POLL_TIMEOUT_MS = 20_000;
 
 /**
- * Each watch occupies one of a connection's 4,096 long polls. The rest are left for other calls, such as lease
- * renewals.
+ * Each watch, and each lock with waiters, occupies one of a connection's 4,096 calls. The rest are left for other calls,
+ * such as lease renewals.
  */
 const WATCHES_MAX = 3000;
 
@@ -153,10 +154,11 @@ function accessOf(client: ConsensusClient<Request, Response>, ports: Ports, clos
     callNode({ type: 'renew', leases }, options);
   const wait: Wait = (call, signal) => retryUntilAborted(ports, signal, (options) => callNode(call, options));
   const watches = { count: 0 };
+  const waiters = new LockWaiters(wait, watches);
   return {
     signal: closed,
     renewals: new Renewals({ node: { propose }, leaseClock: { renew } }),
-    queues: { whenFirst: (contender) => whenFirst(wait, contender) },
+    queues: waiters,
     freshness: () => client.freshness(),
     propose,
     range,
@@ -205,23 +207,69 @@ function clientRanges(
 
 type Wait = <T>(call: ClientCall, signal: AbortSignal | undefined) => Promise<T>;
 
-async function whenFirst(wait: Wait, { prefix, key, signal }: Contender): Promise<number> {
-  for (;;) {
-    const token = await wait<number | null>({ type: 'when-first', prefix, key }, signal);
-    if (token !== null) {
-      return token;
+/** The contenders of a client. A contender cannot become a holder before an older one, so only the oldest polls. */
+class LockWaiters {
+  readonly #wait: Wait;
+  readonly #watches: { count: number };
+  /** By the prefix of the lock. */
+  readonly #waiting = new Map<string, { readonly revision: number; readonly left: Promise<void> }[]>();
+
+  constructor(wait: Wait, watches: { count: number }) {
+    this.#wait = wait;
+    this.#watches = watches;
+  }
+
+  /** See `LockQueues.whenFirst`. @throws BusyError (`watches`) */
+  async whenFirst(contender: Contender): Promise<number> {
+    const { prefix, signal, revision = null } = contender;
+    if (revision === null) {
+      return await this.#poll(contender);
+    }
+    const { promise: left, resolve: leave } = Promise.withResolvers<void>();
+    const own = { revision, left };
+    const waiting = this.#waiting.get(prefix) ?? [];
+    this.#waiting.set(prefix, waiting);
+    waiting.push(own);
+    try {
+      const findOlder = () => waiting.findLast((other) => other.revision < revision);
+      for (let older = findOlder(); older !== undefined; older = findOlder()) {
+        await abortable(older.left, signal);
+      }
+      return await this.#poll(contender);
+    } finally {
+      waiting.splice(waiting.indexOf(own), 1);
+      if (waiting.length === 0) {
+        this.#waiting.delete(prefix);
+      }
+      leave();
+    }
+  }
+
+  async #poll({ prefix, key, signal }: Contender): Promise<number> {
+    addWatch(this.#watches);
+    try {
+      for (;;) {
+        const token = await this.#wait<number | null>({ type: 'when-first', prefix, key }, signal);
+        if (token !== null) {
+          return token;
+        }
+      }
+    } finally {
+      this.#watches.count -= 1;
     }
   }
 }
 
-async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+function addWatch(watches: { count: number }): void {
   if (watches.count >= WATCHES_MAX) {
-    throw new BusyError(
-      'watches',
-      `this client already has ${WATCHES_MAX} watches; watch a prefix or use another client`,
-    );
+    const problem = `this client already has ${WATCHES_MAX} watches and awaited locks`;
+    throw new BusyError('watches', `${problem}; watch a prefix or use another client`);
   }
   watches.count += 1;
+}
+
+async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
+  addWatch(watches);
   try {
     yield* values;
   } finally {

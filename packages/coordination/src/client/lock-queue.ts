@@ -12,6 +12,8 @@ export interface Contender {
   /** The contender's key. This node must already have applied its creation. */
   readonly key: string;
   readonly signal: AbortSignal;
+  /** The revision that created the key, if known. */
+  readonly revision?: number | null;
 }
 
 /** Returns the key of a new contender. It carries the number of permits, unless that is 1. */

@@ -4,10 +4,17 @@
  */
 import type { CallOptions } from 'zlayer-consensus';
 import { Deadline, DURATION, fixedPause, type OptionRules, POSITIVE, retry, SIGNAL } from 'zlayer-consensus/toolkit';
-import type { Comparison, GrantRequest } from '../core/requests.ts';
+import type {
+  Comparison,
+  GrantRequest,
+  PutRequest,
+  RangeRequest,
+  RangeResponse,
+  TransactionResponse,
+} from '../core/requests.ts';
 import { CoordinationError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
-import { RESTART_MS, transientOr } from '../retry-policy.ts';
+import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { KeysAccess } from './access.ts';
 import { bytesOf } from './check-arguments.ts';
@@ -32,7 +39,7 @@ export interface HeldLockOptions extends LockOptions {
 /** Options of `Election.campaign`, shared by locks. */
 export interface CampaignOptions extends HeldLockOptions {
   /**
-   * The longest wait for other holders, in milliseconds; 0 does not wait. The call then fails with `LOCK_HELD`. Unlike
+   * The longest wait for other holders, in milliseconds; 0 does not wait, and never enters the queue. The call then fails with `LOCK_HELD`. Unlike
    * `signal`, it has no effect once the lock is held. Requests to the cluster have their usual timeouts. Default: no limit.
    */
   readonly waitMs?: number;
@@ -84,10 +91,16 @@ export function contenderPrefix(name: string): string {
   throw new CoordinationError('MALFORMED', 'a lock name must be a non-empty string without zero bytes');
 }
 
+/** Returns the name of the lock to which a key or a prefix belongs, or `null` if it belongs to none. */
+export function lockNameOf(key: string): string | null {
+  const [before, kind, name = null, ...rest] = key.split(INTERNAL_PREFIX);
+  return before === '' && kind === 'lock' && rest.length > 0 ? name : null;
+}
+
 export interface LockDeps extends Pick<Ports, 'random'>, HeldKeyDeps {
-  readonly access: Pick<KeysAccess, 'range' | 'readMonotonic' | 'watch'>;
+  readonly access: Pick<KeysAccess, 'propose' | 'range' | 'readMonotonic' | 'watch'>;
   readonly queues: Pick<LockQueues, 'whenFirst'>;
-  grant(options: CallOptions & { readonly ttlMs?: number }, put: NonNullable<GrantRequest['put']>): Promise<Lease>;
+  grant(options: CallOptions & { readonly ttlMs?: number }, put?: GrantRequest['put']): Promise<Lease>;
 }
 
 /** The caller must end the lease to release the lock. */
@@ -103,24 +116,81 @@ export async function acquireLock(deps: LockDeps, name: string, given: AcquireOp
   const startedMs = clock.nowMs();
   const prefix = contenderPrefix(name);
   const key = contenderKey(prefix, random.uniqueId(), permits);
-  const lease = await grant(options, { key: Buffer.from(key), value: bytesOf('value', value) });
+  const put = { key: Buffer.from(key), value: bytesOf('value', value) };
+  const refusal = () =>
+    new CoordinationError('LOCK_HELD', `the lock ${JSON.stringify(name)} was not free within ${waitMs} ms`);
+  const oldest = waitMs === 0 ? await deps.access.range(oldestOf(prefix, permits), { signal: options.signal }) : null;
+  if (oldest !== null && !hasRoom(oldest, prefix, key)) {
+    throw refusal();
+  }
+  const lease = await grant(options, oldest === null ? put : undefined);
   try {
     const signal = options.signal === undefined ? lease.signal : AbortSignal.any([lease.signal, options.signal]);
-    const contender = { prefix, key, signal };
-    const token = await (waitMs === undefined
-      ? queues.whenFirst(contender)
-      : whenFirstBy(deps, contender, permits, startedMs + waitMs));
+    const contender = { prefix, key, signal, revision: lease.revision };
+    const token = await (oldest !== null
+      ? enterIfFree(deps, contender, { put: { type: 'put', ...put, lease: lease.id }, permits, oldest })
+      : waitMs === undefined
+        ? queues.whenFirst(contender)
+        : whenFirstBy(deps, contender, permits, startedMs + waitMs));
     if (token === null) {
-      throw new CoordinationError('LOCK_HELD', `the lock ${JSON.stringify(name)} was not free within ${waitMs} ms`);
+      throw refusal();
     }
     lease.signal.throwIfAborted();
-    const proof = { key: Buffer.from(key), field: 'createRevision', is: '=', operand: token } as const;
+    const proof = { key: put.key, field: 'createRevision', is: '=', operand: token } as const;
     void abortOnDeletion(deps, lease, { key: proof.key, createRevision: token });
     return { held: heldLock(lease, { token, signal, proof }), lease };
   } catch (error) {
     await lease.end();
     throw error;
   }
+}
+
+/** Reads the contenders that may be holders. */
+function oldestOf(prefix: string, permits: number): RangeRequest {
+  return { type: 'range', ...prefixRange(prefix), sortBy: 'createRevision', limit: permits, isKeysOnly: true };
+}
+
+function contendersIn({ keyValues }: RangeResponse): (readonly [key: string, token: number])[] {
+  return keyValues.map(itemOf).map((item) => [item.key, item.createRevision] as const);
+}
+
+/** True if a new contender with this key would be a holder. */
+function hasRoom(oldest: RangeResponse, prefix: string, key: string): boolean {
+  return new Map(holdersOf(prefix, [...contendersIn(oldest), [key, 0] as const])).has(key);
+}
+
+/** The time in which a caller that does not wait must enter the queue or be refused, like that of any other write. */
+const ENTER_TIMEOUT_MS = 10_000;
+
+/**
+ * Creates the contender's key only if that makes it a holder, so that a refused caller never blocks another one. The
+ * write succeeds unless another contender has entered since `oldest` was read. Resolves with the token, or with `null`.
+ */
+async function enterIfFree(
+  { access, clock, timers }: LockDeps,
+  { prefix, key, signal }: Contender,
+  { put, permits, oldest }: { readonly put: PutRequest; readonly permits: number; readonly oldest: RangeResponse },
+): Promise<number | null> {
+  const deadline = new Deadline(clock, { signal }, ENTER_TIMEOUT_MS);
+  for (let seen = oldest; hasRoom(seen, prefix, key); ) {
+    const compare = [{ ...prefixRange(prefix), field: 'createRevision', is: '<', operand: seen.revision + 1 }] as const;
+    const request = { type: 'transaction', compare, success: [put], failure: [oldestOf(prefix, permits)] } as const;
+    const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), () =>
+      access.propose(request, deadline.rest),
+    );
+    if (response.type === 'rejected') {
+      throw new CoordinationError(response.code, response.message);
+    }
+    // Safe: a response has the type of its request.
+    const { succeeded, revision, responses } = response as TransactionResponse;
+    seen = responses[0] as RangeResponse;
+    // After an unknown outcome, the retry finds the key that the first attempt has created.
+    const token = succeeded ? revision : new Map(contendersIn(seen)).get(key);
+    if (token !== undefined) {
+      return token;
+    }
+  }
+  return null;
 }
 
 /** Resolves with the token, or with `null` at the time `endMs`. A free lock is acquired even if that time has passed. */
@@ -131,17 +201,15 @@ async function whenFirstBy(
   endMs: number,
 ): Promise<number | null> {
   const { prefix, key, signal } = contender;
-  const oldest = { ...prefixRange(prefix), sortBy: 'createRevision', limit: permits, isKeysOnly: true } as const;
-  const { keyValues } = await access.range({ type: 'range', ...oldest }, { signal });
-  const contenders = keyValues.map(itemOf).map((item) => [item.key, item.createRevision] as const);
-  const token = new Map(holdersOf(prefix, contenders)).get(key) ?? null;
+  const oldest = await access.range(oldestOf(prefix, permits), { signal });
+  const token = new Map(holdersOf(prefix, contendersIn(oldest))).get(key) ?? null;
   if (token !== null || clock.nowMs() >= endMs) {
     return token;
   }
   const timeout = new AbortController();
   const timer = timers.setTimer(endMs - clock.nowMs(), () => timeout.abort());
   try {
-    return await queues.whenFirst({ prefix, key, signal: AbortSignal.any([signal, timeout.signal]) });
+    return await queues.whenFirst({ ...contender, signal: AbortSignal.any([signal, timeout.signal]) });
   } catch (error) {
     if (timeout.signal.aborted && !signal.aborted) {
       return null;

@@ -88,6 +88,11 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
       return runGrant(state, request);
     case 'renew':
       return runRenew(state, request);
+    case 'checkpoint':
+      for (const { lease, period, leftMs } of request.leases) {
+        state.checkpoint(lease, period, leftMs);
+      }
+      return { type: 'done', revision: state.revision };
     case 'revoke':
       return runRevoke(state, request);
     case 'setting':

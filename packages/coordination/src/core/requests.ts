@@ -173,6 +173,18 @@ export interface RenewRequest {
   readonly leases: readonly bigint[];
 }
 
+/**
+ * Records the time that leases have left, so that a later leader does not restart their whole TTL (etcd:
+ * `LeaseCheckpoint`). Only the leader proposes it, from cluster version 3 on. A renewal through the log clears it.
+ */
+export interface CheckpointRequest {
+  readonly type: 'checkpoint';
+  /** The term in which the times were measured. In another term the request has no effect: it may have missed renewals. */
+  readonly term: number;
+  /** A lease that is no longer in its `period` is left unchanged. See `RevokeRequest`. */
+  readonly leases: readonly { readonly lease: bigint; readonly period: number; readonly leftMs: number }[];
+}
+
 /** Revokes a lease and deletes its keys. */
 export interface RevokeRequest {
   readonly type: 'revoke';
@@ -212,6 +224,7 @@ export type SingleRequest = (
   | ImportRequest
   | GrantRequest
   | RenewRequest
+  | CheckpointRequest
   | RevokeRequest
   | SettingRequest
 ) & {

@@ -120,6 +120,14 @@ export class StateWriter extends StateReader {
     this.#leases.put(leaseText(lease), [ttlMs, period + 1]);
   }
 
+  /** Does nothing unless the lease is still in this period. */
+  checkpoint(lease: bigint, period: number, leftMs: number): void {
+    const current = this.lease(lease);
+    if (current?.period === period) {
+      this.#leases.put(leaseText(lease), [current.ttlMs, period, Math.min(leftMs, current.ttlMs)]);
+    }
+  }
+
   revoke(lease: bigint, keysPerStep: number): void {
     const { next } = this.#deleteFirst(this.#visitLeased(lease), keysPerStep);
     if (next !== null) {

@@ -52,7 +52,7 @@ const FIRST_COUNTERS: Counters = [1, -1, -1, 0, 0, [], 0];
 /** The version of the table layout. */
 export const LAYOUT = '5';
 
-export type LeaseRow = readonly [ttlMs: number, period: number];
+export type LeaseRow = readonly [ttlMs: number, period: number, leftMs?: number];
 
 /** A lease as the store holds it. Only the leader knows when it expires. */
 export interface LeaseState {
@@ -60,6 +60,8 @@ export interface LeaseState {
   readonly ttlMs: number;
   /** See `RevokeRequest`. */
   readonly period: number;
+  /** The time that was left at the latest checkpoint of this period, in ms, if there was one. */
+  readonly leftMs?: number;
 }
 
 export type PastKey = readonly [key: KeyText, revision: number];
@@ -266,15 +268,13 @@ export class StateReader {
 
   lease(lease: bigint): LeaseState | undefined {
     const row = this.#leases.get(leaseText(lease));
-    return row && { lease, ttlMs: row[0], period: row[1] };
+    return row && leaseStateOf(lease, row);
   }
 
   /** Iterates over the leases in the order of their unsigned IDs. */
   *leases(after?: bigint): IterableIterator<LeaseState> {
-    for (const [id, [ttlMs, period]] of this.#leases.range(
-      after === undefined ? {} : { from: `${leaseText(after)}\0` },
-    )) {
-      yield { lease: leaseOf(id), ttlMs, period };
+    for (const [id, row] of this.#leases.range(after === undefined ? {} : { from: `${leaseText(after)}\0` })) {
+      yield leaseStateOf(leaseOf(id), row);
     }
   }
 
@@ -288,10 +288,7 @@ export class StateReader {
   }
 
   /** Like `leasedKeys`, including the keys of deferred deletions. */
-  protected *storedKeysOf(
-    lease: bigint,
-    { from = '', reverse = false }: TableRange<KeyText>,
-  ): IterableIterator<KeyText> {
+  *storedKeysOf(lease: bigint, { from = '', reverse = false }: TableRange<KeyText>): IterableIterator<KeyText> {
     const id = leaseText(lease);
     for (const [[, key]] of this.#leased.range({ from: [id, from], to: [`${id}\0`, ''], reverse })) {
       yield key;
@@ -381,4 +378,8 @@ export function firstOf<T>(items: Iterable<T>, count: number): readonly T[] {
     }
   }
   return first;
+}
+
+function leaseStateOf(lease: bigint, [ttlMs, period, leftMs]: LeaseRow): LeaseState {
+  return { lease, ttlMs, period, ...(leftMs !== undefined && { leftMs }) };
 }

@@ -65,11 +65,13 @@ export async function grantLease(
       throw error;
     });
   };
+  let revision: number | null = null;
   try {
     const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), attempt);
     if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
       throw new CoordinationError(response.code, response.message);
     }
+    revision = response.type === 'done' ? response.revision : null;
   } catch (error) {
     // Revoke a lease that has no holder, so that other contenders do not have to wait for its TTL.
     if (mayExist) {
@@ -77,13 +79,15 @@ export async function grantLease(
     }
     throw error;
   }
-  return new Lease(id, { ttlMs, requestedAtMs }, deps);
+  return new Lease(id, { ttlMs, requestedAtMs, revision }, deps);
 }
 
 /** A lease that this process holds and renews. Returned by `Keys.lease`. */
 export class Lease {
   readonly id: bigint;
   readonly ttlMs: number;
+  /** @internal The revision of the store after the grant; `null` if its response was lost. */
+  readonly revision: number | null;
   readonly #deps: LeaseDeps;
   readonly #abort = new AbortController();
   #expiresAtMs = 0;
@@ -96,11 +100,16 @@ export class Lease {
   /** @internal Use `Keys.lease`. `requestedAtMs` is the monotonic time at which the grant was first requested. */
   constructor(
     id: bigint,
-    { ttlMs, requestedAtMs }: { readonly ttlMs: number; readonly requestedAtMs: number },
+    {
+      ttlMs,
+      requestedAtMs,
+      revision = null,
+    }: { readonly ttlMs: number; readonly requestedAtMs: number; readonly revision?: number | null },
     deps: LeaseDeps,
   ) {
     this.id = id;
     this.ttlMs = ttlMs;
+    this.revision = revision;
     this.#deps = deps;
     this.#extend(requestedAtMs);
   }

@@ -1,5 +1,5 @@
 /** Batches the lease renewals of one node or client, with one round in flight at a time. */
-import type { CallOptions } from 'zlayer-consensus';
+import { type CallOptions, ConsensusError } from 'zlayer-consensus';
 import type { LeaseClock, LeaseNode } from './lease-clock.ts';
 
 export interface RenewalsDeps {
@@ -11,7 +11,7 @@ const LEASES_PER_ROUND_MAX = 1000;
 
 export class Renewals {
   readonly #deps: RenewalsDeps;
-  readonly #waiting: { readonly lease: bigint; readonly timeoutMs: number; readonly settle: Settle }[] = [];
+  readonly #waiting: Renewal[] = [];
   #isBusy = false;
 
   constructor(deps: RenewalsDeps) {
@@ -32,24 +32,33 @@ export class Renewals {
     }
     this.#isBusy = true;
     const round = this.#waiting.splice(0, LEASES_PER_ROUND_MAX);
-    const leases = round.map(({ lease }) => lease);
-    try {
-      const renewed = new Set(
-        await this.#renewAll(leases, { timeoutMs: Math.min(...round.map(({ timeoutMs }) => timeoutMs)) }),
-      );
-      for (const { lease, settle } of round) {
-        settle.resolve(renewed.has(lease));
-      }
-    } catch (error) {
-      for (const { settle } of round) {
-        settle.reject(error);
-      }
-    }
+    await this.#settle(round);
     this.#isBusy = false;
     void this.#run();
   }
 
-  /** Renews on the leader's clock. Only if the leader changes meanwhile does the round need a log entry. */
+  async #settle(round: readonly Renewal[]): Promise<void> {
+    const leases = round.map(({ lease }) => lease);
+    try {
+      const timeoutMs = Math.min(...round.map((each) => each.timeoutMs));
+      const renewed = new Set(await this.#renewAll(leases, { timeoutMs }));
+      for (const { lease, settle } of round) {
+        settle.resolve(renewed.has(lease));
+      }
+    } catch (error) {
+      // The denial of one lease must not end the others.
+      if (round.length > 1 && ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+        const half = Math.ceil(round.length / 2);
+        await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);
+        return;
+      }
+      for (const { settle } of round) {
+        settle.reject(error);
+      }
+    }
+  }
+
+  /** Renews on the leader's clock. The round needs a log entry only after a leader change or a checkpoint. */
   async #renewAll(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[]> {
     const { node, leaseClock } = this.#deps;
     const renewed = await leaseClock.renew(leases, options);
@@ -59,6 +68,12 @@ export class Renewals {
     const response = await node.propose({ type: 'renew', leases }, options);
     return response.type === 'renew' ? response.renewed : [];
   }
+}
+
+interface Renewal {
+  readonly lease: bigint;
+  readonly timeoutMs: number;
+  readonly settle: Settle;
 }
 
 interface Settle {

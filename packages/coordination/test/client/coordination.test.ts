@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { type Item, prefixRange } from '../../src/client/items.ts';
 import { contenderPrefix, type HeldLock, type HeldLockOptions } from '../../src/client/lock.ts';
 import { Cluster, type Member } from '../support/cluster.ts';
@@ -165,14 +166,19 @@ describe('a lock', () => {
     await whenWanted(leader, 0);
   });
 
-  test('returns the result of its task without waiting for the release', async (t) => {
+  test('returns the result of its task after 2 seconds if the release cannot be committed', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
-    const result = await second.keys.lock('lock', LONG, () => {
+    const finished = Promise.withResolvers<void>();
+    const result = second.keys.lock('lock', LONG, () => {
       cluster.hub.isolate(second.node.address);
+      finished.resolve();
       return 'done';
     });
-    assert.equal(result, 'done');
+    await finished.promise;
+    await setImmediate();
+    second.time.tick(2000);
+    assert.equal(await result, 'done');
     const stopped = second.keys.shutdown();
     cluster.hub.heal();
     await stopped;

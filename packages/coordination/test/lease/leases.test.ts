@@ -29,7 +29,13 @@ class FakeNode implements LeaseNode {
 
   constructor(...machines: readonly [Machine, ...Machine[]]) {
     this.#machines = machines;
-    const deps = { node: this, state: machines[0].state, clock: this.time, timers: this.time };
+    const deps = {
+      node: this,
+      state: machines[0].state,
+      clock: this.time,
+      timers: this.time,
+      clusterVersion: { active: 2, request: () => undefined },
+    };
     this.clock = new LeaseClock({ ...deps, logger: { warn: (_, message) => void this.warnings.push(message) } });
     this.renewals = new Renewals({ ...deps, leaseClock: this.clock });
   }

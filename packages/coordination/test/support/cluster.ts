@@ -25,10 +25,10 @@ export interface Member {
 const CONFIG = { heartbeatIntervalMs: 100, electionTimeoutMinMs: 1500, electionTimeoutMaxMs: 2000 };
 
 export class Cluster extends NodeCluster<Member> {
-  /** Starts three nodes, which stop when the test ends. */
-  static async start(t: TestContext): Promise<Cluster> {
+  /** Starts three nodes, which stop when the test ends. With `hasOneClock`, leases use the cluster's time. */
+  static async start(t: TestContext, { hasOneClock = false }: { hasOneClock?: boolean } = {}): Promise<Cluster> {
     const cluster = new Cluster({ ports: virtualPorts(t), config: CONFIG, test: t });
-    const members = await Promise.all([1, 2, 3].map((id) => cluster.#startMember(id)));
+    const members = await Promise.all([1, 2, 3].map((id) => cluster.#startMember(id, hasOneClock)));
     const peers = members.map(({ node }) => node.address);
     await Promise.all(members.map(({ node }) => node.bootstrapIfNeeded({ peers })));
     return cluster;
@@ -49,11 +49,11 @@ export class Cluster extends NodeCluster<Member> {
     return [leader, second, third];
   }
 
-  async #startMember(id: number): Promise<Member> {
+  async #startMember(id: number, hasOneClock: boolean): Promise<Member> {
     const state = memoryStateMachine(this.ports);
     const node = await this.build(id, { storage: new MemStorage(), stateMachine: state });
     const time = new FakeTime({ immediates: 'real' });
-    const keys = coordinate(node, state, { clock: time, timers: time, random: this.ports.random });
+    const keys = coordinate(node, state, { ...this.ports, ...(!hasOneClock && { clock: time, timers: time }) });
     return this.register({ id, node, state, time, keys });
   }
 }

@@ -124,6 +124,7 @@ export class ReferenceStore {
           }
         }
         break;
+      case 'checkpoint':
       case 'sweep':
         break;
       case 'import':

@@ -138,7 +138,10 @@ export class SimNode implements LeaseNode {
       throw new IndeterminateError('the request timed out');
     }
     const result = Promise.withResolvers<Response>();
-    cluster.log = [...cluster.log, { request, from: this, result }];
+    // A `Machine` applies all entries in term 1.
+    const logged =
+      request.type === 'checkpoint' ? { ...request, term: request.term === cluster.term ? 1 : 0 } : request;
+    cluster.log = [...cluster.log, { request: logged, from: this, result }];
     return await result.promise;
   }
 

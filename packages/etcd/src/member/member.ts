@@ -17,6 +17,7 @@ import { rejection, statusOfWrite } from '../grpc/status.ts';
 import type { ResponseHeader } from '../wire/messages.ts';
 import { afterThisTick } from '../wire/system/timers.ts';
 import { type AuthState, NO_AUTH } from './auth/auth-state.ts';
+import { type TokenExtensions, withExtended } from './auth/tokens.ts';
 import { type Database, DatabaseSpace } from './database-space.ts';
 import { clusterIdOf } from './member-id.ts';
 import { type ListedMember, listedIdOf, type MemberRecord, membersOf } from './member-list.ts';
@@ -32,9 +33,10 @@ interface Settings {
   /** The IDs of the members for which the NOSPACE alarm is raised. */
   readonly alarms: readonly bigint[];
   readonly auth: AuthState;
+  readonly tokens: TokenExtensions;
 }
 
-const FIRST_SETTINGS: Settings = { members: [], alarms: [], auth: NO_AUTH };
+const FIRST_SETTINGS: Settings = { members: [], alarms: [], auth: NO_AUTH, tokens: {} };
 
 /** The client on whose behalf a write is made. */
 export interface Caller {
@@ -80,6 +82,8 @@ export class Member {
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
   #id: bigint | null = null;
+  /** The IDs of the tokens that are being extended, or will be next. */
+  readonly #dueTokens = new Set<string>();
   #failedWrites = 0;
   /** The header fields that all responses of one event-loop tick share. */
   #sharedHeader: Omit<ResponseHeader, 'revision'> | null = null;
@@ -155,6 +159,29 @@ export class Member {
       }
       if (response.code !== 'SETTING_CHANGED') {
         throw rejection(response.code, response.message);
+      }
+    }
+  }
+
+  /** Extends a token in the background. The tokens that become due during a write share the next one. */
+  extendToken(id: string): void {
+    const isIdle = this.#dueTokens.size === 0;
+    this.#dueTokens.add(id);
+    if (isIdle) {
+      void this.#extendTokens();
+    }
+  }
+
+  async #extendTokens(): Promise<void> {
+    while (this.#dueTokens.size > 0) {
+      const ids = [...this.#dueTokens];
+      try {
+        await this.changeSetting('tokens', () => withExtended(this.setting('tokens'), ids, systemClock.wallMs()));
+      } catch (error) {
+        this.logger.warn({}, `failed to extend ${ids.length} auth tokens; their next use retries it: ${String(error)}`);
+      }
+      for (const id of ids) {
+        this.#dueTokens.delete(id);
       }
     }
   }

@@ -1,14 +1,10 @@
 /** The permissions that each method requires while authentication is enabled, as in etcd 3.7. */
 import type { Role } from 'zlayer-consensus/ports';
-import type { CoordinationStateMachine } from 'zlayer-coordination/store';
-import type {
-  DeleteRangeMessage,
-  LeaseMessage,
-  LeaseTimeToLiveMessage,
-  PutMessage,
-  TxnMessage,
-  WatchMessage,
-} from '../../wire/messages.ts';
+import type { Operation } from 'zlayer-coordination';
+import { accessesOf, type CoordinationStateMachine } from 'zlayer-coordination/store';
+import { StatusError } from '../../grpc/status.ts';
+import type { LeaseMessage, LeaseTimeToLiveMessage, TxnMessage, WatchMessage } from '../../wire/messages.ts';
+import { deleteRequest, putRequest, transactionRequest } from '../kv/convert.ts';
 import type { AuthUser, Keys } from './auth-state.ts';
 
 /** A user who does not have the role `root`. */
@@ -89,26 +85,22 @@ function mayRead(access: Access, keys: Keys): boolean {
   return access.may('read', keys);
 }
 
-function mayPut(access: Access, { key, lease, prevKv }: PutMessage): boolean {
-  const keys = single(key);
-  return access.may('write', keys) && (!prevKv || mayRead(access, keys)) && mayUseLease(access, 'write', lease);
-}
-
-function mayDelete(access: Access, message: DeleteRangeMessage): boolean {
-  return access.may('write', message) && (!message.prevKv || mayRead(access, message));
-}
-
-function mayTransact(access: Access, { compare, success, failure }: TxnMessage): boolean {
-  return (
-    compare.every((keys) => mayRead(access, keys)) &&
-    [...success, ...failure].every(
-      ({ requestRange, requestPut, requestDeleteRange, requestTxn }) =>
-        (requestRange === undefined || mayRead(access, requestRange)) &&
-        (requestPut === undefined || mayPut(access, requestPut)) &&
-        (requestDeleteRange === undefined || mayDelete(access, requestDeleteRange)) &&
-        (requestTxn === undefined || mayTransact(access, requestTxn)),
-    )
-  );
+/** Returns the check of a message that `convert` turns into a request of the store. */
+function mayRun<Message>(convert: (message: Message) => Operation): (access: Access, message: Message) => boolean {
+  return (access, message) => {
+    let operation: Operation;
+    try {
+      operation = convert(message);
+    } catch (error) {
+      // The handler converts the message too, and rejects it with this status, as etcd does before it checks permissions.
+      return error instanceof StatusError;
+    }
+    return [...accessesOf(operation)].every(({ action, range, lease }) =>
+      range === undefined
+        ? lease !== undefined && mayUseLease(access, action, lease)
+        : access.may(action, { key: range.key, rangeEnd: range.end ?? new Uint8Array(0) }),
+    );
+  };
 }
 
 function isReadOnly({ success, failure }: TxnMessage): boolean {
@@ -176,9 +168,9 @@ export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
   'etcdserverpb.KV': {
     Range: reading(mayRead),
     RangeStream: reading(mayRead),
-    Put: { ...writing(mayPut), changesLease: hasLease },
-    DeleteRange: writing(mayDelete),
-    Txn: { ...writing(mayTransact), isRead: isReadOnly, changesLease: putsWithLease },
+    Put: { ...writing(mayRun(putRequest)), changesLease: hasLease },
+    DeleteRange: writing(mayRun(deleteRequest)),
+    Txn: { ...writing(mayRun(transactionRequest)), isRead: isReadOnly, changesLease: putsWithLease },
     Compact: ADMIN,
   },
   'etcdserverpb.Watch': { Watch: { role: 'read', allows: mayWatch, isOpen: controlsOpenWatches } },

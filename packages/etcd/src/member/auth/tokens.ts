@@ -18,27 +18,59 @@ export interface Tokens {
   /** Authentication must be enabled. */
   issue(auth: AuthState, user: AuthUser, wallMs: number): string;
   /** @throws StatusError unless the token was valid at `wallMs` and has not been withdrawn by a change to `auth` */
-  userOf(auth: AuthState, token: string, wallMs: number): AuthUser;
+  userOf(auth: AuthState, token: string, wallMs: number, extensions?: TokenExtensions): AuthUser;
+  /** Returns the ID under which to extend a valid token that is used at `wallMs`, or `null` if it needs no extension. */
+  idToExtend?(token: string, wallMs: number, extensions: TokenExtensions): string | null;
+}
+
+/** The new expiry of each token that was extended, in ms since 1970, by the part of the token before its signature. */
+export type TokenExtensions = Readonly<Record<string, number>>;
+
+/** Beyond this many extended tokens, those that were extended longest ago expire. */
+const EXTENSIONS_MAX = 10_000;
+
+/** Gives these tokens a new lifetime, and drops the extensions that have expired. */
+export function withExtended(extensions: TokenExtensions, ids: Iterable<string>, wallMs: number): TokenExtensions {
+  const added = [...ids].map((id) => [id, Math.floor(wallMs) + LIFETIME_MS] as const);
+  const all = Object.entries({ ...extensions, ...Object.fromEntries(added) });
+  const valid = all.filter(([, expiresAtMs]) => expiresAtMs > wallMs).sort(([, a], [, b]) => a - b);
+  return Object.fromEntries(valid.slice(-EXTENSIONS_MAX));
 }
 
 const LIFETIME_MS = 3_600_000;
 /** As in etcd. */
 const JWT_TTL_MS = 300_000;
 
-/** Signed with a replicated key, so every member accepts them until they expire or the user's password changes. */
+/**
+ * Signed with a replicated key, so every member accepts them until they expire or the user's password changes. A token
+ * that is used in the second half of its lifetime is extended, through the log.
+ */
 export const OWN_TOKENS: Tokens = {
   issue: (auth, user, wallMs) => ownToken(auth, user, Math.floor(wallMs) + LIFETIME_MS),
-  userOf(auth, token, wallMs) {
+  userOf(auth, token, wallMs, extensions = {}) {
     const [encodedName = '', expiry] = token.split('.', 2);
     const name = Buffer.from(encodedName, 'base64url').toString();
     const user = auth.users.find((each) => each.name === name && each.password !== null);
-    const expiresAtMs = Number(expiry);
-    if (user !== undefined && wallMs < expiresAtMs && isSame(token, ownToken(auth, user, expiresAtMs))) {
+    const isCurrent = wallMs < expiryOf(token, extensions);
+    if (user !== undefined && isCurrent && isSame(token, ownToken(auth, user, Number(expiry)))) {
       return user;
     }
     throw authError('invalidToken');
   },
+  idToExtend(token, wallMs, extensions) {
+    const leftMs = expiryOf(token, extensions) - wallMs;
+    return leftMs > 0 && leftMs < LIFETIME_MS / 2 ? idOf(token) : null;
+  },
 };
+
+function idOf(token: string): string {
+  return token.slice(0, token.lastIndexOf('.'));
+}
+
+function expiryOf(token: string, extensions: TokenExtensions): number {
+  const id = idOf(token);
+  return Number(Object.hasOwn(extensions, id) ? extensions[id] : id.split('.')[1]);
+}
 
 function ownToken({ tokenKey }: AuthState, { name, password }: AuthUser, expiresAtMs: number): string {
   if (tokenKey === null) {
