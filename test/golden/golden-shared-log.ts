@@ -28,7 +28,9 @@ async function writeGroup(log: SharedLog, group: number): Promise<void> {
 }
 
 async function readGroup(log: SharedLog, group: number): Promise<unknown> {
-  const { store, state, snapshots } = await openReplica(log, group);
+  const { store, state: opened, snapshots } = await openReplica(log, group);
+  // The sizes are derived from the entries, and the recorded releases returned none.
+  const { sizes: _sizes, ...state } = opened;
   const snapshot = (await snapshots.latest()) ?? assert.fail('the snapshot is missing');
   const content = { state, entries: await readAll(store), snapshotCrc: crc32(await buffer(snapshot.chunks(0))) };
   await snapshot.close();

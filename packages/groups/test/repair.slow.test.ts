@@ -214,9 +214,9 @@ test('a host logs why it cannot compare its replicas with those of another', asy
 test('a replica that has failed to start once is started again without a call', async () => {
   const hosts = await startWithGroups(1);
   await whenCompared(hosts);
-  const { failures } = hosts.host(3).parts.replicas;
+  const { replicas } = hosts.host(3).parts;
   mock.method(list, 'instantiate', () => assert.fail('too many open files'), { times: 1 });
   await hosts.run(hosts.host(3).group('list', '0').query(null, { consistency: 'stale' }));
-  assert.equal(failures.size, 1);
-  await hosts.until(() => failures.size === 0, 'the next start');
+  assert.equal(replicas.failures.size, 1);
+  await hosts.until(() => replicas.failures.size === 0, 'the next start');
 });
