@@ -241,7 +241,7 @@ describe('transactions that are queued behind an open one', () => {
     const calls = [write(insert(1)), write(insert(2), { enforcesForeignKeys: false }), write(insert(3))];
     calls.push(follow(node.machine.transaction((writer) => writer.exec(insert(4)), { isMigration: true })));
     await settle();
-    assert.deepEqual([new Set(statesOf(...calls)), batches.length], [new Set(['done']), 5]);
+    assert.deepEqual([new Set(statesOf(...calls)), batches.length], [new Set(['done']), 6]);
   });
 
   test('have the lease renewed for their whole limit, even after a long one', async (t) => {
