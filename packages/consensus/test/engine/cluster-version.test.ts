@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { InboundHandler, Network } from '../../src/base/ports/network.ts';
-import { decodeRequest } from '../../src/codec/rpc/methods.ts';
+import { decodeRequest, encodeRequest } from '../../src/codec/rpc/methods.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { handleOf } from '../../src/node/node-handle.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
@@ -24,6 +24,10 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
                 for (const name of Object.keys(decodeRequest('report', request.body))) {
                   fields.add(name);
                 }
+              }
+              if (old.has(from) && request.method === 'report') {
+                const report = { ...decodeRequest('report', request.body), protocolVersion: 2 };
+                return inbound.request(from, encodeRequest('report', report, request.timeoutMs), options);
               }
               return inbound.request(from, request, options);
             },
@@ -63,11 +67,11 @@ test('raises the cluster version only once the last member is upgraded and runni
   const { cluster, versions, request } = await startMixed(t, old);
   request();
   await cluster.time.advance(3000);
-  assert.deepEqual(versions(), [1, 1, 1]);
+  assert.deepEqual(versions(), [2, 2, 2]);
   await cluster.node(3).shutdown();
   old.clear();
   await cluster.time.advance(3000);
-  assert.deepEqual(versions(), [1, 1, 1]);
+  assert.deepEqual(versions(), [2, 2, 2]);
   await cluster.restart(3);
   await cluster.time.until(() => versions().every((version) => version === 3));
 });
