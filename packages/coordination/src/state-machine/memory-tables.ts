@@ -90,10 +90,13 @@ function* chunksOf(trees: readonly (readonly [string, Tree])[]): IterableIterato
   for (const [name, tree] of trees) {
     let rows: Row[] = [];
     for (const row of tree.entries()) {
-      if (rows.push(row) === CHUNK_ROWS) {
+      const [first = row] = rows;
+      // The rows of a chunk have one shape. That of a lease is longer while it has a checkpoint.
+      if (rows.length === CHUNK_ROWS || lengthOf(row[1]) !== lengthOf(first[1])) {
         yield chunkOf(name, rows);
         rows = [];
       }
+      rows.push(row);
     }
     if (rows.length > 0) {
       yield chunkOf(name, rows);
@@ -101,7 +104,7 @@ function* chunksOf(trees: readonly (readonly [string, Tree])[]): IterableIterato
   }
 }
 
-/** All rows of a table have the same shape, so the first row determines the lengths. */
+/** All rows of a chunk have the same shape, so the first row determines the lengths. */
 function chunkOf(name: string, rows: readonly Row[]): TableChunk {
   const [key, value] = rows[0] ?? [];
   return [name, lengthOf(key), lengthOf(value), rows.flat(2)];

@@ -1,4 +1,8 @@
 /** Checkpoints of leases, on three nodes in virtual time. */
+import { Readable } from 'node:stream';
+import { applyRequests } from '../../src/core/apply-request.ts';
+import { StateReader } from '../../src/core/state.ts';
+import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
@@ -74,4 +78,18 @@ test('a checkpoint from another term or period has no effect', async (t) => {
   assert.equal(await leftAfter(currentTerm - 1, 1), undefined);
   assert.equal(await leftAfter(currentTerm, 0), undefined);
   assert.equal(await leftAfter(currentTerm, 1), 5000);
+});
+
+test('a snapshot in memory restores leases with and without a checkpoint', async () => {
+  const tables = new MemoryTables();
+  applyRequests(tables, [
+    ...[1n, 2n, 3n].map((lease) => ({ type: 'grant', lease, ttlMs: TTL_MS }) as const),
+    { type: 'checkpoint', term: 1, leases: [{ lease: 2n, period: 2, leftMs: 5000 }] },
+  ]);
+  const restored = await MemoryTables.from(Readable.from(tables.chunks()));
+  assert.deepEqual([...new StateReader(restored).leases()], [
+    { lease: 1n, ttlMs: TTL_MS, period: 1 },
+    { lease: 2n, ttlMs: TTL_MS, period: 2, leftMs: 5000 },
+    { lease: 3n, ttlMs: TTL_MS, period: 3 },
+  ]);
 });
