@@ -18,6 +18,9 @@ export const FIRST_CLIENT_MACHINE = 1000;
 /** The query whose result is `digestOfNode`. */
 export const DIGEST_QUERY: KvRequest = queryOf('#d');
 
+/** The CPU time of a `DIGEST_QUERY` with another `value`. */
+export const SLOW_QUERY_MS = 5;
+
 /** Returns the hash of the requests that a node has applied. */
 export function digestOfNode({ stateMachine }: SimNode): number {
   return Number(stateMachine?.query(DIGEST_KEY).value) >>> 0;
@@ -36,9 +39,15 @@ export function serveQueries(cluster: SimCluster, results: CallOutput[]): void {
   cluster.onUp = (node) => {
     const { stateMachine } = node;
     if (stateMachine !== null) {
-      node.node?.onQuery((_view, { key }: KvRequest) =>
-        key === DIGEST_QUERY.key ? digestOfNode(node) : results.push({ type: 'read', ...stateMachine.query(key) }) - 1,
-      );
+      node.node?.onQuery((_view, { key, value }: KvRequest) => {
+        if (key !== DIGEST_QUERY.key) {
+          return results.push({ type: 'read', ...stateMachine.query(key) }) - 1;
+        }
+        if (value !== DIGEST_QUERY.value) {
+          node.process?.spend(SLOW_QUERY_MS);
+        }
+        return digestOfNode(node);
+      });
     }
     onUp(node);
   };

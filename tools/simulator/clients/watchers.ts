@@ -16,8 +16,9 @@ import { HEALED_LIMITS, LivenessFailure } from '../run/healed-phase.ts';
 import { LOST_CLIENT } from '../run/sim-options.ts';
 import { timeUnitMs } from '../settings.ts';
 import { Tally } from '../tally.ts';
+import type { ClientCalls } from './client-calls.ts';
 import { KnownAddresses } from './known-addresses.ts';
-import { DIGEST_QUERY, digestOfNode, type RemoteClient } from './remote-client.ts';
+import { DIGEST_QUERY, digestOfNode, type RemoteClient, SLOW_QUERY_MS } from './remote-client.ts';
 
 export interface WatchersDeps {
   readonly cluster: SimCluster;
@@ -32,6 +33,7 @@ interface Watcher {
   readonly process: SimProcess;
   readonly start: () => Watch<number>;
   digest: number | null;
+  resultCount: number;
   /** Used only for a client. */
   readonly known: KnownAddresses;
 }
@@ -43,11 +45,18 @@ const SITUATIONS = [
   'watch of a client continued under a new leader',
 ] as const;
 
+/** Under steady writes, each client adds this many slow queries, and each watch must get `RESULTS_MIN` results. */
+const SLOW_QUERIES = 8;
+const RESULTS_MIN = 4;
+/** Longer than a client's poll takes to time out. */
+const PROGRESS_MS = 15_000;
+
 export class Watchers {
   readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
   readonly exemptions: Tally<typeof LOST_CLIENT> = new Tally([LOST_CLIENT]);
   readonly #deps: WatchersDeps;
   readonly #watchers: Watcher[] = [];
+  readonly #clients: RemoteClient[] = [];
 
   constructor(deps: WatchersDeps) {
     this.#deps = deps;
@@ -69,7 +78,9 @@ export class Watchers {
     };
   }
 
-  addClient({ id, process, client }: RemoteClient): void {
+  addClient(remote: RemoteClient): void {
+    const { id, process, client } = remote;
+    this.#clients.push(remote);
     this.#add(id, process, () => client.watchQuery(DIGEST_QUERY));
   }
 
@@ -97,13 +108,47 @@ export class Watchers {
     }
   }
 
-  #add(id: number, process: SimProcess, start: Watcher['start']): void {
+  /**
+   * Call it after `checkFinal`. Each client that is in contact adds watches of queries that take CPU time, and every watch
+   * must get results while the writes continue.
+   * @throws LivenessFailure
+   */
+  async checkProgress(calls: Pick<ClientCalls, 'write'>): Promise<void> {
+    const { cluster } = this.#deps;
+    const final = this.#digestAt(cluster.board.committed.lastIndex);
+    const isCurrent = ({ process, digest }: Watcher): boolean => process.isAlive && digest === final;
+    const members = cluster.membership()?.nodes;
+    const served = this.#watchers.filter((each) => isCurrent(each) && (!cluster.has(each.id) || members?.has(each.id)));
+    for (const { id, process, client } of this.#clients.filter((each) => served.some(({ id }) => id === each.id))) {
+      for (let variant = 1; variant <= SLOW_QUERIES; variant += 1) {
+        served.push(
+          this.#add(id, process, () => client.watchQuery({ ...DIGEST_QUERY, value: id * SLOW_QUERIES + variant })),
+        );
+      }
+    }
+    const goals = new Map(served.map((each) => [each, each.resultCount + RESULTS_MIN]));
+    const starved = (): Watcher[] => served.filter((each) => each.resultCount < (goals.get(each) ?? 0));
+    const unitMs = timeUnitMs(cluster.settings);
+    const endMs = cluster.timeline.nowMs + PROGRESS_MS + HEALED_LIMITS.serve * unitMs;
+    const plan = { client: 0, timeoutMs: HEALED_LIMITS.serve * unitMs, abortAfterMs: null };
+    for (let value = 1; starved().length > 0; value += 1) {
+      if (cluster.timeline.nowMs > endMs) {
+        throw new LivenessFailure('watches progress under steady writes', `not on ${starved().map(({ id }) => id)}`);
+      }
+      const leader = cluster.leader();
+      const request = { operation: 'set', key: 'rz', value, expected: null, padding: 0 } as const;
+      await Promise.all([leader && calls.write(leader, request, plan), cluster.after(SLOW_QUERY_MS)]);
+    }
+  }
+
+  #add(id: number, process: SimProcess, start: Watcher['start']): Watcher {
     const endpoints = Array.from({ length: this.#deps.cluster.settings.nodes }, (_, position) =>
       addressOf(position + 1),
     );
-    const watcher = { id, process, start, digest: null, known: new KnownAddresses(endpoints) };
+    const watcher = { id, process, start, digest: null, resultCount: 0, known: new KnownAddresses(endpoints) };
     this.#watchers.push(watcher);
     process.io(() => void this.#run(watcher));
+    return watcher;
   }
 
   /** Starts the watch again if it could not get its first result, or if its consumer has left. */
@@ -144,6 +189,7 @@ export class Watchers {
         this.#countSituations(watcher, from, position);
       }
       watcher.digest = digest;
+      watcher.resultCount += 1;
       watcher.known.onResult(cluster.timeline.nowMs, this.#memberAddresses);
       if (random.chance(0.01)) {
         return;
