@@ -3,6 +3,7 @@
 import { copyOfResult } from '../base/copy-data.ts';
 import { CALL_OPTIONS, type CallOptions, Deadline, timeLimit } from '../base/deadline.ts';
 import { ConsensusError, describeValue } from '../base/errors.ts';
+import type { Clock } from '../base/ports/clock.ts';
 import { isLeaderChange } from '../base/retry.ts';
 import { checkFunction, checkIndex, checkLogId, checkOptions, type OptionRules } from '../base/validation.ts';
 import type { LogId, LogIndex } from '../core/ids.ts';
@@ -45,6 +46,10 @@ const READ_INDEX: CallKind = Object.freeze({ what: 'requesting a read index from
  */
 const LEASE_READS_PER_TICK = 1024;
 const LEASE_READS_MS = 2;
+
+/** A guarded query that takes this long is reported, once per process. The nodes of a process share their clock. */
+const SLOW_QUERY_MS = 50;
+const hasWarned = new WeakSet<Clock>();
 
 /** Receives the state machine's view of its state. */
 type Query<T> = (view: unknown) => T;
@@ -178,8 +183,26 @@ export class Reader {
     const { stateMachine } = this.#runtime;
     this.#runtime.assertRunning();
     this.#runtime.group.assertNotFenced();
+    const startedMs = stateMachine.guardsQueries ? this.#runtime.env.clock.nowMs() : null;
     const result = stateMachine.read === undefined ? query(undefined) : stateMachine.read(query);
+    if (startedMs !== null) {
+      this.#warnIfSlow(startedMs);
+    }
     return copyOfResult(result);
+  }
+
+  #warnIfSlow(startedMs: number): void {
+    const { nodeId, clock, logger } = this.#runtime.env;
+    const durationMs = Math.round(clock.nowMs() - startedMs);
+    if (durationMs >= SLOW_QUERY_MS && !hasWarned.has(clock)) {
+      hasWarned.add(clock);
+      const cause = 'the check that it changes nothing makes a query up to 30 times slower';
+      const remedy = 'set NODE_ENV=production to turn that check off';
+      logger.warn(
+        { nodeId, durationMs },
+        `a query blocked the event loop for ${durationMs} ms, and ${cause}: ${remedy}`,
+      );
+    }
   }
 }
 

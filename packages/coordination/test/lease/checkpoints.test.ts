@@ -1,12 +1,13 @@
 /** Checkpoints of leases, on three nodes in virtual time. */
-import { Readable } from 'node:stream';
-import { applyRequests } from '../../src/core/apply-request.ts';
-import { StateReader } from '../../src/core/state.ts';
-import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
+
 import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
 import { sleep } from 'zlayer-consensus/toolkit';
+import { applyRequests } from '../../src/core/apply-request.ts';
+import { StateReader } from '../../src/core/state.ts';
+import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
 import { Cluster } from '../support/cluster.ts';
 
 const LEASE = 7n;
@@ -87,9 +88,12 @@ test('a snapshot in memory restores leases with and without a checkpoint', async
     { type: 'checkpoint', term: 1, leases: [{ lease: 2n, period: 2, leftMs: 5000 }] },
   ]);
   const restored = await MemoryTables.from(Readable.from(tables.chunks()));
-  assert.deepEqual([...new StateReader(restored).leases()], [
-    { lease: 1n, ttlMs: TTL_MS, period: 1 },
-    { lease: 2n, ttlMs: TTL_MS, period: 2, leftMs: 5000 },
-    { lease: 3n, ttlMs: TTL_MS, period: 3 },
-  ]);
+  assert.deepEqual(
+    [...new StateReader(restored).leases()],
+    [
+      { lease: 1n, ttlMs: TTL_MS, period: 1 },
+      { lease: 2n, ttlMs: TTL_MS, period: 2, leftMs: 5000 },
+      { lease: 3n, ttlMs: TTL_MS, period: 3 },
+    ],
+  );
 });

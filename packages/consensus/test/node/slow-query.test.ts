@@ -1,0 +1,33 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { MemHub } from '../../src/adapters/network/memory/index.ts';
+import { MemStateMachine, MemStorage } from '../../src/adapters/storage/memory/index.ts';
+import { ConsensusNodeBuilder } from '../../src/node/consensus-node-builder.ts';
+import { SILENT } from '../support/cluster.ts';
+import { virtualPorts } from '../support/fake-ports.ts';
+
+for (const guardsQueries of [true, false]) {
+  test(`slow queries log ${guardsQueries ? 'one warning that names NODE_ENV' : 'nothing without the guard'}`, async (t) => {
+    const ports = virtualPorts(t);
+    let spentMs = 0;
+    const clock = { nowMs: () => ports.clock.nowMs() + spentMs, wallMs: () => ports.clock.wallMs() };
+    const warnings: string[] = [];
+    const node = await new ConsensusNodeBuilder(1, 'a:1')
+      .withPorts({ ...ports, clock })
+      .withLogger({ ...SILENT, warn: (_fields: object, message: string) => void warnings.push(message) })
+      .buildWith(
+        new MemStorage(),
+        new MemStateMachine({ initialState: () => ({}), apply: () => null, guardsQueries }),
+        new MemHub().network('a:1'),
+      );
+    t.after(() => node.shutdown());
+    await node.bootstrapIfNeeded({ peers: ['a:1'] });
+    for (const ms of [49, 60, 70]) {
+      await node.read(() => {
+        spentMs += ms;
+      });
+    }
+    const durations = warnings.flatMap((line) => /for (\d+) ms.*NODE_ENV=production/.exec(line)?.[1] ?? []);
+    assert.deepEqual(durations, guardsQueries ? ['60'] : []);
+  });
+}
