@@ -23,9 +23,14 @@ export type SimKinds = {
   readonly alarm: Kind<Model, WorkloadCalls>;
 };
 
+export const INJECTED_START_FAILURE: Error = new Error('the state machine cannot be created');
+
 export class GroupKinds {
   /** Of the groups with timers and effects. */
-  readonly situations: Tally<(typeof APP_SITUATIONS)[number]> = new Tally(APP_SITUATIONS);
+  readonly situations: Tally<(typeof APP_SITUATIONS)[number]> = new Tally(
+    // A recurring timer would keep its group from ever becoming idle.
+    APP_SITUATIONS.filter((name) => name !== 'recurring timer skipped an occurrence'),
+  );
   /** The hosts whose next new entry of a list makes the state of its replica wrong. */
   readonly pendingWrongStates: Set<NodeId> = new Set();
   /** The entries that have done so, each with its host. A replay does it again, so no replica may refuse its start. */
@@ -34,6 +39,9 @@ export class GroupKinds {
   readonly firstVersions: Map<number, number> = new Map();
   /** How long each call of `apply` waits on a host, as for a state machine on another thread. */
   readonly applyDelaysMs: Map<NodeId, number> = new Map();
+  /** The share of the starts of lists that fail, until the faults end. */
+  startFailureRate: number;
+  readonly #startFailures: SeededRandom;
   /** The entry at which each item was applied, named by its group's ID and its index. */
   readonly #entries = new Map<string, string>();
   /** The text after each of those entries. */
@@ -46,6 +54,8 @@ export class GroupKinds {
 
   constructor(random: SeededRandom, onViolation: (property: string, message: string) => void) {
     this.#random = random;
+    this.#startFailures = random.fork('start failures');
+    this.startFailureRate = this.#startFailures.pick([0, 0, 0, 0, 0, 0, 0, 0.05]);
     this.#onViolation = onViolation;
   }
 
@@ -58,6 +68,9 @@ export class GroupKinds {
       list: {
         versions,
         instantiate: async (host, replica) => {
+          if (this.#startFailures.chance(this.startFailureRate)) {
+            throw INJECTED_START_FAILURE;
+          }
           const list = this.#list(replica.id, replica.local.hostId, versions, isFaulty && replica.id % 2 === 0);
           const instance = await list.instantiate({ ...host, guard: undefined }, replica);
           const { stateMachine } = instance;

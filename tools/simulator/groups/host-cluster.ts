@@ -15,7 +15,7 @@ import type { Targets } from '../schedule/targets.ts';
 import { type SimSettings, timeUnitMs } from '../settings.ts';
 import { Tally } from '../tally.ts';
 import type { Trace } from '../trace.ts';
-import type { SimKinds } from './group-kinds.ts';
+import { INJECTED_START_FAILURE, type SimKinds } from './group-kinds.ts';
 import type { HostReleases } from './host-releases.ts';
 import type { ReplicaOracles } from './replica-oracles.ts';
 
@@ -308,6 +308,7 @@ export class HostCluster implements Targets {
     const isRefused = id === this.lostId && Object(error).code === 'IDENTITY' && !this.#up.some((up) => up.id === id);
     if (
       !isRefused &&
+      Object(error).cause !== INJECTED_START_FAILURE &&
       !this.releases.handleRefusal(id, error) &&
       this.disksOf(id).every(({ failures }) => failures === 0)
     ) {

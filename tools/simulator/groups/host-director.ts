@@ -93,6 +93,7 @@ export class HostDirector {
     trace.line(null, 'HEALED');
     cluster.onErasure = null;
     this.#deps.kinds.pendingWrongStates.clear();
+    this.#deps.kinds.startFailureRate = 0;
     for (const undo of [...this.#undo]) {
       undo();
     }
