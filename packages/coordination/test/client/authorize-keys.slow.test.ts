@@ -158,6 +158,23 @@ test('the keys of a lease beyond the first 128 are described as one range', asyn
   await assert.rejects(renew(), DENIED);
 });
 
+test('a lease is described once, however often a call names it', async (t) => {
+  const seen: KeyAccess[] = [];
+  const { node, orders } = await start(t, {
+    authorizeKeys: (identity, access) => seen.push(access) > 0 && EXAMPLE(identity, access),
+  });
+  const lease = await node.lease({ ttlMs: 600_000 });
+  await node.put('orders/1', '', { lease });
+  await orders.client.call({ type: 'renew', leases: Array.from({ length: 1000 }, () => lease.id) });
+  assert.equal(seen.length, 2);
+  await node.put('payroll/1', '', { lease });
+  const requests = [
+    { type: 'grant', lease: lease.id, ttlMs: 1000 },
+    { type: 'revoke', lease: lease.id },
+  ] as const;
+  await assert.rejects(orders.client.propose({ type: 'batch', requests }), DENIED);
+});
+
 test('both hooks must allow a call, and only true does', async (t) => {
   const authorizeKeys: AuthorizeKeys = ({ name }) => (name === 'orders' || 'yes') as boolean;
   const { orders, payroll } = await start(t, {
