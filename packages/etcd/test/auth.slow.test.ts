@@ -322,6 +322,30 @@ test('extends a token that is in use, through the log, but not an idle one', asy
   assert.equal(await isAccepted(used), false);
 });
 
+test('a stream outlives the extension of the token with which it was opened', async (t) => {
+  const { client, keys } = await startEnabled(t);
+  const extensionCount = () => storeNodeOf(keys).read((state) => Object(state).setting('tokens').version);
+  const extend = async (token: Metadata, count: number): Promise<void> => {
+    t.mock.timers.tick(40 * 60_000);
+    await client.call('KV.Range', { key: Buffer.from('a') }, token);
+    await until(async () => (await extensionCount()) === count);
+  };
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  const token = await login(client, 'alice');
+  await extend(token, 1);
+  t.mock.timers.tick(25 * 60_000);
+  const stream = client.openStream('Watch.Watch', token).on('error', () => undefined);
+  const createWatch = async (): Promise<string> => {
+    stream.write({ createRequest: { key: Buffer.from('a') } });
+    return (await once(stream, 'data'))[0].cancelReason;
+  };
+  assert.equal(await createWatch(), '');
+  // The extension of another token drops the one that has expired.
+  await extend(await login(client, 'root'), 2);
+  assert.equal(await createWatch(), '');
+  stream.cancel();
+});
+
 test('logs administrative calls with their user and result, rejections at a limited rate, and no password', async (t) => {
   const lines: string[] = [];
   t.mock.method(process.stderr, 'write', (line: string) => lines.push(line.replace(/^\S+Z [A-Z]+ /, '')) > 0);

@@ -37,6 +37,12 @@ export function withExtended(extensions: TokenExtensions, ids: Iterable<string>,
   return Object.fromEntries(valid.slice(-EXTENSIONS_MAX));
 }
 
+/** Returns only the extension of this token, if it has one. */
+export function extensionOf(token: string, extensions: TokenExtensions): TokenExtensions {
+  const id = idOf(token);
+  return Object.hasOwn(extensions, id) ? { [id]: expiryOf(token, extensions) } : {};
+}
+
 const LIFETIME_MS = 3_600_000;
 /** As in etcd. */
 const JWT_TTL_MS = 300_000;
