@@ -123,7 +123,7 @@ export class QueryWatches {
     const source = set.topics.get(key)?.source ?? { run, version: null, isPolled: false };
     source.isPolled ||= poll !== null;
     const sequence = source.version === this.#version ? 0 : set.nextSequence();
-    // A watch that continues from the previous poll accepts the result that was computed in between.
+    // A client that polls again needs no new evaluation: the query has kept running since its previous poll.
     return set.join(key, () => source, Math.min(poll?.joinedAt ?? sequence, sequence), notify);
   }
 

@@ -34,10 +34,11 @@ import type { ClientCall, WatchBatch } from './serve-clients.ts';
 const POLL_TIMEOUT_MS = 20_000;
 
 /**
- * Each watch, and each lock with waiters, occupies one of a connection's 4,096 calls. The rest are left for other calls,
- * such as lease renewals.
+ * Each watch, and each lock with waiters, occupies one of a connection's 4,096 calls. A watch may begin below the first of
+ * these counts, and a wait below the second. The rest are left for other calls, such as lease renewals.
  */
 const WATCHES_MAX = 3000;
+const POLLS_MAX = 3500;
 
 /**
  * Keys, locks, elections and leases for a process outside the cluster, with the same API as `Coordination`.
@@ -246,7 +247,7 @@ class LockWaiters {
   }
 
   async #poll({ prefix, key, signal }: Contender): Promise<number> {
-    addWatch(this.#watches);
+    addPoll(this.#watches, POLLS_MAX);
     try {
       for (;;) {
         const token = await this.#wait<number | null>({ type: 'when-first', prefix, key }, signal);
@@ -260,16 +261,16 @@ class LockWaiters {
   }
 }
 
-function addWatch(watches: { count: number }): void {
-  if (watches.count >= WATCHES_MAX) {
-    const problem = `this client already has ${WATCHES_MAX} watches and awaited locks`;
+function addPoll(watches: { count: number }, countMax: number): void {
+  if (watches.count >= countMax) {
+    const problem = `this client already has ${countMax} watches and awaited locks`;
     throw new BusyError('watches', `${problem}; watch a prefix or use another client`);
   }
   watches.count += 1;
 }
 
 async function* counted<T>(watches: { count: number }, values: AsyncIterable<T>): AsyncGenerator<T, void, undefined> {
-  addWatch(watches);
+  addPoll(watches, WATCHES_MAX);
   try {
     yield* values;
   } finally {

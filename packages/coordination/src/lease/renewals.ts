@@ -46,8 +46,8 @@ export class Renewals {
         settle.resolve(renewed.has(lease));
       }
     } catch (error) {
-      // The denial of one lease must not end the others.
-      if (round.length > 1 && ConsensusError.is(error) && error.code === 'PERMISSION_DENIED') {
+      // One lease may be denied, or need a log entry while the disk is full. That must not end the others.
+      if (round.length > 1 && ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code)) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);
         return;

@@ -1,4 +1,6 @@
 /** Callers that share a node or a client must not refuse, starve or stall each other. */
+import { ConsensusError } from 'zlayer-consensus';
+import { Renewals } from '../../src/lease/renewals.ts';
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { until } from '../../../../test/support/until.ts';
@@ -121,3 +123,13 @@ test('an undefined ifRevision is rejected, with the way to create a key', async 
   await assert.rejects(keys.put('a', '', options), expected);
   await assert.rejects(keys.delete('a', options), expected);
 });
+
+for (const code of ['PERMISSION_DENIED', 'NO_SPACE'] as const) {
+  test(`${code} for one lease fails no other renewal of its round`, async () => {
+    const renew = async (leases: readonly bigint[]): Promise<readonly bigint[]> =>
+      leases.includes(3n) ? await Promise.reject(new ConsensusError(code, 'lease 3')) : leases;
+    const renewals = new Renewals({ node: { propose: () => assert.fail() }, leaseClock: { renew } });
+    const outcomes = [1n, 2n, 3n, 4n].map((lease) => renewals.renew(lease, 1000).catch((error) => error.code));
+    assert.deepEqual(await Promise.all(outcomes), [true, true, code, true]);
+  });
+}

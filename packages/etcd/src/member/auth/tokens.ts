@@ -23,7 +23,7 @@ export interface Tokens {
   idToExtend?(token: string, wallMs: number, extensions: TokenExtensions): string | null;
 }
 
-/** The new expiry of each token that was extended, in ms since 1970, by the part of the token before its signature. */
+/** The new expiry of each token that was extended, in ms since 1970. The key is the token without its signature. */
 export type TokenExtensions = Readonly<Record<string, number>>;
 
 /** Beyond this many extended tokens, those that were extended longest ago expire. */
