@@ -63,7 +63,7 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
       {
         file: 'packages/coordination/src/client/authorize-keys.ts',
         search: 'isNew ? [] : rangesOfLease(state, lease)',
-        replace: '[]',
+        replace: 'rangesOfLease(state, lease).slice(0, 0)',
       },
     ],
     test: 'packages/coordination/test/client/authorize-keys.slow.test.ts',

@@ -1,12 +1,13 @@
 /** Callers that share a node or a client must not refuse, starve or stall each other. */
-import { ConsensusError } from 'zlayer-consensus';
-import { Renewals } from '../../src/lease/renewals.ts';
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { ConsensusError } from 'zlayer-consensus';
 import { until } from '../../../../test/support/until.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import { contenderPrefix } from '../../src/client/lock.ts';
 import { KEYS_PER_STEP } from '../../src/core/check-request.ts';
+import { Renewals } from '../../src/lease/renewals.ts';
 import { Cluster } from '../support/cluster.ts';
 
 const nothing = (): void => undefined;

@@ -109,7 +109,10 @@ export class DiskRoom {
     await reader.close();
     if (sizeBytes >= missingBytes && (await supersede(meta.lastLogId.index))) {
       await snapshotStore.remove?.(meta.id);
-      logger.info({ nodeId }, `deleted snapshot ${meta.id} to make room; the state on disk is intact and at least as recent`);
+      logger.info(
+        { nodeId },
+        `deleted snapshot ${meta.id} to make room; the state on disk is intact and at least as recent`,
+      );
     }
   }
 }
