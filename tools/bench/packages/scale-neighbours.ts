@@ -71,7 +71,9 @@ const SCENES: Readonly<Record<HeavyLoad, Scene>> = {
         );
         await keys.txn({ compare: [], success, failure: [] });
       }
-      range(5).map(() => forever(() => keys.list('devices/')));
+      for (const _ of range(5)) {
+        void forever(() => keys.list('devices/'));
+      }
     },
   },
   waiters: {
