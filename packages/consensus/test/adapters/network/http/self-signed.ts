@@ -1,5 +1,5 @@
 /** Creates self-signed ECDSA P-256 certificates for loopback by encoding the DER directly, without external tools. */
-import { generateKeyPairSync, sign } from 'node:crypto';
+import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 
 export interface Certificate {
   /** PEM. */
@@ -18,17 +18,19 @@ const OID_CLIENT_AUTH = '2b06010505070302';
 interface CertificateOptions {
   /** Limits the certificate to client authentication. */
   readonly isClientOnly?: boolean;
+  /** Signs the certificate, which is otherwise self-signed. */
+  readonly issuer?: Certificate;
 }
 
 /** `uri`, if given, is added as an alternative name. The certificate is valid from 2020 until the end of 2049. */
 export function makeCertificate(
   commonName: string,
   uri?: string,
-  { isClientOnly = false }: CertificateOptions = {},
+  { isClientOnly = false, issuer }: CertificateOptions = {},
 ): Certificate {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = sequence(tlv(0x06, hex(OID_ECDSA_SHA256)));
-  const name = sequence(tlv(0x31, sequence(tlv(0x06, hex(OID_COMMON_NAME)), tlv(0x0c, Buffer.from(commonName)))));
+  const issuerName = issuer === undefined ? commonName : new X509Certificate(issuer.cert).subject.slice('CN='.length);
   const validity = sequence(tlv(0x17, Buffer.from('200101000000Z')), tlv(0x17, Buffer.from('491231235959Z')));
   const uris = uri === undefined ? [] : [tlv(0x86, Buffer.from(uri))];
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
@@ -43,19 +45,23 @@ export function makeCertificate(
     tlv(0xa0, tlv(0x02, hex('02'))),
     tlv(0x02, hex('01')),
     algorithm,
-    name,
+    nameOf(issuerName),
     validity,
-    name,
+    nameOf(commonName),
     publicKey.export({ type: 'spki', format: 'der' }),
     tlv(0xa3, extensions),
   );
-  const signature = sign('sha256', body, privateKey);
+  const signature = sign('sha256', body, issuer?.key ?? privateKey);
   const certificate = sequence(body, algorithm, tlv(0x03, Buffer.concat([hex('00'), signature])));
   const base64 = certificate.toString('base64').replaceAll(/(.{64})(?!$)/g, '$1\n');
   return {
     cert: `-----BEGIN CERTIFICATE-----\n${base64}\n-----END CERTIFICATE-----\n`,
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
+}
+
+function nameOf(commonName: string): Buffer {
+  return sequence(tlv(0x31, sequence(tlv(0x06, hex(OID_COMMON_NAME)), tlv(0x0c, Buffer.from(commonName)))));
 }
 
 function sequence(...parts: readonly Uint8Array[]): Buffer {
