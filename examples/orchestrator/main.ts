@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { program } from 'commander';
 
@@ -33,9 +34,16 @@ function log(what: string): void {
 function start(id: number): void {
   const child = spawn(process.execPath, [...process.execArgv, MEMBER, `${id}`, ...peers], {
     cwd: directory,
-    stdio: ['pipe', 'pipe', 'ignore'],
+    stdio: ['pipe', 'pipe', 'pipe'],
   });
   machines.set(id, child);
+  const errors = text(child.stderr);
+  child.once('exit', async (code) => {
+    if (child.killed) return;
+    console.error(`machine ${id} exited with code ${code}:\n${await errors}`);
+    for (const each of machines.values()) each.kill('SIGKILL');
+    process.exit(1);
+  });
   createInterface({ input: child.stdout }).on('line', (line) => {
     log(`machine ${id} ${line}`);
     const [verb, task] = line.split(' ');

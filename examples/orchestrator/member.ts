@@ -9,7 +9,9 @@ import { runScheduler } from './scheduler.ts';
 
 const [id = '', ...peers] = process.argv.slice(2);
 const address = peers[Number(id) - 1] ?? '';
-const keys = await startCoordination({ id: Number(id), address, peers, directory: `data/${id}` });
+// This program writes little, so on a slow machine its writes should wait instead of failing with `BUSY`.
+const config = { maxQueueDelayMs: 10_000 };
+const keys = await startCoordination({ id: Number(id), address, peers, directory: `data/${id}`, config });
 
 const fail = (error: unknown): void => {
   console.error(error);
