@@ -490,6 +490,10 @@ export class ServiceCounters {
     const { kind, message: reason } = rejection;
     this.#rejected[kind] += 1;
     observer.count(`http.rejected.${kind}`, 1);
+    if (ConsensusError.is(error) && (error.code === 'UNREACHABLE' || error.code === 'STOPPED')) {
+      // The node is starting or stopping. Its peers call it in every restart, so that is no cause for a warning.
+      return rejection;
+    }
     const now = { atMs: clock.nowMs(), count: this.#rejected[kind] };
     const last = this.#logged.get(kind) ?? { atMs: Number.NEGATIVE_INFINITY, count: 0 };
     if (now.atMs >= last.atMs + LOG_INTERVAL_MS) {

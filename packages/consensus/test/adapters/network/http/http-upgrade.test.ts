@@ -7,6 +7,7 @@ import { connect as connectTls } from 'node:tls';
 import { heartbeat, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
+import type { RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';
 import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { ROUTES } from '../../../../src/adapters/network/http/wire.ts';
 import { closeServer, listen, serve } from './http-fixture.ts';
@@ -21,10 +22,10 @@ interface Started {
 }
 
 /** Starts a server with the service and an application that echoes request bodies. */
-async function startApp(t: TestContext): Promise<Started> {
+async function startApp(t: TestContext, options: RaftServiceOptions = {}): Promise<Started> {
   const handler = new RecordingHandler(2);
   handler.onMessage = ({ message, reply }) => reply(message);
-  const raft = raftService({ inbound: handler });
+  const raft = raftService({ inbound: handler }, options);
   const server = createServer((request, response) => {
     if (raft.handles(request)) {
       raft(request, response);
@@ -74,6 +75,15 @@ describe('upgrades', () => {
     await raft.close();
     const response = await sendBytes(addr, `GET /raft${ROUTES.stream} HTTP/1.1\r\n${H2C}\r\n`);
     assert.match(response, /^HTTP\/1\.1 503 .*the node is starting or stopping/s);
+  });
+
+  test('are counted, but cause no warning, while the node is starting or stopping', async (t) => {
+    const warn = t.mock.fn();
+    const { addr, raft } = await startApp(t, { logger: { debug: warn, info: warn, warn, error: warn } });
+    await raft.close();
+    await sendBytes(addr, `GET /raft${ROUTES.stream} HTTP/1.1\r\n${H2C}\r\n`);
+    assert.equal(raft.stats().rejected['not-ready'], 1);
+    assert.equal(warn.mock.callCount(), 0);
   });
 
   test('that no listener claims are served as plain requests, before and after the service listens', async (t) => {
