@@ -32,6 +32,9 @@ const WARM_UP_MS = new Map([
   [BASELINE.name, 5000],
 ]);
 
+/** The first writes of a cluster that is started for each round, so that V8 has optimized nothing yet. */
+const NEW_PROCESSES = { name: 'new processes', inFlight: 1 };
+
 const FAILURES = [
   { name: 'dead process (kill -9)', inject: (leader: NodeHandle) => leader.kill() },
   { name: 'lost machine (SIGSTOP)', inject: (leader: NodeHandle) => leader.freeze() },
@@ -72,6 +75,12 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
       await Promise.all([...clusters.values()].map((cluster) => cluster.kill()));
       await scratch.remove();
     }
+  }
+  if (chosenCases(settings, [NEW_PROCESSES]).length > 0) {
+    const run = ({ open }: System, load: LoadOptions) =>
+      withCluster(open, (cluster) => cluster.load(cluster.leader, 'propose', { bytes: 256, keys: HOT_KEYS, load }));
+    const runners = systems.map((system) => ({ name: system.name, run: (load: LoadOptions) => run(system, load) }));
+    yield* await compareLoads(settings, NEW_PROCESSES, runners);
   }
   const failovers = FAILURES.flatMap(({ name, inject }) =>
     systems.map((system) => ({ system, inject, name: `failover, ${name}: ${system.name}` })),
