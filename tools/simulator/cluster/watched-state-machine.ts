@@ -168,14 +168,19 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     const { cost } = this;
     const group = new CommandGroup(commands, this.#groupMax);
     const pending = this.#inner.apply(group);
-    if (pending !== undefined) {
-      return pending.then(() => this.#finish(group, cost));
+    if (pending === undefined) {
+      return this.#finish(group, cost, this.#lastApplied.index);
     }
-    return this.#finish(group, cost);
+    // The node sizes its calls by the time until `apply` returns, so the entries executed by now must block it now.
+    const paidIndex = cost?.isBlocking ? group.applied.lastApplied.index : this.#lastApplied.index;
+    if (cost?.isBlocking) {
+      this.#process.spend(cost.msPerEntry * (paidIndex - this.#lastApplied.index));
+    }
+    return pending.then(() => this.#finish(group, cost, paidIndex));
   }
 
-  /** Reports the group, then spends the time that its entries cost. */
-  #finish(group: CommandGroup, cost: ApplyCost | null): void | Promise<void> {
+  /** Reports the group, then spends the time that its entries after `paidIndex` cost. */
+  #finish(group: CommandGroup, cost: ApplyCost | null, paidIndex: number): void | Promise<void> {
     const before = this.#lastApplied.index;
     const { lastApplied, lastTimeMs } = group.applied;
     this.#lastApplied = lastApplied;
@@ -187,7 +192,7 @@ export class WatchedStateMachine implements StateMachine<KvRequest, KvResponse> 
     if (cost === null) {
       return;
     }
-    const ms = cost.msPerEntry * (lastApplied.index - before);
+    const ms = cost.msPerEntry * (lastApplied.index - paidIndex);
     return cost.isBlocking ? this.#process.spend(ms) : new Promise((resolve) => this.#process.ioAfter(ms, resolve));
   }
 }

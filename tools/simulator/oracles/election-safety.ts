@@ -29,6 +29,12 @@ export class ElectionSafety implements Oracle {
   /** The highest term that a candidate started or that a forged message could have caused. */
   #begunTerm: Term = 0;
 
+  /** The leaders of `firstTerm` and of all later terms that had one, in the order of their terms. */
+  leadersSince(firstTerm: Term): { readonly term: Term; readonly id: NodeId }[] {
+    const leaders = [...this.#leaders].map(([term, { id }]) => ({ term, id }));
+    return leaders.filter(({ term }) => term >= firstTerm).sort((a, b) => a.term - b.term);
+  }
+
   settled(node: NodeView): void {
     const { core } = node;
     if (core?.role.name === 'leader') {

@@ -37,6 +37,7 @@ export interface OracleBoardDeps {
 }
 
 export class OracleBoard implements Required<Oracle> {
+  readonly elections: ElectionSafety = new ElectionSafety();
   readonly promises: KeptPromises = new KeptPromises();
   readonly committed: CommittedLog = new CommittedLog();
   readonly known: KnownEntries = new KnownEntries();
@@ -49,7 +50,7 @@ export class OracleBoard implements Required<Oracle> {
     const { committed, known } = this;
     this.#onViolation = onViolation;
     this.#oracles = [
-      new ElectionSafety(),
+      this.elections,
       new DurablePromises(),
       this.promises,
       new LogMatching(known),

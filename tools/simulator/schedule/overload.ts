@@ -3,7 +3,7 @@
  * other writes must succeed, and the leader must not be deposed.
  */
 
-import type { LogIndex, Term } from '../../../packages/consensus/src/core/ids.ts';
+import type { LogIndex, NodeId, Term } from '../../../packages/consensus/src/core/ids.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -24,6 +24,8 @@ interface OverloadDeps extends OverloadsDeps {
   readonly random: SeededRandom;
   /** The terms in which the leader's `apply` was more than an election timeout behind, during any overload. */
   readonly laggingTerms: Set<Term>;
+  /** The writes per millisecond that the other active overloads offer. */
+  readonly othersPerMs: (own: Overload) => number;
 }
 
 /** The client ID of the overload's calls. */
@@ -53,7 +55,9 @@ export class Overloads {
 
   /** Starts an overload, and returns a function that ends it. */
   start(action: OverloadAction, random: SeededRandom): () => void {
-    const overload = new Overload({ ...this.#deps, random, laggingTerms: this.#laggingTerms }, action);
+    const othersPerMs = (own: Overload): number =>
+      this.#overloads.reduce((sum, each) => sum + (each === own ? 0 : each.offeredPerMs), 0);
+    const overload = new Overload({ ...this.#deps, random, laggingTerms: this.#laggingTerms, othersPerMs }, action);
     this.#overloads.push(overload);
     return () => overload.end();
   }
@@ -92,8 +96,10 @@ class Overload {
   #endMs = Number.POSITIVE_INFINITY;
   #offered = 0;
   #backlogMax: LogIndex = 0;
-  /** The leader's commit indexes that it has not applied yet, oldest first, with the time before they were seen. */
-  #unapplied: { readonly index: LogIndex; readonly sinceMs: number }[] = [];
+  /** The highest rate of offered writes so far, including those of overlapping overloads. */
+  #peakPerMs = 0;
+  /** The commit indexes that each node has not applied yet, oldest first, with the time before they were seen. */
+  readonly #unapplied = new Map<NodeId, { readonly index: LogIndex; readonly sinceMs: number }[]>();
 
   constructor(deps: OverloadDeps, action: OverloadAction) {
     this.#deps = deps;
@@ -111,15 +117,25 @@ class Overload {
     this.#setCosts(null);
   }
 
-  /** A leader may transfer its leadership, but only if its `apply` was more than an election timeout behind. */
+  /** The writes per millisecond that this overload currently offers. */
+  get offeredPerMs(): number {
+    return this.#endMs === Number.POSITIVE_INFINITY ? this.#action.times / this.#action.msPerApply : 0;
+  }
+
+  /**
+   * A leader may transfer its leadership, but only if its `apply` was more than an election timeout behind. This must
+   * explain every change of the leader. The target may need several terms to win, if its disk is slow.
+   */
   get hasExemptTransfer(): boolean {
     const { cluster, laggingTerms } = this.#deps;
-    const now = leaderOf(cluster);
+    const { elections, promises } = cluster.board;
+    const leaders = this.#leader === null ? [] : elections.leadersSince(this.#leader.term);
     return (
-      this.#leader !== null &&
-      laggingTerms.has(this.#leader.term) &&
-      now?.term === this.#leader.term + 1 &&
-      cluster.board.promises.wasRequested(now.id, now.term)
+      leaders.length > 1 &&
+      leaders.every(({ term }, position) => {
+        const next = leaders[position + 1];
+        return next === undefined || (laggingTerms.has(term) && promises.wasRequested(next.id, term + 1));
+      })
     );
   }
 
@@ -159,8 +175,7 @@ class Overload {
 
   #backlog(): string | null {
     const { maxQueueDelayMs = 500 } = this.#deps.cluster.settings.config;
-    const { times, msPerApply } = this.#action;
-    const limit = Math.ceil((BACKLOG_MAX * maxQueueDelayMs * times) / msPerApply);
+    const limit = Math.ceil(BACKLOG_MAX * maxQueueDelayMs * this.#peakPerMs);
     return this.#backlogMax <= limit
       ? null
       : `${this.#backlogMax} entries waited for a state machine; the limit is ${limit}`;
@@ -195,6 +210,7 @@ class Overload {
       const plan = { client: OVERLOAD_CLIENT, timeoutMs: OVERLOAD_TIMEOUT_MS, abortAfterMs: null };
       void calls.write(random.pick(nodes), request, plan).then((call) => this.#settled.push(call));
     }
+    this.#peakPerMs = Math.max(this.#peakPerMs, this.offeredPerMs + this.#deps.othersPerMs(this));
     for (const { core } of nodes) {
       this.#backlogMax = Math.max(this.#backlogMax, (core?.log.lastIndex ?? 0) - (core?.applied.index ?? 0));
     }
@@ -206,21 +222,28 @@ class Overload {
    * overload until the leader has applied its log, because the admitted writes may be committed only then.
    */
   #measureApplyLag(): void {
-    const { cluster } = this.#deps;
-    const { core, node } = cluster.leader() ?? {};
-    if (!core || !node || core.hardState.term !== this.#leader?.term) {
-      return;
-    }
+    const { cluster, laggingTerms } = this.#deps;
+    const leader = cluster.leader()?.core;
     const intervalMs = this.#action.msPerApply;
-    if (cluster.timeline.nowMs < this.#endMs || core.applied.index < core.log.lastIndex) {
+    if (cluster.timeline.nowMs < this.#endMs || !leader || leader.applied.index < leader.log.lastIndex) {
       cluster.timeline.after(intervalMs, () => this.#measureApplyLag());
     }
-    const { clock, config } = node.raft.runtime.env;
-    this.#unapplied.push({ index: core.commitIndex, sinceMs: clock.nowMs() - intervalMs });
-    this.#unapplied = this.#unapplied.filter(({ index }) => index > core.applied.index);
-    const [oldest] = this.#unapplied;
-    if (oldest !== undefined && clock.nowMs() + intervalMs - oldest.sinceMs > config.electionTimeoutMaxMs) {
-      this.#deps.laggingTerms.add(core.hardState.term);
+    // Followers are measured too, because a new leader may already be behind.
+    for (const { id, core, node } of cluster.upNodes()) {
+      if (!leader || !core || !node) {
+        continue;
+      }
+      const { clock, config } = node.raft.runtime.env;
+      const seen = [
+        ...(this.#unapplied.get(id) ?? []),
+        { index: leader.commitIndex, sinceMs: clock.nowMs() - intervalMs },
+      ];
+      const unapplied = seen.filter(({ index }) => index > core.applied.index);
+      this.#unapplied.set(id, unapplied);
+      const lagMs = clock.nowMs() + intervalMs - (unapplied[0]?.sinceMs ?? Number.POSITIVE_INFINITY);
+      if (core === leader && lagMs > config.electionTimeoutMaxMs) {
+        laggingTerms.add(core.hardState.term);
+      }
     }
   }
 }
