@@ -26,7 +26,10 @@ const CASES = [
   { name: 'read', method: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
 ] as const;
 
-/** V8 optimizes per-batch code only after tens of thousands of batches. The Go systems need no warm-up. */
+/**
+ * V8 optimizes per-batch code only after tens of thousands of batches, for which a slow machine needs more than this
+ * time. The Go systems need no warm-up.
+ */
 const WARM_UP_MS = new Map([
   [OURS.name, 20_000],
   [BASELINE.name, 5000],
