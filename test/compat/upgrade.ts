@@ -18,8 +18,7 @@ const PREVIOUS_RELEASE = '5b0c827a';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
-/** These run an `apply` of the application, so a node can compute another state, and is then fenced. */
-const FENCING_PRODUCTS = ['memory', 'lmdb', 'groups'];
+const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
@@ -74,9 +73,10 @@ class Upgrade {
     await this.#step('start', () => cluster.form().then(() => retry(() => cluster.member(1).call('writeLarge'))), true);
     this.#lockHolders = this.#product === 'coordination' ? await cluster.holdLocks() : null;
     const restoreOld = await this.#backUp('before');
-    await (FENCING_PRODUCTS.includes(this.#product)
-      ? this.#step('fence, upgrade and repair node 1', () => this.#upgradeFenced(1), true)
-      : this.#step('upgrade node 1', () => cluster.replace(1, 'current')));
+    // SQLite fences no node: it repairs a file that differs.
+    await (this.#product === 'sqlite'
+      ? this.#step('upgrade node 1', () => cluster.replace(1, 'current'))
+      : this.#step('fence, upgrade and repair node 1', () => this.#upgradeFenced(1), true));
     await this.#tryMixed('previous');
     await this.#step('upgrade node 2', () => cluster.replace(2, 'current'));
     await this.#tryMixed('current');
@@ -145,7 +145,7 @@ class Upgrade {
     // Further writes and comparisons do not lift the fence.
     await cluster.check();
     assert.match((await member.status()).reasons, /DIVERGED/);
-    await member.call('replaceState', 2);
+    await member.call('replaceState', (await cluster.member(2).status()).nodeId);
     await retry(async () => assert.ok((await member.status()).isReady, `node ${id} is not ready`));
     cluster.serving.set(id, member);
     await this.#excuseDivergence(id);
@@ -171,12 +171,9 @@ class Upgrade {
     await step('large write on a new node', () => cluster.member(1).call('writeLarge'));
     await step(`join of the ${other} release`, () => this.#join(other));
     const id = this.#lastId;
-    // Nothing can make a member of these products compute another state.
-    await (['coordination', 'etcd'].includes(this.#product)
-      ? step('removal of that node', () => this.#remove(id))
-      : step('divergence and removal of that node', () => this.#diverge(id, other), true));
+    await step('divergence and removal of that node', () => this.#diverge(id, other), true);
     assert.equal((await cluster.member(victim).status()).isLeader, false, `the ${other} release has taken over`);
-    if (FENCING_PRODUCTS.includes(this.#product)) {
+    if (PRODUCTS_WITH_QUERIES.includes(this.#product)) {
       for (const watched of [1, 3]) {
         assert.ok(Array.isArray(await cluster.member(1).call('watch', cluster.addressOf(watched))));
       }
@@ -247,7 +244,7 @@ class Upgrade {
       return;
     }
     const member = cluster.member(id);
-    await retry(() => member.call('replaceState', 1));
+    await retry(async () => member.call('replaceState', (await cluster.member(1).status()).nodeId));
     await retry(() => member.call('list'));
     cluster.serving.set(id, member);
   }
