@@ -26,7 +26,7 @@ test('stopOnSignals ends the process despite an endless response, and reports a 
   assert.equal(await service.nextLine(), 'stopping: true listening: true');
   await assert.rejects(
     service.nextLine(),
-    /SIGTERM[\s\S]*waiting for 1 request in flight[\s\S]*the graceful shutdown failed: Error: cannot stop/,
+    /SIGTERM[\s\S]*waiting for 1 request in flight.*stop routing requests[\s\S]*the graceful shutdown failed: Error: cannot stop/,
   );
 });
 

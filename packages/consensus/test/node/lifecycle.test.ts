@@ -18,7 +18,7 @@ import {
   StoppedError,
   TimeoutError,
 } from '../../src/index.ts';
-import { addressOf, startCluster, writeMany } from '../support/cluster.ts';
+import { addressOf, SILENT, startCluster, writeMany } from '../support/cluster.ts';
 import { collect } from '../support/collect.ts';
 import { Gate } from '../support/gate.ts';
 import { override } from '../support/override.ts';
@@ -313,6 +313,19 @@ describe('shutdown', () => {
     const startedMs = cluster.ports.clock.nowMs();
     await cluster.node(1).shutdown();
     assert.ok(cluster.ports.clock.nowMs() - startedMs < 2000);
+  });
+
+  test('does not log that nothing was changed when it gives up on a pending write', async (t) => {
+    const warnings: string[] = [];
+    const warn = (fields: object, message: string): void => void warnings.push(`${message} ${Object(fields).error}`);
+    const cluster = await startCluster(t, { ids: [1, 2, 3], logger: { ...SILENT, warn } });
+    cluster.hang(1);
+    cluster.hang(3);
+    const failure = failureOf(cluster.node(2).propose({ key: 'a', value: 1 }));
+    await cluster.node(2).shutdown();
+    assert.ok((await failure) instanceof IndeterminateError);
+    assert.match(warnings.join(), /shutting down before/);
+    assert.doesNotMatch(warnings.join(), /nothing was changed/);
   });
 
   test('completes accepted writes on the only voter', async (t) => {

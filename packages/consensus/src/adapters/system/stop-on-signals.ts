@@ -242,7 +242,8 @@ function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
   return async (timeoutMs) => {
     if (count > 0) {
       const requests = count === 1 ? '1 request' : `${count} requests`;
-      const advice = 'end event streams when the signal that stopOnSignals returns is aborted';
+      const advice =
+        'stop routing requests to this process within delayMs, and end event streams when the signal that stopOnSignals returns is aborted';
       process.stderr.write(`waiting for ${requests} in flight, for up to ${timeoutMs} ms: ${advice}\n`);
       const { promise, resolve } = Promise.withResolvers<void>();
       onIdle = resolve;

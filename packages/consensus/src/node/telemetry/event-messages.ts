@@ -54,7 +54,7 @@ function levelOf(code: string): keyof Logger {
 
 const SLOW = {
   disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
-  apply: 'apply is slow: if it recurs, make requests smaller',
+  apply: 'apply is slow: if it recurs, look for large requests, or too little CPU',
   snapshot: 'writes wait while a snapshot is built: see "Snapshots of in-memory state" in docs/operations/running.md',
   'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
   leader: 'the disk of this leader is slower than those of its followers: transferring leadership',
@@ -150,7 +150,8 @@ const LINES: {
     level: 'warn',
     subject: `node ${peer}`,
     message: `node ${peer} can't be reached: ${error.message}`,
-    fields: { peer, error },
+    // Without the error: this occurs at every restart of a peer, and its stack has no information for an operator.
+    fields: { peer },
   }),
   'peer-refused': ({ peer, error }) => ({
     level: 'error',
@@ -178,7 +179,7 @@ const LINES: {
   'reason-stated': ({ reason: { code, message } }) => ({
     level: levelOf(code),
     subject: code,
-    message,
+    message: `${code}: ${message}`,
     fields: { code },
   }),
   'reason-withdrawn': ({ code }) => ({ level: 'info', subject: code, message: `${code} is over`, fields: { code } }),

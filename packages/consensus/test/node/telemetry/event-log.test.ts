@@ -46,6 +46,19 @@ test('logs a new leader and an unreachable peer at once', async () => {
   ]);
 });
 
+test('names a health reason by its code, when it begins and when it ends', async () => {
+  const kit = new Kit();
+  kit.events.emit({ type: 'reason-stated', reason: { code: 'DRAINING', message: 'the node is draining' } });
+  kit.events.emit({ type: 'reason-withdrawn', code: 'DRAINING' });
+  assert.deepEqual(await kit.after(0), ['info DRAINING: the node is draining', 'info DRAINING is over']);
+});
+
+test('logs no stack trace for an unreachable peer', () => {
+  const kit = new Kit();
+  kit.events.emit({ type: 'peer-unreachable', peer: 2, error });
+  assert.deepEqual(kit.logger.lines[0]?.fields, { nodeId: 1, peer: 2 });
+});
+
 test('bounds the lines of a flapping peer, and ends with its latest state', async () => {
   const kit = new Kit();
   for (let time = 0; time < 100; time += 1) {
