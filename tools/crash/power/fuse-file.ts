@@ -46,10 +46,21 @@ async function serve(disk: CachedDisk, device: FileHandle): Promise<void> {
       const body = await handleRequest(disk, opcode, buffer.subarray(REQUEST_HEAD_BYTES, read.bytesRead));
       const head = fields(16, { 0: 16 + (body?.byteLength ?? 0), 8: buffer.readBigUInt64LE(8) });
       head.writeInt32LE(body === null ? -ENOSYS : 0, 4);
-      writeSync(device.fd, Buffer.concat(body === null ? [head] : [head, body]));
+      respond(device, Buffer.concat(body === null ? [head] : [head, body]));
     }
   }
   await device.close();
+}
+
+function respond(device: FileHandle, response: Buffer): void {
+  try {
+    writeSync(device.fd, response);
+  } catch (error) {
+    // The kernel has dropped the request, as it does when the file is unmounted.
+    if (Object(error).code !== 'ENOENT') {
+      throw error;
+    }
+  }
 }
 
 /** Returns the response body, or `null` if the operation is not implemented. */
