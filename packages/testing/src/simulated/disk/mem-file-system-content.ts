@@ -54,6 +54,18 @@ export class FileContent {
     this.#pending = [];
   }
 
+  /** Makes only these bytes durable, and a size that includes them, as a write with `O_DSYNC` does. */
+  syncRange(position: number, length: number): void {
+    if (this.#pending.some(({ change }) => change.type === 'resize')) {
+      this.sync();
+    } else if (length > 0) {
+      this.#durable.put(position, this.read(position, length));
+      this.#pending = this.#pending.flatMap(({ change, isLost }) =>
+        outside(change, position, position + length).map((part) => ({ change: part, isLost })),
+      );
+    }
+  }
+
   /** Fails a sync: the first `doneBytes` of pending data become durable, and the rest never will. */
   failSync(doneBytes: number): void {
     let leftBytes = doneBytes;
@@ -109,6 +121,19 @@ function apply(bytes: GrowingBytes, change: Change): void {
   } else {
     bytes.resize(change.sizeBytes);
   }
+}
+
+/** Returns the parts of a write that lie before `start`, or from `end` on. */
+function outside(change: Change, start: number, end: number): readonly Change[] {
+  if (change.type === 'resize') {
+    return [change];
+  }
+  const { position, bytes } = change;
+  const after = Math.max(position, end);
+  return [
+    { type: 'write' as const, position, bytes: bytes.subarray(0, Math.max(0, start - position)) },
+    { type: 'write' as const, position: after, bytes: bytes.subarray(after - position) },
+  ].filter((part) => part.bytes.byteLength > 0);
 }
 
 /** Picks the surviving changes: none, all, a prefix with a torn last write, or an arbitrary subset of sectors. */

@@ -23,7 +23,7 @@ export interface MemHandleDeps {
   readonly file: MemFile;
   readonly path: string;
   readonly isWritable: boolean;
-  /** If true, every write is followed by a sync. Default false. */
+  /** If true, every write syncs its own bytes, but no others. Default false. */
   readonly isDurable?: boolean;
 }
 
@@ -62,7 +62,8 @@ export class MemHandle implements OpenFile {
       throw this.#noSpace('write', bytes.byteLength);
     }
     if (this.#deps.isDurable === true) {
-      await this.sync();
+      await this.#beforeSync();
+      this.#deps.file.content.syncRange(position, bytes.byteLength);
     }
   }
 
@@ -81,13 +82,8 @@ export class MemHandle implements OpenFile {
   }
 
   async sync(): Promise<void> {
-    const fault = await this.#before('sync', 0);
-    const { content } = this.#deps.file;
-    if (fault !== null) {
-      content.failSync(fault.doneBytes);
-      throw fault.error;
-    }
-    content.sync();
+    await this.#beforeSync();
+    this.#deps.file.content.sync();
   }
 
   async close(): Promise<void> {
@@ -96,6 +92,14 @@ export class MemHandle implements OpenFile {
     }
     this.#isClosed = true;
     this.#owner.release(this.#deps.file);
+  }
+
+  async #beforeSync(): Promise<void> {
+    const fault = await this.#before('sync', 0);
+    if (fault !== null) {
+      this.#deps.file.content.failSync(fault.doneBytes);
+      throw fault.error;
+    }
   }
 
   /** Writes as many bytes as fit, and returns that number. */

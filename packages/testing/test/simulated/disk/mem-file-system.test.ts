@@ -46,6 +46,15 @@ describe('a power failure', () => {
     assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes(1, 9, 3));
   });
 
+  test('syncs only the bytes of a durable write, which no earlier write replaces', async () => {
+    const { fileSystem, file } = await withSyncedFile(1, 2, 3);
+    await file.write(0, bytes(7, 7, 7, 7, 7));
+    await (await fileSystem.openForDurableWriting('/d/file')).write(1, bytes(9));
+    assert.deepEqual(fileSystem.copy().fileBytes('/d/file'), bytes(1, 9, 3));
+    await file.sync();
+    assert.deepEqual(fileSystem.crash().fileBytes('/d/file'), bytes(7, 9, 7, 7, 7));
+  });
+
   test('loses a file whose name was not synced, even if its content was', async () => {
     const { fileSystem, file } = await withFile(1, 2, 3);
     await file.sync();

@@ -139,6 +139,9 @@ export class SegmentWriter {
     const wanted = { sizeBytesMin, sizeBytes: this.#nextSize(), isAwaited: nextBytes > 0 };
     const sizeBytes = await this.#preallocated.take(path, wanted);
     const file = await fileSystem.openForDurableWriting(path);
+    // The size of the file may not be durable yet. A power cut could then leave it shorter than a batch that was being
+    // written, which recovery rejects as a truncation. Writing the last byte syncs the size, but not all the zeros.
+    await file.write(sizeBytes - 1, new Uint8Array(1));
     const header = { number, storeCrc, firstBatch: this.#batchNumber };
     let crc = 0;
     const putHeader = (prefix: Uint8Array): number => {

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { sampleEntries, sampleEntry } from '../../../../../testing/src/conformance/sample-entries.ts';
+import { SeededRandom } from '../../../../../testing/src/seeded-random.ts';
+import type { MemFileSystem } from '../../../../../testing/src/simulated/disk/mem-file-system.ts';
 import { FileLogStore } from '../../../../src/adapters/storage/index.ts';
-import { BATCH_HEADER_BYTES } from '../../../../src/adapters/storage/wal/log-format.ts';
+import { BATCH_HEADER_BYTES, PREALLOCATED_NAME } from '../../../../src/adapters/storage/wal/log-format.ts';
 import { PREALLOCATED_SEGMENTS_MAX } from '../../../../src/adapters/storage/wal/segment-writer.ts';
 import { logId } from '../../../../src/core/ids.ts';
 import { DIRECTORY, diskFixture } from './conformance-fixtures.ts';
@@ -227,6 +229,28 @@ describe('FileLogStore', () => {
     await fixture.store.close();
     await fixture.open();
     assert.deepEqual(await fixture.readAll(), sampleEntries(1, 1, 5, 200));
+  });
+
+  test('recovers when the power fails during a write to a file whose zeros were not synced', async () => {
+    for (let seed = 1; seed <= 100; seed += 1) {
+      const fixture = new LogFixture();
+      await fixture.open();
+      await fixture.store.append(sampleEntries(1, 1, 3, 200));
+      const crashed = Promise.withResolvers<MemFileSystem>();
+      let isEntryWritten = false;
+      fixture.onOperation = ({ type, path, bytes }) => {
+        if (isEntryWritten) {
+          fixture.onOperation = null;
+          crashed.resolve(fixture.fileSystem.crash(new SeededRandom(seed)));
+        }
+        isEntryWritten = type === 'write' && bytes > 20_000 && !path.endsWith(PREALLOCATED_NAME);
+      };
+      // The entry is larger than a segment, so its write waits for a new file.
+      await assert.rejects(fixture.store.append([sampleEntry(1, 3, 20_000)]));
+      fixture.fileSystem = await crashed.promise;
+      await fixture.open();
+      assert.deepEqual((await fixture.readAll()).slice(0, 2), sampleEntries(1, 1, 3, 200), `seed ${seed}`);
+    }
   });
 
   test('syncs every file name before it relies on it', async () => {
