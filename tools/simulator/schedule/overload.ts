@@ -122,21 +122,11 @@ class Overload {
     return this.#endMs === Number.POSITIVE_INFINITY ? this.#action.times / this.#action.msPerApply : 0;
   }
 
-  /**
-   * A leader may transfer its leadership, but only if its `apply` was more than an election timeout behind. This must
-   * explain every change of the leader. The target may need several terms to win, if its disk is slow.
-   */
   get hasExemptTransfer(): boolean {
     const { cluster, laggingTerms } = this.#deps;
     const { elections, promises } = cluster.board;
     const leaders = this.#leader === null ? [] : elections.leadersSince(this.#leader.term);
-    return (
-      leaders.length > 1 &&
-      leaders.every(({ term }, position) => {
-        const next = leaders[position + 1];
-        return next === undefined || (laggingTerms.has(term) && promises.wasRequested(next.id, term + 1));
-      })
-    );
+    return areTransfersOfLaggingLeaders(leaders, laggingTerms, (id, term) => promises.wasRequested(id, term));
   }
 
   /** Describes a violated expectation, assuming that no other fault was active, or returns `null`. */
@@ -251,4 +241,22 @@ class Overload {
 function leaderOf(cluster: SimCluster): { readonly term: Term; readonly id: number } | null {
   const leader = cluster.leader();
   return leader?.core ? { term: leader.core.hardState.term, id: leader.id } : null;
+}
+
+/**
+ * A leader may transfer its leadership, but only if its `apply` was more than an election timeout behind. This must
+ * explain every change among `leaders`. The target may need several terms to win, if its disk is slow.
+ */
+export function areTransfersOfLaggingLeaders(
+  leaders: readonly { readonly term: Term; readonly id: NodeId }[],
+  laggingTerms: ReadonlySet<Term>,
+  wasRequested: (id: NodeId, term: Term) => boolean,
+): boolean {
+  return (
+    leaders.length > 1 &&
+    leaders.every(({ term }, position) => {
+      const next = leaders[position + 1];
+      return next === undefined || (laggingTerms.has(term) && wasRequested(next.id, term + 1));
+    })
+  );
 }

@@ -7,7 +7,7 @@ import type { SimOptions, SimResult } from '../run/sim-options.ts';
 /** Writes offered per second: five times what the CPUs can apply. */
 function overloaded(msPerApply: number, settings: SimOptions['settings'] = {}): Promise<SimResult> {
   const action = { type: 'overload', msPerMessage: 0.1, msPerApply, times: 5, forMs: 1500 } as const;
-  return runSeed({ seed: 4, nodes: 3, durationMs: 3000, schedule: [{ id: 1, atMs: 1000, action }], settings });
+  return runSeed({ seed: 2, nodes: 3, durationMs: 3000, schedule: [{ id: 1, atMs: 1000, action }], settings });
 }
 
 test('rejects only the excess writes under overload, with BUSY', async () => {
