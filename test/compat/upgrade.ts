@@ -145,6 +145,8 @@ class Upgrade {
     // Further writes and comparisons do not lift the fence.
     await cluster.check();
     assert.match((await member.status()).reasons, /DIVERGED/);
+    // A node that is receiving the leader's snapshot refuses the call.
+    await retry(async () => assert.doesNotMatch((await member.status()).reasons, /CATCHING_UP|NO_LEADER/));
     await member.call('replaceState', (await cluster.member(2).status()).nodeId);
     await retry(async () => assert.ok((await member.status()).isReady, `node ${id} is not ready`));
     cluster.serving.set(id, member);
