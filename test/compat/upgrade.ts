@@ -22,6 +22,7 @@ const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
+const SPLIT_REPORT = /do not all have the same state after entry \d+:\d+/g;
 
 test('the upgrade from the previous release', async (t) => {
   stopOnSignals(killAllCommands);
@@ -57,6 +58,8 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
+  /** The reports of the deliberate divergences. The leader may repeat one of them ten seconds late. */
+  readonly #excusedReports = new Set<string>();
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
   /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
@@ -116,7 +119,10 @@ class Upgrade {
     );
     assert.ok(mayFailWrites || failed.length === 0, `writes failed in the step "${name}": ${failed.join('; ')}`);
     for (const { id, member } of this.#cluster.history) {
-      const alarm = ALARM.exec(member.stdout.slice(this.#excused.get(member)) + member.stderr);
+      const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
+      const alarm = ALARM.exec(
+        output.replace(SPLIT_REPORT, (report) => (this.#excusedReports.has(report) ? '' : report)),
+      );
       assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
   }
@@ -234,6 +240,9 @@ class Upgrade {
       const output = each.member.stdout.slice(this.#excused.get(each.member)) + each.member.stderr;
       assert.ok(each.id === id || !/STATE_(DIVERGED|REPAIRED)(?! is over)/.test(output), `node ${each.id} was fenced`);
       this.#excused.set(each.member, each.member.stdout.length);
+      for (const report of output.match(SPLIT_REPORT) ?? []) {
+        this.#excusedReports.add(report);
+      }
     }
   }
 
