@@ -34,7 +34,7 @@ async function run(url: string, stdin: Readable, options: Partial<ShellOptions> 
   const [lines, stdout, stderr] = [[] as string[], new PassThrough().resume(), new PassThrough()];
   const print = (line: string): number => lines.push(line);
   const isOk = await runShell({ urls: [url], print, ...options }, { stdin, stdout, stderr });
-  return { isOk, output: lines.join('\n'), errors: String(stderr.read() ?? '') };
+  return { isOk, output: lines.join('\n'), errors: (await stderr.end().toArray()).join('') };
 }
 
 /** Yields single bytes, so that every token and character is cut somewhere. */
