@@ -491,7 +491,7 @@ export class ServiceCounters {
     this.#rejected[kind] += 1;
     observer.count(`http.rejected.${kind}`, 1);
     if (ConsensusError.is(error) && (error.code === 'UNREACHABLE' || error.code === 'STOPPED')) {
-      // The node is starting or stopping. Its peers call it in every restart, so that is no cause for a warning.
+      // The node is starting or stopping. Such rejections occur during every restart, so they are not logged.
       return rejection;
     }
     const now = { atMs: clock.nowMs(), count: this.#rejected[kind] };
