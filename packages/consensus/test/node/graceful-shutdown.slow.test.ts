@@ -3,8 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { createServer } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
 import { test } from 'node:test';
+import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { assertConnectionIsDrained } from '../../../../test/support/keep-alive.ts';
 import { NODE_COMMAND, NodeProcess } from '../../../../test/support/node-process.ts';
+import { ConsensusClient } from '../../src/features/client/index.ts';
 import { stopOnSignals } from '../../src/index.ts';
 
 /** Sends itself SIGTERM during a request that it never completes. */
@@ -26,7 +28,7 @@ test('stopOnSignals ends the process despite an endless response, and reports a 
   assert.equal(await service.nextLine(), 'stopping: true listening: true');
   await assert.rejects(
     service.nextLine(),
-    /SIGTERM[\s\S]*waiting for 1 request in flight.*stop routing requests[\s\S]*the graceful shutdown failed: Error: cannot stop/,
+    /SIGTERM[\s\S]*waiting for 1 request in flight.*event stream[\s\S]*the graceful shutdown failed: Error: cannot stop/,
   );
 });
 
@@ -72,6 +74,47 @@ test('stopOnSignals lets a client use its idle connection once more', async (t) 
     server.listen(0, '127.0.0.1', () => process.send(server.address().port));`;
   const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
   await assertConnectionIsDrained(`http://127.0.0.1:${await service.nextMessage()}`, () => service.kill('SIGTERM'));
+});
+
+test('stopOnSignals rejects new requests while it waits for those in flight, but a mounted node is still reachable', async (t) => {
+  const [address = ''] = await freeAddresses(1);
+  const program = `
+    import { once } from 'node:events';
+    import { createServer } from 'node:http';
+    import { startNode, stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
+    let service;
+    const server = createServer((request, response) => service(request, response, async () => {
+      if (request.url === '/slow') {
+        process.kill(process.pid, 'SIGTERM');
+        await once(process, 'message');
+      }
+      response.end(String(await node.propose('visit')));
+    }));
+    const starting = startNode({
+      id: 1,
+      address: '${address}',
+      peers: ['${address}'],
+      initialState: () => ({ visits: 0 }),
+      apply: (state) => ++state.visits,
+      listen: (given) => {
+        service = given;
+        return once(server.listen(${address.split(':')[1]}, '${address.split(':')[0]}'), 'listening');
+      },
+    });
+    stopOnSignals(starting, { server, requestTimeoutMs: 600_000 });
+    const node = await starting;
+    process.send('started');`;
+  const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
+  await service.nextMessage();
+  const inFlight = fetch(`http://${address}/slow`);
+  await service.whenPrinted(/waiting for 1 request in flight/);
+
+  assert.equal((await fetch(`http://${address}/new`)).status, 503);
+  const client = new ConsensusClient<string, number>({ endpoints: [address] });
+  assert.equal(await client.propose('visit').finally(() => client.close()), 1);
+  service.send('continue');
+  assert.equal(await (await inFlight).text(), '2');
+  assert.deepEqual(await service.exit, [null, 'SIGTERM']);
 });
 
 const AS_PROCESS_1 = ['--map-root-user', '--kill-child', '--pid'];

@@ -6,6 +6,7 @@ import { ConsensusError, describeValue } from '../../base/errors.ts';
 import { sleep } from '../../base/retry.ts';
 import { backgroundTimers, systemTimers } from '../../base/system/system-ports.ts';
 import { checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
+import { HEADERS } from '../network/http/wire.ts';
 
 /** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
@@ -63,6 +64,7 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * so that its supervisor restarts it.
  *
  * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
+ * After that and `delayMs`, new requests get the status 503 and do not reach the application, except those of peers.
  *
  * Call this once per process, before the server listens. The server stays open until `stop` has finished, because a
  * mounted node needs its peers to complete writes and to transfer leadership.
@@ -225,7 +227,21 @@ async function drainConnections(): Promise<void> {
   timer.cancel();
 }
 
-/** Returns a function that waits until no request is in flight, for at most `timeoutMs`. */
+/** Has the effect of `server.close()` for the application, while the peers of a mounted node can still connect. */
+function rejectNewRequests(server: Server): void {
+  const listeners = server.listeners('request');
+  server.removeAllListeners('request').on('request', (request, response) => {
+    if (HEADERS.protocol in request.headers) {
+      for (const listener of listeners) {
+        listener.call(server, request, response);
+      }
+    } else {
+      response.writeHead(503, { connection: 'close', 'content-type': 'text/plain' }).end('the server is stopping\n');
+    }
+  });
+}
+
+/** Returns a function that rejects new requests, and waits until none is in flight, for at most `timeoutMs`. */
 function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
   drainOnSignals(server);
   let count = 0;
@@ -240,10 +256,10 @@ function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
     });
   });
   return async (timeoutMs) => {
+    rejectNewRequests(server);
     if (count > 0) {
       const requests = count === 1 ? '1 request' : `${count} requests`;
-      const advice =
-        'stop routing requests to this process within delayMs, and end event streams when the signal that stopOnSignals returns is aborted';
+      const advice = 'if one is an event stream, end it when the signal that stopOnSignals returns is aborted';
       process.stderr.write(`waiting for ${requests} in flight, for up to ${timeoutMs} ms: ${advice}\n`);
       const { promise, resolve } = Promise.withResolvers<void>();
       onIdle = resolve;
