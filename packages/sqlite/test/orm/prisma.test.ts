@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { httpStatus } from 'zlayer-consensus/app';
 import type { Database } from '../../src/database/database.ts';
 import { PrismaReplicated } from '../../src/orm/prisma.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
@@ -53,6 +54,19 @@ describe('Prisma Client', () => {
     assert.equal(await prisma.shelf.count(), 1);
     assert.equal(await prisma.$executeRaw`UPDATE Book SET title = ${'b'} WHERE id = ${1}`, 1);
     assert.deepEqual(await prisma.$queryRaw`SELECT title, count(*) AS count FROM Book`, [{ title: 'b', count: 1n }]);
+    await prisma.$disconnect();
+  });
+
+  test('httpStatus recognizes an error of the cluster that Prisma has wrapped', async (t) => {
+    const open = await newCluster(t, 1, IN_THIS_THREAD);
+    const database = await open(1, { migrations: MIGRATIONS });
+    const prisma = connect(database);
+    await prisma.shelf.count();
+    await database.close();
+    await assert.rejects(prisma.shelf.count(), (error: Error) => {
+      assert.deepEqual([error.name, httpStatus(error)], ['PrismaClientKnownRequestError', 503]);
+      return true;
+    });
     await prisma.$disconnect();
   });
 });

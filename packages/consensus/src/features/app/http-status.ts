@@ -1,6 +1,6 @@
 /** The HTTP status for a result or an error. */
 
-import { ConsensusError, type ErrorCode } from '../../base/errors.ts';
+import { ConsensusError, ERROR_CODES, type ErrorCode } from '../../base/errors.ts';
 import { isError } from '../../base/realm.ts';
 
 /**
@@ -37,6 +37,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  * | `{ ok: true }` | 200 |
  * | a business error, or `{ ok: false }` with one | its `status`, by default 422 |
  * | a `ConsensusError` | 4xx for a bad request; 503 or 507 if a retry is safe; 504 for `INDETERMINATE`; else 500 |
+ * | an error that wraps a `ConsensusError`, as those of Drizzle and Prisma do | its own `status` or `statusCode`, by default that of the wrapped error |
  * | any other error | its `status` or `statusCode`, as web frameworks set them, by default 500 |
  *
  * @param outcome - A result or an error.
@@ -51,5 +52,19 @@ export function httpStatus(outcome: unknown): HttpStatus {
     return ok ? 200 : httpStatus(error);
   }
   const stated = [status, statusCode].find((value) => Number.isInteger(value) && value >= 400 && value <= 599);
-  return stated ?? (isData && typeof code === 'string' ? 422 : 500);
+  if (isData) {
+    return stated ?? (typeof code === 'string' ? 422 : 500);
+  }
+  const wrapped = wrappedBy(outcome);
+  return stated ?? (wrapped === null ? 500 : httpStatus(wrapped));
+}
+
+function wrappedBy(error: Error): ConsensusError | null {
+  const { name, code, cause } = Object(error);
+  if (ConsensusError.is(cause)) {
+    return cause;
+  }
+  // Prisma keeps only the code and the message. In any other error, a code such as `TIMEOUT` may have another meaning.
+  const isFromPrisma = name === 'PrismaClientKnownRequestError' && Object.hasOwn(ERROR_CODES, code);
+  return isFromPrisma ? new ConsensusError(code, error.message) : null;
 }
