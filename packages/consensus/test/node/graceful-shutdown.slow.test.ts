@@ -25,7 +25,7 @@ server.listen(0, '127.0.0.1', () => get({ host: '127.0.0.1', port: server.addres
 
 test('stopOnSignals ends the process despite an endless response, and reports a failure of stop', async (t) => {
   const service = new NodeProcess(t, ['--input-type=module', '--eval', STUCK_SERVICE], { env: { NO_COLOR: '1' } });
-  assert.equal(await service.nextLine(), 'stopping: true listening: true');
+  assert.equal(await service.nextLine(), 'stopping: true listening: false');
   await assert.rejects(
     service.nextLine(),
     /SIGTERM[\s\S]*waiting for 1 request in flight.*event stream[\s\S]*the graceful shutdown failed: Error: cannot stop/,
@@ -76,7 +76,7 @@ test('stopOnSignals lets a client use its idle connection once more', async (t) 
   await assertConnectionIsDrained(`http://127.0.0.1:${await service.nextMessage()}`, () => service.kill('SIGTERM'));
 });
 
-test('stopOnSignals rejects new requests while it waits for those in flight, but a mounted node is still reachable', async (t) => {
+test('stopOnSignals keeps the server of a mounted node open, rejects new writes and does not wait for new reads', async (t) => {
   const [address = ''] = await freeAddresses(1);
   const program = `
     import { once } from 'node:events';
@@ -84,6 +84,9 @@ test('stopOnSignals rejects new requests while it waits for those in flight, but
     import { startNode, stopOnSignals } from '${new URL('../../src/index.ts', import.meta.url)}';
     let service;
     const server = createServer((request, response) => service(request, response, async () => {
+      if (request.url === '/stream') {
+        return response.flushHeaders();
+      }
       if (request.url === '/slow') {
         process.kill(process.pid, 'SIGTERM');
         await once(process, 'message');
@@ -106,14 +109,21 @@ test('stopOnSignals rejects new requests while it waits for those in flight, but
     process.send('started');`;
   const service = new NodeProcess(t, ['--input-type=module', '--eval', program]);
   await service.nextMessage();
-  const inFlight = fetch(`http://${address}/slow`);
+  const propose = (): Promise<number> => {
+    const client = new ConsensusClient<string, number>({ endpoints: [address] });
+    return client.propose('visit').finally(() => client.close());
+  };
+  assert.equal(await propose(), 1);
+  const inFlight = fetch(`http://${address}/slow`, { method: 'POST' });
   await service.whenPrinted(/waiting for 1 request in flight/);
 
-  assert.equal((await fetch(`http://${address}/new`)).status, 503);
-  const client = new ConsensusClient<string, number>({ endpoints: [address] });
-  assert.equal(await client.propose('visit').finally(() => client.close()), 1);
+  assert.equal((await fetch(`http://${address}/new`, { method: 'POST' })).status, 503);
+  const stream = await fetch(`http://${address}/stream`);
+  assert.equal(stream.status, 200);
+  assert.equal(await propose(), 2);
   service.send('continue');
-  assert.equal(await (await inFlight).text(), '2');
+  assert.equal(await (await inFlight).text(), '3');
+  await assert.rejects(stream.text(), /terminated/);
   assert.deepEqual(await service.exit, [null, 'SIGTERM']);
 });
 

@@ -6,6 +6,7 @@ import { ConsensusError, describeValue } from '../../base/errors.ts';
 import { sleep } from '../../base/retry.ts';
 import { backgroundTimers, systemTimers } from '../../base/system/system-ports.ts';
 import { checkOptions, DURATION, type OptionRules, rule } from '../../base/validation.ts';
+import { hasMountedService } from '../network/http/upgrade-listener.ts';
 import { HEADERS } from '../network/http/wire.ts';
 
 /** The signals with which a process manager, a container runtime or Ctrl-C stops a process. */
@@ -54,8 +55,8 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
 };
 
 /**
- * On SIGINT or SIGTERM, waits for `delayMs` and for the requests in flight on `server`, shuts `target` down, closes the
- * server, and ends the process as the signal normally would. A second signal ends it immediately, except in
+ * On SIGINT or SIGTERM, waits for `delayMs`, closes `server`, waits for its requests in flight, shuts `target` down,
+ * and ends the process as the signal normally would. A second signal ends it immediately, except in
  * the first 500 ms, in which watchers forward the first; after SIGINT, the shutdown waits that long. If the application has its own
  * listener for the signal, the application decides when the process exits. Process 1 of a container, which no such
  * signal can end, exits with code 130 or 143.
@@ -64,10 +65,10 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * so that its supervisor restarts it.
  *
  * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
- * After that and `delayMs`, new requests get the status 503 and do not reach the application, except those of peers.
  *
- * Call this once per process, before the server listens. The server stays open until `stop` has finished, because a
- * mounted node needs its peers to complete writes and to transfer leadership.
+ * Call this once per process, before the server listens. A server in which a node is mounted stays open until `target` has
+ * stopped, because the node needs its peers to complete writes and to transfer leadership. Meanwhile, new requests other
+ * than GET and HEAD get the status 503 without reaching the application.
  *
  * ```js
  * const starting = startNode(options);
@@ -227,11 +228,14 @@ async function drainConnections(): Promise<void> {
   timer.cancel();
 }
 
-/** Has the effect of `server.close()` for the application, while the peers of a mounted node can still connect. */
-function rejectNewRequests(server: Server): void {
+/**
+ * Responds with 503 to requests that may write, except those of peers. The others are still served: probes need them, and
+ * an `EventSource` never reconnects after an error status.
+ */
+function rejectWrites(server: Server): void {
   const listeners = server.listeners('request');
   server.removeAllListeners('request').on('request', (request, response) => {
-    if (HEADERS.protocol in request.headers) {
+    if (request.method === 'GET' || request.method === 'HEAD' || HEADERS.protocol in request.headers) {
       for (const listener of listeners) {
         listener.call(server, request, response);
       }
@@ -241,12 +245,12 @@ function rejectNewRequests(server: Server): void {
   });
 }
 
-/** Returns a function that rejects new requests, and waits until none is in flight, for at most `timeoutMs`. */
+/** Returns a function that stops accepting requests, and waits for those in flight, for at most `timeoutMs`. */
 function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
   drainOnSignals(server);
   let count = 0;
   let onIdle: (() => void) | null = null;
-  server.prependListener('request', (_request, response) => {
+  const track = (_request: unknown, response: ServerResponse): void => {
     count += 1;
     response.once('close', () => {
       count -= 1;
@@ -254,9 +258,15 @@ function trackRequests(server: Server): (timeoutMs: number) => Promise<void> {
         onIdle?.();
       }
     });
-  });
+  };
+  server.prependListener('request', track);
   return async (timeoutMs) => {
-    rejectNewRequests(server);
+    if (hasMountedService(server)) {
+      server.off('request', track);
+      rejectWrites(server);
+    } else {
+      server.close();
+    }
     if (count > 0) {
       const requests = count === 1 ? '1 request' : `${count} requests`;
       const advice = 'if one is an event stream, end it when the signal that stopOnSignals returns is aborted';

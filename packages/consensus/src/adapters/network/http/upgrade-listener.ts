@@ -39,6 +39,11 @@ export function listenForUpgrades(server: SwitchedServer | null, service: Upgrad
   }
 }
 
+/** True if a peer or a client has reached a service through this server, or a service was attached to it. */
+export function hasMountedService(server: SwitchedServer): boolean {
+  return server[SWITCH] !== undefined;
+}
+
 /** The server that received a request. Node.js sets it on every socket that an HTTP server accepts. */
 export function serverOf({ socket }: IncomingMessage): Server | null {
   const { server } = socket as { readonly server?: Partial<Server> };
