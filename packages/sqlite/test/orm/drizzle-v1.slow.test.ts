@@ -6,6 +6,7 @@ import { defineRelations, sql } from 'drizzle-orm-v1';
 import { integer, sqliteTable, text } from 'drizzle-orm-v1/sqlite-core';
 import { drizzle } from 'drizzle-orm-v1/sqlite-proxy';
 import { migrate } from 'drizzle-orm-v1/sqlite-proxy/migrator';
+import { httpStatus } from 'zlayer-consensus/app';
 import { connectDrizzle, migrateDrizzle } from '../../src/orm/drizzle-v1.ts';
 import { openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
@@ -44,4 +45,9 @@ test('Drizzle 1.0 migrates once, and runs queries, batches and isolated transact
   });
   await assert.rejects(async () => await ended.delete(shelf));
   assert.deepEqual(await db.query.shelf.findMany(), [{ id: 1, name: 'kept' }]);
+  await database.close();
+  await assert.rejects(
+    async () => await db.select().from(shelf),
+    (error: Error) => error.cause !== undefined && httpStatus(error) === 503,
+  );
 });

@@ -4,8 +4,9 @@ import { dirname, join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { eq, relations, sql } from 'drizzle-orm';
 import { integer, sqliteTable, text } from 'drizzle-orm/sqlite-core';
+import { httpStatus } from 'zlayer-consensus/app';
 import { drizzle, migrate } from '../../src/orm/drizzle.ts';
-import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
+import { IN_THIS_THREAD, newCluster, openAlone } from '../support/databases.ts';
 import { newPath } from '../support/replica.ts';
 
 const shelf = sqliteTable('shelf', { id: integer().primaryKey(), name: text().notNull() });
@@ -110,4 +111,14 @@ describe('Drizzle', () => {
     assert.deepEqual([shelves.length, first.length], [3, 1]);
     assert.equal(await db.select().from(shelf).where(eq(shelf.id, 77)).get(), undefined);
   });
+});
+
+test('httpStatus recognizes an error of the cluster that Drizzle has wrapped', async (t) => {
+  const database = await openAlone(t);
+  const db = drizzle(database);
+  await database.close();
+  await assert.rejects(
+    async () => await db.select().from(shelf),
+    (error: Error) => error.cause !== undefined && httpStatus(error) === 503,
+  );
 });

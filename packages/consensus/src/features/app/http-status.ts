@@ -37,7 +37,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  * | `{ ok: true }` | 200 |
  * | a business error, or `{ ok: false }` with one | its `status`, by default 422 |
  * | a `ConsensusError` | 4xx for a bad request; 503 or 507 if a retry is safe; 504 for `INDETERMINATE`; else 500 |
- * | an error that wraps a `ConsensusError`, as those of Drizzle and Prisma do | its own `status` or `statusCode`, by default that of the wrapped error |
+ * | an error of Drizzle or Prisma that wraps a `ConsensusError` | that of the wrapped error |
  * | any other error | its `status` or `statusCode`, as web frameworks set them, by default 500 |
  *
  * @param outcome - A result or an error.
@@ -59,9 +59,11 @@ export function httpStatus(outcome: unknown): HttpStatus {
   return stated ?? (wrapped === null ? 500 : httpStatus(wrapped));
 }
 
+/** Only an ORM's error is unwrapped. An application may wrap a safe error after an earlier call has succeeded. */
 function wrappedBy(error: Error): ConsensusError | null {
   const { name, code, cause } = Object(error);
-  if (ConsensusError.is(cause)) {
+  const isFromDrizzle = 'query' in error && 'params' in error;
+  if (isFromDrizzle && ConsensusError.is(cause)) {
     return cause;
   }
   // Prisma keeps only the code and the message. In any other error, a code such as `TIMEOUT` may have another meaning.

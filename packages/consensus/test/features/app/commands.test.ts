@@ -352,8 +352,7 @@ describe('httpStatus', () => {
       [new NoSpaceError([1], 1), 507],
       [Object.assign(new Error('of a framework'), { statusCode: 415 }), 415],
       [Object.assign(new Error('of the system'), { code: 'ENOENT' }), 500],
-      [new Error('of an ORM', { cause: new IndeterminateError('reason') }), 504],
-      [Object.assign(new Error('of a handler', { cause: new IndeterminateError('reason') }), { status: 502 }), 502],
+      [new Error('of a handler', { cause: new ConsensusError('STOPPED', '') }), 500],
       [Object.assign(new Error('of another library'), { code: 'TIMEOUT' }), 500],
       [undefined, 500],
     ] as const;
