@@ -122,7 +122,8 @@ describe('a flipped bit', () => {
       flipped(5000),
       flipped(5000, 5000 + PAGE_BYTES),
       flipped(17),
-      flipped(28),
+      // The page count. A higher byte would make the result depend on the free disk space.
+      flipped(30),
       Buffer.concat([page(1), page(3), page(2), bytes.subarray(3 * PAGE_BYTES)]),
       bytes.subarray(0, -PAGE_BYTES),
       bytes.subarray(0, 3 * PAGE_BYTES),
