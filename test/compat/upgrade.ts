@@ -22,8 +22,8 @@ const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
-const SPLIT_REPORT = /do not all have the same state after entry (\d+:\d+)/g;
-const DIFFERING_ENTRY = /(?<=after entry )\d+:\d+/g;
+/** Captures the index. It does not match the report of a group, which has a log of its own. */
+const SPLIT_REPORT = /(?<=error )nodes .* do not all have the same state after entry \d+:(\d+)/g;
 
 test('the upgrade from the previous release', async (t) => {
   stopOnSignals(killAllCommands);
@@ -59,8 +59,8 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
-  /** The entries at which the deliberate divergences were found. A leader of 0.2.0 may report one ten seconds late. */
-  readonly #excusedEntries = new Set<string>();
+  /** The applied index at that time. A leader of 0.2.0 may report an earlier entry ten seconds late. */
+  #excusedIndex = 0;
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
   /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
@@ -122,7 +122,7 @@ class Upgrade {
     for (const { id, member } of this.#cluster.history) {
       const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
       const alarm = ALARM.exec(
-        output.replace(SPLIT_REPORT, (report, entry) => (this.#excusedEntries.has(entry) ? '' : report)),
+        output.replace(SPLIT_REPORT, (report, index) => (Number(index) <= this.#excusedIndex ? '' : report)),
       );
       assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
@@ -241,10 +241,8 @@ class Upgrade {
       const output = each.member.stdout.slice(this.#excused.get(each.member)) + each.member.stderr;
       assert.ok(each.id === id || !/STATE_(DIVERGED|REPAIRED)(?! is over)/.test(output), `node ${each.id} was fenced`);
       this.#excused.set(each.member, each.member.stdout.length);
-      for (const entry of output.match(DIFFERING_ENTRY) ?? []) {
-        this.#excusedEntries.add(entry);
-      }
     }
+    this.#excusedIndex = (await cluster.member(1).status()).appliedIndex;
   }
 
   async #divergeAndReplace(id: number): Promise<void> {
