@@ -66,9 +66,9 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  *
  * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
  *
- * Call this once per process, before the server listens. A server in which a node is mounted stays open until `target` has
- * stopped, because the node needs its peers to complete writes and to transfer leadership. Meanwhile, new requests other
- * than GET and HEAD get the status 503 without reaching the application.
+ * Call this once per process, before the server listens. If a peer or a client has connected to a node that is mounted in
+ * the server, the server stays open until `target` has stopped, because the node needs its peers to complete writes and to
+ * transfer leadership. Meanwhile, new requests other than GET and HEAD get the status 503 without reaching the application.
  *
  * ```js
  * const starting = startNode(options);
