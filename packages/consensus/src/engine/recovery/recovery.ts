@@ -129,8 +129,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const tail = await scanTail(deps, lastApplied.index + 1, last.index);
   const snapshotId =
     snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
-  const purgedIndex = await openUndoPoint(deps, { purged, snapshot: snapshotId });
-  purged = purgedIndex === purged.index ? purged : await readLogId(logStore, purgedIndex);
+  purged = await openUndoPoint(deps, { purged, snapshot: snapshotId }, (index) => readLogId(logStore, index));
   const { sizes = [] } = logState;
   // A durable state replays only its last entries, so the store must tell the size of the others.
   const storedBytes = sizes

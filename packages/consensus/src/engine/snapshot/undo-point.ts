@@ -129,20 +129,28 @@ export class UndoPoint {
 }
 
 /**
- * Called at startup. Removes an earlier snapshot that is disabled, or from which the log does not continue, and returns
- * the index up to which the core must regard the log as purged.
+ * Called at startup. Returns the position up to which the core must regard the log as purged. Removes an earlier snapshot
+ * from which the log does not continue. If the undo is disabled, it removes the earlier snapshot and its log.
  */
 export async function openUndoPoint(
   deps: UndoStores & { readonly config: ConsensusConfig },
   { purged, snapshot }: Pick<InitialState, 'purged' | 'snapshot'>,
-): Promise<LogIndex> {
-  const { config, snapshotStore } = deps;
+  readLogId: (index: LogIndex) => Promise<LogId>,
+): Promise<LogId> {
+  const { config, logStore, snapshotStore } = deps;
   const earlier = snapshotStore.earlier?.() ?? null;
-  if (earlier !== null && isEnabled(config, deps) && earlier.index >= purged.index && earlier.index <= snapshot.index) {
-    return Math.max(purged.index, snapshot.index - config.maxInSnapshotLogToKeep);
+  if (earlier === null || earlier.index < purged.index || earlier.index > snapshot.index) {
+    await snapshotStore.removeEarlier?.();
+    return purged;
   }
-  await snapshotStore.removeEarlier?.();
-  return purged.index;
+  const upToIndex = snapshot.index - config.maxInSnapshotLogToKeep;
+  const upTo = upToIndex > purged.index ? await readLogId(upToIndex) : purged;
+  if (!isEnabled(config, deps)) {
+    // In this order, the next start completes a removal that a crash has interrupted.
+    await logStore.purge(upTo);
+    await snapshotStore.removeEarlier?.();
+  }
+  return upTo;
 }
 
 function isEnabled({ maxUndoLogBytes }: ConsensusConfig, { stateMachine, snapshotStore }: UndoStores): boolean {

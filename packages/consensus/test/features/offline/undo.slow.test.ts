@@ -306,16 +306,30 @@ describe('the earlier snapshot', () => {
     ['the disk is short', { minFreeDiskBytes: Number.MAX_SAFE_INTEGER }],
     ['maxUndoLogBytes is 0', { maxUndoLogBytes: 0 }],
   ] as const) {
-    test(`is given up when ${reason}`, async (t) => {
+    test(`is given up with its log when ${reason}, without waiting for the next snapshot`, async (t) => {
       const workspace = await Workspace.prepare(t);
       const directory = workspace.directory(1);
       await (await workspace.single(3, { config })).node.shutdown();
       assert.equal(await undoableIndex(directory), 1);
-      const running = await workspace.start(1, { config: { ...config, ...changed } });
-      await until(async () => (await undoableIndex(directory)) > 1);
-      await running.node.shutdown();
-      assert.ok(!(await readdir(join(directory, 'snapshots'))).includes('earlier-snapshot'));
-      assert.ok((await inspectStorage({ directory })).log.firstIndex > 1);
+      const { node } = await workspace.start(1, { config: { ...config, ...changed } });
+      const { snapshot } = node.metrics();
+      await until(async () => (await inspectStorage({ directory })).log.lastPurged.index === snapshot.index);
+      await until(async () => !(await readdir(join(directory, 'snapshots'))).includes('earlier-snapshot'));
+      assert.equal(await undoableIndex(directory), snapshot.index + 1);
     });
   }
+
+  test('leaves the state and the entries for lagging followers when maxUndoLogBytes becomes 0', async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const directory = workspace.directory(1);
+    const options = { config: { maxInSnapshotLogToKeep: 3, maxUndoLogBytes: 0 } };
+    await (await workspace.single(10)).node.shutdown();
+    const { node } = await workspace.start(1, options);
+    const { snapshot, purged } = node.metrics();
+    assert.equal(purged.index, snapshot.index - 3);
+    assert.deepEqual((await inspectStorage({ directory })).log.lastPurged, purged);
+    await node.shutdown();
+    assert.deepEqual((await verifyStorage({ directory })).issues, []);
+    assert.equal((await workspace.start(1, options)).state().get('k'), 10);
+  });
 });
