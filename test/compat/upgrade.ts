@@ -119,10 +119,11 @@ class Upgrade {
       `${this.#product}, ${name}: ${seconds} s, ${acknowledged} acknowledged, ${failed.length} failed, longest gap ${Math.round(gapMs)} ms`,
     );
     assert.ok(mayFailWrites || failed.length === 0, `writes failed in the step "${name}": ${failed.join('; ')}`);
-    for (const { id, member } of this.#cluster.history) {
+    for (const { id, release, member } of this.#cluster.history) {
       const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
+      const excusedIndex = release === 'previous' ? this.#excusedIndex : 0;
       const alarm = ALARM.exec(
-        output.replace(SPLIT_REPORT, (report, index) => (Number(index) <= this.#excusedIndex ? '' : report)),
+        output.replace(SPLIT_REPORT, (report, index) => (Number(index) <= excusedIndex ? '' : report)),
       );
       assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
