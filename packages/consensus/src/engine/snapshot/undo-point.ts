@@ -129,8 +129,9 @@ export class UndoPoint {
 }
 
 /**
- * Called at startup. Returns the position up to which the core must regard the log as purged. Removes an earlier snapshot
- * from which the log does not continue. If the undo is disabled, it removes the earlier snapshot and its log.
+ * Called at startup. Returns the position up to which the core must regard the log as purged. Removes the earlier snapshot
+ * if the log does not continue from it, or if the undo is disabled. In the latter case, it also purges the entries that were
+ * kept for the undo.
  */
 export async function openUndoPoint(
   deps: UndoStores & { readonly config: ConsensusConfig },
@@ -146,9 +147,9 @@ export async function openUndoPoint(
   const upToIndex = snapshot.index - config.maxInSnapshotLogToKeep;
   const upTo = upToIndex > purged.index ? await readLogId(upToIndex) : purged;
   if (!isEnabled(config, deps)) {
-    // In this order, the next start completes a removal that a crash has interrupted.
-    await logStore.purge(upTo);
+    // The disk may be full, and a purge writes a record before it frees any space.
     await snapshotStore.removeEarlier?.();
+    await logStore.purge(upTo);
   }
   return upTo;
 }

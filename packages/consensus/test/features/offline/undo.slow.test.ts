@@ -319,7 +319,7 @@ describe('the earlier snapshot', () => {
     });
   }
 
-  test('leaves the state and the entries for lagging followers when maxUndoLogBytes becomes 0', async (t) => {
+  test('is given up at the start without affecting the state or the last maxInSnapshotLogToKeep entries', async (t) => {
     const workspace = await Workspace.prepare(t);
     const directory = workspace.directory(1);
     const options = { config: { maxInSnapshotLogToKeep: 3, maxUndoLogBytes: 0 } };
