@@ -108,6 +108,7 @@ test('a replica copies the file from another host if it is behind the log, or ha
   assert.ok(before > 0);
 
   // This time the copy is needed before the replica has started, and the donors hibernate.
+  await shops.untilScrubbed(3);
   await shops.untilHibernated('a');
   rmSync(shops.directoryOf(3, 'a'), { recursive: true });
   assert.throws(() => textsOf(database), { code: 'NO_REPLICA' });

@@ -48,10 +48,6 @@ function corruptValue(path: string, text: string): void {
   writeFileSync(`${path}-status`, `${bytes.length} ${statSync(path, { bigint: true }).mtimeNs} 0`);
 }
 
-function countOf(shops: Shops, id: number, name: string): number {
-  return shops.host(id).parts.node.raft.runtime.registry.counts.get(name) ?? 0;
-}
-
 test('a host that returns gets the file of a tenant that has hibernated meanwhile, without any call', async (t) => {
   const shops = await start(t, 3, SHORT_LOG);
   await shops.open(3, 'a');
@@ -65,6 +61,7 @@ test('synchronous reads see no corrupt or missing file while its replica wakes a
   const shops = await start(t, 2, {});
   const database = await shops.open(1, 'a');
   await insert(database, 'intact');
+  await shops.untilScrubbed(1);
   const corrupt = (path: string): void => {
     corruptValue(path, 'intact');
     new FileMarkers(path).markSuspect('corrupt');
@@ -93,9 +90,9 @@ test('the scrub wakes no intact database, and replaces one that has a changed va
   await fill(shops);
   await untilCopied(shops, 2);
   await untilCopied(shops, 3);
-  const [wokenCount, passedCount] = [countOf(shops, 3, 'replica.woken'), countOf(shops, 3, 'scrub.passed')];
-  await until(() => countOf(shops, 3, 'scrub.passed') >= passedCount + 2, 'the scrub');
-  assert.equal(countOf(shops, 3, 'replica.woken'), wokenCount);
+  const [wokenCount, passedCount] = [shops.countOf(3, 'replica.woken'), shops.countOf(3, 'scrub.passed')];
+  await until(() => shops.countOf(3, 'scrub.passed') >= passedCount + 2, 'the scrub');
+  assert.equal(shops.countOf(3, 'replica.woken'), wokenCount);
 
   const faults = [
     [3, (path: string) => corruptValue(path, 'the last row'), /is damaged: its checksum/],
@@ -127,7 +124,7 @@ test('the scrub reports a damaged database that is the only copy, and keeps it',
   await fill(shops);
   corruptValue(pathOf(shops, 1), 'the last row');
   const damaged = readFileSync(pathOf(shops, 1));
-  await until(() => countOf(shops, 1, 'scrub.failed') > 3, 'the scrub');
+  await until(() => shops.countOf(1, 'scrub.failed') > 3, 'the scrub');
   await assert.rejects(shops.host(1).open('shop', 'a', { timeoutMs: 500 }));
   assert.ok(readFileSync(pathOf(shops, 1)).equals(damaged));
 });
@@ -136,6 +133,7 @@ test('a write on a damaged page of a tenant repairs that replica, and the others
   const shops = await start(t, 3, {});
   await fill(shops);
   await untilCopied(shops, 2);
+  await shops.untilScrubbed(2);
   corruptValue(pathOf(shops, 2), 'the last row');
   await insert(await shops.open(2, 'a'), 'new');
   for (const { id } of shops.running) {

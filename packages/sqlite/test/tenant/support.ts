@@ -127,6 +127,18 @@ export class Shops {
     return until(() => !this.running.some(({ parts }) => parts.replicas.isActive(group)), `${tenant} to hibernate`);
   }
 
+  countOf(id: number, name: string): number {
+    return this.host(id).parts.node.raft.runtime.registry.counts.get(name) ?? 0;
+  }
+
+  /**
+   * Waits for the scrub of a host with one database. It begins soon after the host has a replica, and next a day later.
+   * If it found a damaged file before a call does, the replica would be replaced, and its handles would fail.
+   */
+  untilScrubbed(id: number): Promise<void> {
+    return until(() => this.countOf(id, 'scrub.passed') > 0, `the first scrub of host ${id}`);
+  }
+
   /** Lets at least the time pass in which an unused database hibernates. */
   async outlastIdleTenant(): Promise<void> {
     await insert(await this.open(1, 'idle'), 'a');
