@@ -62,7 +62,7 @@ export class Member extends NodeProcess {
     return result as Result;
   }
 
-  status(): Promise<{ nodeId: number; isReady: boolean; isLeader: boolean; appliedIndex: number; reasons: string }> {
+  status(): Promise<{ nodeId: number; isReady: boolean; isLeader: boolean; reasons: string }> {
     return this.call('status');
   }
 }

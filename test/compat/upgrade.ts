@@ -22,8 +22,9 @@ const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
   /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
-/** Captures the index. It does not match the report of a group, which has a log of its own. */
-const SPLIT_REPORT = /(?<=error )nodes .* do not all have the same state after entry \d+:(\d+)/g;
+/** Captures the key of the group, if any, and the index. */
+const SPLIT_REPORT =
+  /(?<=error )(?:group writes\/"([^"]+)": )?nodes .* do not all have the same state after entry \d+:(\d+)/g;
 
 test('the upgrade from the previous release', async (t) => {
   stopOnSignals(killAllCommands);
@@ -59,8 +60,8 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
-  /** The applied index at that time. A leader of 0.2.0 may report an earlier entry ten seconds late. */
-  #excusedIndex = 0;
+  /** The end of each log at that time. A leader of 0.2.0 may report an earlier entry ten seconds late, or later. */
+  #excusedIndexes: Partial<Record<string, number>> = {};
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
   /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
@@ -121,9 +122,11 @@ class Upgrade {
     assert.ok(mayFailWrites || failed.length === 0, `writes failed in the step "${name}": ${failed.join('; ')}`);
     for (const { id, release, member } of this.#cluster.history) {
       const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
-      const excusedIndex = release === 'previous' ? this.#excusedIndex : 0;
+      const excused = release === 'previous' ? this.#excusedIndexes : {};
       const alarm = ALARM.exec(
-        output.replace(SPLIT_REPORT, (report, index) => (Number(index) <= excusedIndex ? '' : report)),
+        output.replace(SPLIT_REPORT, (report, key, index) =>
+          Number(index) <= (excused[key ?? ''] ?? 0) ? '' : report,
+        ),
       );
       assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
@@ -243,7 +246,7 @@ class Upgrade {
       assert.ok(each.id === id || !/STATE_(DIVERGED|REPAIRED)(?! is over)/.test(output), `node ${each.id} was fenced`);
       this.#excused.set(each.member, each.member.stdout.length);
     }
-    this.#excusedIndex = (await cluster.member(1).status()).appliedIndex;
+    this.#excusedIndexes = await cluster.member(1).call('lastIndexes');
   }
 
   async #divergeAndReplace(id: number): Promise<void> {
