@@ -60,7 +60,7 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
-  /** The end of each log at that time. A leader of 0.2.0 may report an earlier entry ten seconds late, or later. */
+  /** The last index of each log at that time. A leader of 0.2.0 may delay the report of an earlier entry. */
   #excusedIndexes: Partial<Record<string, number>> = {};
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;

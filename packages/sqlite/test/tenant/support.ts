@@ -132,8 +132,8 @@ export class Shops {
   }
 
   /**
-   * Waits for the scrub of a host with one database. It begins soon after the host has a replica, and next a day later.
-   * If it found a damaged file before a call does, the replica would be replaced, and its handles would fail.
+   * Waits for the first scrub of a host that has one database. The next one is due a day later. Call this before you
+   * damage the file: otherwise the scrub may find the damage first and replace the replica, which makes its handles fail.
    */
   untilScrubbed(id: number): Promise<void> {
     return until(() => this.countOf(id, 'scrub.passed') > 0, `the first scrub of host ${id}`);
