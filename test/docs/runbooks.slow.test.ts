@@ -1,7 +1,7 @@
 /** Runs the commands of the runbooks in a shell, against three nodes of an application with typed commands. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -124,52 +124,4 @@ test('retries a dead letter, and discards another', async (t) => {
   assert.deepEqual([delivered, await run(list)], [['ada'], 'no dead letters\n']);
   assert.match(await run(retry.replace('KEY', bob.key), 1), /there is no dead letter/);
   assert.ok(logged.some((line) => line.includes(`retryDeadLetter {"key":"${ada.key}"}`) && line.endsWith('OK')));
-});
-
-test('gets 300 deleted accounts back, after a backup and a stop of all nodes', async (t) => {
-  const { nodes, run, start, folder, peers } = await startService(t);
-  const [node] = nodes;
-  const open = (prefix: string, length: number) =>
-    Promise.all(Array.from({ length }, (_, number) => node.commands.open(`${prefix}-${number}`)));
-  await open('old', 300);
-  await node.commands.greet('ada');
-  await until(async () => (await node.effects.list()).length === 0);
-  await node.commands.deleteAll();
-  await open('later', 50);
-  await run('zlayer-consensus backup /data/node-1 --to backup --url 10.0.0.1:9000 --token-file token');
-  // Node 1 stops last, so no other has more entries.
-  for (const each of nodes.toReversed()) {
-    await each.shutdown();
-  }
-
-  const [compare = '', inspect = '', dryRun = '', recover = ''] = commandsOf(
-    RECOVERY_PAGE,
-    2,
-    'Undoing a wrong request',
-  );
-  assert.match(await run(compare), /Recover node 1/);
-  const entries = await run(inspect);
-  const [index = '', outcomeIndex = ''] = ['deleteAll', 'succeed'].map(
-    (word) => new RegExp(`^ +(\\d+) .*'${word}'`, 'm').exec(entries)?.[1],
-  );
-  const plan = (await run(dryRun.replace('354', index))).replaceAll(/\s+/g, ' ');
-  assert.match(
-    plan,
-    /Reach: .* entries 1 to .*by the code that is deployed then. Results may differ.*No finished effect/,
-  );
-  const earlierPlan = await run(dryRun.replace('--skip-entry 354', `--end-before ${outcomeIndex}`));
-  assert.match(earlierPlan.replaceAll(/\s+/g, ' '), /1 effect that ran since that entry may run again: welcome "/);
-  await run(recover.replace('354', index));
-
-  const recovered = await start(1);
-  rmSync(join(folder, 'node-2'), { recursive: true });
-  const starting = start(4, {
-    address: peers[1],
-    directory: join(folder, 'node-2'),
-    peers: peers.slice(0, 2),
-    join: true,
-  });
-  for (const each of [recovered, await starting]) {
-    assert.equal(await each.read(({ accounts }) => accounts.size), 350);
-  }
 });

@@ -246,11 +246,13 @@ describe('recover-quorum', () => {
     const running = await workspace.single(3);
     const { term, index } = running.node.metrics().lastApplied;
     await workspace.stop(running);
+    await workspace.removeSnapshots(workspace.directory(1));
     const command = ['recover-quorum', workspace.directory(1), '--id', '1', '--yes', '--skip-entry'];
     const { code, stdout } = await runProgram([...command, String(index)]);
     assert.equal(code, 0);
     const text = stdout.replaceAll(/\s+/g, ' ');
     assert.match(text, new RegExp(`- Discarded: the request in entry ${term}:${index}, .*{ key: 'k', value: 3 }`));
+    assert.match(text, /no proof.*see a restart fail.*link it as state\//);
     assert.doesNotMatch(text, /- (Lost|Excluded):/);
     const again = await runProgram([...command, String(index + 1)]);
     assert.equal(again.code, 1);

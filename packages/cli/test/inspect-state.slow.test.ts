@@ -98,7 +98,7 @@ test('refuses a custom format, and points to the tools of SQLite', async (t) => 
   }
 });
 
-test('neither prints nor undoes the directory of an SQLite database', async () => {
+test('neither prints the state nor skips an entry of an SQLite database', async () => {
   const [directory, peers] = [temporaryDirectory(), await freeAddresses(1)];
   await (await openDatabase({ id: 1, address: peers[0] ?? '', peers, directory, logger: SILENT })).close();
   assert.match((await inspect(directory)).errors, /an SQLite database: .*zlayer-sqlite backup/);

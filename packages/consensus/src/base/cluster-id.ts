@@ -23,6 +23,11 @@ export function makeClusterId({ instanceId, uniqueId, formerId }: ClusterOrigin)
   return [`${instanceId}/${uniqueId}`, ...former].join(AFTER);
 }
 
+/** Returns the ID of the cluster whose data this one took over, as far as it is listed; `null` if there is none. */
+export function predecessorOf(clusterId: string): string | null {
+  return clusterId.split(AFTER).slice(1).join(AFTER) || null;
+}
+
 /** True if `otherId` is a predecessor of `clusterId`. */
 export function hasTakenOver(clusterId: string, otherId: string): boolean {
   const [other] = otherId.split(AFTER);

@@ -32,11 +32,6 @@ export interface ConsensusConfig {
   readonly snapshotLogBytesSinceLast: number;
   /** The number of entries before a snapshot that are retained for slightly lagging followers. Default 1000. */
   readonly maxInSnapshotLogToKeep: number;
-  /**
-   * A node with a state in memory keeps one earlier snapshot on disk and the log since it, so that `recoverQuorum` can
-   * undo a request. This limits the size of the log between that snapshot and the latest; 0 keeps none. Default 256 MiB.
-   */
-  readonly maxUndoLogBytes: number;
   /** Maximum log indexes per append; a larger batch of requests is sent alone. Default 300. */
   readonly maxPayloadEntries: number;
   /** Maximum bytes proposed but not yet applied; beyond it `propose` fails with `BUSY`. Default 32 MiB. */
@@ -123,7 +118,6 @@ export const DEFAULT_CONFIG: ConsensusConfig = Object.freeze({
   snapshotLogsSinceLast: 10_000,
   snapshotLogBytesSinceLast: 64 * 1024 * 1024,
   maxInSnapshotLogToKeep: 1000,
-  maxUndoLogBytes: 256 * 1024 * 1024,
   maxPayloadEntries: 300,
   maxUncommittedBytes: 32 * 1024 * 1024,
   maxQueueDelayMs: 500,
@@ -175,7 +169,6 @@ const RULES: OptionRules<NodeConfig> = {
   snapshotLogsSinceLast: COUNT,
   snapshotLogBytesSinceLast: COUNT,
   maxInSnapshotLogToKeep: COUNT,
-  maxUndoLogBytes: COUNT,
   maxPayloadEntries: POSITIVE,
   maxPayloadBytes: PAYLOAD_SIZE,
   maxInflightAppends: POSITIVE,

@@ -173,11 +173,6 @@ export class RaftCore {
     return this.#core.state.sizes.knownBytesBetween(fromIndex, toIndex);
   }
 
-  /** Returns the size of the entries up to a recent `index` that were appended since the start or the last installation. */
-  appendedBytes(index: LogIndex): number {
-    return this.#core.state.sizes.totalBytes - this.logBytesBetween(index + 1);
-  }
-
   /**
    * The monotonic time in milliseconds at which the next `tick` is due. May be earlier than needed, but never later.
    */

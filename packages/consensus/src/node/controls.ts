@@ -59,14 +59,12 @@ export class Trigger {
 
   /**
    * Schedules compaction of this node's log. Entries that no snapshot covers, or that a peer still needs, are retained.
-   * Requests up to `upTo` can then no longer be undone: see `maxUndoLogBytes`.
    * @param upTo - The last index to remove.
    */
   async purgeLog(upTo: LogIndex): Promise<void> {
     checkIndex(upTo);
     this.#runtime.assertRunning();
     this.#runtime.group.post({ type: 'purge', upToIndex: upTo });
-    await this.#runtime.snapshots.undoPoint.release(upTo);
   }
 
   /**

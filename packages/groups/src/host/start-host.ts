@@ -135,8 +135,6 @@ async function startHere(options: HostOptions): Promise<Host> {
   const given = Object.fromEntries(nodeOptions) as unknown as CommonNodeOptions;
   const node = await createNode({
     ...given,
-    // The catalogue cannot go back in time without its groups.
-    config: { ...given.config, maxUndoLogBytes: 0 },
     autopilot: autopilot && { ...autopilot, replaceAfterMs: autopilot.replaceAfterMs ?? NEVER_MS },
     app: builder,
   }).catch(builder.closeAndThrow);

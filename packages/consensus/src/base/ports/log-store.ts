@@ -24,6 +24,11 @@ export interface StoreOptions {
   readonly storageTimeoutMs?: number | undefined;
   /** Called if obsolete data cannot be removed. That only wastes space, so the node logs it and continues. */
   readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
+  /**
+   * Lets a snapshot store register, during `open`, the removal of data that an older release has left. The node runs it
+   * once the state has loaded and the log is compacted, and not at all if either fails.
+   */
+  readonly deferCleanup?: ((cleanup: () => Promise<void>) => void) | undefined;
 }
 
 /** The options of `LogStore.open`, which identify the node that opens the store. */

@@ -24,11 +24,8 @@ export interface SnapshotWriter {
   write(chunk: Uint8Array): Promise<void>;
   /** Reads the bytes written so far, so that the snapshot can be verified or restored before it is published. */
   chunks(): AsyncIterable<Uint8Array>;
-  /**
-   * Atomically makes the snapshot durable and the latest. The store may then remove older snapshots. With `keepsPrevious`,
-   * which only a store with `earlier` receives, the snapshot that was the latest replaces the earlier one.
-   */
-  publish(options?: { readonly keepsPrevious: boolean }): Promise<StoredSnapshot>;
+  /** Atomically makes the snapshot durable and the latest. The store may then remove older snapshots. */
+  publish(): Promise<StoredSnapshot>;
   /**
    * Closes the writer. With `keep`, an unfinished snapshot is retained for resumption. Safe to call after `publish`.
    */
@@ -97,13 +94,6 @@ export interface SnapshotStore {
    * room, and only beside an intact `InPlaceSnapshot`. Without this method, the disk must hold both snapshots.
    */
   remove?(id: string): Promise<void>;
-  /**
-   * Returns the last entry of the earlier snapshot, which is kept for offline recovery and never restored; `null` if there
-   * is none. Index 0 stands for the initial state, which precedes the first snapshot. Requires `removeEarlier`.
-   */
-  earlier?(): LogId | null;
-  /** Durably removes the earlier snapshot, after all pending calls. Resolves with false if there was none. */
-  removeEarlier?(): Promise<boolean>;
   /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
   /**

@@ -38,8 +38,6 @@ export interface RecoveryInput {
   readonly snapshot: LogId | null;
   /** False for an in-memory state, which may legitimately be ahead of the durable log. */
   readonly isStateDurable: boolean;
-  /** True if the log would have been purged, had it not been kept for an undo. Default false. */
-  readonly isKeptForUndo?: boolean;
   /** The index in the log's last entry, if that is a recovery entry. */
   readonly bumpIndex: LogIndex | null;
 }
@@ -102,15 +100,6 @@ function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | Recover
       index: applied.index + 1,
       message: `entries ${applied.index + 1} to ${lastPurged.index} were purged from the log, but no intact snapshot or state covers them`,
       remedy: `put the missing data back, or ${CORRUPTION_HINT}`,
-    };
-  }
-  // The present code may compute other results for old requests, so only an operator may have them replayed.
-  if (input.isKeptForUndo === true && applied.index === 0) {
-    return {
-      type: 'gap',
-      index: 1,
-      message: 'there is no intact snapshot, and the first entries of the log are kept only to undo a request',
-      remedy: `put the snapshot back, or remove snapshots/earlier-snapshot to replay the whole log, or ${CORRUPTION_HINT}`,
     };
   }
   const mayDiscard = (snapshot !== null && isSameLogId(snapshot, applied)) || hardState.lostUpTo !== null;

@@ -17,7 +17,6 @@ import type { StoredMembership } from '../../core/membership/membership.ts';
 import type { InitialState } from '../../core/state.ts';
 import type { OnDifference } from '../apply/command-cursor.ts';
 import { type FoundSnapshot, stateBytesOf } from '../snapshot/snapshots.ts';
-import { openUndoPoint } from '../snapshot/undo-point.ts';
 import { BULK_TIMEOUT_FACTOR, restoreWithTimeout, withStorageTimeout } from '../storage-timeout.ts';
 import { buildSnapshot, type ReplayDeps, replay } from './replay.ts';
 import { ReplayCheck, type ReplayCheckDeps } from './replay-check.ts';
@@ -33,6 +32,8 @@ export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'accepte
   readonly logState: LogStoreState;
   /** The result of `snapshotStore.open`. */
   readonly snapshot: StoredSnapshot | null;
+  /** See `StoreOptions.deferCleanup`. */
+  readonly cleanups?: readonly (() => Promise<void>)[];
 }
 
 export type StartState = InitialState & FoundSnapshot;
@@ -67,11 +68,13 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
   if (warning !== undefined) {
     logger.warn({ nodeId }, warning);
   }
-  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure });
+  const cleanups: (() => Promise<void>)[] = [];
+  const deferCleanup = (cleanup: () => Promise<void>): void => void cleanups.push(cleanup);
+  const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure, deferCleanup });
   const opening = stateMachine.open(identity, { storageTimeoutMs });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
-  const initial = await loadInitialState({ ...deps, logState, snapshot }).catch((error: unknown) => {
+  const initial = await loadInitialState({ ...deps, logState, snapshot, cleanups }).catch((error: unknown) => {
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
     throw isLibraryError(error) ? error : fatalError(nodeId, error);
   });
@@ -129,7 +132,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const tail = await scanTail(deps, lastApplied.index + 1, last.index);
   const snapshotId =
     snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
-  purged = await openUndoPoint(deps, { purged, snapshot: snapshotId }, (index) => readLogId(logStore, index));
+  purged = await runCleanups(deps, purged, snapshotId);
   const { sizes = [] } = logState;
   // A durable state replays only its last entries, so the store must tell the size of the others.
   const storedBytes = sizes
@@ -151,6 +154,24 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     logMemberships: tail.memberships,
     lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),
   };
+}
+
+/**
+ * Returns the position up to which the log is purged afterwards. The entries that an older release has kept go first, so
+ * that neither a new member nor a start without the snapshot applies them, even after a crash in between.
+ */
+async function runCleanups(deps: RecoveryDeps, purged: LogId, snapshot: LogId): Promise<LogId> {
+  const { config, logStore, cleanups = [] } = deps;
+  const upToIndex = snapshot.index - config.maxInSnapshotLogToKeep;
+  let upTo = purged;
+  if (cleanups.length > 0 && upToIndex > purged.index) {
+    upTo = await readLogId(logStore, upToIndex);
+    await logStore.purge(upTo);
+  }
+  for (const cleanup of cleanups) {
+    await withStorageTimeout(deps, 'remove obsolete data', cleanup(), BULK_TIMEOUT_FACTOR);
+  }
+  return upTo;
 }
 
 async function restore(
@@ -209,7 +230,6 @@ async function createPlan(deps: RecoveryDeps): Promise<RecoveryPlan> {
     entryAtApplied: appliedEntry === null ? null : lastLogIdOf(appliedEntry),
     snapshot: snapshot?.meta.lastLogId ?? null,
     isStateDurable: stateMachine.isDurable,
-    isKeptForUndo: deps.snapshotStore.earlier?.()?.index === 0 && lastLogId.index > deps.config.maxInSnapshotLogToKeep,
     bumpIndex: lastEntry === null ? null : bumpIndexIn(lastEntry),
   });
 }

@@ -27,8 +27,6 @@ interface Batch {
 
 export interface PersisterDeps {
   readonly logStore: LogStore;
-  /** See `UndoPoint.purge`. */
-  readonly purge: (upTo: LogId) => Promise<void>;
   /** Replaces the state and the log with a received snapshot. Resolves once that is durable. */
   readonly install: (effect: InstallSnapshotEffect) => Promise<void>;
   readonly onDurable: (seq: number, messages: readonly OutgoingMessage[]) => void;
@@ -128,7 +126,7 @@ export class Persister {
       return;
     }
     this.#purgeTo = null;
-    this.#guard(this.#deps.purge(upTo));
+    this.#guard(this.#deps.logStore.purge(upTo));
   }
 
   /** Removes the queued writes up to the next snapshot installation. */

@@ -9,7 +9,6 @@ import { IN_PLACE_FORMAT } from '../../base/ports/state-machine.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Health } from '../health.ts';
-import type { UndoPoint } from './undo-point.ts';
 
 /**
  * A durable state is assumed to be at most this many times as large as the snapshot from which it is restored. That is the
@@ -21,7 +20,6 @@ export interface DiskRoomDeps {
   readonly health: Health;
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'inPlaceSnapshot'>;
   readonly snapshotStore: Pick<SnapshotStore, 'freeBytes' | 'latest' | 'remove'>;
-  readonly undoPoint: UndoPoint;
   /** See `SnapshotBuilder.supersede`. */
   readonly supersede: (index: LogIndex) => Promise<boolean>;
 }
@@ -37,12 +35,8 @@ export class DiskRoom {
     this.#deps = deps;
   }
 
-  /** Returns why this many bytes do not fit into the snapshot store; `null` if they do. It deletes only the undo point. */
+  /** Returns why this many bytes do not fit into the snapshot store; `null` if they do. It deletes nothing. */
   async problem(sizeBytes: number): Promise<string | null> {
-    const { undoPoint } = this.#deps;
-    if (undoPoint.exists && this.#withReserve(sizeBytes) > (await this.#freeBytes())) {
-      await undoPoint.giveUp('disk space is short');
-    }
     return this.#describe(sizeBytes, await this.#freeBytes());
   }
 
@@ -72,9 +66,6 @@ export class DiskRoom {
     const { config } = this.#env;
     const { health } = this.#deps;
     const neededBytes = this.#withReserve(Math.max(otherCopyBytes, stateBytes + this.#restoredBytes(stateBytes)));
-    // The undo point goes well before writes are refused, because the log frees its files only afterwards.
-    const isShort = freeBytes !== null && freeBytes < Math.max(neededBytes, 2 * config.minFreeDiskBytes);
-    this.#deps.undoPoint.setDiskShort(isShort).catch(this.#env.fail);
     if (freeBytes === null || freeBytes < config.minFreeDiskBytes || freeBytes >= neededBytes) {
       health.withdraw('NO_SPACE_FOR_COPY');
     } else if (!health.isStated('NO_SPACE_FOR_COPY')) {

@@ -72,7 +72,7 @@ export function failStop(store: WritableSnapshotStore, fail: (error: unknown) =>
     },
     write: (chunk) => guard(writer.write(chunk)),
     chunks: () => writer.chunks(),
-    publish: (options) => guard(writer.publish(options)),
+    publish: () => guard(writer.publish()),
     close: (options) => guard(writer.close(options)),
   });
   return { create: async (meta, codecId) => guarded(await guard(store.create(meta, codecId))) };

@@ -47,5 +47,5 @@ export type {
   StartBackupsOptions,
 } from './scheduled-backups.ts';
 export { backupInto, startBackups } from './scheduled-backups.ts';
+export type { SkippedEntry } from './skip-entry.ts';
 export type { StateRow } from './state-rows.ts';
-export type { SkippedEntry, UndoPlan } from './undo.ts';

@@ -12,9 +12,9 @@ import type { HardState } from '../../core/hard-state.ts';
 import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Term } from '../../core/ids.ts';
 import type { BasicNode, Membership } from '../../core/membership/membership.ts';
 
-/** Creates the ID of a cluster that takes over the data of `former`. */
-export function newClusterId(instanceId: string, former: StoreIdentity): string {
-  return makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId: former.clusterId });
+/** Creates the ID of a cluster that takes over the data of the cluster `formerId`. */
+export function newClusterId(instanceId: string, formerId: string | null): string {
+  return makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId });
 }
 
 export function singleVoterMembership(nodeId: NodeId, node: BasicNode): Membership {

@@ -1,13 +1,13 @@
 /** Recovery from the permanent loss of a majority: choosing a survivor, and making it the only voter of a new cluster. */
 
 import type { ChecksumFile } from '../../adapters/storage/snapshots/checksum-file.ts';
-import { removeChecksum } from '../../adapters/storage/snapshots/checksum-file.ts';
 import { readVerdict, writeVerdict } from '../../adapters/storage/snapshots/verdict-file.ts';
 import { amendLog } from '../../adapters/storage/wal/file-log-store.ts';
 import { LogView } from '../../adapters/storage/wal/log-view.ts';
 import type { LogWrite } from '../../adapters/storage/wal/log-writer.ts';
 import { isDirectoryInUse, lockDirectory } from '../../adapters/system/directory-lock.ts';
 import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
+import { predecessorOf } from '../../base/cluster-id.ts';
 import { CorruptionError, describeValue, IdentityError, MembershipError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import { storeName } from '../../base/storage/store-identity.ts';
@@ -55,7 +55,7 @@ import {
   verifySnapshot,
   verifyState,
 } from './scan-files.ts';
-import { findUndoableIndex, planUndo, prepareUndo, type SkippedEntry, type UndoPlan } from './undo.ts';
+import { keepOriginal, planSkip, type SkippedEntry } from './skip-entry.ts';
 
 /** The options of `compareStorages`. */
 export interface CompareOptions extends OfflineOptions {
@@ -77,6 +77,8 @@ export interface ComparedStorage {
   readonly committed: LogId;
   /** True if the node may have acknowledged entries after `end` and lost them. */
   readonly mayHaveLostEntries: boolean;
+  /** See `RecoverQuorumPlan.verdict`. */
+  readonly verdict: 'trusted' | 'split' | 'fenced';
   /** The reason why the node cannot be recovered; `null` if it can. */
   readonly problem: string | null;
 }
@@ -98,12 +100,11 @@ export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
   /** The `host:port` at which other nodes will reach the survivor. Default: its address in the membership. */
   readonly address?: string | undefined;
   /**
-   * Discards the request at this index. Use it for a wrong request, or for one at which every node stops. It must not be
-   * before `RecoverQuorumPlan.undoableIndex`. With this option, a node that is already the only voter can be recovered too.
+   * Discards the request at this index, and its retries. It is only for a request that stops every node that applies it, and
+   * is refused if the newest snapshot, `state/` or the saved checksum reaches the entry. Passing that check is no proof: first
+   * see a restart fail, and link a state that is stored elsewhere as `state/`.
    */
   readonly skipEntry?: LogIndex | undefined;
-  /** Like `skipEntry`, which it excludes, but also discards all later requests. */
-  readonly endBefore?: LogIndex | undefined;
   /** Called with the plan while the directory is locked. Nothing is changed if it returns false. Default: proceed. */
   readonly confirm?: ((plan: RecoverQuorumPlan) => boolean | Promise<boolean>) | undefined;
   /** Returns the plan without changing anything. Default: `false`. */
@@ -124,12 +125,8 @@ export interface RecoverQuorumPlan {
   readonly lostMembers: readonly NodeId[];
   /** True if the log is discarded, because it ends before or contradicts a snapshot that was about to replace it. */
   readonly isLogDiscarded: boolean;
-  /** The first index that `skipEntry` and `endBefore` can reach. See `ConsensusConfig.maxUndoLogBytes`. */
-  readonly undoableIndex: LogIndex;
-  /** The request at `skipEntry` or `endBefore`; `null` without these options. */
+  /** The request at `skipEntry`; `null` without that option, or if it is already discarded. */
   readonly skipped: SkippedEntry | null;
-  /** The consequences of discarding it; `null` without these options. */
-  readonly undo: UndoPlan | null;
   /**
    * The verdict on the survivor's state, which the recovery clears. Unless it is `trusted`, the state has differed from that
    * of other members and may be wrong. The recovered node serves it, and runs its pending effects and timers.
@@ -161,16 +158,17 @@ const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
   nodeId: required(POSITIVE),
   address: STRING,
   skipEntry: COUNT,
-  endBefore: COUNT,
   bumpIndex: COUNT,
   confirm: FUNCTION,
   dryRun: BOOLEAN,
 };
 
+const VERDICT_RANKS = { trusted: 0, split: 1, fenced: 2 } as const;
+
 /**
  * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares the
- * last entries by term and then by index. It reads each node's newest snapshot, its state on disk and the log after
- * them, and changes nothing.
+ * last entries by term and then by index. Among equal logs, it prefers a node that is not fenced. It reads each node's
+ * newest snapshot, its state on disk and the log after them, and changes nothing.
  * @throws IdentityError if the directories belong to different clusters
  * @throws StorageError if a directory is not a data directory, or cannot be read
  */
@@ -185,7 +183,9 @@ export async function compareStorages(options: CompareOptions): Promise<Comparis
     storages.push(await describeSurvivor(await findStorage(directory), options));
   }
   checkSameCluster(storages);
-  const [best = null] = storages.filter(({ problem }) => problem === null).sort((a, b) => compareLogIds(b.end, a.end));
+  const [best = null] = storages
+    .filter(({ problem }) => problem === null)
+    .sort((a, b) => compareLogIds(b.end, a.end) || VERDICT_RANKS[a.verdict] - VERDICT_RANKS[b.verdict]);
   return { storages, best };
 }
 
@@ -200,6 +200,7 @@ async function describeSurvivor(paths: StoragePaths, options: OfflineOptions): P
     lastLogId: scan.log.lastLogId,
     committed: scan.committed,
     mayHaveLostEntries: mayHaveLostEntries(scan),
+    verdict: standingOf(await storedVerdict(paths, scan.identity)),
     problem: describeCorruption(scan),
   };
 }
@@ -218,8 +219,8 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
 /**
  * Makes a stopped node the only voter of a new cluster, like etcd's `--force-new-cluster`. In one atomic write, it appends a
  * membership entry in a new term and assigns a new cluster ID, so that this node and the members of the old cluster reject
- * each other. Every entry in the log becomes committed, and none is changed except by `skipEntry` or `endBefore`, which
- * first copy the original data. At its first start the node moves its log to `bumpIndex`, so that no log index or fencing
+ * each other. Every entry in the log becomes committed, and none is changed except by `skipEntry`, which
+ * first copies the original data. At its first start the node moves its log to `bumpIndex`, so that no log index or fencing
  * token of the old cluster is used again.
  *
  * A fenced node serves its state again, which may be wrong: see `RecoverQuorumPlan.verdict`.
@@ -230,13 +231,10 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * @throws CorruptionError if the node could not start from the directory
  * @throws IdentityError if the directory belongs to another node
  * @throws MembershipError if the node has no cluster, or is already the only voter and `bumpIndex` is 0
- * @throws RangeError if `skipEntry` or `endBefore` is not a request within reach, or `bumpIndex` is out of range
+ * @throws RangeError if `skipEntry` is not a request or is known to be applied, or `bumpIndex` is out of range
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
   checkOptions('recoverQuorum', options, RECOVER_OPTIONS);
-  if (options.skipEntry !== undefined && options.endBefore !== undefined) {
-    throw new TypeError('recoverQuorum: pass either skipEntry or endBefore');
-  }
   const paths = await findStorage(options.directory);
   if (options.dryRun === true) {
     const isInUse = await isDirectoryInUse(paths.directory);
@@ -248,8 +246,8 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
     const isConfirmed = (await options.confirm?.(plan)) ?? true;
     if (isConfirmed) {
       const { identity, hardState, committed, lastLogId } = plan.before;
-      if (plan.undo !== null) {
-        await prepareUndo(scan, plan.undo);
+      if (plan.skipped !== null) {
+        await keepOriginal(scan, plan.skipped.originalDirectory);
       }
       const ids = { clusterId: identity.clusterId, newClusterId: plan.after.identity.clusterId };
       await writeRecoveryNote(paths.directory, {
@@ -259,10 +257,6 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
         committed,
         lastLogId,
       });
-      if (plan.skipped !== null && (await systemFileSystem.exists?.(paths.snapshots))) {
-        // The node may have applied the request, so a replay without it could not reproduce the saved checksum.
-        await removeChecksum(systemFileSystem, paths.snapshots);
-      }
       await amendLog(paths.log, identity, writes);
       // This comes last: without its verdict, a node that is still a member of the old cluster would serve there.
       if (await systemFileSystem.exists?.(paths.snapshots)) {
@@ -282,22 +276,17 @@ async function prepare(
 ): Promise<{ readonly plan: RecoverQuorumPlan; readonly writes: readonly LogWrite[]; readonly scan: StorageScan }> {
   return await LogView.use(paths.log, isInUse, async (view) => {
     const scan = await scanSurvivor(paths, view, options);
-    checkRecoverable(scan, options);
-    const planned = createPlan(scan, options);
-    const { skipEntry, endBefore } = options;
-    const index = skipEntry ?? endBefore;
-    const undo =
-      index === undefined ? null : await planUndo(view, scan, { index, isSingle: index === skipEntry }, options);
     const verdict = await storedVerdict(paths, scan.identity);
+    checkRecoverable(scan, verdict, options);
+    const planned = createPlan(scan, options);
+    const skip = options.skipEntry === undefined ? null : await planSkip(view, scan, options.skipEntry, options);
     const plan = {
       ...planned,
-      undoableIndex: await findUndoableIndex(scan),
-      skipped: undo?.skipped ?? null,
-      undo: undo?.plan ?? null,
+      skipped: skip?.skipped ?? null,
       verdict: standingOf(verdict),
       originalBackup: originalSavedAs(verdict),
     };
-    return { plan, writes: [...(undo?.writes ?? []), ...planWrites(plan, scan)], scan };
+    return { plan, writes: [...(skip?.writes ?? []), ...planWrites(plan, scan)], scan };
   });
 }
 
@@ -353,19 +342,17 @@ function describeCorruption(scan: StorageScan): string | null {
     : `${scan.paths.directory} is corrupt (${issues.map(formatIssue).join('; ')}): recover another survivor, or restore a backup`;
 }
 
-/** An undo may replay a log that still begins at entry 1. An ordinary start calls that a gap (`isKeptForUndo`). */
-function withoutUndoGap(scan: StorageScan): StorageScan {
-  const problems = scan.plan.problems.filter(({ type }) => type !== 'gap' || scan.lastPurged.index > 0);
-  return { ...scan, plan: { ...scan.plan, problems } };
-}
-
-function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, endBefore, bumpIndex }: RecoverQuorumOptions): void {
+function checkRecoverable(
+  scan: StorageScan,
+  verdict: Verdict,
+  { nodeId, skipEntry, bumpIndex }: RecoverQuorumOptions,
+): void {
   const { paths, identity, hardState, membership } = scan;
   if (identity.nodeId !== nodeId) {
     throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
   }
   // This comes first, because the membership may be in the corrupt part.
-  const corruption = describeCorruption((skipEntry ?? endBefore) === undefined ? scan : withoutUndoGap(scan));
+  const corruption = describeCorruption(scan);
   if (corruption !== null) {
     throw new CorruptionError(corruption);
   }
@@ -374,7 +361,10 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, endBefore, bum
     throw new MembershipError(`node ${nodeId} belongs to no cluster, so there is nothing to recover: bootstrap it`);
   }
   const canRun =
-    hardState.term < COUNTER_MAX && hardState.lostUpTo?.isConfirmed !== true && (skipEntry ?? endBefore) === undefined;
+    hardState.term < COUNTER_MAX &&
+    hardState.lostUpTo?.isConfirmed !== true &&
+    skipEntry === undefined &&
+    standingOf(verdict) === 'trusted';
   // The directory may be an old copy, whose counters must be bumped even if its membership needs no change. A pending
   // bump is not enough, because the original has continued from the same index.
   if (canRun && bumpIndex === 0 && configs.flat().every((id) => id === nodeId)) {
@@ -385,7 +375,7 @@ function checkRecoverable(scan: StorageScan, { nodeId, skipEntry, endBefore, bum
 function createPlan(
   scan: StorageScan,
   options: RecoverQuorumOptions,
-): Omit<RecoverQuorumPlan, 'undoableIndex' | 'skipped' | 'undo' | 'verdict' | 'originalBackup'> {
+): Omit<RecoverQuorumPlan, 'skipped' | 'verdict' | 'originalBackup'> {
   const { nodeId } = options;
   const { paths, identity, hardState, end, committed } = scan;
   const { membership } = scan.membership.effective;
@@ -403,13 +393,18 @@ function createPlan(
       `the log has entries of term ${COUNTER_MAX}, the last possible one: recover another survivor, or restore a backup`,
     );
   }
-  const { instanceId } = identity;
+  const { instanceId, clusterId } = identity;
+  // An ID lists few predecessors, so a series of skips must not displace the one that clients and old members know.
+  const formerId =
+    options.skipEntry !== undefined && clusterId !== null && endsWithRecovery(scan)
+      ? predecessorOf(clusterId)
+      : clusterId;
   return {
     directory: paths.directory,
     nodeId,
     before: { identity, hardState, lastLogId: end, committed, membership },
     after: {
-      identity: { ...identity, clusterId: newClusterId(instanceId, identity) },
+      identity: { ...identity, clusterId: newClusterId(instanceId, formerId) },
       hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
       lastLogId,
       committed: lastLogId,
@@ -420,6 +415,14 @@ function createPlan(
     lostMembers: [...membership.nodes.keys()].filter((id) => id !== nodeId),
     isLogDiscarded: scan.plan.discardLog,
   };
+}
+
+/** True if no start has succeeded since a recovery. A leader begins its term with a blank entry, not with a membership. */
+function endsWithRecovery({ plan, membership, log, end }: StorageScan): boolean {
+  return (
+    plan.bumpTo !== null ||
+    (membership.effective.logId.index === end.index && log.logIdAt(end.index - 1)?.term !== end.term)
+  );
 }
 
 function planWrites(plan: RecoverQuorumPlan, { lastPurged, lastTimeMs }: StorageScan): readonly LogWrite[] {

@@ -82,7 +82,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
   const { file, header: backup } = await describeBackup(resolve(options.file));
   const clusterName = options.clusterName ?? backup.source.clusterName;
   const instanceId = systemRandom.uniqueId();
-  const identity = { nodeId, instanceId, clusterId: newClusterId(instanceId, backup.source), clusterName };
+  const identity = { nodeId, instanceId, clusterId: newClusterId(instanceId, backup.source.clusterId), clusterName };
   const end = recoveredEnd(clampTerm(backup.lastLogId), backup.lastLogId.term, options);
   const hardState = { term: end.lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null };
   const report = { file, directory, backup, identity, address, hardState, ...end };

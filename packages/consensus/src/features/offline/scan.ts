@@ -2,10 +2,9 @@
 
 import { join, resolve } from 'node:path';
 import { checkDirectoryFormat, checkLogMarker } from '../../adapters/storage/data-directory.ts';
-import { EARLIER_SNAPSHOT_FILE } from '../../adapters/storage/snapshots/earlier-snapshot.ts';
+import { EARLIER_SNAPSHOT_FILE, ONLY_EARLIER_SNAPSHOT } from '../../adapters/storage/snapshots/earlier-snapshot.ts';
 import { segmentNumbers } from '../../adapters/storage/wal/log-format.ts';
 import type { LogView } from '../../adapters/storage/wal/log-view.ts';
-import { DEFAULT_CONFIG } from '../../base/config.ts';
 import { StorageError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import type { AppliedState } from '../../base/ports/state-machine.ts';
@@ -200,10 +199,9 @@ export function analyze(content: StorageContent): StorageScan {
     snapshot: snapshots[0]?.snapshot.meta.lastLogId ?? null,
     // A running node's state was read after its log, and may have moved past it in the meantime.
     isStateDurable: state !== null && !isInUse,
-    // The node's own configuration is unknown.
-    isKeptForUndo: content.hasEarlierSnapshot && log.lastLogId.index > DEFAULT_CONFIG.maxInSnapshotLogToKeep,
     bumpIndex: log.bumpIndex,
   });
+  const hasOnlyEarlier = content.hasEarlierSnapshot && snapshots.length === 0;
   const isLogObsolete = plan.discardLog || log.lastLogId.index < plan.applied.index;
   const end = isLogObsolete ? plan.applied : log.lastLogId;
   const memberships = log.memberships.filter((each) => !isLogObsolete && each.logId.index > plan.applied.index);
@@ -213,7 +211,7 @@ export function analyze(content: StorageContent): StorageScan {
   return {
     ...content,
     snapshotToRestore: findSnapshotToRestore(content),
-    plan,
+    plan: hasOnlyEarlier ? { ...plan, problems: [ONLY_EARLIER_SNAPSHOT, ...plan.problems] } : plan,
     end,
     committed,
     lastTimeMs: isLogObsolete ? base.lastTimeMs : Math.max(base.lastTimeMs, log.lastTimeMs),

@@ -33,7 +33,6 @@ async function makeKit(): Promise<Kit> {
     finishInstall: () => undefined,
   } as unknown as Kit;
   const persister = new Persister(fakeEnvironment(time, { fail: (error) => kit.failures.push(error) }), {
-    purge: (upTo) => store.purge(upTo),
     logStore: store,
     install: ({ seq }) => {
       kit.installs.push(seq);

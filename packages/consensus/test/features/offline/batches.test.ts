@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { until } from '../../../../../test/support/until.ts';
 import { MemLogStore } from '../../../src/adapters/storage/memory/mem-storage.ts';
 import { FileLogStore } from '../../../src/adapters/storage/wal/file-log-store.ts';
 import type { LogStore } from '../../../src/base/ports/log-store.ts';
@@ -70,6 +69,7 @@ test('skipEntry discards one request of a batch, and keeps the others at their i
   const indexes = written.map(({ logId: { index } }) => index);
   await workspace.stop(running);
   const directory = workspace.directory(1);
+  await workspace.removeSnapshots(directory);
   const skipEntry = indexes[2] ?? 0;
   const store = new FileLogStore({ directory: join(directory, 'log') });
   await store.open({ ...OWNER, clusterName: running.node.raft.config().clusterName });
@@ -82,17 +82,6 @@ test('skipEntry discards one request of a batch, and keeps the others at their i
   assert.deepEqual(msgpackCodec().decodeRequest(entries[0]?.payload ?? assert.fail()), { key: 'd', value: 3 });
   const { state } = await workspace.start(1);
   assert.deepEqual([...state().keys()], ['a', 'b', 'd']);
-});
-
-test('skipEntry removes the saved checksum, which a replay without the request cannot reproduce', async (t) => {
-  const workspace = await Workspace.prepare(t);
-  const running = await workspace.single(2);
-  const { index } = running.node.metrics().lastApplied;
-  const { snapshotStore } = running.node.raft.runtime;
-  await until(async () => (await snapshotStore.loadChecksum?.())?.at.index === index);
-  await workspace.stop(running);
-  await recoverQuorum({ directory: workspace.directory(1), nodeId: 1, skipEntry: index });
-  assert.equal((await workspace.start(1)).state().get('k'), 1);
 });
 
 test('a start finds the first index of each term in a log that is purged within a batch', async () => {

@@ -27,17 +27,12 @@ export interface ChecksumFile {
   readonly owner: string;
 }
 
-/** Removes the file durably, if it exists. */
-export async function removeChecksum(fileSystem: FileSystem, directory: string): Promise<void> {
-  await fileSystem.remove(join(directory, NAME));
-  await fileSystem.syncDirectory(directory);
-}
-
-/** With `null`, removes the file. */
+/** With `null`, removes the file durably. */
 export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null): Promise<void> {
   const { fileSystem, directory, owner } = target;
   if (checksum === null) {
-    await removeChecksum(fileSystem, directory);
+    await fileSystem.remove(join(directory, NAME));
+    await fileSystem.syncDirectory(directory);
     return;
   }
   const content = beginChecksummed('state checksum');

@@ -1,89 +1,17 @@
 /**
- * The file of `SnapshotStore.earlier`. It has a fixed name, so that one rename replaces it, and a start never takes it for
- * a snapshot to restore. The initial state is stored as an empty snapshot at index 0. Without that file, a node
- * could not tell whether its state was computed from the whole log, or was replaced at some point.
+ * Release 0.3.0 kept a second, earlier snapshot and the log since it. A node removes both once its state has loaded.
+ * Until then, the file shows that the log reaches back to requests that the deployed code may apply differently.
  */
 
-import { join } from 'node:path';
-import type { FileSystem } from '../../../base/ports/file-system.ts';
-import { type LogId, NO_LOG_ID } from '../../../core/ids.ts';
-import { NO_MEMBERSHIP } from '../../../core/membership/membership.ts';
-import { isMissing } from '../../system/file-io.ts';
-import { UnfinishedSnapshot } from './file-snapshot-writer.ts';
-import { fileName } from './snapshot-directory.ts';
-import { encodeHeader, type FileHeader, isCorruption, openSnapshotFile } from './snapshot-file.ts';
+import { CORRUPTION_HINT } from '../../../base/errors.ts';
+import type { RecoveryProblem } from '../../../base/storage/recovery-plan.ts';
 
 export const EARLIER_SNAPSHOT_FILE = 'earlier-snapshot';
 
-const INITIAL_STATE = {
-  meta: { id: 'initial-state', lastLogId: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP },
-  codecId: 'initial-state/1',
+/** Why a node does not start with that file but without an intact snapshot. */
+export const ONLY_EARLIER_SNAPSHOT: RecoveryProblem = {
+  type: 'gap',
+  index: null,
+  message: 'there is no intact snapshot, only the earlier one that release 0.3.0 kept',
+  remedy: `put the snapshot back, or remove snapshots/${EARLIER_SNAPSHOT_FILE} to replay the log if it begins at entry 1, or ${CORRUPTION_HINT}`,
 };
-
-/** Calls must not overlap. */
-export class EarlierSnapshot {
-  /** `null` if there is no such file. */
-  lastLogId: LogId | null = null;
-  readonly #fileSystem: FileSystem;
-  readonly #directory: string;
-  readonly #path: string;
-
-  constructor(fileSystem: FileSystem, directory: string) {
-    this.#fileSystem = fileSystem;
-    this.#directory = directory;
-    this.#path = join(directory, EARLIER_SNAPSHOT_FILE);
-  }
-
-  /** A corrupt file is removed, because the node does not depend on it. */
-  async load(): Promise<void> {
-    this.lastLogId = null;
-    try {
-      this.lastLogId = (await openSnapshotFile(this.#fileSystem, this.#path)).snapshot.meta.lastLogId;
-    } catch (error) {
-      if (isCorruption(error)) {
-        await this.#fileSystem.remove(this.#path);
-      } else if (!isMissing(error)) {
-        throw error;
-      }
-    }
-  }
-
-  /** Makes the complete snapshot file at `path` the earlier one. Does nothing if that file was deleted. */
-  async keep(path: string, lastLogId: LogId): Promise<void> {
-    try {
-      await this.#fileSystem.rename(path, this.#path);
-    } catch (error) {
-      if (isMissing(error)) {
-        return;
-      }
-      throw error;
-    }
-    // The log is purged up to `lastLogId` from now on, which must not become durable first.
-    await this.#fileSystem.syncDirectory(this.#directory);
-    this.lastLogId = lastLogId;
-  }
-
-  /** @param first The header of the store's first snapshot. */
-  async keepInitialState(sequence: number, first: FileHeader): Promise<void> {
-    const path = join(this.#directory, fileName('unfinished', sequence));
-    const header = encodeHeader({ ...INITIAL_STATE, owner: first.owner, blockBytes: first.blockBytes });
-    const empty = await UnfinishedSnapshot.create(this.#fileSystem, { path, sequence, header });
-    try {
-      await empty.finish();
-    } finally {
-      await empty.file.close();
-    }
-    await this.keep(path, NO_LOG_ID);
-  }
-
-  /** Resolves with false if there is none. */
-  async remove(): Promise<boolean> {
-    if (this.lastLogId === null) {
-      return false;
-    }
-    await this.#fileSystem.remove(this.#path);
-    await this.#fileSystem.syncDirectory(this.#directory);
-    this.lastLogId = null;
-    return true;
-  }
-}

@@ -15,15 +15,14 @@ import type {
 import type { StateChecksum } from '../../../base/ports/state-machine.ts';
 import { checkStoreOwner, storeName } from '../../../base/storage/store-identity.ts';
 import { checkOptions, required, STRING } from '../../../base/validation.ts';
-import type { LogId } from '../../../core/ids.ts';
 import type { SnapshotMeta } from '../../../core/message.ts';
 import { checkedFileSystem, directoryBytes, isMissing } from '../../system/file-io.ts';
 import { retryTransient, systemFileSystemWith } from '../../system/system-file-system.ts';
 import { type ChecksumFile, readChecksum, writeChecksum } from './checksum-file.ts';
-import { EarlierSnapshot } from './earlier-snapshot.ts';
+import { EARLIER_SNAPSHOT_FILE, ONLY_EARLIER_SNAPSHOT } from './earlier-snapshot.ts';
 import { FileSnapshotWriter, UnfinishedSnapshot } from './file-snapshot-writer.ts';
 import { RetainedSnapshot, RetainedSnapshots } from './retained-snapshots.ts';
-import { fileName, readDirectory, verifySnapshotFile } from './snapshot-directory.ts';
+import { type DirectoryState, fileName, readDirectory, verifySnapshotFile } from './snapshot-directory.ts';
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, encodeHeader, type FileHeader } from './snapshot-file.ts';
 import { readVerdict, writeVerdict } from './verdict-file.ts';
 
@@ -58,7 +57,6 @@ export class FileSnapshotStore implements SnapshotStore {
   readonly #blockBytes: number;
   readonly #fileSystem: FileSystem;
   readonly #retained: RetainedSnapshots;
-  readonly #earlier: EarlierSnapshot;
   #isOpen = false;
   #options: StoreOptions = {};
   /** Serializes the calls that modify the store. */
@@ -91,7 +89,6 @@ export class FileSnapshotStore implements SnapshotStore {
         throw error;
       });
     this.#fileSystem = { ...fileSystem, remove };
-    this.#earlier = new EarlierSnapshot(this.#fileSystem, directory);
     this.#retained = new RetainedSnapshots({
       fileSystem: this.#fileSystem,
       directory,
@@ -104,6 +101,7 @@ export class FileSnapshotStore implements SnapshotStore {
    * @param identity The identity of the node's log store. Tools may omit it to skip the ownership check.
    * @returns The newest snapshot, or `null` if there is none.
    * @throws IdentityError (`IDENTITY`) if a snapshot belongs to another log
+   * @throws CorruptionError (`CORRUPTION`) if only the earlier snapshot of release 0.3.0 is intact
    * @throws StorageError (`STORAGE`) if the store is already open, the directory cannot be used, or a file has an
    * unsupported format version
    */
@@ -120,6 +118,9 @@ export class FileSnapshotStore implements SnapshotStore {
           checkStoreOwner(file.header.owner, identity, this.#directory);
         }
       }
+      if (state.hasEarlierSnapshot) {
+        this.#deferRemovalOfEarlier(state);
+      }
       // A visible name may not be durable, if the previous process exited before syncing the directory.
       await this.#fileSystem.syncDirectory(this.#directory);
       await this.#retained.load(state);
@@ -128,7 +129,6 @@ export class FileSnapshotStore implements SnapshotStore {
       }
       this.#lastSequence = state.lastSequence;
       this.#owner = identity === undefined ? '' : storeName(identity);
-      await this.#earlier.load();
       this.#isOpen = true;
       return this.#retained.newest()?.snapshot ?? null;
     });
@@ -145,7 +145,7 @@ export class FileSnapshotStore implements SnapshotStore {
         exclusive: (run) => this.#exclusive(run),
         isCurrent: () => this.#isOpen && this.#writer === writer,
         discard: () => this.#discardUnfinished(),
-        publish: (keepsPrevious) => this.#publish(unfinished, keepsPrevious),
+        publish: () => this.#publish(unfinished),
       });
       this.#unfinished = unfinished;
       this.#writer = writer;
@@ -168,17 +168,6 @@ export class FileSnapshotStore implements SnapshotStore {
       if (this.#retained.newest()?.snapshot.meta.id === id) {
         await this.#retained.replaceWith(null);
       }
-    });
-  }
-
-  earlier(): LogId | null {
-    return this.#earlier.lastLogId;
-  }
-
-  removeEarlier(): Promise<boolean> {
-    return this.#exclusive(() => {
-      this.#checkOpen('removeEarlier');
-      return this.#earlier.remove();
     });
   }
 
@@ -266,6 +255,18 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
+  /** @throws CorruptionError if there is no other snapshot */
+  #deferRemovalOfEarlier({ snapshots, corrupt }: DirectoryState): void {
+    if (snapshots.length === 0) {
+      const { message, remedy } = ONLY_EARLIER_SNAPSHOT;
+      const details = corrupt.map(({ location, problem }) => `; ${location} is corrupt (${problem})`).join('');
+      throw new CorruptionError(`${message}${details}: ${remedy}`);
+    }
+    // `onCleanupFailure` reports a failure. The next start repeats a removal that has failed or was not durable.
+    const path = join(this.#directory, EARLIER_SNAPSHOT_FILE);
+    this.#options.deferCleanup?.(() => this.#fileSystem.remove(path).catch(() => {}));
+  }
+
   async #begin(header: FileHeader): Promise<UnfinishedSnapshot> {
     await this.#discardUnfinished();
     this.#lastSequence += 1;
@@ -290,9 +291,8 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   /** Syncs the content before renaming the file, so that a file with a final name is always complete. */
-  async #publish(unfinished: UnfinishedSnapshot, keepsPrevious: boolean): Promise<SnapshotReader> {
+  async #publish(unfinished: UnfinishedSnapshot): Promise<SnapshotReader> {
     const { sequence, header } = unfinished.info;
-    const isFirst = this.#retained.isEmpty;
     const snapshot = await unfinished.finish();
     const path = join(this.#directory, fileName('snapshot', sequence));
     await this.#fileSystem.rename(unfinished.info.path, path);
@@ -306,16 +306,8 @@ export class FileSnapshotStore implements SnapshotStore {
     const retained = new RetainedSnapshot(this.#fileSystem, sequence, { path, header, snapshot });
     await retained.pin(unfinished.file);
     this.#unfinished = null;
-    const reader = this.#retained.read(retained);
-    const keep = (previous: RetainedSnapshot): Promise<void> =>
-      this.#earlier.keep(previous.path, previous.snapshot.meta.lastLogId);
-    await this.#retained.replaceWith(retained, keepsPrevious ? keep : undefined);
-    // This comes last, because a start takes the earlier snapshot as proof that there was a later one.
-    if (keepsPrevious && isFirst) {
-      this.#lastSequence += 1;
-      await this.#earlier.keepInitialState(this.#lastSequence, header);
-    }
-    return reader;
+    await this.#retained.replaceWith(retained);
+    return this.#retained.read(retained);
   }
 
   #checksumFile(action: string): ChecksumFile {

@@ -22,7 +22,7 @@ export interface WriterStore {
   /** Removes the unfinished file. */
   discard(): Promise<void>;
   /** Makes the file the newest snapshot, and returns a reader for it. */
-  publish(keepsPrevious: boolean): Promise<SnapshotReader>;
+  publish(): Promise<SnapshotReader>;
 }
 
 export class FileSnapshotWriter implements SnapshotWriter {
@@ -64,8 +64,8 @@ export class FileSnapshotWriter implements SnapshotWriter {
   }
 
   /** @throws StorageError if any step fails. Nothing is published then, and the file is removed. */
-  async publish(options?: { readonly keepsPrevious: boolean }): Promise<StoredSnapshot> {
-    const reader = await this.#whileCurrent('publish', () => this.#store.publish(options?.keepsPrevious === true));
+  async publish(): Promise<StoredSnapshot> {
+    const reader = await this.#whileCurrent('publish', () => this.#store.publish());
     this.#reader = reader;
     return reader.snapshot;
   }

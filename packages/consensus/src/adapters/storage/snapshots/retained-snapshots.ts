@@ -52,24 +52,10 @@ export class RetainedSnapshots {
     return this.#newest?.corruption === null ? this.#newest : null;
   }
 
-  /** True if there is no snapshot, not even one that was found to be corrupt after `load`. */
-  get isEmpty(): boolean {
-    return this.#newest === null;
-  }
-
-  /**
-   * Removes the newest snapshot unless it is corrupt. The name of the one that replaces it must be durable.
-   * @param keep May move its file away first.
-   */
-  async replaceWith(
-    retained: RetainedSnapshot | null,
-    keep?: (previous: RetainedSnapshot) => Promise<void>,
-  ): Promise<void> {
+  /** Removes the newest snapshot unless it is corrupt. The name of the one that replaces it must be durable. */
+  async replaceWith(retained: RetainedSnapshot | null): Promise<void> {
     const previous = this.newest();
     this.#newest = retained;
-    if (previous !== null && keep !== undefined) {
-      await keep(previous);
-    }
     await previous?.retire();
     for (const open of this.#open) {
       if (!open.isPinned) {

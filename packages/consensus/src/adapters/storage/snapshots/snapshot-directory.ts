@@ -8,7 +8,7 @@
  *   0000000000000005.snapshot.damaged    corrupt; quarantined for the operator to inspect
  * ```
  *
- * Other files in the directory, such as the earlier snapshot, the checksum, the verdict and backups, are ignored.
+ * Other files in the directory, such as the checksum, the verdict and backups, are ignored.
  */
 
 import { join } from 'node:path';
@@ -16,6 +16,7 @@ import type { FileSystem } from '../../../base/ports/file-system.ts';
 import type { CorruptSnapshot, StoredSnapshot } from '../../../base/ports/snapshot-store.ts';
 import { checkedFileSystem } from '../../system/file-io.ts';
 import { systemFileSystem } from '../../system/system-file-system.ts';
+import { EARLIER_SNAPSHOT_FILE } from './earlier-snapshot.ts';
 import { isCorruption, openSnapshotFile, readChecked, type SnapshotFile } from './snapshot-file.ts';
 
 type FileKind = 'unfinished' | 'snapshot' | 'quarantined';
@@ -169,6 +170,7 @@ export interface DirectoryState {
   readonly corrupt: readonly CorruptFile[];
   /** The paths of the unfinished files. */
   readonly unfinished: readonly string[];
+  readonly hasEarlierSnapshot: boolean;
 }
 
 /**
@@ -176,7 +178,8 @@ export interface DirectoryState {
  * @throws StorageError if a file cannot be read, or has an unsupported format version
  */
 export async function readDirectory(fileSystem: FileSystem, directory: string): Promise<DirectoryState> {
-  const names = findFileNames(await fileSystem.list(directory));
+  const listed = await fileSystem.list(directory);
+  const names = findFileNames(listed);
   const snapshots: NumberedSnapshot[] = [];
   const corrupt: CorruptFile[] = [];
   for (const { name, kind, sequence } of names) {
@@ -193,7 +196,8 @@ export async function readDirectory(fileSystem: FileSystem, directory: string): 
     }
   }
   const unfinished = names.filter(({ kind }) => kind === 'unfinished').map(({ name }) => join(directory, name));
-  return { lastSequence: names.at(-1)?.sequence ?? 0, snapshots, corrupt, unfinished };
+  const hasEarlierSnapshot = listed.includes(EARLIER_SNAPSHOT_FILE);
+  return { lastSequence: names.at(-1)?.sequence ?? 0, snapshots, corrupt, unfinished, hasEarlierSnapshot };
 }
 
 /** Returns a CorruptionError's message instead of throwing it. */
