@@ -1,5 +1,5 @@
 /**
- * The upgrade that `npm run release` starts: takes each product from the tarballs of the previous release to those in
+ * The upgrade test of CI and `npm run release`: takes each product from the tarballs of the previous release to those in
  * `release/`, back, and forward again, under checked load. See docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
@@ -13,18 +13,15 @@ import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 
-/** The commit of release 0.2.0. Change it after each release. */
-const PREVIOUS_RELEASE = '5b0c827a';
+/** The commit of release 0.3.0. Change it after each release. */
+const PREVIOUS_RELEASE = '9c65d33f';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
 const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
-  /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
-/** Captures the key of the group, if any, and the index. */
-const SPLIT_REPORT =
-  /(?<=error )(?:group writes\/"([^"]+)": )?nodes .* do not all have the same state after entry \d+:(\d+)/g;
+  /^(?!.* is over$).*(DIVERGED|DIFFER|REPAIRED|CHECKSUMS_FAIL|REPORTS_FAIL|FATAL| differs |damaged|corrupt|must be replaced|[123] do not all have).*$/m;
 
 test('the upgrade from the previous release', async (t) => {
   stopOnSignals(killAllCommands);
@@ -60,8 +57,6 @@ class Upgrade {
   readonly #cluster: Cluster;
   /** The length of each process's output after the last deliberate divergence. */
   readonly #excused = new Map<Member, number>();
-  /** The last index of each log at that time. A leader of 0.2.0 may delay the report of an earlier entry. */
-  #excusedIndexes: Partial<Record<string, number>> = {};
   readonly #total = { acknowledged: 0, failed: 0, gapMs: 0 };
   #lastId = 3;
   /** Clients of the previous release that hold locks throughout; only with `zlayer-coordination`. */
@@ -120,15 +115,9 @@ class Upgrade {
       `${this.#product}, ${name}: ${seconds} s, ${acknowledged} acknowledged, ${failed.length} failed, longest gap ${Math.round(gapMs)} ms`,
     );
     assert.ok(mayFailWrites || failed.length === 0, `writes failed in the step "${name}": ${failed.join('; ')}`);
-    for (const { id, release, member } of this.#cluster.history) {
+    for (const { id, member } of this.#cluster.history) {
       const output = member.stdout.slice(this.#excused.get(member)) + member.stderr;
-      const excused = release === 'previous' ? this.#excusedIndexes : {};
-      const alarm = ALARM.exec(
-        output.replace(SPLIT_REPORT, (report, key, index) =>
-          Number(index) <= (excused[key ?? ''] ?? 0) ? '' : report,
-        ),
-      );
-      assert.equal(alarm?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
+      assert.equal(ALARM.exec(output)?.[0], undefined, `node ${id} raised an alarm in the step "${name}"`);
     }
   }
 
@@ -246,7 +235,6 @@ class Upgrade {
       assert.ok(each.id === id || !/STATE_(DIVERGED|REPAIRED)(?! is over)/.test(output), `node ${each.id} was fenced`);
       this.#excused.set(each.member, each.member.stdout.length);
     }
-    this.#excusedIndexes = await cluster.member(1).call('lastIndexes');
   }
 
   async #divergeAndReplace(id: number): Promise<void> {
