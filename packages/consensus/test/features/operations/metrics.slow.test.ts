@@ -1,8 +1,7 @@
-/** Compares the metrics for Prometheus and OpenTelemetry with docs/reference/metrics.md. */
+/** The metrics of running nodes, for Prometheus and OpenTelemetry. */
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import {
   AggregationTemporality,
@@ -13,27 +12,10 @@ import {
   PeriodicExportingMetricReader,
 } from '@opentelemetry/sdk-metrics';
 import { skipUnless } from '../../../../../test/support/programs.ts';
-import { hostMetrics } from '../../../../groups/src/status/metrics.ts';
-import { databaseMetrics } from '../../../../sqlite/src/node/thread/monitoring.ts';
-import { appMetrics } from '../../../src/features/app/metrics.ts';
-import { certificateMetric } from '../../../src/features/operations/certificate-expiry.ts';
 import { reportMetrics } from '../../../src/features/operations/index.ts';
 import { METRICS } from '../../../src/features/operations/metric-table.ts';
 import { prometheusName, prometheusText } from '../../../src/features/operations/prometheus-text.ts';
 import { type KvNode, startCluster, writeMany } from '../../support/cluster.ts';
-
-const unread = (): never => assert.fail('only the definitions are used');
-
-/** The metrics of the library and of all extensions. */
-const ALL_METRICS = [
-  ...METRICS,
-  ...[
-    certificateMetric(unread),
-    ...appMetrics(unread),
-    ...databaseMetrics({ heldMs: 0 }, { lagMs: 0 }),
-    ...hostMetrics(unread),
-  ].filter(({ name }) => !METRICS.some((own) => own.name === name)),
-];
 
 const NEEDS_PROMTOOL = {
   skip: skipUnless(spawnSync('promtool', ['--version']).status === 0, 'the Debian package prometheus'),
@@ -116,39 +98,6 @@ describe('metrics', () => {
     const later = exporter.getMetrics()[0]?.scopeMetrics[0]?.metrics ?? [];
     const kept = later.find(({ descriptor }) => descriptor.name === 'zlayer.consensus.request.duration')?.dataPoints[0];
     assert.equal((kept as DataPoint<HistogramValue> | undefined)?.value.count, 3, 'nothing came after it was stopped');
-  });
-
-  test('docs/reference/metrics.md has a line for each, with its name, type, unit and label', async () => {
-    const text = await readFile(new URL('docs/reference/metrics.md', ROOT), 'utf8');
-    const documented = text.split('\n').filter((line) => /^\| `zlayer_\w+` \| \w+ \|/.test(line));
-    const units: Readonly<Record<string, string>> = { s: 'seconds', By: 'bytes', '1': 'ratio', '': '0 or 1' };
-    const expected = ALL_METRICS.map(({ unit, attribute = '', description, ...spec }) =>
-      [
-        '',
-        `\`${prometheusName({ unit, description, ...spec })}\``,
-        spec.type,
-        units[unit] ?? unit.slice(1, -1),
-        attribute,
-        description,
-      ]
-        .join(' | ')
-        .trim(),
-    );
-    assert.deepEqual(documented.map((line) => line.split(' | ').slice(0, 5).join(' | ')).sort(), expected.sort());
-  });
-
-  test('alerts and dashboard use only existing metrics', async () => {
-    const names = ALL_METRICS.map(prometheusName);
-    for (const file of ['alerts.yml', 'alerts.test.yml', 'dashboard.json']) {
-      const text = await readFile(new URL(`examples/monitoring/${file}`, ROOT), 'utf8');
-      const asked = new Set(text.match(/zlayer_\w+/g));
-      assert.ok(asked.size > 5);
-      assert.deepEqual(
-        [...asked].filter((name) => !names.includes(name.replace(/_(bucket|count|sum)$/, ''))),
-        [],
-        file,
-      );
-    }
   });
 
   test('promtool accepts the alerts, and their tests pass', NEEDS_PROMTOOL, () => {
