@@ -75,7 +75,7 @@ export class UnreachableLeader {
     const reached = new Set([nodeId]);
     // Every release accepts a report, and ignores one of an earlier term.
     const probe = async (id: NodeId): Promise<void> => {
-      const ping = reporter.wireReport(id, { ...report, term: 0 });
+      const ping = reporter.wireReport({ ...report, term: 0 });
       if ((await this.#call(id, 'report', ping, config.electionTimeoutMinMs)) !== null) {
         reached.add(id);
       }

@@ -1,4 +1,4 @@
-/** A cluster in which some nodes run release 0.2.0, which has protocol version 2. */
+/** A cluster in which some nodes report an earlier protocol version than the others. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { InboundHandler, Network } from '../../src/base/ports/network.ts';
@@ -8,23 +8,14 @@ import { handleOf } from '../../src/node/node-handle.ts';
 import { drive, FakeCluster } from '../support/fake-node.ts';
 import { override } from '../support/override.ts';
 
-/** The nodes in `old` seem to have version 2, and see that version in all others. */
+/** The nodes in `old` seem to have version 2. */
 async function startMixed(t: TestContext, old: Set<NodeId>) {
-  /** The fields of the reports that the old nodes have received. */
-  const fields = new Set<string>();
-  const wrap = (network: Network, id: NodeId): Network =>
+  const wrap = (network: Network): Network =>
     override(network, {
       open: (inbound: InboundHandler, config) =>
         network.open(
           override(inbound, {
-            admit: (envelope) =>
-              inbound.admit(old.has(id) || old.has(envelope.from) ? { ...envelope, protocolMax: 2 } : envelope),
             request(from, request, options) {
-              if (old.has(id) && request.method === 'report') {
-                for (const name of Object.keys(decodeRequest('report', request.body))) {
-                  fields.add(name);
-                }
-              }
               if (old.has(from) && request.method === 'report') {
                 const report = { ...decodeRequest('report', request.body), protocolVersion: 2 };
                 return inbound.request(from, encodeRequest('report', report, request.timeoutMs), options);
@@ -47,14 +38,8 @@ async function startMixed(t: TestContext, old: Set<NodeId>) {
       handleOf(node).clusterVersion.request(3);
     }
   };
-  return { cluster, fields, versions, request };
+  return { cluster, versions, request };
 }
-
-test('sends an old leader only the fields of a report that it knows', async (t) => {
-  const { cluster, fields } = await startMixed(t, new Set([1]));
-  await cluster.time.advance(1000);
-  assert.deepEqual([fields.has('protocolVersion'), fields.has('isSplit')], [true, false]);
-});
 
 test('appends nothing unless a feature requests the new version', async (t) => {
   const { cluster, versions } = await startMixed(t, new Set());
@@ -94,9 +79,9 @@ test('refuses an old release once the cluster version has risen', async (t) => {
   await cluster.add(4);
   const refusal = { code: 'PEER_REFUSED', reason: 'version', message: /the cluster uses 3: upgrade the library/ };
   await assert.rejects(drive(cluster.time, cluster.leader.node.addLearner(4, 'n4:1')), refusal);
-  const { inbound, identity } = cluster.leader.runtime;
+  const { clusterVersion, identity } = cluster.leader.runtime;
   const { clusterId, instanceId: toInstanceId } = identity.local;
   const envelope = { protocolMin: 1, protocolMax: 2, clusterId, fromInstanceId: '', to: 1, toInstanceId };
-  assert.throws(() => inbound.admit({ ...envelope, from: 2 }), refusal);
-  inbound.admit({ ...envelope, from: 2 ** 52 });
+  assert.throws(() => clusterVersion.admit({ ...envelope, from: 2 }), refusal);
+  clusterVersion.admit({ ...envelope, from: 2 ** 52 });
 });

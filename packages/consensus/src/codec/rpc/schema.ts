@@ -202,6 +202,14 @@ export function object<T>(fields: Fields<T>): Schema<T> {
   };
 }
 
+/** Like `object`, but drops unknown fields. Use it only for JSON that is displayed, and on which no decision depends. */
+export function openObject<T>(fields: Fields<T>): Schema<T> {
+  const strict = object(fields);
+  const knownOf = (value: object): object =>
+    Object.fromEntries(Object.entries(value).filter(([key]) => Object.hasOwn(fields, key)));
+  return { ...strict, read: (value, name, raw) => strict.read(isObject(value) ? knownOf(value) : value, name, raw) };
+}
+
 /** A union of two object types: `present` if the value has the field `key`, otherwise `absent`. */
 export function either<A, B>(key: string & keyof A, present: Schema<A>, absent: Schema<B>): Schema<A | B> {
   const schemaOf = (value: unknown): Schema<A | B> => (isObject(value) && key in value ? present : absent);

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { fromWireReport, type NodeReport, toWireReport } from '../../../src/codec/rpc/node-report.ts';
+import { fromWireReport, type NodeReport, nodeReportSchema, toWireReport } from '../../../src/codec/rpc/node-report.ts';
+import { validate } from '../../../src/codec/rpc/schema.ts';
 
 function reportOf(standing: 'trusted' | 'split' | 'fenced', origin: 'own' | 'copy'): NodeReport {
   const reasons = standing === 'split' ? [{ code: 'STATES_DIFFER', message: '' }] : [];
@@ -9,20 +10,27 @@ function reportOf(standing: 'trusted' | 'split' | 'fenced', origin: 'own' | 'cop
     ...{ term: 1, hasDiskSpace: true, appliedIndex: 1, applyLoad: 0, isFarBehind: false, maxVersion: 1 },
     ...{ leaderPriority: 1, mayLead: true, autoPromote: true, drain: 'none', checksums: [] },
     verdict: { standing: { type: standing }, origin: { type: origin } },
-    details: { libraryVersion: '0.2.0', reasons, ...disk, snapshotIndex: 0, latencyCounts: [] },
+    details: { libraryVersion: '0.3.0', reasons, ...disk, snapshotIndex: 0, latencyCounts: [] },
   };
 }
 
-test('a report carries the verdict in both protocol versions', () => {
+test('a report carries the verdict also in the form of version 2, which 0.3.0 can send', () => {
   const serving = (['trusted', 'split'] as const).flatMap((type) => [reportOf(type, 'own'), reportOf(type, 'copy')]);
   for (const report of [...serving, reportOf('fenced', 'own')]) {
-    for (const version of [2, 3]) {
-      assert.deepEqual(fromWireReport(toWireReport(version, report)).verdict, report.verdict);
+    const sent = toWireReport(report);
+    for (const form of [sent, { ...sent, isSplit: undefined }]) {
+      assert.deepEqual(fromWireReport(validate(nodeReportSchema, form)).verdict, report.verdict);
     }
   }
 });
 
 test('since version 3, a split does not depend on the health reasons', () => {
   const report = { ...reportOf('split', 'own'), details: undefined };
-  assert.deepEqual(fromWireReport(toWireReport(3, report)).verdict, report.verdict);
+  assert.deepEqual(fromWireReport(toWireReport(report)).verdict, report.verdict);
+});
+
+test('unknown details are dropped, and other unknown fields of a report are rejected', () => {
+  const sent = toWireReport(reportOf('trusted', 'own'));
+  assert.deepEqual(validate(nodeReportSchema, { ...sent, details: { ...sent.details, added: 1 } }), sent);
+  assert.throws(() => validate(nodeReportSchema, { ...sent, added: 1 }), { code: 'PROTOCOL' });
 });
