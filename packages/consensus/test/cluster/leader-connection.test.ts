@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { UnreachableError } from '../../src/base/errors.ts';
 import type { Network, PeerConnection } from '../../src/base/ports/network.ts';
+import { encodeRequest } from '../../src/codec/rpc/methods.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeClusterOptions } from '../support/fake-node.ts';
 import { override } from '../support/override.ts';
@@ -36,6 +37,33 @@ test('reports LEADER_UNREACHABLE while a follower receives heartbeats but cannot
   await cluster.time.advance(3 * env.config.heartbeatIntervalMs);
   assert.deepEqual(codes(), []);
   await cluster.close();
+});
+
+test('reports REPORTS_FAIL with the cause while the leader keeps rejecting reports', async (t) => {
+  let isInvalid = true;
+  const invalid = encodeRequest('report', Object({ added: 1 }), 1000);
+  const wrap = (network: Network, id: NodeId): Network =>
+    override(network, {
+      connect(peer, events) {
+        const line = network.connect(peer, events);
+        return override(line, {
+          request: (request, limit) =>
+            line.request(id === 2 && isInvalid && request.method === 'report' ? invalid : request, limit),
+        });
+      },
+    });
+  const cluster = await new FakeCluster({ wrap }).form();
+  t.after(() => cluster.close());
+  const { env, health } = cluster.node(2).runtime;
+  await cluster.time.advance(env.config.electionTimeoutMaxMs);
+  assert.deepEqual(health.read().reasons, []);
+  await cluster.time.advance(3 * env.config.electionTimeoutMaxMs);
+  const [reason] = health.read().reasons;
+  assert.equal(reason?.code, 'REPORTS_FAIL');
+  assert.match(reason.message, /unknown field "added"/);
+  isInvalid = false;
+  await cluster.time.advance(env.config.electionTimeoutMaxMs);
+  assert.deepEqual(health.read().reasons, []);
 });
 
 /** A cluster in which `isBlocked` decides which connections cannot be opened. Responses still pass in both directions. */

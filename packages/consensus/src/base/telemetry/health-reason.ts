@@ -19,6 +19,7 @@ export const HEALTH_CODES = [
   'COPY_RUNNING',
   'STATE_DIVERGED',
   'STATES_DIFFER',
+  'REPORTS_FAIL',
   'CHECKSUMS_FAIL',
   'CHECKSUMS_DEFERRED',
   'SNAPSHOT_REFUSED',
@@ -42,6 +43,7 @@ export type HealthCode = (typeof HEALTH_CODES)[number];
 export const HEALTH_WARNINGS: ReadonlySet<string> = new Set<HealthCode>([
   'COPY_RUNNING',
   'STATES_DIFFER',
+  'REPORTS_FAIL',
   'CHECKSUMS_FAIL',
   'CHECKSUMS_DEFERRED',
   'SNAPSHOTS_FAIL',

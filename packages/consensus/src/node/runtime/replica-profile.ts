@@ -47,6 +47,7 @@ const HOST_REASONS: ReadonlySet<string> = new Set<HealthCode>([
 const SHARED_SUBJECTS: ReadonlySet<string | null> = new Set<HealthCode | 'slow apply'>([
   'LOG_STALLED',
   'LOG_INCOMPLETE',
+  'REPORTS_FAIL',
   'CATCHING_UP',
   'slow apply',
 ]);

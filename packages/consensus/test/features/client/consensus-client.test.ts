@@ -17,6 +17,7 @@ import {
   type KvResponse,
   startCluster,
 } from '../../support/cluster.ts';
+import { startVirtualCluster } from './virtual-cluster.ts';
 
 type Client = ConsensusClient<KvRequest, KvResponse>;
 
@@ -221,4 +222,24 @@ test('a client fails over from a node that has not finished bootstrapping', asyn
   // The last moment of `bootstrapIfNeeded`: the node is a member, but the application has not registered handlers.
   cluster.node(2).raft.runtime.identity.bootstrapInfo = { peers: [], unreached: [], metadata: null };
   assert.equal(await clientOf(t, cluster, [2]).query('a'), 'answered');
+});
+
+test('a client warns once if its requests for the members keep failing', async (t) => {
+  const { cluster, client, time, run } = await startVirtualCluster(t, [1]);
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const queryFor = async (seconds: number): Promise<void> => {
+    for (let second = 0; second < seconds; second += 1) {
+      await run(client.query(null));
+      await time.advance(1000);
+    }
+  };
+  await queryFor(1);
+  t.mock.method(cluster.node(1).raft.runtime.inbound, 'handshakeResponse', () => {
+    throw new ProtocolError('no addresses');
+  });
+  await queryFor(5);
+  assert.equal(warn.mock.callCount(), 0);
+  await queryFor(20);
+  assert.equal(warn.mock.callCount(), 1);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /no addresses/);
 });
