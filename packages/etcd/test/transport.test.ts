@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:http2';
+import { createConnection } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
@@ -65,4 +66,39 @@ test('serves the JSON gateway over HTTP/2, including watches and the origin chec
   const [headers] = await once(post('kv/put', { key: 'YQ==' }, { origin: 'http://example.com' }), 'response');
   assert.equal(headers[':status'], 403);
   session.destroy();
+});
+
+/** Starts a watch over HTTP/1.1, and returns a function that lists the complete chunks of its response. */
+function watchInChunks(t: TestContext, address: string): () => string[] {
+  const { hostname, port } = new URL(`http://${address}`);
+  const body = JSON.stringify({ create_request: { key: 'YQ==' } }).repeat(5);
+  const received: Buffer[] = [];
+  const socket = createConnection(Number(port), hostname).on('data', (data) => received.push(data));
+  t.after(() => socket.destroy());
+  socket.write(`POST /v3/watch HTTP/1.1\r\nHost: ${address}\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
+  return () =>
+    Buffer.concat(received)
+      .toString()
+      .match(/^\{[^\r]*(?=\r\n)/gm) ?? [];
+}
+
+test('the JSON gateway sends each message of a stream in its own chunk, and an error as an object', async (t) => {
+  const { address, keys, shutdown } = await start(t);
+  const chunks = watchInChunks(t, address);
+  const whenReceived = (count: number) =>
+    t.waitFor(() => assert.equal(chunks().join('').split('\n').length - 1, count), { timeout: 30_000 });
+  await whenReceived(5);
+  await keys.put('a', 'b');
+  await whenReceived(10);
+  assert.equal(chunks().length, 10);
+  await shutdown();
+  await whenReceived(11);
+  const { message, ...codes } = JSON.parse(chunks().at(-1) ?? '').error;
+  assert.deepEqual([typeof message, codes], ['string', { code: 14, grpc_code: 14, http_code: 503 }]);
+});
+
+test('the JSON gateway rejects a malformed request for a stream like any other request', async (t) => {
+  const { address } = await start(t);
+  const response = await fetch(`http://${address}/v3/election/observe`, { method: 'POST', body: '{"name":5}' });
+  assert.deepEqual([response.status, Object(await response.json()).code], [400, status.INVALID_ARGUMENT]);
 });

@@ -99,8 +99,12 @@ export async function handleJson(
     }
     listener.onEnd();
   } catch (error) {
-    const message = isError(error) ? error.message : String(error);
-    call.fail(error instanceof StatusError ? error : new StatusError(status.INVALID_ARGUMENT, message));
+    if (error instanceof StatusError) {
+      call.fail(error);
+    } else {
+      // As in etcd, a malformed request is rejected before its stream begins.
+      call.fail(new StatusError(status.INVALID_ARGUMENT, isError(error) ? error.message : String(error)), false);
+    }
   }
 }
 
@@ -212,10 +216,15 @@ class JsonCall implements Call {
     });
   }
 
-  fail(error: unknown): void {
+  fail(error: unknown, isInStream: boolean = this.#method.isResponseStream): void {
     const { code, details } = statusOf(error);
     this.code = this.hasEnded ? this.code : code;
-    this.#write(HTTP_CODES.get(code) ?? 500, [Buffer.from(JSON.stringify({ error: details, message: details, code }))]);
+    const httpCode = HTTP_CODES.get(code) ?? 500;
+    // `code` and `message` are the fields of etcd 3.7. Clients that were written for 3.4 read the others.
+    const body = isInStream
+      ? { error: { code, message: details, grpc_code: code, http_code: httpCode } }
+      : { error: details, message: details, code };
+    this.#write(httpCode, [Buffer.from(JSON.stringify(body))]);
     this.#response.end();
   }
 
@@ -228,9 +237,12 @@ class JsonCall implements Call {
     }
     // The two kinds of response have incompatible overloads of `write`, but both are writable streams.
     const response: Writable = this.#response;
-    // Clients of a stream expect each message in one HTTP chunk.
+    // Clients of a stream expect each message in an HTTP chunk of its own. Unless the response is already corked,
+    // Node.js 24.24 joins all writes of a tick into one chunk.
+    response.cork();
     for (const chunk of this.#method.isResponseStream ? [Buffer.concat([...json, NEWLINE])] : json) {
       response.write(chunk);
     }
+    response.uncork();
   }
 }
