@@ -55,7 +55,7 @@ describe('the packages', () => {
 
 describe('package.json', () => {
   test('supports Node.js 22, uses its type definitions, and pins Node.js 24 for development', () => {
-    assert.equal(manifest.engines.node, '>=22.12');
+    assert.equal(manifest.engines.node, '>=22.18');
     assert.match(manifest.devDependencies['@types/node'], /^22\.\d+\.\d+$/);
     assert.match(manifest.devDependencies.node, /^24\.\d+\.\d+$/);
   });

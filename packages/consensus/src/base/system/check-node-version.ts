@@ -5,6 +5,6 @@
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 
-if (major < 22 || (major === 22 && minor < 12)) {
-  throw new Error(`zlayer-consensus needs Node.js 22.12 or newer, but this is Node.js ${process.versions.node}`);
+if (major < 22 || (major === 22 && minor < 18)) {
+  throw new Error(`zlayer-consensus needs Node.js 22.18 or newer, but this is Node.js ${process.versions.node}`);
 }

@@ -6,8 +6,8 @@ import type * as sqlite from 'node:sqlite';
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
 
-if (major < 22 || (major === 22 && minor < 16)) {
-  throw new Error(`zlayer-sqlite needs Node.js 22.16 or newer, but this is Node.js ${process.versions.node}`);
+if (major < 22 || (major === 22 && minor < 18)) {
+  throw new Error(`zlayer-sqlite needs Node.js 22.18 or newer, but this is Node.js ${process.versions.node}`);
 }
 
 export type DatabaseSync = sqlite.DatabaseSync;
