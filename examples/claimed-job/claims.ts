@@ -1,6 +1,6 @@
 /** Runs a job at most once: a node claims the job first, and all nodes agree on which claim came first. */
 import { randomUUID } from 'node:crypto';
-import { type ConsensusNode, IndeterminateError } from 'zlayer-consensus';
+import { ConsensusError, type ConsensusNode } from 'zlayer-consensus';
 
 export interface Claim {
   /** Identifies one attempt rather than a node, because a restarted node does not know how far its attempt got. */
@@ -56,7 +56,7 @@ export async function release(node: JobNode, job: string, { attempt }: Claim): P
 /** Retries while the outcome is unknown, which is safe because claims are idempotent. */
 function proposeWithRetry(node: JobNode, request: ClaimRequest): Promise<Claim | undefined> {
   return node.propose(request).catch((error: unknown) => {
-    if (error instanceof IndeterminateError) return proposeWithRetry(node, request);
+    if (ConsensusError.is(error) && error.code === 'INDETERMINATE') return proposeWithRetry(node, request);
     throw error;
   });
 }

@@ -5,7 +5,7 @@ import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { createInterface } from 'node:readline';
 import { json } from 'node:stream/consumers';
 import { type Command, Option } from 'commander';
-import { ConsensusError, ERROR_CODES, IndeterminateError } from 'zlayer-consensus';
+import { ERROR_CODES, IndeterminateError, UnreachableError } from 'zlayer-consensus';
 import type { ClusterStatus, StatusUpdate } from 'zlayer-consensus/operations';
 import { parseText, UsageError } from './options.ts';
 
@@ -132,7 +132,7 @@ export class ClusterClient {
       if (request.body !== undefined) {
         throw new IndeterminateError(`${url.host} may still run the action (${cause}): check with the status command`);
       }
-      throw new ConsensusError('UNREACHABLE', `cannot reach ${url.host} (${cause}): use the URL of a running node`);
+      throw new UnreachableError(url.host, `${cause}; use the URL of a running node`);
     });
     const { statusCode = 500 } = response;
     if (statusCode >= 200 && statusCode < 300) {
@@ -142,7 +142,7 @@ export class ClusterClient {
     const { error } = (await json(response).catch(() => ({}))) as { error?: { code?: string; message?: string } };
     const message = error?.message ?? `HTTP status ${statusCode}; check that this is a zlayer-consensus node`;
     const text = `${url.host}: ${message}${authorizationHint(statusCode, this.#credentials.headers !== undefined)}${statusCode === 404 ? missingActionHint(path) : ''}`;
-    throw isErrorCode(error?.code) ? new ConsensusError(error.code, text) : new Error(text);
+    throw isErrorCode(error?.code) ? new ResponseError(error.code, text) : new Error(text);
   }
 
   /** Uses `node:http`, because `fetch` cannot send a client certificate. */
@@ -220,4 +220,14 @@ async function readCertificates(options: ConnectionOptions, url: URL): Promise<C
 
 function isErrorCode(code: string | undefined): code is keyof typeof ERROR_CODES {
   return code !== undefined && Object.hasOwn(ERROR_CODES, code);
+}
+
+/** An error that a node has sent over HTTP. It has only the code and the message, which are all that is printed. */
+export class ResponseError extends Error {
+  readonly code: string;
+
+  constructor(code: string, message: string) {
+    super(message);
+    this.code = code;
+  }
 }

@@ -2,6 +2,7 @@
 
 import { CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
+import { ResponseError } from './cluster-client.ts';
 import { Context, EXIT_CODES, type Terminal } from './context.ts';
 import { UsageError } from './options.ts';
 import { createProgram } from './program.ts';
@@ -49,7 +50,7 @@ export async function runCli(argv: readonly string[], { terminal, signal }: CliO
 /** Prints the error and returns the exit code. */
 function reportError(context: Context, commandName: string, error: unknown): number {
   const isUsage = error instanceof UsageError || error instanceof CommanderError;
-  const code = isUsage ? 'USAGE' : ConsensusError.is(error) ? error.code : 'FAILED';
+  const code = isUsage ? 'USAGE' : ConsensusError.is(error) || error instanceof ResponseError ? error.code : 'FAILED';
   const message = describeError(error);
   context.stopProgress();
   if (context.json) {

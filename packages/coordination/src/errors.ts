@@ -24,7 +24,9 @@ export const COORDINATION_ERROR_CODES = {
 } as const;
 
 declare module 'zlayer-consensus' {
-  interface ErrorCodes extends Readonly<typeof COORDINATION_ERROR_CODES> {}
+  interface ErrorClasses extends Readonly<Record<CoordinationErrorCode, CoordinationError>> {
+    readonly COMPACTED: RevisionCompactedError;
+  }
 }
 
 /** The code of a `CoordinationError`. docs/reference/errors.md explains each. */
@@ -34,7 +36,8 @@ export type CoordinationErrorCode = keyof typeof COORDINATION_ERROR_CODES;
 export class CoordinationError extends ConsensusError {
   declare readonly code: CoordinationErrorCode;
 
-  constructor(code: CoordinationErrorCode, message: string, cause?: unknown) {
+  /** @param code - For `COMPACTED`, use `RevisionCompactedError`. */
+  constructor(code: Exclude<CoordinationErrorCode, 'COMPACTED'>, message: string, cause?: unknown) {
     // A newer node may send a code that this release does not know.
     super({ code, retry: COORDINATION_ERROR_CODES[code] ?? 'never' }, message, cause);
     // Clients recognize the errors of a node by this name.
@@ -42,15 +45,26 @@ export class CoordinationError extends ConsensusError {
   }
 }
 
-/** The `COMPACTED` error of a read or a watch, with the revision from which the caller can continue. */
+/** The error `COMPACTED`, with the revision from which a read or a watch can continue. */
 export class RevisionCompactedError extends CoordinationError {
-  /** The oldest revision that can be read or watched. */
-  readonly compactRevision: number;
+  /** The oldest revision that can be read or watched. `null` if a write was rejected, such as a `txn` or a `compact`. */
+  readonly compactRevision: number | null;
 
-  constructor(revision: number, compactRevision: number) {
-    super('COMPACTED', `revision ${revision} has been compacted; the oldest available revision is ${compactRevision}`);
+  constructor(compactRevision: number | null, message: string) {
+    // Safe: this class adds the field that the code promises.
+    super('COMPACTED' as never, message);
     this.compactRevision = compactRevision;
   }
+}
+
+export function compactedError(revision: number, compactRevision: number): RevisionCompactedError {
+  const message = `revision ${revision} has been compacted; the oldest available revision is ${compactRevision}`;
+  return new RevisionCompactedError(compactRevision, message);
+}
+
+/** Returns the error for a response of the type `rejected`. */
+export function rejectionError({ code, message }: Pick<CoordinationError, 'code' | 'message'>): CoordinationError {
+  return code === 'COMPACTED' ? new RevisionCompactedError(null, message) : new CoordinationError(code, message);
 }
 
 /** Reports corruption of the local state. Unlike a rejection, this error stops the node when `apply` throws it. */

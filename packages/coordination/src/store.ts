@@ -32,6 +32,7 @@ export type {
   SweepRequest,
 } from './core/requests.ts';
 export type { LeaseState } from './core/state.ts';
+export { rejectionError } from './errors.ts';
 export type { CoordinationStateMachine } from './state-machine/coordination-state-machine.ts';
 export { diskStateMachine } from './state-machine/disk-state-machine.ts';
 export { memoryStateMachine } from './state-machine/memory-state-machine.ts';

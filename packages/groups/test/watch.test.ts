@@ -1,7 +1,7 @@
 /** Watches of groups, on hosts with and without a replica, and from clients. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { BusyError, ConsensusError, type Watch } from 'zlayer-consensus';
+import { BusyError, ProtocolError, type Watch } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
 import { memoryKind } from '../src/index.ts';
 import { list } from './support/kinds.ts';
@@ -166,7 +166,7 @@ test('the read of another query does not show that a watch is in contact', async
   const watch = group.watchQuery(8);
   await hosts.run(watch.next());
   for (const id of hosts.ids) {
-    t.mock.method(hosts.host(id).parts.progress, 'poll', () => Promise.reject(new ConsensusError('PROTOCOL', 'no')));
+    t.mock.method(hosts.host(id).parts.progress, 'poll', () => Promise.reject(new ProtocolError('no')));
   }
   await hosts.advance(5000);
   await hosts.run(group.propose('b'));

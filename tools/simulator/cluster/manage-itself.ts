@@ -1,5 +1,4 @@
-/** The startup code of a node in a cluster whose membership is managed by the autopilot. */
-import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';
+import { UnreachableError } from '../../../packages/consensus/src/base/errors.ts';
 import { type AutopilotOptions, startAutopilot } from '../../../packages/consensus/src/features/autopilot.ts';
 import { type JoinClient, joinCluster } from '../../../packages/consensus/src/features/join-cluster.ts';
 import { callNode } from './call-node.ts';
@@ -32,7 +31,7 @@ function leaderClient(cluster: SimCluster): JoinClient {
     if (result?.isOk === true) {
       return result.value;
     }
-    throw new ConsensusError('UNREACHABLE', result?.message ?? 'there is no leader');
+    throw new UnreachableError(null, result?.message ?? 'there is no leader');
   };
   return {
     status: () =>

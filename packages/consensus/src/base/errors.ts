@@ -44,11 +44,46 @@ export const ERROR_CODES = {
   STOPPED: 'safe',
 } as const;
 
-/** The retry class of each error code. Other packages add their codes to this interface, by declaration merging. */
-export interface ErrorCodes extends Readonly<typeof ERROR_CODES> {}
+/** The class of each error code. Other packages add their codes to this interface, by declaration merging. */
+export interface ErrorClasses {
+  readonly CONFIG: ConfigError;
+  readonly NO_CLUSTER: NoClusterError;
+  readonly NOT_LEADER: NotLeaderError;
+  readonly BUSY: BusyError;
+  readonly NO_SPACE: NoSpaceError;
+  readonly PAYLOAD_TOO_LARGE: PayloadTooLargeError;
+  readonly SERIALIZATION: SerializationError;
+  readonly INVALID_REQUEST: InvalidRequestError;
+  readonly APPLY_FAILED: ApplyFailedError;
+  readonly MIGRATION_FAILED: MigrationFailedError;
+  readonly TIMEOUT: TimeoutError;
+  readonly QUORUM_NOT_ENOUGH: QuorumNotEnoughError;
+  readonly LEASE_EXPIRED: LeaseExpiredError;
+  readonly SESSION_EXPIRED: SessionExpiredError;
+  readonly INDETERMINATE: IndeterminateError;
+  readonly MEMBERSHIP: MembershipError;
+  readonly CHANGE_IN_PROGRESS: ChangeInProgressError;
+  readonly ALREADY_INITIALIZED: AlreadyInitializedError;
+  readonly TRANSFER: TransferError;
+  readonly UNREACHABLE: UnreachableError;
+  readonly PEER_REFUSED: PeerRefusedError;
+  readonly UNAUTHENTICATED: UnauthenticatedError;
+  readonly PERMISSION_DENIED: PermissionDeniedError;
+  readonly PROTOCOL: ProtocolError;
+  readonly STORAGE: StorageError;
+  readonly CORRUPTION: CorruptionError;
+  readonly IDENTITY: IdentityError;
+  readonly REPLAY_DIFFERS: ReplayDiffersError;
+  readonly SNAPSHOT: SnapshotError;
+  readonly FATAL: FatalError;
+  readonly STOPPED: StoppedError;
+}
+
+/** The union of all errors, in which a check of `code` selects that code's class. `ConsensusError.is` narrows to it. */
+export type AnyConsensusError = { [Code in ErrorCode]: ErrorClasses[Code] & { readonly code: Code } }[ErrorCode];
 
 /** The code of a `ConsensusError`. docs/reference/errors.md explains each code and how to handle it. */
-export type ErrorCode = keyof ErrorCodes;
+export type ErrorCode = keyof ErrorClasses;
 /** Whether a failed call can be retried. See `ERROR_CODES`. */
 export type Retry = 'safe' | 'unsafe' | 'never';
 
@@ -59,8 +94,11 @@ function nameOf(code: ErrorCode): string {
   return `${code.toLowerCase().replaceAll(/(?:^|_)(.)/g, (_match, first: string) => first.toUpperCase())}Error`;
 }
 
-/** The base class of the errors of all packages. `code` identifies the failure, and `retry` says whether a retry is safe. */
-export class ConsensusError extends Error {
+/**
+ * The base class of the errors of all packages. `code` identifies the failure, and `retry` says whether a retry is safe.
+ * It is abstract, so that every error has the fields of its code.
+ */
+export abstract class ConsensusError extends Error {
   readonly code: ErrorCode;
   readonly retry: Retry;
 
@@ -83,8 +121,11 @@ export class ConsensusError extends Error {
     return { ...this, message: this.message };
   }
 
-  /** True if `error` is a `ConsensusError`. Unlike `instanceof`, this also works across copies of this package. */
-  static is(error: unknown): error is ConsensusError {
+  /**
+   * True if `error` is a `ConsensusError`. A check of `code` then narrows it to that code's fields. Unlike `instanceof`,
+   * this also works across copies of this package.
+   */
+  static is(error: unknown): error is AnyConsensusError {
     return typeof error === 'object' && error !== null && BRAND in error;
   }
 }
@@ -93,7 +134,7 @@ export class ConsensusError extends Error {
  * True for an error of the library itself. The errors of other packages, which their state machines and handlers throw,
  * are handled like those of an application.
  */
-export function isLibraryError(error: unknown): error is ConsensusError {
+export function isLibraryError(error: unknown): error is AnyConsensusError {
   return ConsensusError.is(error) && Object.hasOwn(ERROR_CODES, error.code);
 }
 
@@ -121,6 +162,7 @@ export function describeValue(value: unknown): string {
 
 /** The configuration is invalid. `problems` lists every invalid field. */
 export class ConfigError extends ConsensusError {
+  /** From another node, they have no `value`. Empty from a node of release 0.3.0. */
   readonly problems: readonly ConfigProblem[];
 
   constructor(problems: readonly ConfigProblem[]) {
@@ -132,9 +174,10 @@ export class ConfigError extends ConsensusError {
 
 /** The node does not belong to a cluster yet, so it has no data and no leader. The call had no effect. */
 export class NoClusterError extends ConsensusError {
-  readonly nodeId: NodeId;
+  /** `null` from a node of release 0.3.0. */
+  readonly nodeId: NodeId | null;
 
-  constructor(nodeId: NodeId) {
+  constructor(nodeId: NodeId | null) {
     const advice = 'bootstrap one, or add this node to an existing cluster with addVoter';
     super('NO_CLUSTER', `node ${nodeId} does not belong to a cluster: ${advice}`);
     this.nodeId = nodeId;
@@ -148,16 +191,17 @@ export type LeaderNode = Pick<BasicNode, 'addr'>;
  * The node is not the leader, and the call had no effect. Retry on `leaderId`, or after an election if it is `null`.
  */
 export class NotLeaderError extends ConsensusError {
-  readonly nodeId: NodeId;
+  /** `null` in the `freshness` of a watch. */
+  readonly nodeId: NodeId | null;
   readonly leaderId: NodeId | null;
   readonly leaderNode: LeaderNode | null;
 
-  constructor(nodeId: NodeId, leaderId: NodeId | null, leaderNode: LeaderNode | null, noLeaderHint?: string) {
+  constructor(nodeId: NodeId | null, leaderId: NodeId | null, leaderNode: LeaderNode | null, noLeaderHint?: string) {
     const hint =
       leaderId === null
         ? (noLeaderHint ?? 'no leader is known; retry after an election')
         : `the leader is node ${leaderId}${leaderNode === null ? '' : ` at ${leaderNode.addr}`}`;
-    super('NOT_LEADER', `node ${nodeId} is not the leader: ${hint}`);
+    super('NOT_LEADER', nodeId === null ? hint : `node ${nodeId} is not the leader: ${hint}`);
     this.nodeId = nodeId;
     this.leaderId = leaderId;
     this.leaderNode = leaderNode;
@@ -215,7 +259,10 @@ export class BusyError extends ConsensusError {
 
 /**
  * The write was rejected because `nodes` have less than `minFreeBytes` of free disk space, and the other voters are not
- * a majority. If `nodes` is empty, the state of a group is above its `maxBytes` instead. Reads still work.
+ * a majority. Reads still work.
+ *
+ * If `nodes` is empty, only this call is affected: it needs `minFreeBytes` on the local disk, or, if that is 0, it would
+ * exceed the `maxBytes` of a group.
  */
 export class NoSpaceError extends ConsensusError {
   readonly nodes: readonly NodeId[];
@@ -303,13 +350,23 @@ export class ApplyFailedError extends ConsensusError {
   }
 }
 
+/** The call needs a request version whose migration has thrown. It had no effect. See docs/guide/deploying.md. */
+export class MigrationFailedError extends ConsensusError {
+  constructor(message: string) {
+    super('MIGRATION_FAILED', message);
+  }
+}
+
 /** The deadline passed before anything was appended, or while the call was only waiting. A retry is safe. */
 export class TimeoutError extends ConsensusError {
-  readonly timeoutMs: number;
+  /** `null` if the call did not reach its own deadline, as when a SQL transaction has lost its write lease. */
+  readonly timeoutMs: number | null;
 
   /** @param outcome - The steps that have already taken effect, if the action was partly completed. */
-  constructor(action: string, timeoutMs: number, outcome: string = 'nothing was changed') {
-    super('TIMEOUT', `${action} did not finish within ${timeoutMs} ms; ${outcome}`);
+  constructor(action: string, timeoutMs: number, outcome?: string);
+  constructor(message: string, timeoutMs: null);
+  constructor(action: string, timeoutMs: number | null, outcome: string = 'nothing was changed') {
+    super('TIMEOUT', timeoutMs === null ? action : `${action} did not finish within ${timeoutMs} ms; ${outcome}`);
     this.timeoutMs = timeoutMs;
   }
 }
@@ -319,9 +376,9 @@ export class QuorumNotEnoughError extends ConsensusError {
   readonly voters: readonly NodeId[];
   readonly confirmed: readonly NodeId[];
 
-  constructor(voters: readonly NodeId[], confirmed: readonly NodeId[]) {
+  constructor(voters: readonly NodeId[], confirmed: readonly NodeId[], message?: string) {
     const outcome = `only ${confirmed.join(', ')} of the voters ${voters.join(', ')} responded in time`;
-    super('QUORUM_NOT_ENOUGH', `cannot confirm leadership: ${outcome}`);
+    super('QUORUM_NOT_ENOUGH', message ?? `cannot confirm leadership: ${outcome}`);
     this.voters = voters;
     this.confirmed = confirmed;
   }
@@ -378,6 +435,7 @@ export class IndeterminateError extends ConsensusError {
 
 /** The membership change was rejected. Nothing was appended to the log. */
 export class MembershipError extends ConsensusError {
+  /** `null` on a remote caller, and if the reason is only in the message. */
   readonly rejection: MembershipRejection | null;
   /**
    * If the change would leave the cluster without a quorum, the voters to repair or remove first. Also set on a remote
@@ -395,14 +453,16 @@ export class MembershipError extends ConsensusError {
 
 /** An earlier membership change is not committed yet. Nothing was appended; retry when it is committed. */
 export class ChangeInProgressError extends ConsensusError {
-  readonly committed: LogId;
-  readonly pending: LogId;
+  /** The entry of the committed membership. Like `pending`, it is `null` from a node of release 0.3.0. */
+  readonly committed: LogId | null;
+  readonly pending: LogId | null;
 
-  constructor(committed: LogId, pending: LogId) {
-    super(
-      'CHANGE_IN_PROGRESS',
-      `another membership change is in progress (committed ${committed.term}:${committed.index}, pending ${pending.term}:${pending.index}); retry when it is committed`,
-    );
+  constructor(committed: LogId | null, pending: LogId | null) {
+    const entries =
+      committed &&
+      pending &&
+      ` (committed ${committed.term}:${committed.index}, pending ${pending.term}:${pending.index})`;
+    super('CHANGE_IN_PROGRESS', `another membership change is in progress${entries ?? ''}; retry when it is committed`);
     this.committed = committed;
     this.pending = pending;
   }
@@ -410,15 +470,21 @@ export class ChangeInProgressError extends ConsensusError {
 
 /** The node already belongs to a cluster. A caller that only needs some cluster to exist can ignore this error. */
 export class AlreadyInitializedError extends ConsensusError {
-  readonly lastLogId: LogId;
+  /** The end of the node's log. `null` if the target of a group's restore exists, and from a node of release 0.3.0. */
+  readonly lastLogId: LogId | null;
 
-  constructor(nodeId: NodeId, lastLogId: LogId, term: number) {
-    super(
-      'ALREADY_INITIALIZED',
-      `node ${nodeId} is already initialized (last log ${lastLogId.term}:${lastLogId.index}, term ${term}); use bootstrapIfNeeded to ignore this`,
-    );
+  constructor(lastLogId: LogId | null, message: string) {
+    super('ALREADY_INITIALIZED', message);
     this.lastLogId = lastLogId;
   }
+}
+
+export function alreadyInitializedError(nodeId: NodeId, last: LogId, term: number): AlreadyInitializedError {
+  const position = `last log ${last.term}:${last.index}, term ${term}`;
+  return new AlreadyInitializedError(
+    last,
+    `node ${nodeId} is already initialized (${position}); use bootstrapIfNeeded to ignore this`,
+  );
 }
 
 /** The leadership transfer failed, and the current leader remains in place. */
@@ -430,10 +496,11 @@ export class TransferError extends ConsensusError {
 
 /** The peer could not be reached. The request was not delivered. */
 export class UnreachableError extends ConsensusError {
-  readonly addr: string;
+  /** `null` if the address is not known where the error arose. */
+  readonly addr: string | null;
 
-  constructor(addr: string, reason: string, cause?: unknown) {
-    super('UNREACHABLE', `cannot reach ${addr}: ${reason}`, cause);
+  constructor(addr: string | null, reason: string, cause?: unknown) {
+    super('UNREACHABLE', addr === null ? reason : `cannot reach ${addr}: ${reason}`, cause);
     this.addr = addr;
   }
 }
@@ -455,6 +522,13 @@ export class PeerRefusedError extends ConsensusError {
 export class UnauthenticatedError extends ConsensusError {
   constructor(message: string) {
     super('UNAUTHENTICATED', message);
+  }
+}
+
+/** The caller's role does not allow the call, or an `authorize` hook has denied it. The call had no effect. */
+export class PermissionDeniedError extends ConsensusError {
+  constructor(message: string, cause?: unknown) {
+    super('PERMISSION_DENIED', message, cause);
   }
 }
 
@@ -548,12 +622,13 @@ export class FatalError extends ConsensusError {
   }
 }
 
-/** The node was shut down. */
+/** The node was shut down, or the client, watch or handle was closed. */
 export class StoppedError extends ConsensusError {
-  readonly nodeId: NodeId;
+  /** `null` if a client, a watch or a handle was closed. */
+  readonly nodeId: NodeId | null;
 
-  constructor(nodeId: NodeId) {
-    super('STOPPED', `node ${nodeId} is shut down`);
+  constructor(nodeId: NodeId | null, message: string = `node ${nodeId} is shut down`) {
+    super('STOPPED', message);
     this.nodeId = nodeId;
   }
 }

@@ -1,6 +1,6 @@
 /** Migrations: changes to the shape of a state, which run at the entry that activates a request version. */
 
-import { ConsensusError, StorageError } from './errors.ts';
+import { type ConsensusError, MigrationFailedError, StorageError } from './errors.ts';
 import { type ApplyContext, assertSynchronous, FailedRequest, thrownOf } from './ports/apply-function.ts';
 import { FIRST_VERSION, type RequestVersions } from './ports/state-machine.ts';
 import { checkObject, SYNC_FUNCTION } from './validation.ts';
@@ -105,5 +105,5 @@ export interface MigrationFailure {
 /** Returns the error for a call that needs the version. */
 export function migrationError({ version, message }: MigrationFailure): ConsensusError {
   const what = `the call needs request version ${version}, but ${message}`;
-  return new ConsensusError('MIGRATION_FAILED', `${what}; deploy a release that corrects the migration`);
+  return new MigrationFailedError(`${what}; deploy a release that corrects the migration`);
 }

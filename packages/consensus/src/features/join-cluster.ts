@@ -1,6 +1,6 @@
 /** Lets a node add itself to an existing cluster as a learner. */
 
-import { ConsensusError, type PeerRefusedError } from '../base/errors.ts';
+import { ConsensusError } from '../base/errors.ts';
 import { isError } from '../base/realm.ts';
 import type { NodeId } from '../core/ids.ts';
 import { waitUntil } from '../node/leadership.ts';
@@ -90,7 +90,7 @@ async function removeOldMembership(
     return 'it has not reached a peer that belongs to a cluster';
   }
   const message = isError(error) ? error.message : String(error);
-  if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || (error as PeerRefusedError).reason !== 'instance') {
+  if (!ConsensusError.is(error) || error.code !== 'PEER_REFUSED' || error.reason !== 'instance') {
     return message;
   }
   const { nodeId } = runtime.env;

@@ -1,7 +1,7 @@
 /** The watches of queries on a node. After the state has changed, it runs the query of each topic again. */
 
 import { whenAborted } from '../base/abort.ts';
-import { ConsensusError } from '../base/errors.ts';
+import { NotLeaderError } from '../base/errors.ts';
 import type { TimerHandle } from '../base/ports/clock.ts';
 import { withoutCaller } from '../base/system/async-context.ts';
 import { type Freshness, keyOfBytes, type Subscription, type Topic, type Watch, WatchSet } from '../base/watch.ts';
@@ -235,7 +235,7 @@ export class QueryWatches {
     if (reason === undefined) {
       this.#currentAtMs = env.clock.nowMs();
     }
-    const error = reason === undefined ? null : new ConsensusError('NOT_LEADER', reason.message);
+    const error = reason === undefined ? null : new NotLeaderError(null, null, null, reason.message);
     return { staleMs: error === null ? 0 : env.clock.nowMs() - this.#currentAtMs, error };
   }
 }

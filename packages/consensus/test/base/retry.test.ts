@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, test } from 'node:test';
+import { SAMPLE_ERRORS } from '../../../../test/support/sample-errors.ts';
 import { type CallOptions, Deadline, withTimeout } from '../../src/base/deadline.ts';
-import { ConsensusError, ERROR_CODES } from '../../src/base/errors.ts';
+import { BusyError, ERROR_CODES, FatalError, StoppedError } from '../../src/base/errors.ts';
 import { fixedPause, isLeaderChange, isTransient, retry } from '../../src/base/retry.ts';
 import { watch } from '../support/fake-node.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
 type ErrorCode = keyof typeof ERROR_CODES;
 
-const BUSY = new ConsensusError('BUSY', 'overloaded');
+const BUSY = new BusyError('requests', 'overloaded');
 
 /** Retries every 100 ms. The attempts throw `errors` in turn, and then succeed. */
 function start(errors: readonly unknown[], options: CallOptions = {}) {
@@ -57,10 +58,10 @@ describe('retry', () => {
 
 test('classifies as a leader change only transient errors that guarantee no effect', () => {
   for (const code of Object.keys(ERROR_CODES) as ErrorCode[]) {
-    const error = new ConsensusError(code, code);
+    const error = SAMPLE_ERRORS[code]();
     assert.ok(!isLeaderChange(error) || (error.retry === 'safe' && isTransient(error)), code);
   }
-  assert.ok(!isTransient(new ConsensusError('STOPPED', '')) && !isTransient(new ConsensusError('FATAL', '')));
+  assert.ok(!isTransient(new StoppedError(null, '')) && !isTransient(new FatalError(1, '')));
 });
 
 test('withTimeout aborts its signal at the time limit', async () => {

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { findSections, readRepositoryFile } from '../../../../test/docs/markdown.ts';
+import { SAMPLE_ERRORS } from '../../../../test/support/sample-errors.ts';
 import {
   BusyError,
   ConsensusError,
@@ -35,7 +36,7 @@ function errorOf(code: ErrorCode): ConsensusError {
   if (code === 'NOT_LEADER' || code === 'QUORUM_NOT_ENOUGH') {
     return code === 'NOT_LEADER' ? new NotLeaderError(2, null, null) : new QuorumNotEnoughError([1, 2, 3], [2]);
   }
-  return code === 'BUSY' ? new BusyError('maxPendingReads', 'for a moment') : new ConsensusError(code, 'for a moment');
+  return code === 'BUSY' ? new BusyError('maxPendingReads', 'for a moment') : SAMPLE_ERRORS[code]();
 }
 
 /**
@@ -104,7 +105,7 @@ test('membership calls retry as documented', async () => {
     runtime.group.changes.changeMembership = async () => {
       tries += 1;
       if (tries === 1) {
-        throw new ConsensusError(code, 'for a moment');
+        throw SAMPLE_ERRORS[code]();
       }
       return stored;
     };

@@ -1,5 +1,4 @@
-/** Tracks the leases and lock-holding tasks of a node or client, so that shutdown can release them. */
-import { ConsensusError } from 'zlayer-consensus';
+import { StoppedError } from 'zlayer-consensus';
 import type { Lease } from '../lease/lease.ts';
 import type { Ports } from '../system/system-ports.ts';
 
@@ -36,7 +35,7 @@ export class HeldResources {
 
   /** Aborts all tasks, waits for them, and ends all leases. Both waits are bounded, regardless of any TTL. */
   async end({ timers }: Pick<Ports, 'timers'>): Promise<void> {
-    this.#stop.abort(new ConsensusError('STOPPED', 'this node or client is shutting down'));
+    this.#stop.abort(new StoppedError(null, 'this node or client is shutting down'));
     await new Promise<void>((resolve) => {
       const timer = timers.setTimer(SHUTDOWN_GRACE_MS, resolve);
       void Promise.allSettled(this.#tasks).then(() => {

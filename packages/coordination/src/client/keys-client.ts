@@ -1,6 +1,6 @@
 /** The key-value API for processes that are not cluster nodes. */
 
-import { BusyError, type CallOptions, ConsensusError, type ReadOptions } from 'zlayer-consensus';
+import { BusyError, type CallOptions, ConsensusError, type ReadOptions, StoppedError } from 'zlayer-consensus';
 import { type ClientOptions, ConsensusClient } from 'zlayer-consensus/client';
 import type { Timers } from 'zlayer-consensus/ports';
 import {
@@ -15,7 +15,7 @@ import {
 } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { RangeRequest, RangeResponse, Request, Response, TransactionResponse } from '../core/requests.ts';
-import { CoordinationError, type CoordinationErrorCode, RevisionCompactedError } from '../errors.ts';
+import { type CoordinationErrorCode, RevisionCompactedError, rejectionError } from '../errors.ts';
 import { Renewals } from '../lease/renewals.ts';
 import { REQUEST_RETRY_MS, RESTART_MS } from '../retry-policy.ts';
 import { CLIENT_PORTS, type Ports } from '../system/system-ports.ts';
@@ -125,7 +125,7 @@ export class KeysClient extends Keys {
    */
   async close(): Promise<void> {
     await this.resources.end(this.#ports);
-    this.#closing.abort(new ConsensusError('STOPPED', 'the client is closed'));
+    this.#closing.abort(new StoppedError(null, 'the client is closed'));
     await this.client.close();
   }
 
@@ -324,15 +324,13 @@ async function restoreErrors<T>(response: Promise<T>): Promise<T> {
   try {
     return await response;
   } catch (error) {
-    const { thrown } = error as {
-      readonly thrown?: { name: string; message: string; fields: Record<string, unknown> };
-    };
+    const thrown = ConsensusError.is(error) && 'thrown' in error ? error.thrown : null;
     if (thrown?.name !== 'CoordinationError') {
       throw error;
     }
     const { code, compactRevision } = thrown.fields;
     throw code === 'COMPACTED' && typeof compactRevision === 'number'
-      ? new RevisionCompactedError(compactRevision - 1, compactRevision)
-      : new CoordinationError(code as CoordinationErrorCode, thrown.message);
+      ? new RevisionCompactedError(compactRevision, thrown.message)
+      : rejectionError({ code: code as CoordinationErrorCode, message: thrown.message });
   }
 }

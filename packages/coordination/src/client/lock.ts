@@ -12,7 +12,7 @@ import type {
   RangeResponse,
   TransactionResponse,
 } from '../core/requests.ts';
-import { CoordinationError } from '../errors.ts';
+import { CoordinationError, rejectionError } from '../errors.ts';
 import type { Lease } from '../lease/lease.ts';
 import { REQUEST_RETRY_MS, RESTART_MS, transientOr } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
@@ -179,7 +179,7 @@ async function enterIfFree(
       access.propose(request, deadline.rest),
     );
     if (response.type === 'rejected') {
-      throw new CoordinationError(response.code, response.message);
+      throw rejectionError(response);
     }
     // Safe: a response has the type of its request.
     const { succeeded, revision, responses } = response as TransactionResponse;

@@ -1,5 +1,5 @@
 /** Applies committed requests to the store. This code is deterministic, so all nodes reach the same state. */
-import { CoordinationError } from '../errors.ts';
+import { CoordinationError, RevisionCompactedError } from '../errors.ts';
 import { checkRequest, KEYS_PER_STEP } from './check-request.ts';
 import type {
   CompactRequest,
@@ -103,7 +103,7 @@ function run(state: StateWriter, request: SingleRequest): SingleResponse {
 function runCompact(state: StateWriter, { revision }: CompactRequest): SingleResponse {
   state.checkRevision(revision);
   if (revision === state.compactRevision) {
-    throw new CoordinationError('COMPACTED', `the store is already compacted to revision ${revision}`);
+    throw new RevisionCompactedError(revision, `the store is already compacted to revision ${revision}`);
   }
   state.compact(revision);
   return { type: 'done', revision: state.revision };

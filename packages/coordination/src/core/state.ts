@@ -18,7 +18,7 @@
  * if there is none, and follows the list back. Indexing every version by key would be simpler, but each put would then
  * dirty an additional disk page.
  */
-import { CoordinationError, corruptStateError, RevisionCompactedError } from '../errors.ts';
+import { CoordinationError, compactedError, corruptStateError } from '../errors.ts';
 import { KEYS_PER_STEP } from './check-request.ts';
 import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
 import type { ScannedPart, Setting } from './requests.ts';
@@ -136,7 +136,7 @@ export class StateReader {
       );
     }
     if (revision < this.compactRevision) {
-      throw new RevisionCompactedError(revision, this.compactRevision);
+      throw compactedError(revision, this.compactRevision);
     }
   }
 

@@ -4,7 +4,7 @@ import type { TimerHandle } from 'zlayer-consensus/ports';
 import { Deadline, fixedPause, retry } from 'zlayer-consensus/toolkit';
 import { checkRequest } from '../core/check-request.ts';
 import type { GrantRequest, Response } from '../core/requests.ts';
-import { CoordinationError } from '../errors.ts';
+import { CoordinationError, rejectionError } from '../errors.ts';
 import { REQUEST_RETRY_MS } from '../retry-policy.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { LeaseNode } from './lease-clock.ts';
@@ -69,7 +69,7 @@ export async function grantLease(
   try {
     const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), attempt);
     if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
-      throw new CoordinationError(response.code, response.message);
+      throw rejectionError(response);
     }
     revision = response.type === 'done' ? response.revision : null;
   } catch (error) {

@@ -6,7 +6,7 @@
 import type { Slices } from 'zlayer-consensus/toolkit';
 import type { Change } from '../core/rows.ts';
 import type { ChangeKey, StateReader } from '../core/state.ts';
-import { RevisionCompactedError } from '../errors.ts';
+import { compactedError } from '../errors.ts';
 import type { Ports } from '../system/system-ports.ts';
 import type { Watcher } from './watcher.ts';
 import { WatcherIndex } from './watcher-index.ts';
@@ -47,7 +47,7 @@ export class CatchUpReader {
       (state) => [state.revision, state.compactRevision] as const,
     );
     if (watcher.nextRevision < compactRevision) {
-      throw new RevisionCompactedError(watcher.nextRevision, compactRevision);
+      throw compactedError(watcher.nextRevision, compactRevision);
     }
     if (watcher.nextRevision > revision) {
       this.delete(watcher);
@@ -125,7 +125,7 @@ export class CatchUpReader {
     let fromRevision = Number.POSITIVE_INFINITY;
     for (const watcher of served) {
       if (watcher.nextRevision < state.compactRevision) {
-        watcher.fail(new RevisionCompactedError(watcher.nextRevision, state.compactRevision));
+        watcher.fail(compactedError(watcher.nextRevision, state.compactRevision));
       } else {
         index.add(watcher);
         fromRevision = Math.min(fromRevision, watcher.nextRevision);

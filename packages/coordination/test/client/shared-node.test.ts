@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ConsensusError } from 'zlayer-consensus';
+import { SAMPLE_ERRORS } from '../../../../test/support/sample-errors.ts';
 import { until } from '../../../../test/support/until.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import { contenderPrefix } from '../../src/client/lock.ts';
@@ -128,7 +128,7 @@ test('an undefined ifRevision is rejected, with the way to create a key', async 
 for (const code of ['PERMISSION_DENIED', 'NO_SPACE'] as const) {
   test(`${code} for one lease fails no other renewal of its round`, async () => {
     const renew = async (leases: readonly bigint[]): Promise<readonly bigint[]> =>
-      leases.includes(3n) ? await Promise.reject(new ConsensusError(code, 'lease 3')) : leases;
+      leases.includes(3n) ? await Promise.reject(SAMPLE_ERRORS[code]()) : leases;
     const renewals = new Renewals({ node: { propose: () => assert.fail() }, leaseClock: { renew } });
     const outcomes = [1n, 2n, 3n, 4n].map((lease) => renewals.renew(lease, 1000).catch((error) => error.code));
     assert.deepEqual(await Promise.all(outcomes), [true, true, code, true]);

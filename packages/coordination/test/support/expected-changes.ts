@@ -41,7 +41,7 @@ export class ExpectedChanges {
 
   /** Continues at the compaction revision after the watch has failed with `COMPACTED`. */
   skip({ compactRevision }: RevisionCompactedError): void {
-    assert.ok(this.#nextRevision < compactRevision);
+    assert.ok(compactRevision !== null && this.#nextRevision < compactRevision);
     assert.ok(compactRevision <= this.#model.compactRevision);
     this.#nextRevision = compactRevision;
   }

@@ -4,12 +4,12 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { ConsensusNode, Logger } from 'zlayer-consensus';
 import { checkOptions, fillDirectory, recoveryIndex, required, STRING } from 'zlayer-consensus/toolkit';
-import { CoordinationError } from 'zlayer-coordination';
 import {
   diskStateMachine,
   type ImportedKey,
   type Request,
   type Response,
+  rejectionError,
   type SingleRequest,
 } from 'zlayer-coordination/store';
 import { readAuth } from '../snapshot/auth-buckets.ts';
@@ -111,7 +111,7 @@ async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReade
     const response = await node.propose({ type: 'batch', requests });
     for (const each of response.type === 'batch' ? response.responses : [response]) {
       if (each.type === 'rejected') {
-        throw new CoordinationError(each.code, each.message);
+        throw rejectionError(each);
       }
     }
   };

@@ -1,6 +1,6 @@
 /** `GroupClient.upgrade`: wakes the groups that depend on an earlier release. Each then upgrades and saves itself. */
 
-import { ConsensusError, TimeoutError } from 'zlayer-consensus';
+import { ConsensusError, MigrationFailedError, TimeoutError } from 'zlayer-consensus';
 import type { Timers } from 'zlayer-consensus/ports';
 import { checkOptions, Deadline, POSITIVE, SIGNAL, SYNC_FUNCTION, sleep, thrownOf } from 'zlayer-consensus/toolkit';
 import { CONCURRENT_GROUPS } from '../upkeep/mover.ts';
@@ -40,7 +40,7 @@ export async function upgradeGroups(deps: UpgradeDeps, options: UpgradeOptions):
     const failed = errors.filter((error) => ConsensusError.is(error) && error.code === 'MIGRATION_FAILED');
     if (left.length > 0 && left.length <= failed.length) {
       const what = `${left.length} of ${ids.length} groups cannot be upgraded, and the status lists them`;
-      throw new ConsensusError('MIGRATION_FAILED', `${what}: ${thrownOf(failed[0]).message}`);
+      throw new MigrationFailedError(`${what}: ${thrownOf(failed[0]).message}`);
     }
     if (left.length < lowest.count) {
       lowest = { count: left.length, atMs: clock.nowMs() };

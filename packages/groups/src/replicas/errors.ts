@@ -6,7 +6,10 @@ import { schema as is } from 'zlayer-consensus/toolkit';
 export const GROUP_ERROR_CODES = { NO_GROUP: 'never', NO_REPLICA: 'safe' } as const;
 
 declare module 'zlayer-consensus' {
-  interface ErrorCodes extends Readonly<typeof GROUP_ERROR_CODES> {}
+  interface ErrorClasses {
+    readonly NO_GROUP: NoGroupError;
+    readonly NO_REPLICA: NoReplicaError;
+  }
 }
 
 /** The group does not exist: it was never written to, or was deleted. The call had no effect. */

@@ -38,7 +38,7 @@ import {
 } from 'node:fs';
 import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { ConsensusError, DEFAULT_CONFIG } from 'zlayer-consensus';
+import { DEFAULT_CONFIG, NoSpaceError } from 'zlayer-consensus';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { DatabaseSync } from '../sql/system/node-sqlite.ts';
@@ -111,8 +111,9 @@ export function assertSpaceForCopy(
   const { bavail, bsize } = statfsSync(dirname(path));
   const [freeBytes, neededBytes] = [bavail * bsize, sizeBytes + Math.min(sizeBytes, minFreeDiskBytes)];
   if (freeBytes < neededBytes) {
-    throw new ConsensusError(
-      'NO_SPACE',
+    throw new NoSpaceError(
+      [],
+      neededBytes,
       `a copy of the database needs ${neededBytes} free bytes in ${dirname(path)}, but ${freeBytes} are free; free up disk space`,
     );
   }

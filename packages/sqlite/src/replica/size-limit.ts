@@ -1,7 +1,7 @@
 /** Limits the size of a tenant's database. The node that executes a transaction checks it, so hosts may differ. */
 
 import type { DatabaseSync } from 'node:sqlite';
-import { ConsensusError } from 'zlayer-consensus';
+import { NoSpaceError } from 'zlayer-consensus';
 import { Connection } from '../sql/connection.ts';
 
 /**
@@ -21,7 +21,7 @@ export function limitGrowth(writer: DatabaseSync, maxBytes: number): () => void 
     const afterBytes = usedBytes();
     if (afterBytes > Math.max(beforeBytes, maxBytes)) {
       const problem = `the database would have ${afterBytes} bytes, more than ${maxBytes} (maxBytes)`;
-      throw new ConsensusError('NO_SPACE', `${problem}: delete rows, or raise the limit`);
+      throw new NoSpaceError([], 0, `${problem}: delete rows, or raise the limit`);
     }
   };
 }

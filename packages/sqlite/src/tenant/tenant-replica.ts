@@ -14,7 +14,7 @@
 
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { ConsensusError, type ConsensusNode, SnapshotError } from 'zlayer-consensus';
+import { type ConsensusNode, PermissionDeniedError, SnapshotError } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
 import type { AppliedState, StateSnapshot, StoreIdentity } from 'zlayer-consensus/ports';
 import { systemFileSystem, whenAborted } from 'zlayer-consensus/toolkit';
@@ -104,7 +104,7 @@ export class TenantReplica extends InPlaceState {
     // A request consists of raw pages, with which a caller could bypass every check of its SQL.
     handle.extend({
       prepareRequest: () =>
-        Promise.reject(new ConsensusError('PERMISSION_DENIED', 'a database accepts no proposals: use `host.open`')),
+        Promise.reject(new PermissionDeniedError('a database accepts no proposals: use `host.open`')),
     });
     const { handlers } = serveNode(node, { file: this.#file, stateMachine: this, retain: () => this.#local.retain() });
     const waitUntilFresh: Handlers<DatabaseCalls>['waitUntilFresh'] = async (...args) => {

@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises';
 import { sql as drizzleSql } from 'drizzle-orm';
 import knex from 'knex';
 import { Kysely, sql as kyselySql } from 'kysely';
-import { ConsensusError } from 'zlayer-consensus';
+import { PayloadTooLargeError } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
 import type { Transaction } from '../../src/database/transaction.ts';
 import { OpenFiles } from '../../src/file/open-files.ts';
@@ -298,7 +298,7 @@ describe('a shared entry', () => {
     const { propose } = node;
     node.propose = () => {
       node.propose = propose;
-      throw new ConsensusError('PAYLOAD_TOO_LARGE', 'too large');
+      throw new PayloadTooLargeError(2, 1, 'too large');
     };
     advance(APPEND_MS);
     await settle();

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import type { Worker } from 'node:worker_threads';
-import { ConsensusError, MembershipError, TimeoutError } from 'zlayer-consensus';
+import { MembershipError, PeerRefusedError, TimeoutError } from 'zlayer-consensus';
 import { GroupClient } from 'zlayer-groups';
 import { NodeProcess } from '../../../../test/support/node-process.ts';
 import { sql } from '../../src/index.ts';
@@ -104,7 +104,7 @@ test('a read is repeated if the leader refuses it, as it does while the replica 
   const database = await shops.open(1, 'a');
   const { node } = shops.host(1).parts.replicas.awake.get(shops.groupOf('a')) ?? assert.fail('not awake');
   const { mock } = t.mock.method(node, 'read');
-  mock.mockImplementationOnce(() => Promise.reject(new ConsensusError('PEER_REFUSED', 'not a member')));
+  mock.mockImplementationOnce(() => Promise.reject(new PeerRefusedError('node', 'not a member')));
   assert.deepEqual(await database.read(textsOf), []);
 });
 

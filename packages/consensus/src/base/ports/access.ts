@@ -1,7 +1,7 @@
 /** Roles, and the one authorization check that every entry point of every package calls. */
 
 import { types } from 'node:util';
-import { ConsensusError } from '../errors.ts';
+import { type ConsensusError, PermissionDeniedError } from '../errors.ts';
 
 /** From the least privileged role to the most. */
 export const ROLES = ['monitor', 'read', 'write', 'admin', 'peer'] as const;
@@ -131,5 +131,5 @@ function requireAllowed({ identity }: Caller, call: AccessCall, result: unknown)
 }
 
 export function permissionDenied({ name }: Identity, method: string, reason: string, cause?: unknown): ConsensusError {
-  return new ConsensusError('PERMISSION_DENIED', `"${name}" may not call ${method}: ${reason}`, cause);
+  return new PermissionDeniedError(`"${name}" may not call ${method}: ${reason}`, cause);
 }

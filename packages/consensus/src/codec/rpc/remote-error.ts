@@ -2,19 +2,28 @@
 
 import type { ErrorCode } from '../../base/errors.ts';
 import {
+  AlreadyInitializedError,
+  type AnyConsensusError,
   ApplyFailedError,
   BusyError,
+  ChangeInProgressError,
+  ConfigError,
+  type ConfigProblem,
   ConsensusError,
+  IdentityError,
   IndeterminateError,
   InvalidRequestError,
   isLibraryError,
   type LeaderNode,
   LeaseExpiredError,
   MembershipError,
+  MigrationFailedError,
+  NoClusterError,
   NoSpaceError,
   NotLeaderError,
   PayloadTooLargeError,
   PeerRefusedError,
+  PermissionDeniedError,
   ProtocolError,
   QuorumNotEnoughError,
   SerializationError,
@@ -64,6 +73,7 @@ const leader = {
   leaderId: is.nullable(is.nodeId),
   leaderNode: is.nullable(is.object<LeaderNode>({ addr: is.string })),
 };
+const configProblem = is.object<Omit<ConfigProblem, 'value'>>({ field: is.string, rule: is.string });
 const nodeIds = is.array(is.nodeId);
 const thrown = is.object<ThrownError>({
   name: is.string,
@@ -74,7 +84,10 @@ const thrown = is.object<ThrownError>({
 /** The errors that keep their code on the caller's side. All others are failures of the peer itself. */
 const KINDS: Map<string, ErrorKind> = new Map(
   Object.entries({
-    NOT_LEADER: kind({ nodeId: is.nodeId, ...leader }, (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode)),
+    NOT_LEADER: kind(
+      { nodeId: is.nullable(is.nodeId), ...leader },
+      (d) => new NotLeaderError(d.nodeId, d.leaderId, d.leaderNode),
+    ),
     BUSY: kind(
       { limit: is.string, retryAfterMs: is.nullable(is.number) },
       // A newer peer may name a limit that this version does not know. The error is still `BUSY`, so pass it on.
@@ -90,7 +103,9 @@ const KINDS: Map<string, ErrorKind> = new Map(
       { logId: is.logId, isUndone: is.boolean, thrown },
       (d) => new ApplyFailedError(d.logId, d.isUndone, d.thrown),
     ),
-    TIMEOUT: kind({ timeoutMs: is.number }, (d) => new TimeoutError('the request', d.timeoutMs)),
+    TIMEOUT: kind({ timeoutMs: is.nullable(is.number) }, (d, message) =>
+      Object.assign(new TimeoutError(message, null), d),
+    ),
     QUORUM_NOT_ENOUGH: kind(
       { voters: nodeIds, confirmed: nodeIds },
       (d) => new QuorumNotEnoughError(d.voters, d.confirmed),
@@ -109,16 +124,25 @@ const KINDS: Map<string, ErrorKind> = new Map(
     SESSION_EXPIRED: plain((message) => new SessionExpiredError(message)),
     TRANSFER: plain((message) => new TransferError(message)),
     UNAUTHENTICATED: plain((message) => new UnauthenticatedError(message)),
-    PERMISSION_DENIED: plain((message) => new ConsensusError('PERMISSION_DENIED', message)),
+    PERMISSION_DENIED: plain((message) => new PermissionDeniedError(message)),
     PROTOCOL: plain((message) => new ProtocolError(message)),
     SNAPSHOT: plain((message) => new SnapshotError(message)),
-    MIGRATION_FAILED: plain((message) => new ConsensusError('MIGRATION_FAILED', message)),
-    CONFIG: plain((message) => new ConsensusError('CONFIG', message)),
-    NO_CLUSTER: plain((message) => new ConsensusError('NO_CLUSTER', message)),
+    MIGRATION_FAILED: plain((message) => new MigrationFailedError(message)),
+    CONFIG: kind({ problems: is.optional(is.array(configProblem)) }, (d) => new ConfigError(d.problems ?? [])),
+    NO_CLUSTER: kind({ nodeId: nullIfAbsent(is.nodeId) }, (d) => new NoClusterError(d.nodeId)),
     MEMBERSHIP: kind({ unresponsiveVoters: nodeIds }, (d, message) => Object.assign(new MembershipError(message), d)),
-    CHANGE_IN_PROGRESS: plain((message) => new ConsensusError('CHANGE_IN_PROGRESS', message)),
-    ALREADY_INITIALIZED: plain((message) => new ConsensusError('ALREADY_INITIALIZED', message)),
-    IDENTITY: plain((message) => new ConsensusError('IDENTITY', message)),
+    CHANGE_IN_PROGRESS: kind(
+      { committed: nullIfAbsent(is.logId), pending: nullIfAbsent(is.logId) },
+      (d) => new ChangeInProgressError(d.committed, d.pending),
+    ),
+    ALREADY_INITIALIZED: kind(
+      { lastLogId: nullIfAbsent(is.logId) },
+      (d, message) => new AlreadyInitializedError(d.lastLogId, message),
+    ),
+    IDENTITY: kind(
+      { reason: nullIfAbsent(is.oneOf('data-lost', 'cluster-name')) },
+      (d, message) => new IdentityError(message, d.reason),
+    ),
   } satisfies { readonly [Code in ErrorCode]?: ErrorKind }),
 );
 
@@ -136,7 +160,7 @@ export function declareRemoteError<Details>(
 }
 
 /** True for an error that is sent under its own code. A handler's other errors are sent as `INVALID_REQUEST`. */
-export function isRemoteError(error: unknown): error is ConsensusError {
+export function isRemoteError(error: unknown): error is AnyConsensusError {
   return ConsensusError.is(error) && (KINDS.has(error.code) || isLibraryError(error));
 }
 
@@ -151,6 +175,10 @@ export function toRemoteFailure(error: unknown): RemoteFailure {
     const value = Reflect.get(error, name) ?? null;
     // `leaderNode` may be a complete member record, including its metadata.
     details[name] = name === 'leaderNode' && value !== null ? { addr: value.addr } : value;
+  }
+  if (error.code === 'CONFIG') {
+    // An invalid value may be anything, and need not be JSON.
+    details['problems'] = error.problems.map(({ field, rule }) => ({ field, rule }));
   }
   return { code: error.code, message: sanitize(error.message), details };
 }
@@ -194,6 +222,11 @@ function kind<Details>(
   // Safe: details have no optional fields.
   const schema = is.object(fields as is.Fields<Details>);
   return { fields: Object.keys(fields), create: (details, message) => create(is.validate(schema, details), message) };
+}
+
+/** For the details that release 0.3.0 neither sends nor reads. */
+function nullIfAbsent<T>(schema: is.Schema<T>): is.Schema<T | null> {
+  return { read: (value, name, raw) => is.nullable(schema).read(value ?? null, name, raw) };
 }
 
 function plain(create: (message: string) => ConsensusError): ErrorKind {

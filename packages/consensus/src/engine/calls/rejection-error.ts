@@ -1,7 +1,7 @@
 /** Converts a rejection by the core into the typed error that the caller sees. */
 
 import {
-  AlreadyInitializedError,
+  alreadyInitializedError,
   BusyError,
   ChangeInProgressError,
   type ConsensusError,
@@ -102,7 +102,7 @@ function changeError(rejection: ChangeRefusal, nodeId: NodeId): ConsensusError {
     case 'change-in-progress':
       return new ChangeInProgressError(rejection.committed, rejection.pending);
     case 'already-initialized':
-      return new AlreadyInitializedError(nodeId, rejection.lastLogId, rejection.hardState.term);
+      return alreadyInitializedError(nodeId, rejection.lastLogId, rejection.hardState.term);
     case 'empty-membership':
       return new MembershipError(
         'empty membership: the last voter cannot be removed; add another voter first',

@@ -317,7 +317,7 @@ function codeOf(error: unknown): ErrorCode | null {
 
 /** True if the request may have been applied, or may be applied later. */
 function isUnknown(error: unknown): boolean {
-  return codeOf(error) === 'INDETERMINATE' && !(error as IndeterminateError).isApplied;
+  return ConsensusError.is(error) && error.code === 'INDETERMINATE' && !error.isApplied;
 }
 
 /** True if the request was applied, and a retry would return the same error. */

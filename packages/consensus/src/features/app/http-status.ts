@@ -44,7 +44,7 @@ const STATUSES: { readonly [Code in ErrorCode]?: HttpStatus } = {
  */
 export function httpStatus(outcome: unknown): HttpStatus {
   if (ConsensusError.is(outcome)) {
-    return STATUSES[outcome.code] ?? Object(outcome).status ?? (outcome.retry === 'safe' ? 503 : 500);
+    return statusOf(outcome);
   }
   const { ok, error, code, status, statusCode } = Object(outcome);
   const isData = !isError(outcome);
@@ -56,11 +56,17 @@ export function httpStatus(outcome: unknown): HttpStatus {
     return stated ?? (typeof code === 'string' ? 422 : 500);
   }
   const wrapped = wrappedBy(outcome);
-  return stated ?? (wrapped === null ? 500 : httpStatus(wrapped));
+  return stated ?? (wrapped === null ? 500 : statusOf(wrapped));
+}
+
+type Failure = Pick<ConsensusError, 'code' | 'retry'> & { readonly status?: HttpStatus };
+
+function statusOf({ code, retry, status }: Failure): HttpStatus {
+  return STATUSES[code] ?? status ?? (retry === 'safe' ? 503 : 500);
 }
 
 /** Only an ORM's error is unwrapped. An application may wrap a safe error after an earlier call has succeeded. */
-function wrappedBy(error: Error): ConsensusError | null {
+function wrappedBy(error: Error): Failure | null {
   const { name, code, cause } = Object(error);
   const isFromDrizzle = 'query' in error && 'params' in error;
   if (isFromDrizzle && ConsensusError.is(cause)) {
@@ -68,5 +74,5 @@ function wrappedBy(error: Error): ConsensusError | null {
   }
   // Prisma keeps only the code and the message. In any other error, a code such as `TIMEOUT` may have another meaning.
   const isFromPrisma = name === 'PrismaClientKnownRequestError' && Object.hasOwn(ERROR_CODES, code);
-  return isFromPrisma ? new ConsensusError(code, error.message) : null;
+  return isFromPrisma ? { code, retry: Reflect.get(ERROR_CODES, code) } : null;
 }

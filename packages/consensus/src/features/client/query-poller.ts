@@ -1,7 +1,7 @@
 /** The watches of a client. They share one long poll, which node/rpc/query-poll.ts serves. */
 
 import { Deadline } from '../../base/deadline.ts';
-import { BusyError, ConsensusError, PayloadTooLargeError } from '../../base/errors.ts';
+import { BusyError, NotLeaderError, PayloadTooLargeError } from '../../base/errors.ts';
 import { isError } from '../../base/realm.ts';
 import { isIdentityMismatch, isTransient, sleep } from '../../base/retry.ts';
 import { type Freshness, keyOfBytes, type Topic, type Watch, WatchSet } from '../../base/watch.ts';
@@ -170,7 +170,7 @@ export class QueryPoller {
       const problem = byIndex.get(index);
       const staleMs = problem === undefined ? 0 : (problem.staleMs ?? Number.POSITIVE_INFINITY);
       source.currentAtMs = Math.max(source.currentAtMs, nowMs - staleMs);
-      source.error = problem?.message ? new ConsensusError('NOT_LEADER', problem.message) : null;
+      source.error = problem?.message ? new NotLeaderError(null, null, null, problem.message) : null;
     }
   }
 

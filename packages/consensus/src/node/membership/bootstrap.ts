@@ -1,7 +1,7 @@
 /** Creates a cluster: its ID and its first membership. */
 
 import type { Deadline } from '../../base/deadline.ts';
-import { AlreadyInitializedError, IdentityError, TimeoutError } from '../../base/errors.ts';
+import { AlreadyInitializedError, alreadyInitializedError, IdentityError, TimeoutError } from '../../base/errors.ts';
 import type { NodeInfo } from '../../base/node-info.ts';
 import type { LocalIdentity } from '../../base/ports/network.ts';
 import type { NodeId } from '../../core/ids.ts';
@@ -70,7 +70,7 @@ function requireNew(runtime: Runtime): void {
   runtime.assertRunning();
   if (isInitialized(runtime)) {
     const { last, term } = runtime.status;
-    throw new AlreadyInitializedError(runtime.env.nodeId, last, term);
+    throw alreadyInitializedError(runtime.env.nodeId, last, term);
   }
   const { earlierStore } = runtime.identity;
   if (earlierStore !== null) {

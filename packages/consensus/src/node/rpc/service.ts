@@ -2,10 +2,10 @@
 
 import { type CallOptions, Deadline, withTimeout } from '../../base/deadline.ts';
 import {
-  ConsensusError,
   IndeterminateError,
   InvalidRequestError,
   NotLeaderError,
+  PermissionDeniedError,
   ProtocolError,
 } from '../../base/errors.ts';
 import type { Caller, Identity, Role } from '../../base/ports/access.ts';
@@ -143,7 +143,7 @@ export class NodeService implements Service {
     try {
       return this.#roleOf(argument);
     } catch (cause) {
-      throw new ConsensusError('PERMISSION_DENIED', 'the role that this call needs cannot be determined', cause);
+      throw new PermissionDeniedError('the role that this call needs cannot be determined', cause);
     }
   }
 

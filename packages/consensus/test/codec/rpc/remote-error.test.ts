@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { SAMPLE_ERRORS } from '../../../../../test/support/sample-errors.ts';
 import {
   ApplyFailedError,
   BusyError,
-  ConsensusError,
+  type ConsensusError,
   CorruptionError,
   ERROR_CODES,
   FatalError,
@@ -55,6 +56,7 @@ describe('a remote error', () => {
     new ApplyFailedError({ term: 3, index: 9 }, true, { name: 'Stock', message: 'none', fields: { left: [0] } }),
     new ApplyFailedError({ term: 3, index: 9 }, false, { name: 'Error', message: '', fields: {} }),
     new TimeoutError('propose', 5000),
+    new TimeoutError('the write lease was lost', null),
     new QuorumNotEnoughError([1, 2, 3], [2]),
     new LeaseExpiredError('the lease ran out'),
     new IndeterminateError('leadership was lost', { logId: { term: 3, index: 9 }, leaderId: 3, leaderNode }),
@@ -129,16 +131,31 @@ describe('a remote error', () => {
 
   test('never claims that a retry is safe when the peer did not', () => {
     for (const code of Object.keys(ERROR_CODES) as ErrorCode[]) {
-      const arrived = afterTransfer(new ConsensusError(code, 'what happened'));
+      const arrived = afterTransfer(SAMPLE_ERRORS[code]());
       if (ERROR_CODES[code] !== 'safe') {
         assert.notEqual(arrived.retry, 'safe', code);
       }
       if (arrived.code !== 'INDETERMINATE' && arrived.code !== 'UNREACHABLE') {
         assert.equal(arrived.code, code);
-        assert.equal(arrived.message, 'what happened');
+        assert.equal(arrived.message, SAMPLE_ERRORS[code]().message);
       }
     }
     assert.equal(afterTransfer(new IndeterminateError('lost'), false).code, 'INDETERMINATE');
+  });
+
+  test('keeps its class and fields, unless it is a failure of the peer itself', () => {
+    const ofPeer = ['UNREACHABLE', 'STORAGE', 'CORRUPTION', 'REPLAY_DIFFERS', 'FATAL', 'STOPPED'];
+    for (const [, create] of Object.entries(SAMPLE_ERRORS).filter(([code]) => !ofPeer.includes(code))) {
+      assert.deepEqual(afterTransfer(create()), create());
+    }
+  });
+
+  test('has all its fields if release 0.3.0 has sent no details', () => {
+    for (const code of ['CONFIG', 'NO_CLUSTER', 'CHANGE_IN_PROGRESS', 'ALREADY_INITIALIZED', 'IDENTITY'] as const) {
+      const arrived = fromRemoteFailure({ code, message: 'm', details: {} }, peer);
+      assert.deepEqual([arrived.code, Object.keys(arrived)], [code, Object.keys(SAMPLE_ERRORS[code]())]);
+      assert.ok(!Object.values(arrived).includes(undefined));
+    }
   });
 
   test('counts as a failure of the peer when its details are invalid', () => {

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ConsensusError, ERROR_CODES, IndeterminateError, InvalidRequestError, NoSpaceError } from 'zlayer-consensus';
+import { ERROR_CODES, IndeterminateError, InvalidRequestError, NoSpaceError, StoppedError } from 'zlayer-consensus';
 import { type AppLimits, appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { z } from 'zod';
+import { SAMPLE_ERRORS } from '../../../../../test/support/sample-errors.ts';
 import { eventsOf, failureOf, sameType, startReleases } from './support.ts';
 
 const { command, query, effect, define } = appBuilder(() => new Map<string, number>());
@@ -352,7 +353,7 @@ describe('httpStatus', () => {
       [new NoSpaceError([1], 1), 507],
       [Object.assign(new Error('of a framework'), { statusCode: 415 }), 415],
       [Object.assign(new Error('of the system'), { code: 'ENOENT' }), 500],
-      [new Error('of a handler', { cause: new ConsensusError('STOPPED', '') }), 500],
+      [new Error('of a handler', { cause: new StoppedError(null, '') }), 500],
       [Object.assign(new Error('of another library'), { code: 'TIMEOUT' }), 500],
       [undefined, 500],
     ] as const;
@@ -365,7 +366,7 @@ describe('httpStatus', () => {
   test('returns 503 only if the request was not applied', () => {
     // Safe: these are the keys of the table.
     for (const code of Object.keys(ERROR_CODES) as (keyof typeof ERROR_CODES)[]) {
-      const status = httpStatus(new ConsensusError(code, ''));
+      const status = httpStatus(SAMPLE_ERRORS[code]());
       assert.ok(status >= 400 && (status !== 503 || ERROR_CODES[code] === 'safe' || code === 'NO_CLUSTER'), code);
     }
   });

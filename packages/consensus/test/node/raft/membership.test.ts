@@ -180,7 +180,7 @@ describe('membership changes', () => {
     await raft.wait().logIndex(lastLogIndex + 1);
     const error = await raft.changeMembership([1]).catch((e: unknown) => e);
     assert.ok(error instanceof ChangeInProgressError);
-    assert.equal(error.pending.index, lastLogIndex + 1);
+    assert.equal(error.pending?.index, lastLogIndex + 1);
     cluster.heal();
     await pending;
   });

@@ -234,7 +234,6 @@ export type SerializedError =
       readonly type: 'ours';
       readonly kind: Pick<ConsensusError, 'code' | 'retry'>;
       readonly fields: object;
-      readonly hasSubclass: boolean;
     });
 
 interface Explanation {
@@ -254,8 +253,7 @@ export function serializeError(error: unknown, depth = 0): SerializedError {
   if (ConsensusError.is(error)) {
     const all = { ...error };
     const fields = isCloneable(all) ? all : Object.fromEntries(Object.entries(all).filter(isCloneable));
-    const hasSubclass = error instanceof classOf(error);
-    return { type: 'ours', kind: { code: error.code, retry: error.retry }, ...explain(error), fields, hasSubclass };
+    return { type: 'ours', kind: { code: error.code, retry: error.retry }, ...explain(error), fields };
   }
   const code = isError(error) && 'code' in error && typeof error.code === 'string' ? error.code : null;
   const cloneable = isCloneable(error) ? error : new Error(isError(error) ? error.message : describeValue(error));
@@ -267,8 +265,9 @@ export function deserializeError(sent: SerializedError): unknown {
     return sent.code === null ? sent.error : Object.assign(Object(sent.error), { code: sent.code });
   }
   const cause = sent.cause && deserializeError(sent.cause);
-  const error = Object.assign(new ConsensusError(sent.kind, sent.message, cause), sent.fields);
-  return sent.hasSubclass ? Object.setPrototypeOf(error, classOf(error).prototype) : error;
+  // The constructors of the subclasses differ, and do nothing but set the fields.
+  const error = Object.assign(Reflect.construct(ConsensusError, [sent.kind, sent.message, cause]), sent.fields);
+  return Object.setPrototypeOf(error, classOf(error).prototype);
 }
 
 function isCloneable(value: unknown): boolean {

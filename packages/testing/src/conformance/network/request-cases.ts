@@ -145,10 +145,10 @@ export async function handshakeCallsBack(fixture: NetworkFixture): Promise<void>
   assertResponse(await one.network.handshake(two.addr, options), two.handler);
   assert.deepEqual(two.handler.callers.items, [caller]);
   two.handler.callBackRefusal = new PeerRefusedError('address', `node 2 cannot reach node 1`);
-  await assert.rejects(one.network.handshake(two.addr, options), (error) => {
-    const { code, reason, message } = error as PeerRefusedError;
-    assert.deepEqual([code, reason, message], ['PEER_REFUSED', 'address', `node 2 cannot reach node 1`]);
-    return true;
+  await assert.rejects(one.network.handshake(two.addr, options), {
+    code: 'PEER_REFUSED',
+    reason: 'address',
+    message: 'node 2 cannot reach node 1',
   });
 }
 

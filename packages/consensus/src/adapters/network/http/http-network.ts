@@ -2,7 +2,7 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { abortable } from '../../../base/abort.ts';
-import { ConsensusError, type PeerRefusedError, UnreachableError } from '../../../base/errors.ts';
+import { ConsensusError, UnreachableError } from '../../../base/errors.ts';
 import type { TimerHandle } from '../../../base/ports/clock.ts';
 import type {
   HandshakeOptions,
@@ -368,5 +368,5 @@ function isRejection(error: Error): boolean {
  */
 function isFinal(error: Error): boolean {
   // Only `PeerRefusedError` has a `reason`. `instanceof` would miss an error from another copy of this package.
-  return isRejection(error) && (error as PeerRefusedError).reason !== 'node';
+  return isRejection(error) && !(ConsensusError.is(error) && error.code === 'PEER_REFUSED' && error.reason === 'node');
 }

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { ConfigError, ConsensusError, ProtocolError } from '../../../base/errors.ts';
+import { ConfigError, type ConsensusError, ProtocolError, UnreachableError } from '../../../base/errors.ts';
 import { checkRole, limitRole } from '../../../base/ports/access.ts';
 import { isClientId } from '../../../base/ports/network.ts';
 import type { Observer } from '../../../base/ports/telemetry.ts';
@@ -106,7 +106,7 @@ class HttpService {
   };
 
   readonly close = async (): Promise<void> => {
-    this.#closing.abort(new ConsensusError('UNREACHABLE', 'the node is stopping'));
+    this.#closing.abort(new UnreachableError(null, 'the node is stopping'));
     this.#streams.close();
   };
 
@@ -188,7 +188,7 @@ class HttpService {
 }
 
 function notServing(): ConsensusError {
-  return new ConsensusError('UNREACHABLE', 'the node is starting or stopping; retry later');
+  return new UnreachableError(null, 'the node is starting or stopping; retry later');
 }
 
 function send(response: ServerResponse, status: number, headers: HttpHeaders, body: Uint8Array): void {

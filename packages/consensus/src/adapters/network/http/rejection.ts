@@ -1,13 +1,7 @@
 /**
  * Classifies the requests that a service rejects: the metric label, the HTTP status, and the error that is returned.
  */
-import {
-  ConsensusError,
-  type ErrorCode,
-  type PeerRefusedError,
-  type PeerRefusedReason,
-  UnauthenticatedError,
-} from '../../../base/errors.ts';
+import { ConsensusError, type ErrorCode, type PeerRefusedReason, UnauthenticatedError } from '../../../base/errors.ts';
 import { isError } from '../../../base/realm.ts';
 
 export type HttpHeaders = Readonly<Record<string, string>>;
@@ -82,6 +76,6 @@ export function toRejection(error: unknown): HttpRejection {
     return new HttpRejection('failed', isError(error) ? error : new Error(String(error)));
   }
   // Check the code and not the class, because the error may come from another copy of this package.
-  const kind = error.code === 'PEER_REFUSED' ? (error as PeerRefusedError).reason : KINDS[error.code];
+  const kind = error.code === 'PEER_REFUSED' ? error.reason : KINDS[error.code];
   return new HttpRejection(kind ?? 'failed', error);
 }

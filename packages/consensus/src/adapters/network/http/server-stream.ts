@@ -2,7 +2,13 @@
 
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { BusyError, ConsensusError, PayloadTooLargeError, ProtocolError } from '../../../base/errors.ts';
+import {
+  BusyError,
+  ConsensusError,
+  PayloadTooLargeError,
+  ProtocolError,
+  UnreachableError,
+} from '../../../base/errors.ts';
 import type { Caller } from '../../../base/ports/access.ts';
 import {
   type Envelope,
@@ -118,7 +124,7 @@ export class ServerStream implements PeerStream {
     const { request, streams, caller } = this.#options;
     const { frameTimeoutMs } = streams.config;
     if (!caller.isAnonymous && isWithdrawn(request, streams.config, caller)) {
-      this.reject(new ConsensusError('UNREACHABLE', 'the credential that opened this stream is no longer accepted'));
+      this.reject(new UnreachableError(null, 'the credential that opened this stream is no longer accepted'));
     }
     const { bufferedBytes, isBlocked } = this.#receiver;
     const isStalled = !this.#hasReceivedFrame && (bufferedBytes > 0 || isBlocked);
@@ -128,7 +134,7 @@ export class ServerStream implements PeerStream {
     this.#stalledMs = isStalled ? this.#stalledMs + lostMs : 0;
     if (this.#stalledMs >= frameTimeoutMs) {
       const what = isBlocked ? 'responses were not read' : 'a frame was not finished';
-      this.reject(new ConsensusError('UNREACHABLE', `${what} within ${frameTimeoutMs} ms`));
+      this.reject(new UnreachableError(null, `${what} within ${frameTimeoutMs} ms`));
     }
   }
 
@@ -364,7 +370,7 @@ export class PeerStreams {
     const { maxStreams, maxStreamsPerPeer } = this.config;
     const own = [...this.#streams].filter((stream) => stream.from === from);
     for (const stream of own.slice(0, Math.max(0, own.length + 1 - maxStreamsPerPeer))) {
-      stream.reject(new ConsensusError('UNREACHABLE', `node ${from} has opened a newer stream`));
+      stream.reject(new UnreachableError(null, `node ${from} has opened a newer stream`));
     }
     if (this.#streams.size >= maxStreams * shareOf(from)) {
       throw new BusyError('maxStreams', `${this.#streams.size} streams are already open; retry later`);
