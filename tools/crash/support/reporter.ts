@@ -42,6 +42,7 @@ export function reportingFileSystem(reporter: Reporter): FileSystem {
   };
   return {
     makeDirectory: (path) => reported('make-directory', () => systemFileSystem.makeDirectory(path)),
+    exists: (path) => systemFileSystem.exists(path),
     list: (path) => systemFileSystem.list(path),
     openForReading: (path) => systemFileSystem.openForReading(path),
     openForWriting: (path) =>

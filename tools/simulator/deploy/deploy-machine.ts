@@ -154,7 +154,7 @@ export class DeployMachine {
     const { oracle } = this;
     const { snapshotStore } = storage;
     const [snapshot, restore] = [stateMachine.snapshot.bind(stateMachine), stateMachine.restore.bind(stateMachine)];
-    const saveBackup = snapshotStore.saveBackup?.bind(snapshotStore);
+    const saveBackup = snapshotStore.saveBackup.bind(snapshotStore);
     stateMachine.snapshot = (applied) => {
       oracle.viewed(applied.lastApplied.index, ledgerOf(stateMachine));
       return snapshot(applied);
@@ -166,7 +166,7 @@ export class DeployMachine {
       return restore(...args);
     };
     snapshotStore.saveBackup = async (reader, source) => {
-      const location = await saveBackup?.(reader, source);
+      const location = await saveBackup(reader, source);
       oracle.saved(reader.snapshot.meta.lastLogId.index);
       return location ?? '';
     };

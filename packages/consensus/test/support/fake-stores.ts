@@ -161,9 +161,11 @@ export class FakeSnapshotStore implements SnapshotStore {
     });
   }
 
-  async saveBackup(snapshot: SnapshotReader, source: StoreIdentity): Promise<string> {
-    return (await this.inner.saveBackup?.(snapshot, source)) ?? '';
-  }
+  readonly saveChecksum: SnapshotStore['saveChecksum'] = (checksum) => this.inner.saveChecksum(checksum);
+  readonly loadChecksum: SnapshotStore['loadChecksum'] = () => this.inner.loadChecksum();
+  readonly saveVerdict: SnapshotStore['saveVerdict'] = (verdict) => this.inner.saveVerdict(verdict);
+  readonly loadVerdict: SnapshotStore['loadVerdict'] = () => this.inner.loadVerdict();
+  readonly saveBackup: SnapshotStore['saveBackup'] = (reader, source) => this.inner.saveBackup(reader, source);
 
   async close(): Promise<void> {
     await this.gate.enter('close');

@@ -49,7 +49,7 @@ interface Unfinished {
 
 export class GroupSnapshotStore implements SnapshotStore {
   readonly isDurable: boolean;
-  readonly saveBackup?: NonNullable<SnapshotStore['saveBackup']>;
+  readonly saveBackup: SnapshotStore['saveBackup'];
   readonly freeBytes?: () => Promise<number>;
   readonly #groupOf: () => OpenGroup | null;
   #group: OpenGroup | null = null;
@@ -68,16 +68,14 @@ export class GroupSnapshotStore implements SnapshotStore {
   constructor(
     { isDurable, freeBytes }: Pick<SnapshotStore, 'isDurable' | 'freeBytes'>,
     groupOf: () => OpenGroup | null,
-    saveBackup?: SnapshotStore['saveBackup'],
+    saveBackup: SnapshotStore['saveBackup'],
   ) {
     this.isDurable = isDurable;
     if (freeBytes !== undefined) {
       this.freeBytes = freeBytes;
     }
     this.#groupOf = groupOf;
-    if (saveBackup !== undefined) {
-      this.saveBackup = saveBackup;
-    }
+    this.saveBackup = saveBackup;
   }
 
   /** @throws CorruptionError if the latest snapshot is missing or corrupt */

@@ -2,7 +2,7 @@
 
 import { join, resolve } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
-import { CorruptionError, StorageError } from 'zlayer-consensus';
+import { CorruptionError, SnapshotError, StorageError } from 'zlayer-consensus';
 import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
 import type {
   Entry,
@@ -170,13 +170,14 @@ export class SharedLog {
    * snapshot store too. Opening it rejects with a `CorruptionError` if the group is corrupt.
    * @param initial Used if the group has no record. It becomes durable with the next write, or at `close`.
    * @param beforeAppend Called for each append. What it writes to this log precedes the entries.
-   * @param saveBackup See `SnapshotStore.saveBackup`.
+   * @param saveBackup See `SnapshotStore.saveBackup`. Only a caller that runs no replica may omit it.
    */
   storage(
     group: GroupId,
     initial: InitialGroup,
     beforeAppend?: () => void,
-    saveBackup?: GroupSnapshotStore['saveBackup'],
+    saveBackup: GroupSnapshotStore['saveBackup'] = () =>
+      Promise.reject(new SnapshotError(`the stores of group ${group} were opened without a place for backups`)),
   ): NodeStorage {
     checkGroupId(group);
     const { isDurable, freeBytes } = this.#options.log;

@@ -1,4 +1,5 @@
 import { describe, test } from 'node:test';
+import { MemSnapshotStore } from 'zlayer-consensus/storage/memory';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
 import type { LogStore, LogStoreOpenOptions } from '../../../consensus/src/base/ports/log-store.ts';
 import type { NodeStorage } from '../../../consensus/src/base/ports/node-storage.ts';
@@ -39,7 +40,9 @@ class Host {
       const store = log.storage(group, INITIAL).logStore;
       this.#neighbours.push({ store, lastIndex: (await store.open(options)).lastLogId.index });
     }
-    this.#storage = log.storage(GROUP, { ...INITIAL, instanceId: options.newInstanceId });
+    const backups = new MemSnapshotStore();
+    const initial = { ...INITIAL, instanceId: options.newInstanceId };
+    this.#storage = log.storage(GROUP, initial, undefined, (reader) => backups.saveBackup(reader));
     return await this.#storage.logStore.open(options);
   }
 
@@ -91,6 +94,11 @@ function snapshotStoreOn(host: Host): SnapshotStore {
       return host.storage.snapshotStore.create(meta, codecId);
     },
     latest: () => host.storage.snapshotStore.latest(),
+    saveChecksum: (checksum) => host.storage.snapshotStore.saveChecksum(checksum),
+    loadChecksum: () => host.storage.snapshotStore.loadChecksum(),
+    saveVerdict: (verdict) => host.storage.snapshotStore.saveVerdict(verdict),
+    loadVerdict: () => host.storage.snapshotStore.loadVerdict(),
+    saveBackup: (reader, source) => host.storage.snapshotStore.saveBackup(reader, source),
     close: () => host.close(),
   };
 }

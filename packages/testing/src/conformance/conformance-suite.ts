@@ -16,10 +16,11 @@ export interface ConformanceCase {
   readonly run: () => Promise<void>;
 }
 
-/** A case that is skipped because it needs a capability that was not declared. */
+/** A case that is skipped because it needs a capability that was not declared, or a member of a port that may be untested. */
 export interface NotCovered {
+  /** The name of the case, or the port and its member, such as `LogStore.checkFiles`. */
   readonly name: string;
-  /** Names the missing option or capability. */
+  /** For a case, it names the missing option or capability. */
   readonly reason: string;
 }
 
@@ -27,7 +28,7 @@ export interface NotCovered {
 export interface ConformanceSuite extends Iterable<ConformanceCase> {
   /** The cases to run. */
   readonly cases: readonly ConformanceCase[];
-  /** The skipped cases. The behaviours that they describe remain untested. */
+  /** What remains untested: the skipped cases, followed by the members of the ports that the cases may not test. */
   readonly notCovered: readonly NotCovered[];
 }
 
@@ -65,6 +66,7 @@ export interface CheckGroup<Context> {
 export function makeSuite<Context extends CaseContext>(
   groups: readonly CheckGroup<Context>[],
   createContext: () => Promise<Context>,
+  untestedMembers: readonly NotCovered[],
 ): ConformanceSuite {
   const cases: ConformanceCase[] = [];
   const notCovered: NotCovered[] = [];
@@ -77,6 +79,7 @@ export function makeSuite<Context extends CaseContext>(
       }
     }
   }
+  notCovered.push(...untestedMembers);
   return { cases, notCovered, [Symbol.iterator]: () => cases[Symbol.iterator]() };
 }
 

@@ -8,6 +8,7 @@ import { msgpackCodec } from 'zlayer-consensus';
 import { MemSnapshotStore } from 'zlayer-consensus/storage/memory';
 import { DurableKv } from '../../../../test/support/durable-kv.ts';
 import type { KvRequest, KvResponse, KvState } from '../../../../test/support/kv.ts';
+import { skippedCases } from '../../../../test/support/skipped-cases.ts';
 import { SimulatedFixture } from '../../../consensus/test/adapters/storage/snapshots/simulated-fixture.ts';
 import { diskFixture, MemoryFixture } from '../../../consensus/test/adapters/storage/wal/conformance-fixtures.ts';
 import { LMDB_SUITE_OPTIONS } from '../../../lmdb/test/state/conformance-fixture.ts';
@@ -79,8 +80,8 @@ function runByCapability(
     );
   }
   test(`${title}: every case is registered, under a unique name`, () => {
-    const { cases, notCovered } = createSuite({ persistent: true }, 'basic');
-    assert.equal(registered.size, cases.length + notCovered.length);
+    const suite = createSuite({ persistent: true }, 'basic');
+    assert.equal(registered.size, suite.cases.length + skippedCases(suite).length);
   });
 }
 

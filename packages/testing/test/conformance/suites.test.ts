@@ -1,8 +1,10 @@
 /** Tests what the suites skip, accept and report. Mutants test that their cases detect bugs. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { CorruptionError, msgpackCodec } from 'zlayer-consensus';
+import { ConsensusNodeBuilder, CorruptionError, msgpackCodec } from 'zlayer-consensus';
+import { MemHub } from 'zlayer-consensus/network/memory';
 import { MemLogStore, MemSnapshotStore, MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { skippedCases } from '../../../../test/support/skipped-cases.ts';
 import { forEachCrashPoint } from '../../src/conformance/crash-points.ts';
 import {
   type CapabilityOptions,
@@ -15,8 +17,8 @@ import {
 describe('notCovered', () => {
   const create = () => assert.fail('listing the cases must not create a fixture');
   const requests = { codec: msgpackCodec<number, number>(), makeRequest: () => 1, makeFailingRequest: () => 0 };
-  const reasonsOf = ({ notCovered }: ConformanceSuite) =>
-    [...new Set(notCovered.map(({ reason }) => /\((.+)\)$/.exec(reason)?.[1]))].toSorted();
+  const reasonsOf = (suite: ConformanceSuite) =>
+    [...new Set(skippedCases(suite).map(({ reason }) => /\((.+)\)$/.exec(reason)?.[1]))].toSorted();
 
   for (const [makeSuite, optional] of [
     [logStoreSuite, ['corruption', 'crash', 'faults', 'lock']],
@@ -35,6 +37,14 @@ describe('notCovered', () => {
       assert.deepEqual(reasons({ persistent: true, capabilities: [...optional, 'crash-points'] }), []);
     });
   }
+
+  test('names the members that no case tests', () => {
+    const names = snapshotStoreSuite({ create, persistent: true }).notCovered.map(({ name }) => name);
+    assert.deepEqual(
+      [names.includes('SnapshotStore.remove'), names.includes('SnapshotStore.saveVerdict')],
+      [true, false],
+    );
+  });
 
   test('has the cases that need a failing request', () => {
     const suite = stateMachineSuite({ ...requests, create, persistent: false, makeFailingRequest: null });
@@ -149,4 +159,27 @@ function runCase(suite: ConformanceSuite, words: string): Promise<void> {
   const found = [...suite].find(({ name }) => name.includes(words));
   assert.ok(found !== undefined, `no case is named '${words}'`);
   return found.run();
+}
+
+for (const [method, result] of [
+  ['saveVerdict', undefined],
+  ['loadVerdict', null],
+  ['saveChecksum', undefined],
+  ['loadChecksum', null],
+  ['saveBackup', 'nowhere'],
+] as const) {
+  test(`the suite rejects a snapshot store whose ${method} does nothing`, async () => {
+    const create = () => ({ make: () => Object.assign(new MemSnapshotStore(), { [method]: async () => result }) });
+    const { cases } = snapshotStoreSuite({ create, persistent: false });
+    const outcomes = await Promise.allSettled(cases.map(({ run }) => run()));
+    assert.equal(outcomes.filter(({ status }) => status === 'rejected').length, 1);
+  });
+
+  test(`a node refuses a snapshot store without ${method}`, async () => {
+    const snapshotStore = Object.assign(new MemSnapshotStore(), { [method]: undefined });
+    const stateMachine = new MemStateMachine({ initialState: () => ({}), apply: () => null });
+    const storage = { logStore: new MemLogStore(), snapshotStore };
+    const building = new ConsensusNodeBuilder(1, 'a:1').buildWith(storage, stateMachine, new MemHub().network('a:1'));
+    await assert.rejects(building, { code: 'CONFIG', message: new RegExp(`must have ${method}$`) });
+  });
 }

@@ -35,7 +35,7 @@ export function checkedFileSystem(inner: FileSystem): FileSystem {
   return {
     makeDirectory: (path) => attempt('create the directory', path, () => inner.makeDirectory(path)),
     list: (path) => attempt('list it', path, () => inner.list(path)),
-    exists: (path) => attempt('check it', path, async () => (await inner.exists?.(path)) ?? true),
+    exists: (path) => attempt('check it', path, () => inner.exists(path)),
     openForReading: async (path) => checked(path, await attempt('open it', path, () => inner.openForReading(path))),
     openForWriting: async (path) => checked(path, await attempt('open it', path, () => inner.openForWriting(path))),
     openForDurableWriting: async (path) =>

@@ -32,7 +32,7 @@ export interface FileSystem {
   /** Returns the names in the directory, sorted. */
   list(path: string): Promise<readonly string[]>;
   /** Resolves with true if a file or directory exists at `path`. Must not need a file descriptor. */
-  exists?(path: string): Promise<boolean>;
+  exists(path: string): Promise<boolean>;
   /** Opens an existing file for reading. Rejects with `ENOENT` if it does not exist. */
   openForReading(path: string): Promise<OpenFile>;
   /** Opens a file for reading and writing without truncating it. Creates the file if it does not exist. */

@@ -99,26 +99,26 @@ export interface SnapshotStore {
   /**
    * Replaces the saved checksum of the state, against which the replay after a crash is checked. It is called up to a
    * few times per second, and need not survive a power cut. `null` removes the checksum, which must be durable. Calls
-   * take effect in order. Without this method and `loadChecksum`, the replay is not compared.
+   * take effect in order.
    */
-  saveChecksum?(checksum: StateChecksum | null): Promise<void>;
-  /** Returns the last checksum that was saved or an earlier one; `null` if there is none. */
-  loadChecksum?(): Promise<StateChecksum | null>;
+  saveChecksum(checksum: StateChecksum | null): Promise<void>;
+  /** Returns the last checksum that was saved, or after a crash an earlier one; `null` if there is none. */
+  loadChecksum(): Promise<StateChecksum | null>;
   /**
-   * Durably and atomically replaces the verdict on the state; `null` removes it. Calls take effect in order. Without this
-   * method and `loadVerdict`, a restart forgets that the state has diverged.
+   * Durably and atomically replaces the verdict on the state; `null` removes it. Calls take effect in order.
+   * A node stays fenced after a restart only because of it.
    */
-  saveVerdict?(verdict: StateVerdict | null): Promise<void>;
+  saveVerdict(verdict: StateVerdict | null): Promise<void>;
   /**
    * Returns the last verdict that was saved; `null` if there is none.
    * @throws CorruptionError if it is unreadable, which fences the node
    */
-  loadVerdict?(): Promise<StateVerdict | null>;
+  loadVerdict(): Promise<StateVerdict | null>;
   /**
    * Durably copies one of this store's snapshots to a new backup of the node `source`, which the store never removes.
-   * Resolves with its location, such as a file path. Without this method, a state that differs cannot be replaced.
+   * Resolves with its location, such as a file path. The node calls it before a state that differs is replaced.
    */
-  saveBackup?(snapshot: SnapshotReader, source: StoreIdentity): Promise<string>;
+  saveBackup(snapshot: SnapshotReader, source: StoreIdentity): Promise<string>;
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
   /** See `LogStore.freeBytes`. */

@@ -78,7 +78,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
     throw isLibraryError(error) ? error : fatalError(nodeId, error);
   });
-  const verdict = await Promise.resolve(snapshotStore.loadVerdict?.() ?? null).then(decodeVerdict, (error: unknown) => {
+  const verdict = await snapshotStore.loadVerdict().then(decodeVerdict, (error: unknown) => {
     if (corruptionIn(error) === null) {
       throw error;
     }

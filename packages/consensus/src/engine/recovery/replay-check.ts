@@ -42,7 +42,7 @@ export class ReplayCheck {
   /** Prepares the check of a replay from the state's current position. */
   static async load(deps: ReplayCheckDeps, committed: LogId): Promise<ReplayCheck> {
     const { logStore, snapshotStore, stateMachine } = deps;
-    const saved = (await snapshotStore.loadChecksum?.()) ?? null;
+    const saved = await snapshotStore.loadChecksum();
     if (saved === null || saved.at.index <= stateMachine.applied().lastApplied.index) {
       return new ReplayCheck(deps, committed, null);
     }

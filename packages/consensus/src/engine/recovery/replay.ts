@@ -73,7 +73,7 @@ export async function replay(
     return result;
   }
   // The accepted result becomes the start of the next replay, so that the override is needed only once.
-  await snapshotStore.saveChecksum?.(null);
+  await snapshotStore.saveChecksum(null);
   return await buildSnapshot(deps).then(
     (snapshot) => ({ snapshot: snapshot ?? result.snapshot, logBytes: 0 }),
     (error: unknown) => {

@@ -259,7 +259,7 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
       });
       await amendLog(paths.log, identity, writes);
       // This comes last: without its verdict, a node that is still a member of the old cluster would serve there.
-      if (await systemFileSystem.exists?.(paths.snapshots)) {
+      if (await systemFileSystem.exists(paths.snapshots)) {
         await writeVerdict(verdictFile(paths, identity), null);
       }
     }
@@ -295,7 +295,7 @@ function verdictFile(paths: StoragePaths, identity: StoreIdentity): ChecksumFile
 }
 
 async function storedVerdict(paths: StoragePaths, identity: StoreIdentity): Promise<Verdict> {
-  if (!(await systemFileSystem.exists?.(paths.snapshots))) {
+  if (!(await systemFileSystem.exists(paths.snapshots))) {
     return TRUSTED;
   }
   return await readVerdict(verdictFile(paths, identity)).then(decodeVerdict, (error: unknown) => {

@@ -148,7 +148,7 @@ for (const [kind, open] of Object.entries(KINDS)) {
       const payAndCrash = async ({ node, pay }: Service): Promise<void> => {
         await Promise.allSettled([false, true, false, false].map(pay));
         const { snapshotStore } = node.raft.runtime;
-        await until(async () => (await snapshotStore.loadChecksum?.())?.at.index === node.metrics().lastLogIndex);
+        await until(async () => (await snapshotStore.loadChecksum())?.at.index === node.metrics().lastLogIndex);
         cpSync(directory, join(root, 'copy'), { recursive: true, filter: (path) => !isLock(path) });
         await node.shutdown();
         rmSync(directory, { recursive: true });

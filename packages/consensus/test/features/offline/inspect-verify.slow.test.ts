@@ -25,9 +25,7 @@ describe('inspectStorage', () => {
     const { clusterId, instanceId, lastLogIndex, currentTerm } = running.node.metrics();
     // An idle node saves its commit position and its checksum, and then writes nothing more.
     await until(async () => (await inspectStorage({ directory })).log.savedCommitted.index >= lastLogIndex);
-    await until(
-      async () => (await running.node.raft.runtime.snapshotStore.loadChecksum?.())?.at.index === lastLogIndex,
-    );
+    await until(async () => (await running.node.raft.runtime.snapshotStore.loadChecksum())?.at.index === lastLogIndex);
     const before = await contentOf(directory);
     const report = await inspectStorage({ directory });
     assert.deepEqual(await contentOf(directory), before);

@@ -3,6 +3,7 @@
 import { checkOptions } from 'zlayer-consensus/toolkit';
 import { type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
 import { SUITE_OPTIONS, skipReasonFor } from '../fixture.ts';
+import { UNTESTED_LOG_STORE } from '../port-members.ts';
 import { batchChecks, reopenedBatchChecks } from './batch-cases.ts';
 import type { LogStoreSuiteOptions } from './context.ts';
 import { LogStoreContext } from './context.ts';
@@ -56,5 +57,6 @@ export function logStoreSuite(options: LogStoreSuiteOptions): ConformanceSuite {
       { checks: corruptionChecks, skipReason: skipReasonFor(options, 'corruption') },
     ],
     () => LogStoreContext.create(options),
+    UNTESTED_LOG_STORE,
   );
 }

@@ -1,6 +1,7 @@
 /** The contract of the `Network` port as runnable test cases. */
 import { checkOptions, FUNCTION, required } from 'zlayer-consensus/toolkit';
 import { type Checks, type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
+import { UNTESTED_NETWORK } from '../port-members.ts';
 import type { NetworkFixture, NetworkSuiteOptions } from './fixture.ts';
 import * as messages from './message-cases.ts';
 import * as calls from './request-cases.ts';
@@ -39,5 +40,5 @@ const CHECKS: Checks<NetworkFixture> = {
  */
 export function networkSuite(options: NetworkSuiteOptions): ConformanceSuite {
   checkOptions('networkSuite', options, { create: required(FUNCTION) });
-  return makeSuite([{ checks: CHECKS, skipReason: null }], options.create);
+  return makeSuite([{ checks: CHECKS, skipReason: null }], options.create, UNTESTED_NETWORK);
 }

@@ -18,6 +18,13 @@ import {
 } from './context.ts';
 
 export const snapshotChecks: Checks<SnapshotStoreContext> = {
+  'finds its files while they exist, also after a snapshot was replaced': async ({ store }) => {
+    for (const index of [10, 20]) {
+      await publishSnapshot(store, sampleSnapshot(index, 100));
+      await assert.doesNotReject(async () => await store.checkFiles?.());
+    }
+  },
+
   'starts without a snapshot': async ({ store, found }) => {
     assert.equal(found, null);
     await expectLatest(store, null);

@@ -3,6 +3,7 @@
 import { checkOptions, FUNCTION, POSITIVE, required } from 'zlayer-consensus/toolkit';
 import { type CheckGroup, type ConformanceSuite, makeSuite } from '../conformance-suite.ts';
 import { type FixtureCapability, SUITE_OPTIONS, skipReasonFor } from '../fixture.ts';
+import { UNTESTED_STATE_MACHINE } from '../port-members.ts';
 import { applyChecks, failingApplyChecks, reopenedApplyChecks } from './apply-cases.ts';
 import { StateMachineContext, type StateMachineSuiteOptions } from './context.ts';
 import { stateCrashChecks, stateCrashPointChecks, stateFaultChecks, stateLockChecks } from './crash-cases.ts';
@@ -39,5 +40,5 @@ export function stateMachineSuite<Request, Response>(
     { checks: stateCrashPointChecks, skipReason: skipReason('crash', 'crash-points') },
     { checks: stateFaultChecks, skipReason: skipReason('faults') },
   ];
-  return makeSuite(groups, () => StateMachineContext.create(options));
+  return makeSuite(groups, () => StateMachineContext.create(options), UNTESTED_STATE_MACHINE);
 }

@@ -172,7 +172,7 @@ function asDirectory(node: MemNode | undefined, operation: DiskOperation): MemDi
   return node;
 }
 
-function walk(root: MemDirectory, names: readonly string[]): MemNode | undefined {
+export function walk(root: MemDirectory, names: readonly string[]): MemNode | undefined {
   let node: MemNode | undefined = root;
   for (const name of names) {
     if (node?.type !== 'directory') {

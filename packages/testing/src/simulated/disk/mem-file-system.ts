@@ -13,6 +13,7 @@ import {
   MemFile,
   type MemNode,
   namesOf,
+  walk,
 } from './mem-file-system-tree.ts';
 
 export interface MemFileSystemOptions {
@@ -129,6 +130,12 @@ export class MemFileSystem implements FileSystem {
 
   async list(path: string): Promise<readonly string[]> {
     return findDirectory(this.#root, await this.#begin('list', path)).names;
+  }
+
+  /** Like a lookup in the kernel's cache, it takes no time and is not subject to faults. */
+  async exists(path: string): Promise<boolean> {
+    this.#checkAlive({ type: 'list', path, bytes: 0 });
+    return walk(this.#root, namesOf(path)) !== undefined;
   }
 
   async openForReading(path: string): Promise<OpenFile> {

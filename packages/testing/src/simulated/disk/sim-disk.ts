@@ -35,6 +35,7 @@ function processFileSystem(inner: FileSystem, process: SimProcess, conditions: D
   const opened = async (open: () => Promise<OpenFile>): Promise<OpenFile> => processFile(await alive(open), alive);
   return {
     makeDirectory: (path) => alive(() => inner.makeDirectory(path)),
+    exists: (path) => alive(() => inner.exists(path)),
     list: (path) => alive(() => inner.list(path)),
     openForReading: (path) => opened(() => inner.openForReading(path)),
     openForWriting: (path) => opened(() => inner.openForWriting(path)),

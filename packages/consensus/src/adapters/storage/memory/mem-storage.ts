@@ -11,6 +11,7 @@ import type {
   StateVerdict,
   StoredSnapshot,
 } from '../../../base/ports/snapshot-store.ts';
+import type { StateChecksum } from '../../../base/ports/state-machine.ts';
 import { checkAdoption, checkOwner } from '../../../base/storage/store-identity.ts';
 import { crcOf } from '../../../codec/crc.ts';
 import { canFollow, type Entry, entryBytes, lastLogIdOf } from '../../../core/entry.ts';
@@ -213,6 +214,7 @@ export class MemSnapshotStore implements SnapshotStore {
   /** The states that were saved before they were replaced, by location. They stay until the application deletes them. */
   readonly backups: Map<string, SnapshotReader> = new Map();
   #backupCount = 0;
+  #checksum: StateChecksum | null = null;
   #verdict: StateVerdict | null = null;
   #isOpen = false;
   #latest: Complete | null = null;
@@ -252,6 +254,15 @@ export class MemSnapshotStore implements SnapshotStore {
   async latest(): Promise<SnapshotReader | null> {
     this.#checkOpen('latest');
     return this.#latest === null ? null : new MemSnapshotReader(this.#latest);
+  }
+
+  async saveChecksum(checksum: StateChecksum | null): Promise<void> {
+    this.#checkOpen('saveChecksum');
+    this.#checksum = checksum;
+  }
+
+  async loadChecksum(): Promise<StateChecksum | null> {
+    return this.#checksum;
   }
 
   async saveVerdict(verdict: StateVerdict | null): Promise<void> {

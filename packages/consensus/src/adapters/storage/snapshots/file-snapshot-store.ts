@@ -231,7 +231,7 @@ export class FileSnapshotStore implements SnapshotStore {
     const newest = this.#retained.newest();
     const path = newest?.path ?? this.#directory;
     // The store itself removes or renames a snapshot only after it has ceased to be the newest.
-    if ((await this.#fileSystem.exists?.(path)) === false && this.#isOpen && this.#retained.newest() === newest) {
+    if (!(await this.#fileSystem.exists(path)) && this.#isOpen && this.#retained.newest() === newest) {
       throw new StorageError(`${path} was removed or replaced while in use`);
     }
   }

@@ -187,7 +187,7 @@ class CountingDisk {
     const names = { rename: nothing, remove: nothing, syncDirectory: nothing, makeDirectory: nothing };
     const numbers = { freeBytes: async () => Number.POSITIVE_INFINITY };
     const opening = { openForReading: open, openForWriting: open, openForDurableWriting: open };
-    return { ...names, ...numbers, ...opening, list: async () => [] };
+    return { ...names, ...numbers, ...opening, list: async () => [], exists: async () => true };
   }
 }
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { skippedCases } from '../../../../../../test/support/skipped-cases.ts';
 import { runSuite } from '../../../../../testing/src/conformance/conformance-suite.ts';
 import { logStoreSuite } from '../../../../../testing/src/conformance/log-store/suite.ts';
 import { diskFixture, MemoryFixture } from './conformance-fixtures.ts';
@@ -18,8 +19,8 @@ describe('FileLogStore on a simulated disk', () => {
 
   test('skips only the lock cases, which need the real file system', () => {
     assert.ok(
-      suite.notCovered.every(({ reason }) => /second|open/.test(reason)),
-      JSON.stringify(suite.notCovered),
+      skippedCases(suite).every(({ reason }) => /second|open/.test(reason)),
+      JSON.stringify(skippedCases(suite)),
     );
   });
 });
