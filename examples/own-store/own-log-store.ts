@@ -10,7 +10,6 @@ import {
   type LogIndex,
   StorageError,
 } from 'zlayer-consensus';
-import { canFollow, lastIndexOf, lastLogIdOf, withLossMark } from 'zlayer-consensus/core';
 import type {
   Entry,
   HardState,
@@ -19,6 +18,7 @@ import type {
   LogStoreState,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
+import { canFollow, lastIndexOf, lastLogIdOf, withLossMark } from 'zlayer-consensus/ports';
 import { decodeLine, encodeLine, type LogWrite, linesOf, wasClosed } from './log-lines.ts';
 
 const NOTHING: LogId = { term: 0, index: 0 };

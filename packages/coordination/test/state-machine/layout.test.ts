@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { msgpackCodec } from 'zlayer-consensus';
-import { normalEntry } from 'zlayer-consensus/core';
+import { normalEntry } from 'zlayer-consensus/ports';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';

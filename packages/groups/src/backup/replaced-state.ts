@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import { CorruptionError, SnapshotError } from 'zlayer-consensus';
-import { NO_LOG_ID } from 'zlayer-consensus/core';
 import type { SnapshotReader } from 'zlayer-consensus/ports';
+import { NO_LOG_ID } from 'zlayer-consensus/ports';
 import { crcOf } from 'zlayer-consensus/toolkit';
 import type { GroupRecord } from '../catalogue/catalogue-state.ts';
 import type { SharedLog } from '../log/shared-log.ts';

@@ -9,8 +9,8 @@
  * ```
  */
 import { CorruptionError } from 'zlayer-consensus';
-import { isSameLogId, lastIndexOf, lastLogIdOf, logId, normalEntry } from 'zlayer-consensus/core';
 import type { Entry, LogStore, LogStoreState } from 'zlayer-consensus/ports';
+import { isSameLogId, lastIndexOf, lastLogIdOf, logId, normalEntry } from 'zlayer-consensus/ports';
 import {
   allocatePayload,
   ByteReader,

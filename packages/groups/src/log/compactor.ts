@@ -6,8 +6,8 @@
  * - *Cleaning* copies the needed blocks from the start of the archive to its end, and purges the start.
  */
 
-import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
 import type { Clock, Entry, TimerHandle, Timers } from 'zlayer-consensus/ports';
+import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/ports';
 import { recordOf, Slices } from 'zlayer-consensus/toolkit';
 import { type Archive, BYTES_PER_POSITION, type GroupBlock, nullIfCorrupt } from './archive.ts';
 import { type Extent, type GroupId, type GroupImage, LOST } from './group-image.ts';

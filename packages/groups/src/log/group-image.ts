@@ -2,8 +2,8 @@
 
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { CorruptionError } from 'zlayer-consensus';
-import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/core';
 import type { Entry, HardState, LogStoreState, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
+import { lastIndexOf, lastLogIdOf } from 'zlayer-consensus/ports';
 import { EntryList, entryBytes } from 'zlayer-consensus/toolkit';
 
 /** Identifies a Raft group. A non-negative safe integer that is never reused. */

@@ -2,7 +2,6 @@
 
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
-import { canFollow, lastIndexOf, lastLogIdOf, logId } from 'zlayer-consensus/core';
 import type {
   Entry,
   HardState,
@@ -11,6 +10,7 @@ import type {
   LogStoreState,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
+import { canFollow, lastIndexOf, lastLogIdOf, logId } from 'zlayer-consensus/ports';
 import { checkAdoption, entryBytes, MAX_RECORD_BYTES, recordOf } from 'zlayer-consensus/toolkit';
 import { EXTENT_BYTES } from './compactor.ts';
 import type { Extent } from './group-image.ts';

@@ -9,8 +9,8 @@
  */
 
 import type { NodeId } from 'zlayer-consensus';
-import { withLossMark } from 'zlayer-consensus/core';
 import type { HardState } from 'zlayer-consensus/ports';
+import { withLossMark } from 'zlayer-consensus/ports';
 import { COUNTER_MAX } from 'zlayer-consensus/toolkit';
 import type { GroupHead, GroupId } from './group-image.ts';
 import type { Journal } from './journal.ts';

@@ -11,7 +11,7 @@
  */
 
 import type { Term } from 'zlayer-consensus';
-import { NO_LOG_ID } from 'zlayer-consensus/core';
+import { NO_LOG_ID } from 'zlayer-consensus/ports';
 import {
   allocatePayload,
   ByteReader,

@@ -2,8 +2,8 @@
 
 import type { LogIndex } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
-import { logId, normalEntry } from 'zlayer-consensus/core';
 import type { Entry, HardState, LogStore, LogStoreState, Timers } from 'zlayer-consensus/ports';
+import { logId, normalEntry } from 'zlayer-consensus/ports';
 import type { GroupId } from './group-image.ts';
 import {
   decodePayload,

@@ -3,7 +3,6 @@
 import { join, resolve } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
 import { CorruptionError, SnapshotError, StorageError } from 'zlayer-consensus';
-import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/core';
 import type {
   Entry,
   FileSystem,
@@ -13,6 +12,7 @@ import type {
   StateChecksum,
   StoreIdentity,
 } from 'zlayer-consensus/ports';
+import { INITIAL_HARD_STATE, NO_LOG_ID } from 'zlayer-consensus/ports';
 import { FileLogStore } from 'zlayer-consensus/storage/files';
 import { MemLogStore } from 'zlayer-consensus/storage/memory';
 import {

@@ -1,7 +1,7 @@
 /** Entries and memberships for the storage suites. */
 import type { BasicNode, LogIndex, Membership, NodeId, Term } from 'zlayer-consensus';
-import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
+import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
 import { sampleBytes } from './expect.ts';
 
 /** A normal entry with a unique payload. */

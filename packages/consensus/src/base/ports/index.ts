@@ -6,9 +6,20 @@
  */
 
 export type { Entry, EntryKind } from '../../core/entry.ts';
+export { blankEntry, canFollow, lastIndexOf, lastLogIdOf, membershipEntry, normalEntry } from '../../core/entry.ts';
 export type { HardState, LossMark } from '../../core/hard-state.ts';
+export { INITIAL_HARD_STATE, withLossMark } from '../../core/hard-state.ts';
+export { compareLogIds, isSameLogId, logId, NO_LOG_ID } from '../../core/ids.ts';
 export type { RangeSize } from '../../core/log/log-sizes.ts';
-export type { Message, SnapshotMeta, SnapshotOffer } from '../../core/message.ts';
+export { NO_MEMBERSHIP } from '../../core/membership/membership.ts';
+export type {
+  AppendRequest,
+  HeartbeatRequest,
+  HeartbeatResponse,
+  Message,
+  SnapshotMeta,
+  SnapshotOffer,
+} from '../../core/message.ts';
 export type { AccessCall, Authorize, Caller, Identity, Role } from './access.ts';
 export type { Clock, NodePorts, Random, TimerHandle, Timers } from './clock.ts';
 export type { Codec } from './codec.ts';

@@ -1,8 +1,8 @@
 /** Log store cases for entries that occupy several indexes. */
 import assert from 'node:assert/strict';
 import type { LogIndex, Term } from 'zlayer-consensus';
-import { logId, normalEntry } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
+import { logId, normalEntry } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectEntries, sampleBytes } from '../expect.ts';
 import { type LogStoreContext, NO_BYTE_LIMIT, readAll } from './context.ts';

@@ -1,8 +1,8 @@
 /** The fixture interface of the log store suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
 import type { LogIndex } from 'zlayer-consensus';
-import { INITIAL_HARD_STATE, lastIndexOf, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Entry, LogStore, LogStoreOpenOptions, LogStoreState } from 'zlayer-consensus/ports';
+import { INITIAL_HARD_STATE, lastIndexOf, NO_LOG_ID } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
 import type { CapabilityOptions, Fixture } from '../fixture.ts';

@@ -1,7 +1,7 @@
 /** Log store cases for corrupt data: the store must fail with an error that locates the corruption, not hide it. */
 import assert from 'node:assert/strict';
 import type { LogIndex } from 'zlayer-consensus';
-import { logId } from 'zlayer-consensus/core';
+import { logId } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectCode, messagesOf } from '../expect.ts';
 import { sampleEntries, sampleEntry } from '../sample-entries.ts';

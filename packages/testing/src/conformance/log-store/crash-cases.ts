@@ -1,6 +1,6 @@
 /** Log store cases for crashes: acknowledged writes survive, and no write survives unless all earlier ones do. */
 import assert from 'node:assert/strict';
-import { logId } from 'zlayer-consensus/core';
+import { logId } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { CRASH_TICKS, forEachCrashPoint, isFrozenFirst, waitTicks } from '../crash-points.ts';
 import { abandon } from '../expect.ts';

@@ -1,6 +1,6 @@
 /** Log store cases for disk errors: a failed write is never acknowledged, and no later write is accepted. */
 import assert from 'node:assert/strict';
-import { logId } from 'zlayer-consensus/core';
+import { logId } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectCode, expectRejection, messagesOf } from '../expect.ts';
 import type { FixtureFault } from '../fixture.ts';

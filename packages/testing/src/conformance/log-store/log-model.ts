@@ -1,7 +1,7 @@
 /** The reference model that log stores are compared with: a log held in an array. */
 import type { LogId, LogIndex } from 'zlayer-consensus';
-import { INITIAL_HARD_STATE, isSameLogId, lastIndexOf, lastLogIdOf, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Entry, HardState, LogStore, LogStoreState } from 'zlayer-consensus/ports';
+import { INITIAL_HARD_STATE, isSameLogId, lastIndexOf, lastLogIdOf, NO_LOG_ID } from 'zlayer-consensus/ports';
 import { isSameEntry } from '../expect.ts';
 
 /** One write to a log store. */

@@ -1,7 +1,7 @@
 /** Generates random log writes of the kind that a node issues. */
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
-import { blankEntry, lastIndexOf, lastLogIdOf, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
+import { blankEntry, lastIndexOf, lastLogIdOf, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
 import type { SeededRandom } from '../../seeded-random.ts';
 import { sampleBytes } from '../expect.ts';
 import { jointMembership } from '../sample-entries.ts';

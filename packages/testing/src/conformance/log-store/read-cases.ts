@@ -1,8 +1,8 @@
 /** Log store cases for reads, including reads that are concurrent with writes. */
 import assert from 'node:assert/strict';
 import type { LogIndex } from 'zlayer-consensus';
-import { logId } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
+import { logId } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectEntries } from '../expect.ts';
 import { sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import type { LogId } from 'zlayer-consensus';
-import { logId, NO_LOG_ID } from 'zlayer-consensus/core';
 import type { Entry, LogStore } from 'zlayer-consensus/ports';
+import { logId, NO_LOG_ID } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectEntries } from '../expect.ts';
 import { entriesOfEveryKind, sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';

@@ -1,7 +1,7 @@
 /** Log store cases for writes: validation, ordering, closing and locking. */
 import assert from 'node:assert/strict';
-import { logId } from 'zlayer-consensus/core';
 import type { Entry, LogStore } from 'zlayer-consensus/ports';
+import { logId } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectEntries, expectRejection, markHandled } from '../expect.ts';
 import { sampleEntries, sampleEntry, sampleLog } from '../sample-entries.ts';

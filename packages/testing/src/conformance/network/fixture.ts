@@ -1,13 +1,13 @@
 /** The fixture interface of the network suite, and the helpers that its cases share. */
 
+import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus/ports';
 import {
   type AppendRequest,
   type HeartbeatRequest,
   type HeartbeatResponse,
   logId,
   normalEntry,
-} from 'zlayer-consensus/core';
-import type { Entry, Message, Network, PeerConnection, PeerEvents, PeerRequest } from 'zlayer-consensus/ports';
+} from 'zlayer-consensus/ports';
 import type { CaseContext } from '../conformance-suite.ts';
 import { Journal, RecordingHandler } from './recording-handler.ts';
 

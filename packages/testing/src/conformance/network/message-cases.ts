@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { ConsensusError, PeerRefusedError } from 'zlayer-consensus';
-import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { LocalIdentity, Message, Peer } from 'zlayer-consensus/ports';
+import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
 import { COUNTER_MAX } from 'zlayer-consensus/toolkit';
 import {
   append,

@@ -1,8 +1,8 @@
 /** The fixture interface of the snapshot store suite, and the context and assertions that its cases share. */
 import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import { logId } from 'zlayer-consensus/core';
 import type { SnapshotMeta, SnapshotStore, SnapshotWriter, StoredSnapshot } from 'zlayer-consensus/ports';
+import { logId } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { sampleBytes } from '../expect.ts';
 import { type CapabilityOptions, type Fixture, LOG_IDENTITY } from '../fixture.ts';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { FailedRequest } from 'zlayer-consensus';
-import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import type { Entry } from 'zlayer-consensus/ports';
+import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectRejection } from '../expect.ts';
 import { appliedOf, checksumOf, expectApplied, inChunks, type StateMachineContext, takeSnapshot } from './context.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { type LogIndex, type NodeId, SerializationError, type Term } from 'zlayer-consensus';
-import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/core';
 import type { AppliedState, Codec, Entry, SnapshotMeta, StateMachine } from 'zlayer-consensus/ports';
+import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
 import { runInContext } from '../conformance-suite.ts';
 import { markHandled } from '../expect.ts';
 import { type CapabilityOptions, type Fixture, LOG_IDENTITY, OTHER_LOG_IDENTITY } from '../fixture.ts';

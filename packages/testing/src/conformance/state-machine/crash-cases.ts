@@ -1,8 +1,8 @@
 /** State machine cases for crashes, disk errors and locking: a recovered state must match its last applied entry. */
 import assert from 'node:assert/strict';
 import type { LogIndex } from 'zlayer-consensus';
-import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/core';
 import type { AppliedState, Entry } from 'zlayer-consensus/ports';
+import { NO_LOG_ID, NO_MEMBERSHIP } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { CRASH_TICKS, forEachCrashPoint, isFrozenFirst, waitTicks } from '../crash-points.ts';
 import { abandon, expectRejection } from '../expect.ts';

@@ -1,6 +1,7 @@
 /** The disk of one simulated node: the real stores over a simulated file system. */
-import { NO_LOG_ID } from 'zlayer-consensus/core';
+
 import type { AppliedState, FileSystem, NodeStorage, OpenFile } from 'zlayer-consensus/ports';
+import { NO_LOG_ID } from 'zlayer-consensus/ports';
 import { FileLogStore, FileSnapshotStore } from 'zlayer-consensus/storage/files';
 import {
   BATCH_HEADER_BYTES,

@@ -1,8 +1,8 @@
 /** Messages from a non-member, such as a malicious or misconfigured program. */
 
 import type { NodeId, Term } from 'zlayer-consensus';
-import { logId } from 'zlayer-consensus/core';
 import type { Message } from 'zlayer-consensus/ports';
+import { logId } from 'zlayer-consensus/ports';
 import type { VirtualNetwork } from './virtual-network.ts';
 
 /** The ID of the non-member. No run has this many nodes. */
