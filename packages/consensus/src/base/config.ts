@@ -204,13 +204,16 @@ export function gracePeriodMs({ electionTimeoutMaxMs }: ConsensusConfig): number
   return 2 * electionTimeoutMaxMs;
 }
 
+/** The fields that differ from `DEFAULT_CONFIG`. A field that is `undefined` has its default. */
+export type PartialConfig = { readonly [Field in keyof ConsensusConfig]?: ConsensusConfig[Field] | undefined };
+
 /**
  * Fills in the defaults and validates the result.
  * @param partial - The fields that differ from `DEFAULT_CONFIG`.
  * @returns The complete configuration, frozen.
  * @throws ConfigError (`CONFIG`) that lists every problem, with field, value and rule
  */
-export function resolveConfig(partial: Partial<ConsensusConfig> = {}): ConsensusConfig {
+export function resolveConfig(partial: PartialConfig = {}): ConsensusConfig {
   return publicConfig(resolveNodeConfig(partial));
 }
 
@@ -221,8 +224,9 @@ export function publicConfig(config: NodeConfig): ConsensusConfig {
 }
 
 /** Like `resolveConfig`, but the result includes the tuning parameters. */
-export function resolveNodeConfig(partial: Partial<NodeConfig> = {}): NodeConfig {
-  const config: NodeConfig = { ...DEFAULT_CONFIG, ...NODE_TUNING, ...partial };
+export function resolveNodeConfig(partial: PartialConfig | Partial<NodeConfig> = {}): NodeConfig {
+  const defined = Object.fromEntries(Object.entries(partial).filter(([, value]) => value !== undefined));
+  const config: NodeConfig = { ...DEFAULT_CONFIG, ...NODE_TUNING, ...defined };
   const problems = [
     ...unknownFields(partial),
     ...tuningProblems(partial, NODE_TUNING),
@@ -236,7 +240,7 @@ export function resolveNodeConfig(partial: Partial<NodeConfig> = {}): NodeConfig
   return Object.freeze(config);
 }
 
-function unknownFields(partial: Partial<ConsensusConfig>): ConfigProblem[] {
+function unknownFields(partial: PartialConfig): ConfigProblem[] {
   return Object.entries(partial)
     .filter(([field]) => !Object.hasOwn(RULES, field))
     .map(([field, value]) => ({ field, value, rule: 'is not a configuration field' }));

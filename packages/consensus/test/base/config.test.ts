@@ -124,6 +124,12 @@ describe('configuration', () => {
     );
   });
 
+  test('gives a field that is undefined its default, and still rejects an unknown one', () => {
+    const unset = Object.fromEntries(Object.keys(DEFAULT_CONFIG).map((field) => [field, undefined]));
+    assert.deepEqual(resolveConfig({ ...unset, clusterName: undefined }), DEFAULT_CONFIG);
+    assert.throws(() => resolveConfig(Object({ clustername: undefined })), { code: 'CONFIG' });
+  });
+
   test('freezes the resolved configuration', () => {
     assert.ok(Object.isFrozen(resolveConfig({ heartbeatIntervalMs: 100 })));
   });

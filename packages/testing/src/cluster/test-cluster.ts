@@ -5,11 +5,11 @@
 
 import {
   ApplyFailedError,
-  type ConsensusConfig,
   type ConsensusNode,
   type FailedRequest,
   type LogId,
   type NodeId,
+  type PartialConfig,
 } from 'zlayer-consensus';
 import type { OperatorApi } from 'zlayer-consensus/app';
 import type { StateMachine } from 'zlayer-consensus/ports';
@@ -41,7 +41,7 @@ export interface TestClusterSettings {
   /** Number of nodes. All are voters, with IDs 1, 2, and so on. Default 3. */
   readonly nodes?: number | undefined;
   /** Overrides of `DEFAULT_CONFIG`. */
-  readonly config?: Partial<ConsensusConfig> | undefined;
+  readonly config?: PartialConfig | undefined;
   /** Determines election results, message latencies, and which unsynced writes survive a crash. Default 1. */
   readonly seed?: number | undefined;
 }

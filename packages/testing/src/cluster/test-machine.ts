@@ -1,13 +1,13 @@
 /** One machine of a test cluster: a disk and, unless it has crashed, a process that runs a node. */
 
 import {
-  type ConsensusConfig,
   type ConsensusNode,
   ConsensusNodeBuilder,
   type FailedRequest,
   type LogId,
   type MemoryStateOptions,
   type NodeId,
+  type PartialConfig,
 } from 'zlayer-consensus';
 import type { AppInstance, NodeApp } from 'zlayer-consensus/app';
 import type { StateMachine } from 'zlayer-consensus/ports';
@@ -39,7 +39,7 @@ export interface TestMachineDeps {
   readonly applied: AppliedRequests;
   readonly network: VirtualNetwork;
   readonly random: SeededRandom;
-  readonly config: Partial<ConsensusConfig>;
+  readonly config: PartialConfig;
   /** Receives what the determinism guard finds. */
   readonly onViolation: (error: Error) => void;
   /** Receives the failure of a command that has no caller, each time that a node applies it. */
