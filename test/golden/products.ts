@@ -6,7 +6,13 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CommonNodeOptions, type ConsensusNode, type ReadOptions, startNode } from 'zlayer-consensus';
+import {
+  type CommonNodeOptions,
+  type ConsensusNode,
+  type ReadOptions,
+  startNode,
+  type WithApp,
+} from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
 import { backupStorage, restoreBackup } from 'zlayer-consensus/offline';
 import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
@@ -62,7 +68,10 @@ function backupOf({ directory }: Settings): string {
   return join(directory, '..', 'backup');
 }
 
-function operationsOf(node: ConsensusNode<unknown, unknown>, settings: Settings): Pick<Running, 'backUp' | 'stop'> {
+function operationsOf(
+  node: WithApp<ConsensusNode<unknown, unknown>, object>,
+  settings: Settings,
+): Pick<Running, 'backUp' | 'stop'> {
   const backUp = async (): Promise<void> => {
     const minIndex = node.metrics().lastApplied.index;
     const { clusterId } = node.raft.runtime.identity.local;

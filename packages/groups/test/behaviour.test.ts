@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type AppHost, appBuilder, reject } from 'zlayer-consensus/app';
+import { untyped } from '../../consensus/test/features/app/support.ts';
 import { startTestCluster } from '../../testing/src/index.ts';
 import type { Group } from '../src/index.ts';
 import { TestHosts } from './support/test-hosts.ts';
@@ -59,7 +60,7 @@ async function startNodes(app: App): Promise<Subject> {
   return {
     api: (id) => cluster.node(id),
     session(leaderId) {
-      const session = cluster.node((leaderId % 3) + 1).session();
+      const session = untyped(cluster.node((leaderId % 3) + 1)).session();
       return (input) => session.propose({ command: 'add', input });
     },
     leaderId: async () => (await cluster.leader()).nodeId,

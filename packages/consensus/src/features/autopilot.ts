@@ -51,7 +51,10 @@ const OPTIONS: OptionRules<AutopilotOptions> = {
  * @returns A function that stops the autopilot. It also stops with the node.
  * @throws ConfigError (`CONFIG`) if `voters` is missing or less than 1.
  */
-export function startAutopilot(node: ConsensusNode<unknown, unknown>, options: AutopilotOptions): () => void {
+export function startAutopilot(
+  node: Pick<ConsensusNode<unknown, unknown>, 'raft'>,
+  options: AutopilotOptions,
+): () => void {
   checkOptions('startAutopilot', options, OPTIONS);
   const { voters, stableMs = 10_000, replaceAfterMs = 600_000, peers = [] } = options;
   const resolved = { voters, stableMs, replaceAfterMs, peers };

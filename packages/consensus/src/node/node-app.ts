@@ -6,6 +6,14 @@ import type { RequestVersions, StateMachine } from '../base/ports/state-machine.
 import type { LogId } from '../core/ids.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
+/**
+ * A node with the typed calls of its application, `Api`, in place of the untyped ones, which would bypass the schemas.
+ * Without an application, `Api` is `unknown`, and this is `Node`.
+ */
+export type WithApp<Node, Api> = unknown extends Api
+  ? Node
+  : Omit<Node, 'propose' | 'clientWrite' | 'session' | 'query' | 'watchQuery' | 'onQuery'> & Api;
+
 /** Defines the state of a node with an application. */
 export interface AppOptions<View, Api> {
   /** The result of `define` (see `appBuilder`) or of `lmdbApp`. It replaces `initialState` and `apply`. */
@@ -50,5 +58,5 @@ export interface AppInstance<View, Api> {
   /** The state machine with which to build the node. */
   readonly stateMachine: StateMachine<unknown, unknown, View>;
   /** Starts the timers and effects, and returns the node with the calls added. Call it once, before serving clients. */
-  attach<Node extends ConsensusNode<unknown, unknown>>(node: Node): Node & Api;
+  attach<Node extends ConsensusNode<unknown, unknown>>(node: Node): WithApp<Node, Api>;
 }

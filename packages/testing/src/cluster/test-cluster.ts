@@ -10,6 +10,7 @@ import {
   type LogId,
   type NodeId,
   type PartialConfig,
+  type WithApp,
 } from 'zlayer-consensus';
 import type { OperatorApi } from 'zlayer-consensus/app';
 import type { StateMachine } from 'zlayer-consensus/ports';
@@ -173,7 +174,7 @@ export class TestCluster<State, Request, Response, Api = unknown> {
    *
    * @throws Error if the node is not running.
    */
-  node(id: NodeId): ConsensusNode<Request, Response, State> & Api {
+  node(id: NodeId): WithApp<ConsensusNode<Request, Response, State>, Api> {
     const { node } = this.#machine(id);
     if (node === null) {
       throw new Error(`node ${id} is not running`);
@@ -197,10 +198,10 @@ export class TestCluster<State, Request, Response, Api = unknown> {
   }
 
   /** Advances time until there is a leader that can reach a majority, and resolves with that node. */
-  async leader(): Promise<ConsensusNode<Request, Response, State> & Api> {
+  async leader(): Promise<WithApp<ConsensusNode<Request, Response, State>, Api>> {
     await this.until(() => this.#leader() !== undefined);
     // Safe: the wait ended because there is a leader, and time has not advanced since.
-    return this.#leader() as ConsensusNode<Request, Response, State> & Api;
+    return this.#leader() as WithApp<ConsensusNode<Request, Response, State>, Api>;
   }
 
   /**
@@ -281,7 +282,7 @@ export class TestCluster<State, Request, Response, Api = unknown> {
    *
    * @throws Error if the node is already running.
    */
-  async restart(id: NodeId): Promise<ConsensusNode<Request, Response, State> & Api> {
+  async restart(id: NodeId): Promise<WithApp<ConsensusNode<Request, Response, State>, Api>> {
     const machine = this.#machine(id);
     if (machine.hasProcess) {
       throw new Error(`node ${id} is already running; crash it first`);
@@ -319,7 +320,7 @@ export class TestCluster<State, Request, Response, Api = unknown> {
    */
   async upgrade<NextState, NextRequest, NextResponse, NextApi = unknown>(
     next: TestRelease<NextState, NextRequest, NextResponse, NextApi>,
-    work?: (node: ConsensusNode<NextRequest, NextResponse, NextState> & NextApi) => unknown,
+    work?: (node: WithApp<ConsensusNode<NextRequest, NextResponse, NextState>, NextApi>) => unknown,
   ): Promise<TestCluster<NextState, NextRequest, NextResponse, NextApi>> {
     checkOptions<object>('upgrade', next, rulesOf(next));
     // Safe: the cluster uses its type parameters only for its results, which come from the new release from here on.

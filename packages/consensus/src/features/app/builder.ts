@@ -13,7 +13,7 @@ import {
   SYNC_FUNCTION,
 } from '../../base/validation.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
-import type { AppHost, AppInstance, NodeApp } from '../../node/node-app.ts';
+import type { AppHost, AppInstance, NodeApp, WithApp } from '../../node/node-app.ts';
 import { handleOf } from '../../node/node-handle.ts';
 import { attach } from './attach.ts';
 import type { AppCalls } from './calls.ts';
@@ -31,7 +31,7 @@ export interface AppApi<Commands, Queries> extends AppCalls<Commands, Queries>, 
 
 /** The type of the node that runs an application: `AppNode<typeof app>`. */
 export type AppNode<Of> =
-  Of extends NodeApp<infer View, infer Api> ? ConsensusNode<unknown, unknown, View> & Api : never;
+  Of extends NodeApp<infer View, infer Api> ? WithApp<ConsensusNode<unknown, unknown, View>, Api> : never;
 
 /** An application, for the option `app` of `startNode`. Clients need only its type. */
 export interface App<View, Commands, Queries> extends NodeApp<View, AppApi<Commands, Queries>> {

@@ -1,11 +1,19 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { ERROR_CODES, IndeterminateError, InvalidRequestError, NoSpaceError, StoppedError } from 'zlayer-consensus';
+import {
+  ERROR_CODES,
+  IndeterminateError,
+  InvalidRequestError,
+  NoSpaceError,
+  StoppedError,
+  startAutopilot,
+} from 'zlayer-consensus';
 import { type AppLimits, appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
+import { operationsService } from 'zlayer-consensus/operations';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { z } from 'zod';
 import { SAMPLE_ERRORS } from '../../../../../test/support/sample-errors.ts';
-import { eventsOf, failureOf, sameType, startReleases } from './support.ts';
+import { eventsOf, failureOf, sameType, startReleases, untyped } from './support.ts';
 
 const { command, query, effect, define } = appBuilder(() => new Map<string, number>());
 
@@ -49,6 +57,15 @@ function bank(limits: AppLimits = {}) {
 }
 
 describe('commands and queries', () => {
+  test('replace the untyped calls of the node', async () => {
+    const node = (await startTestCluster({ app: bank().app, nodes: 1 })).node(1);
+    type Untyped = 'propose' | 'clientWrite' | 'session' | 'query' | 'watchQuery' | 'onQuery';
+    sameType<Extract<keyof typeof node, Untyped>, never>(true);
+    assert.throws(() => untyped(node).onQuery(() => null), { name: 'TypeError', message: /add a query to the app/ });
+    operationsService(node);
+    startAutopilot(node, { voters: 1 })();
+  });
+
   test('have their own input, result and error types', async () => {
     const cluster = await startTestCluster({ app: bank().app, nodes: 1 });
     const { commands, queries } = cluster.node(1);
@@ -136,7 +153,7 @@ describe('commands and queries', () => {
     assert.match(JSON.stringify(error.thrown.fields), /^\{"issues":\[\{"path":"cents","message":".+"\}\]\}$/);
     assert.equal((await failureOf(node.commands.slow(''))).code, 'INVALID_REQUEST');
     for (const request of [{ command: 'unknown' }, { system: 'unknown' }, { system: undefined, command: 'slow' }, 1]) {
-      assert.equal((await cluster.run(failureOf(node.propose(request)))).code, 'INVALID_REQUEST');
+      assert.equal((await cluster.run(failureOf(untyped(node).propose(request)))).code, 'INVALID_REQUEST');
     }
     await assert.rejects(node.commands.slow('text', { idempotencyKey: '' }), /idempotencyKey must be/);
     assert.equal(node.metrics().lastLogIndex, before);
@@ -175,7 +192,7 @@ describe('commands and queries', () => {
     cluster.crash(id);
     next = old;
     const { signal } = await cluster.restart(id);
-    await cluster.run(leader.propose({ command: 'deposit', input: { account: 'a', cents: 1 } }));
+    await cluster.run(untyped(leader).propose({ command: 'deposit', input: { account: 'a', cents: 1 } }));
     await cluster.until(() => signal.aborted);
     assert.match(signal.reason.message, /the command 'deposit', which this release does not define/);
     cluster.crash(id);

@@ -9,7 +9,13 @@ import { cpSync, globSync, readFileSync, rmSync, statSync, writeFileSync } from 
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { describe, type TestContext, test } from 'node:test';
-import { type CommonNodeOptions, type ConsensusNode, ReplayDiffersError, startNode } from 'zlayer-consensus';
+import {
+  type CommonNodeOptions,
+  type ConsensusNode,
+  ReplayDiffersError,
+  startNode,
+  type WithApp,
+} from 'zlayer-consensus';
 import { appBuilder, reject } from 'zlayer-consensus/app';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
@@ -25,7 +31,7 @@ interface Release {
 }
 
 interface Service {
-  readonly node: ConsensusNode<unknown, unknown>;
+  readonly node: WithApp<ConsensusNode<unknown, unknown>, object>;
   pay(isDeclined: boolean): Promise<unknown>;
   balance(): Promise<number>;
 }

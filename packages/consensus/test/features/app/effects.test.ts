@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { type AppLimits, appBuilder, type EffectContext, type EffectOptions } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
-import { eventsOf, failureOf } from './support.ts';
+import { eventsOf, failureOf, untyped } from './support.ts';
 
 const { command, effect, define } = appBuilder((): string[] => []);
 
@@ -285,7 +285,7 @@ describe('an effect', () => {
       app: { instantiate: (host) => (releases.shift() ?? app).instantiate(host) },
       nodes: 1,
     });
-    await cluster.run(cluster.node(1).propose({ command: 'send', input: 'a' }));
+    await cluster.run(untyped(cluster.node(1)).propose({ command: 'send', input: 'a' }));
     await cluster.run(cluster.node(1).raft.trigger().snapshot());
     cluster.crash(1);
     const events = eventsOf(await cluster.restart(1), 'effect-unhandled');

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { type ConsensusNode, startNode } from 'zlayer-consensus';
+import { type ConsensusNode, startNode, type WithApp } from 'zlayer-consensus';
 import { appBuilder, reject } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
@@ -19,7 +19,7 @@ async function setUp(t: TestContext, count = 1) {
   const peers = await freeAddresses(count);
   const ignore = (): void => undefined;
   const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
-  const nodes: ConsensusNode<unknown, unknown>[] = [];
+  const nodes: WithApp<ConsensusNode<unknown, unknown>, object>[] = [];
   t.after(async () => {
     await Promise.all(nodes.map((node) => node.shutdown()));
     await rm(directory, { recursive: true });
@@ -36,7 +36,7 @@ async function setUp(t: TestContext, count = 1) {
       config,
       logger,
     }),
-    async own<Node extends ConsensusNode<unknown, unknown>>(starting: Promise<Node>): Promise<Node> {
+    async own<Node extends WithApp<ConsensusNode<unknown, unknown>, object>>(starting: Promise<Node>): Promise<Node> {
       const node = await starting;
       nodes.push(node);
       return node;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { ConsensusError, type ConsensusNode, type NodeEvent } from 'zlayer-consensus';
+import { ConsensusError, ConsensusNode, type NodeEvent, type WithApp } from 'zlayer-consensus';
 import type { NodeApp } from 'zlayer-consensus/app';
 import { startTestCluster, type TestCluster } from 'zlayer-consensus-testing';
 
@@ -36,7 +36,7 @@ export async function startReleases<State, Api>(
   nodes = 3,
 ): Promise<{
   cluster: TestCluster<State, unknown, unknown, Api>;
-  deploy(id: number, next: NodeApp<State, unknown>): Promise<ConsensusNode<unknown, unknown, State> & Api>;
+  deploy(id: number, next: NodeApp<State, unknown>): Promise<WithApp<ConsensusNode<unknown, unknown, State>, Api>>;
 }> {
   let release: NodeApp<State, unknown> = first;
   // Safe: a test calls only what the node's release defines.
@@ -48,6 +48,12 @@ export async function startReleases<State, Api>(
     return cluster.restart(id);
   };
   return { cluster, deploy };
+}
+
+/** Gives access to the untyped calls of a node with an app, to send what a client or another release could. */
+export function untyped(node: object): ConsensusNode<unknown, unknown> {
+  assert.ok(node instanceof ConsensusNode);
+  return node;
 }
 
 /** Compiles only if `A` and `B` are the same type. */

@@ -7,7 +7,7 @@ import { NO_MEMBERSHIP } from 'zlayer-consensus/ports';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
 import { RowIndex } from '../../../src/features/app/row-index.ts';
-import { eventsOf, failureOf } from './support.ts';
+import { eventsOf, failureOf, untyped } from './support.ts';
 
 interface Firing {
   readonly key: string;
@@ -173,7 +173,7 @@ describe('a timer', () => {
       app: { instantiate: (host) => (releases.shift() ?? app).instantiate(host) },
       nodes: 1,
     });
-    await cluster.run(cluster.node(1).propose({ command: 'set', input: ['key', { afterMs: 1000 }] }));
+    await cluster.run(untyped(cluster.node(1)).propose({ command: 'set', input: ['key', { afterMs: 1000 }] }));
     await cluster.run(cluster.node(1).raft.trigger().snapshot());
     cluster.crash(1);
     await cluster.restart(1);
@@ -209,7 +209,7 @@ describe('a timer', () => {
       },
     });
     const cluster = await startTestCluster({ app: define({ commands: { next }, maxTimers: 1 }), nodes: 1 });
-    await cluster.run(cluster.node(1).propose({ command: 'next', input: 1 }));
+    await cluster.run(untyped(cluster.node(1)).propose({ command: 'next', input: 1 }));
     await cluster.advance(1000);
     assert.ok(cluster.state(1).length > 10);
   });
