@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { cp } from 'node:fs/promises';
+import { cp, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { runCommand } from '../../../../cli/test/fake-terminal.ts';
 import { inspectStorage } from '../../../src/features/offline/inspect.ts';
@@ -65,4 +66,15 @@ test('rejects directories of different clusters', async (t) => {
   }
   const comparison = compareStorages({ directories: [workspace.directory(1), workspace.directory(2)] });
   await assert.rejects(comparison, { code: 'IDENTITY', message: /nodes of one cluster/ });
+});
+
+test('prefers a node that is not fenced, but only among equal logs', async (t) => {
+  const workspace = await Workspace.prepare(t);
+  const { short: newest, long: older } = await survivors(workspace);
+  const fenced = workspace.at('fenced');
+  await cp(newest, fenced, { recursive: true });
+  await writeFile(join(fenced, 'snapshots', 'state-verdict'), 'an unreadable verdict fences the node');
+  assert.equal((await compareStorages({ directories: [fenced, newest] })).best?.directory, newest);
+  assert.equal((await compareStorages({ directories: [older, fenced] })).best?.directory, fenced);
+  assert.match((await runCommand(['compare', older, fenced])).output, /The state of node 1 was fenced/);
 });

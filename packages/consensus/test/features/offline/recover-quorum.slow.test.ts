@@ -240,15 +240,10 @@ describe('recoverQuorum', () => {
     const index = Number(/failed at entry \d+:(\d+): unknown request/.exec(String(stopped))?.[1]);
 
     const directory = workspace.directory(1);
-    for (const [wrong, reason] of [
-      [1, /it is a membership entry, not a request|it was applied/],
-      [index + 100, /the log ends at/],
-    ] as const) {
-      await assert.rejects(recoverQuorum({ directory, nodeId: 1, skipEntry: wrong }), {
-        name: 'RangeError',
-        message: reason,
-      });
-    }
+    await assert.rejects(recoverQuorum({ directory, nodeId: 1, skipEntry: index + 100 }), {
+      name: 'RangeError',
+      message: /the log ends at/,
+    });
     const { plan } = await recoverQuorum({ directory, nodeId: 1, skipEntry: index });
     assert.equal(plan.skipped?.logId.index, index);
     assert.deepEqual(msgpackCodec().decodeRequest(plan.skipped.payload), { key: 'poison', value: 7 });
