@@ -4,7 +4,8 @@
  *
  * ```text
  *   reach    all        respond, and run a release that has this call
- *   save     receivers  write a backup of their state
+ *   measure  source     builds a snapshot, and reports its size
+ *   save     receivers  count the disk space for all steps, and write a backup of their state
  *   build    source     builds a snapshot that is at least as recent        up to here, a failure changes nothing
  *   fence    receivers  stop serving, and save again if they have served a later request
  *   accept   source     clears its verdict
@@ -49,6 +50,7 @@ type Ask = (id: NodeId, step: ReplacementStep['step'], index?: LogIndex, peer?: 
 /** Completes "node 3 failed to ...". */
 const STEP_NAMES: Readonly<Record<ReplacementStep['step'], string>> = {
   reach: 'respond or to catch up',
+  measure: 'build a snapshot',
   save: 'save its state',
   build: 'build a snapshot',
   fence: 'stop serving and save its state',
@@ -74,7 +76,12 @@ export class StateReplacement {
     let outcome = 'no state was replaced';
     try {
       await all([from, ...to], (id) => ask(id, 'reach'));
-      const saved = await all(to, (id) => ask(id, 'save'));
+      const measured = to.length === 0 ? null : await ask(from, 'measure').catch(nullIfUnsupported);
+      const save = { step: 'save', peer: from, index: 0, sourceBytes: measured?.sizeBytes } as const;
+      const saved = await all(
+        to,
+        async (id) => (await this.#ask(id, save, deadline).catch(nullIfUnsupported)) ?? ask(id, 'save'),
+      );
       const savedIndex = Math.max(0, ...saved.map(({ snapshotIndex }) => snapshotIndex));
       const built = to.length === 0 ? null : await ask(from, 'build', savedIndex);
       outcome = `no state was replaced, but nodes ${to.join(', ')} may serve nothing until the call is repeated`;
@@ -95,15 +102,23 @@ export class StateReplacement {
   }
 
   /** Runs one step on this node. */
-  async handle({ step, peer, index }: ReplacementStep, limit: Omit<CallContext, 'from'>): Promise<StepResult> {
+  async handle(
+    { step, peer, index, sourceBytes }: ReplacementStep,
+    limit: Omit<CallContext, 'from'>,
+  ): Promise<StepResult> {
     const { nodeId, stopSignal } = this.#env;
     const { group, snapshots, stateCheck } = this.#deps;
     const signal = AbortSignal.any([limit.signal, stopSignal]);
     let backup: string | null = null;
     await group.reads.whenApplied(index, limit);
     signal.throwIfAborted();
+    if (step === 'measure') {
+      const { sizeBytes } = await snapshots.buildCurrent();
+      return { snapshotIndex: snapshots.snapshotIndex, backup, sizeBytes };
+    }
     if (step === 'save') {
-      backup = await snapshots.saveState();
+      // A node that is already fenced loses nothing if a later step fails, so it may try with less space.
+      backup = await snapshots.saveState(group.applyQueue.isFenced ? undefined : { sourceBytes });
     } else if (step === 'build') {
       if (!mayBeSource(stateCheck.verdict)) {
         const own = originalSavedAs(stateCheck.verdict);
@@ -163,6 +178,15 @@ export class StateReplacement {
       throw new SnapshotError(`node ${id} failed to ${STEP_NAMES[request.step]}: ${reason}`, cause);
     }
   }
+}
+
+/** Release 0.3.0 rejects `measure` and `sourceBytes`. A receiver then assumes that the two states have the same size. */
+function nullIfUnsupported(error: unknown): null {
+  const { cause } = Object(error);
+  if (ConsensusError.is(cause) && cause.code === 'PROTOCOL') {
+    return null;
+  }
+  throw error;
 }
 
 /** The source's snapshot must lie between the receiver's own snapshot and its applied index. */

@@ -5,9 +5,9 @@
  */
 
 import { join } from 'node:path';
-import { CorruptionError, StorageError } from 'zlayer-consensus';
+import { CorruptionError, DEFAULT_CONFIG, StorageError } from 'zlayer-consensus';
 import type { FileSystem, OpenFile } from 'zlayer-consensus/ports';
-import { crcOf, schema as is, isMissing, rejectNewerFormat } from 'zlayer-consensus/toolkit';
+import { CopyMeter, crcOf, schema as is, isMissing, rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import type { GroupName } from '../catalogue/names.ts';
 import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from './protocol.ts';
 
@@ -29,6 +29,8 @@ const manifestEntry = is.object<ManifestEntry>({
   snapshot: is.nullable(snapshotInfo),
 });
 
+export type GroupFile = Pick<OpenFile, 'write' | 'truncate'>;
+
 export class BackupFiles {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
@@ -46,9 +48,23 @@ export class BackupFiles {
     }
   }
 
-  /** Lets `fill` write the file of a group. The file is removed if that fails. */
-  async writeSnapshot<T>(number: number, fill: (file: OpenFile) => Promise<T>): Promise<T> {
-    return await this.#write(this.#pathOf(number), fill);
+  /** Returns one meter for all groups, whose files may each be small. The directory may share its disk with a host. */
+  createMeter(): CopyMeter {
+    return new CopyMeter({
+      reserveBytes: DEFAULT_CONFIG.minFreeDiskBytes,
+      freeBytes: () => this.#fileSystem.freeBytes(this.#directory),
+      toError: (problem) => new StorageError(`cannot write to ${this.#directory}: ${problem}`),
+    });
+  }
+
+  /** Lets `fill` write the file of a group. The file is removed if that fails, or if `meter` finds no room for it. */
+  async writeSnapshot<T>(number: number, meter: CopyMeter, fill: (file: GroupFile) => Promise<T>): Promise<T> {
+    return await this.#write(this.#pathOf(number), (file) =>
+      fill({
+        truncate: (sizeBytes) => file.truncate(sizeBytes),
+        write: (position, bytes) => meter.add(bytes.byteLength).then(() => file.write(position, bytes)),
+      }),
+    );
   }
 
   /**

@@ -2,9 +2,8 @@
 
 import { join } from 'node:path';
 import { CorruptionError, SnapshotError } from 'zlayer-consensus';
-import type { SnapshotReader } from 'zlayer-consensus/ports';
-import { NO_LOG_ID } from 'zlayer-consensus/ports';
-import { crcOf } from 'zlayer-consensus/toolkit';
+import { NO_LOG_ID, type SnapshotReader } from 'zlayer-consensus/ports';
+import { CopyMeter, crcOf } from 'zlayer-consensus/toolkit';
 import type { GroupRecord } from '../catalogue/catalogue-state.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import { BackupFiles } from './backup-files.ts';
@@ -18,27 +17,32 @@ import type { SnapshotInfo } from './protocol.ts';
  */
 export async function saveReplacedState(
   log: Pick<SharedLog, 'backups' | 'freeBytes'>,
-  { id: group, kind, key }: GroupRecord,
+  { id: group, kind, key }: Pick<GroupRecord, 'id' | 'kind' | 'key'>,
   id: string,
-  { reader, tail }: { readonly reader: SnapshotReader | null; readonly tail: Uint8Array },
+  {
+    reader,
+    tail,
+    reserveBytes,
+  }: { readonly reader: SnapshotReader | null; readonly tail: Uint8Array; readonly reserveBytes: number },
 ): Promise<string> {
   const { backups } = log;
   if (backups === undefined) {
     throw new SnapshotError('this host has no data directory in which to save the state of a replica');
   }
-  const [neededBytes, freeBytes] = [(reader?.snapshot.sizeBytes ?? 0) + tail.byteLength, await log.freeBytes()];
-  if (neededBytes > freeBytes) {
-    throw new SnapshotError(
-      `saving the state of group ${group} needs ${neededBytes} free bytes, but ${freeBytes} are free`,
-    );
-  }
+  const meter = new CopyMeter({
+    sizeBytes: (reader?.snapshot.sizeBytes ?? 0) + tail.byteLength,
+    reserveBytes,
+    freeBytes: () => log.freeBytes(),
+    toError: (problem) => new SnapshotError(`cannot save the state of group ${group}: ${problem}`),
+  });
+  await meter.check();
   const { fileSystem } = backups;
   const { lastLogId, lastTimeMs } = reader?.snapshot.meta ?? { lastLogId: NO_LOG_ID, lastTimeMs: 0 };
   const directory = join(backups.directory, `${group}-${lastLogId.index}-${id}`);
   const files = new BackupFiles(fileSystem, directory);
   await files.create();
   try {
-    const written = await files.writeSnapshot(1, async (file) => {
+    const written = await files.writeSnapshot(1, meter, async (file) => {
       let [sizeBytes, checksum] = [0, 0];
       for await (const chunk of reader?.chunks(0) ?? []) {
         await file.write(sizeBytes, chunk);

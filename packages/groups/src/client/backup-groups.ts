@@ -1,9 +1,8 @@
 /** The client's side of a backup. */
 
 import { ConsensusError, CorruptionError, type NodeId } from 'zlayer-consensus';
-import type { OpenFile } from 'zlayer-consensus/ports';
 import { checkOptions, crcOf, POSITIVE } from 'zlayer-consensus/toolkit';
-import type { ManifestEntry } from '../backup/backup-files.ts';
+import type { GroupFile, ManifestEntry } from '../backup/backup-files.ts';
 import { PART_BYTES, type ResultOf, type SnapshotCursor, type SnapshotInfo } from '../backup/protocol.ts';
 import { type GroupName, nameText } from '../catalogue/names.ts';
 import { NoGroupError } from '../replicas/errors.ts';
@@ -27,10 +26,11 @@ export async function backupGroups(deps: BatchDeps, options: BackupOptions): Pro
   const entries = new Map<number, ManifestEntry>(
     names.map(({ kind, key }, number) => [number, { kind, key, number, snapshot: null }]),
   );
+  const meter = batch.files.createMeter();
   let sizeBytes = 0;
   await batch.forEach([...entries.values()], async (entry) => {
     try {
-      const snapshot = await batch.files.writeSnapshot(entry.number, (file) =>
+      const snapshot = await batch.files.writeSnapshot(entry.number, meter, (file) =>
         transfer(entry, () => (force === true && host === undefined ? salvage : download)(batch, entry, file, host)),
       );
       entries.set(entry.number, { ...entry, snapshot });
@@ -71,7 +71,7 @@ async function listNames(batch: Batch): Promise<GroupName[]> {
 const DAMAGED: readonly string[] = ['NO_REPLICA', 'CORRUPTION'];
 
 /** Like `download`, but from the most recent replica that is intact. */
-async function salvage(batch: Batch, { kind, key }: GroupName, file: OpenFile): Promise<SnapshotInfo | null> {
+async function salvage(batch: Batch, { kind, key }: GroupName, file: GroupFile): Promise<SnapshotInfo | null> {
   const hosts = await batch.call('rank-replicas', { kind, key });
   for (const host of hosts.slice(0, -1)) {
     try {
@@ -89,7 +89,7 @@ async function salvage(batch: Batch, { kind, key }: GroupName, file: OpenFile): 
 async function download(
   batch: Batch,
   { kind, key }: GroupName,
-  file: OpenFile,
+  file: GroupFile,
   host: NodeId | null = null,
 ): Promise<SnapshotInfo | null> {
   let cursor: SnapshotCursor = { snapshotId: null, offset: 0, host };

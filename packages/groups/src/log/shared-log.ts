@@ -188,7 +188,9 @@ export class SharedLog {
       closeSnapshots: () => snapshotStore.close(),
       freeBytes: freeBytes === undefined ? undefined : () => this.#cachedFreeBytes(),
     });
-    const snapshotStore: GroupSnapshotStore = new GroupSnapshotStore(logStore, () => logStore.group, saveBackup);
+    // A snapshot can fill the disk before a cached result expires.
+    const disk = { isDurable, ...(freeBytes !== undefined && { freeBytes: () => this.freeBytes() }) };
+    const snapshotStore: GroupSnapshotStore = new GroupSnapshotStore(disk, () => logStore.group, saveBackup);
     return { logStore, snapshotStore };
   }
 

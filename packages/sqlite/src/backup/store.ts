@@ -2,7 +2,8 @@
 import type { Dirent } from 'node:fs';
 import { readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { fileModeFor, systemFileSystem } from 'zlayer-consensus/toolkit';
+import { type CopyMeter, fileModeFor, systemFileSystem } from 'zlayer-consensus/toolkit';
+import { copyMeterFor } from '../file/database-file.ts';
 import { randomId } from '../sql/system/random-id.ts';
 
 /**
@@ -102,6 +103,8 @@ function isRefusal(error: unknown): boolean {
  */
 class DirectoryStore implements BackupStore {
   readonly #root: string;
+  /** A snapshot consists of many objects, so all that were written since the last deletion count as one copy. */
+  #meter: CopyMeter | null = null;
 
   constructor(root: string) {
     this.#root = root;
@@ -111,6 +114,8 @@ class DirectoryStore implements BackupStore {
     const path = join(this.#root, key);
     const partial = `${path}.${randomId(8)}.partial`;
     await systemFileSystem.makeDirectory(dirname(path));
+    this.#meter ??= copyMeterFor(this.#root);
+    await this.#meter.add(bytes.byteLength);
     try {
       await writeFile(partial, bytes, { flush: true, mode: fileModeFor(partial) });
       await rename(partial, path);
@@ -133,6 +138,7 @@ class DirectoryStore implements BackupStore {
   }
 
   async delete(keys: readonly string[]): Promise<void> {
+    this.#meter = null;
     for (const key of keys) {
       await rm(join(this.#root, key), { force: true });
     }

@@ -39,7 +39,7 @@ import {
 import { open, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { DEFAULT_CONFIG, NoSpaceError } from 'zlayer-consensus';
-import { fileModeFor } from 'zlayer-consensus/toolkit';
+import { CopyMeter, fileModeFor, neededFreeBytes, roomProblem } from 'zlayer-consensus/toolkit';
 import { ReplicaFileError } from '../sql/errors.ts';
 import { DatabaseSync } from '../sql/system/node-sqlite.ts';
 import { randomId } from '../sql/system/random-id.ts';
@@ -108,15 +108,34 @@ export function assertSpaceForCopy(
   sizeBytes: number,
   minFreeDiskBytes: number = DEFAULT_CONFIG.minFreeDiskBytes,
 ): void {
-  const { bavail, bsize } = statfsSync(dirname(path));
-  const [freeBytes, neededBytes] = [bavail * bsize, sizeBytes + Math.min(sizeBytes, minFreeDiskBytes)];
-  if (freeBytes < neededBytes) {
-    throw new NoSpaceError(
-      [],
-      neededBytes,
-      `a copy of the database needs ${neededBytes} free bytes in ${dirname(path)}, but ${freeBytes} are free; free up disk space`,
-    );
+  const copy = { sizeBytes, reserveBytes: minFreeDiskBytes };
+  const problem = roomProblem(copy, freeBytesIn(dirname(path)));
+  if (problem !== null) {
+    throw noSpaceIn(dirname(path), problem, neededFreeBytes(copy));
   }
+}
+
+/** Like `assertSpaceForCopy`, for the time during which a copy is written into `directory`. */
+export function copyMeterFor(
+  directory: string,
+  reserveBytes: number = DEFAULT_CONFIG.minFreeDiskBytes,
+  size: { readonly sizeBytes?: number } = {},
+): CopyMeter {
+  return new CopyMeter({
+    ...size,
+    reserveBytes,
+    freeBytes: () => freeBytesIn(directory),
+    toError: (problem, neededBytes) => noSpaceIn(directory, problem, neededBytes),
+  });
+}
+
+function freeBytesIn(directory: string): number {
+  const { bavail, bsize } = statfsSync(directory);
+  return bavail * bsize;
+}
+
+function noSpaceIn(directory: string, problem: string, neededBytes: number): Error {
+  return new NoSpaceError([], neededBytes, `cannot copy the database to ${directory}: ${problem}`);
 }
 
 export interface CopyOptions {
@@ -127,9 +146,13 @@ export interface CopyOptions {
 }
 
 /** Runs `writeCopy` and `installCopy`. Safe for concurrent backups to the same path: the last one to finish wins. */
-export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
+export async function writeBackup(
+  path: string,
+  chunks: AsyncIterable<Uint8Array>,
+  minFreeDiskBytes?: number,
+): Promise<void> {
   const copy = `${copyOf(path)}-${randomId(8)}`;
-  await writeCopy(path, chunks, { copy });
+  await writeCopy(path, chunks, { copy, minFreeDiskBytes });
   installCopy(path, copy);
 }
 
@@ -137,19 +160,25 @@ export async function writeBackup(path: string, chunks: AsyncIterable<Uint8Array
  * Writes a copy (see copy-format.ts) to a temporary file next to `path`, which may be in use.
  * @returns the hashes of its pages
  * @throws SnapshotError if the copy is truncated, or does not match its checksum
- * @throws ConsensusError `NO_SPACE`, before the first page is written, if the copy does not fit
+ * @throws ConsensusError `NO_SPACE` if the copy does not fit, or ceases to fit while it is written
  */
 export async function writeCopy(
   path: string,
   chunks: AsyncIterable<Uint8Array>,
   { copy = copyOf(path), minFreeDiskBytes }: CopyOptions = {},
 ): Promise<PageChecksums> {
-  const verifier = new CopyVerifier((sizeBytes) => assertSpaceForCopy(copy, sizeBytes, minFreeDiskBytes));
+  let meter: CopyMeter | undefined;
+  const verifier = new CopyVerifier((sizeBytes) => {
+    assertSpaceForCopy(copy, sizeBytes, minFreeDiskBytes);
+    meter = copyMeterFor(dirname(copy), minFreeDiskBytes, { sizeBytes });
+  });
   const file = await open(copy, 'w+', fileModeFor(copy));
   try {
     let unsyncedBytes = 0;
     for await (const chunk of chunks) {
-      await file.writeFile(verifier.add(chunk));
+      const pages = verifier.add(chunk);
+      await meter?.add(pages.byteLength);
+      await file.writeFile(pages);
       unsyncedBytes += chunk.byteLength;
       if (unsyncedBytes >= UNSYNCED_BYTES_MAX) {
         await file.datasync();

@@ -21,9 +21,10 @@ export function openSource(path: string, code: UserCode = {}): DatabaseSync {
 export function vacuumInto(
   database: DatabaseSync,
   { source, copy }: { readonly source: string; readonly copy: string },
+  minFreeDiskBytes?: number,
 ): void {
   const pragma = (name: string): number => Number(database.prepare(`PRAGMA ${name}`).get()?.[name]);
-  assertSpaceForCopy(copy, (pragma('page_count') - pragma('freelist_count')) * pragma('page_size'));
+  assertSpaceForCopy(copy, (pragma('page_count') - pragma('freelist_count')) * pragma('page_size'), minFreeDiskBytes);
   // SQLite would create the file readable by all users.
   writeFileSync(copy, '', { flag: 'wx', mode: fileModeFor(copy) });
   try {

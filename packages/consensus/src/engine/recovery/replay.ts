@@ -17,6 +17,7 @@ import type { SnapshotBarrier } from '../apply/applier.ts';
 import { Applier } from '../apply/applier.ts';
 import { ApplyQueue } from '../apply/apply-queue.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
+import { snapshotMeter } from '../snapshot/disk-room.ts';
 import { SnapshotBuilder } from '../snapshot/snapshot-builder.ts';
 import { failStop, StoreLock } from '../snapshot/store-access.ts';
 import type { ReplayCheck } from './replay-check.ts';
@@ -136,8 +137,8 @@ async function applyAll(deps: ReplayDeps, check: ReplayCheck, reporter: StartPro
 
 /** Builds a snapshot of the current state while nothing is being applied. */
 export function buildSnapshot(deps: ReplayDeps): Promise<StoredSnapshot | null> {
-  // A failure of the store also rejects the returned promise.
-  return createBuilder(deps, () => undefined).build();
+  // A failure of the store also rejects the returned promise. The start depends on this snapshot, so it keeps no reserve.
+  return createBuilder(deps, 0, () => undefined).build();
 }
 
 /** Builds snapshots during a long replay. */
@@ -153,7 +154,7 @@ class Checkpoints implements SnapshotBarrier {
   constructor(deps: ReplayDeps, onStoreFailure: (error: unknown) => void) {
     const { config, stateMachine, clock } = deps;
     this.#deps = deps;
-    this.#builder = createBuilder(deps, onStoreFailure);
+    this.#builder = createBuilder(deps, config.minFreeDiskBytes, onStoreFailure);
     const isEnabled = config.snapshotLogsSinceLast > 0 || config.snapshotLogBytesSinceLast > 0;
     this.#dueMs =
       isEnabled && !stateMachine.isDurable ? clock.nowMs() + CHECKPOINT_INTERVAL_MS : Number.POSITIVE_INFINITY;
@@ -190,13 +191,18 @@ class Checkpoints implements SnapshotBarrier {
 }
 
 /** Returns a builder that builds only on request. */
-function createBuilder(deps: ReplayDeps, onStoreFailure: (error: unknown) => void): SnapshotBuilder {
+function createBuilder(
+  deps: ReplayDeps,
+  reserveBytes: number,
+  onStoreFailure: (error: unknown) => void,
+): SnapshotBuilder {
   const { stateMachine, snapshotStore } = deps;
   return new SnapshotBuilder(
     deps,
     {
       stateMachine,
       snapshotStore: failStop(snapshotStore, onStoreFailure),
+      createMeter: () => snapshotMeter(snapshotStore, { reserveBytes }),
       policy: { logsSinceLast: 0, logBytesSinceLast: 0, isLogDurable: false },
       logBytes: () => 0,
       backoffMinMs: 0,

@@ -1,11 +1,12 @@
 /**
- * Counts the disk space that a copy of the state needs before its first byte is written, because a full disk stops the
- * node. It applies to the snapshots that a node builds, receives and saves as backups.
+ * Applies `copy-room.ts` to the snapshots that a node builds, receives and saves as backups.
  */
 
 import type { Environment } from '../../base/environment.ts';
+import { SnapshotError } from '../../base/errors.ts';
 import type { SnapshotStore, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { IN_PLACE_FORMAT } from '../../base/ports/state-machine.ts';
+import { CopyMeter, type CopyMeterOptions, neededFreeBytes, roomProblem } from '../../base/storage/copy-room.ts';
 import type { LogIndex } from '../../core/ids.ts';
 import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Health } from '../health.ts';
@@ -24,6 +25,18 @@ export interface DiskRoomDeps {
   readonly supersede: (index: LogIndex) => Promise<boolean>;
 }
 
+/** Returns the meter for one copy into a snapshot store. It rejects with `SnapshotError`, which does not stop the node. */
+export function snapshotMeter(
+  store: Pick<SnapshotStore, 'freeBytes'>,
+  copy: Omit<CopyMeterOptions, 'freeBytes' | 'toError'>,
+): CopyMeter {
+  return new CopyMeter({
+    ...copy,
+    freeBytes: () => store.freeBytes?.() ?? Number.POSITIVE_INFINITY,
+    toError: (problem) => new SnapshotError(`stopped copying the state before the disk is full: ${problem}`),
+  });
+}
+
 export class DiskRoom {
   readonly #env: Environment;
   readonly #deps: DiskRoomDeps;
@@ -33,6 +46,10 @@ export class DiskRoom {
   constructor(env: Environment, deps: DiskRoomDeps) {
     this.#env = env;
     this.#deps = deps;
+  }
+
+  meter(copy: Pick<CopyMeterOptions, 'sizeBytes' | 'writtenBytes'> = {}): CopyMeter {
+    return snapshotMeter(this.#deps.snapshotStore, { ...copy, reserveBytes: this.#env.config.minFreeDiskBytes });
   }
 
   /** Returns why this many bytes do not fit into the snapshot store; `null` if they do. It deletes nothing. */
@@ -57,8 +74,19 @@ export class DiskRoom {
   async makeRoomToInstall({ codecId, sizeBytes }: StoredSnapshot, receivedBytes: number): Promise<string | null> {
     const restoredBytes = codecId.endsWith(IN_PLACE_FORMAT) ? 0 : this.#restoredBytes(sizeBytes);
     const problem = await this.makeRoom(sizeBytes - receivedBytes + restoredBytes);
-    const measuring = this.#deps.stateMachine.inPlaceSnapshot?.freeBytes?.();
-    return problem ?? (measuring === undefined ? null : this.#describe(restoredBytes, await measuring));
+    return problem ?? this.#restoreProblem(restoredBytes);
+  }
+
+  /**
+   * Like `problem`, for all that a receiver of `replaceState` writes after its own snapshot: a backup, a second one if it
+   * serves a request before its fence, the source's snapshot, and the state that is built from it.
+   */
+  async replacementProblem(ownBytes: number, sourceBytes: number): Promise<string | null> {
+    const { stateMachine, snapshotStore } = this.#deps;
+    const restoredBytes = this.#restoredBytes(sourceBytes);
+    const removableBytes = stateMachine.inPlaceSnapshot && snapshotStore.remove ? ownBytes : 0;
+    const problem = await this.problem(2 * ownBytes + Math.max(0, sourceBytes + restoredBytes - removableBytes));
+    return problem ?? this.#restoreProblem(restoredBytes);
   }
 
   /** Warns if the node could not install a snapshot of its state's size. A disk below its reserve is `NO_SPACE`. */
@@ -81,16 +109,19 @@ export class DiskRoom {
     return this.#deps.stateMachine.isDurable ? RESTORED_SIZE_FACTOR * snapshotBytes : 0;
   }
 
-  /** A small copy may use the reserved space, because a cluster whose disks are nearly full must be able to add a node. */
+  /** The state may be on another disk than the snapshots. */
+  #restoreProblem(restoredBytes: number): Promise<string | null> | null {
+    const measuring = this.#deps.stateMachine.inPlaceSnapshot?.freeBytes?.();
+    return measuring?.then((freeBytes) => this.#describe(restoredBytes, freeBytes)) ?? null;
+  }
+
   #withReserve(sizeBytes: number): number {
-    return sizeBytes + Math.min(sizeBytes, this.#env.config.minFreeDiskBytes);
+    return neededFreeBytes({ sizeBytes, reserveBytes: this.#env.config.minFreeDiskBytes });
   }
 
   #describe(sizeBytes: number, freeBytes: number): string | null {
-    const neededBytes = this.#withReserve(sizeBytes);
-    return neededBytes > freeBytes
-      ? `node ${this.#env.nodeId} needs ${neededBytes} free bytes to copy the state, but has ${freeBytes}; free up disk space`
-      : null;
+    const problem = roomProblem({ sizeBytes, reserveBytes: this.#env.config.minFreeDiskBytes }, freeBytes);
+    return problem && `node ${this.#env.nodeId} cannot copy the state: ${problem}`;
   }
 
   async #freeBytes(): Promise<number> {

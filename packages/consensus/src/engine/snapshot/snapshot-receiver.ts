@@ -8,6 +8,7 @@ import { SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
+import type { CopyMeter } from '../../base/storage/copy-room.ts';
 import { discardLogTo } from '../../base/storage/discard-log.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
 import type { InstallSnapshotEffect, SnapshotDecision } from '../../core/effect.ts';
@@ -36,6 +37,7 @@ export interface SnapshotReceiverDeps {
   readonly post: (input: Input) => void;
   /** See `DiskRoom.makeRoomToInstall`. */
   readonly makeRoom: (snapshot: StoredSnapshot, receivedBytes: number) => Promise<string | null>;
+  readonly createMeter: (copy: { readonly sizeBytes: number; readonly writtenBytes: number }) => CopyMeter;
   /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
   readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
   readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
@@ -165,7 +167,13 @@ export class SnapshotReceiver {
       await writer.close({ keep: true });
       throw error;
     }
-    return createSink({ from, header, writer, lease }, finish);
+    const meter = this.#deps.createMeter({ sizeBytes: header.snapshot.sizeBytes, writtenBytes: writer.offsetBytes });
+    const requireRoom = (bytes: number): Promise<void> =>
+      meter.add(bytes).catch(async (cause: unknown) => {
+        await writer.close({ keep: false });
+        throw this.#reject(header, isError(cause) ? cause.message : String(cause), cause);
+      });
+    return createSink({ from, header, writer, lease }, requireRoom, finish);
   }
 
   /** Passes a complete snapshot to the core, and resolves with the core's response to the leader. */
@@ -316,7 +324,11 @@ export class SnapshotReceiver {
   }
 }
 
-function createSink(transfer: Transfer, finish: (transfer: Transfer) => Promise<Message>): SnapshotSink {
+function createSink(
+  transfer: Transfer,
+  requireRoom: (bytes: number) => Promise<void>,
+  finish: (transfer: Transfer) => Promise<Message>,
+): SnapshotSink {
   const { writer, header } = transfer;
   const { sizeBytes } = header.snapshot;
   const { id } = header.offer.meta;
@@ -330,6 +342,7 @@ function createSink(transfer: Transfer, finish: (transfer: Transfer) => Promise<
       if (writer.offsetBytes + chunk.byteLength > sizeBytes) {
         throw new SnapshotError(`snapshot ${id} exceeds its announced size of ${sizeBytes} bytes`);
       }
+      await requireRoom(chunk.byteLength);
       await writer.write(chunk);
     },
     finish: async () => {

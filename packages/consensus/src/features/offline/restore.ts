@@ -3,7 +3,10 @@
 import { resolve } from 'node:path';
 import { LOG_MARKER_FILE, openDurableStorage } from '../../adapters/storage/data-directory.ts';
 import { checkEmpty, fillDirectory } from '../../adapters/storage/fill-directory.ts';
+import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
+import { StorageError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
+import { CopyMeter } from '../../base/storage/copy-room.ts';
 import { systemRandom } from '../../base/system/system-ports.ts';
 import { COUNT, checkOptions, type OptionRules, required, STRING } from '../../base/validation.ts';
 import type { HardState } from '../../core/hard-state.ts';
@@ -102,6 +105,12 @@ async function writeStores(directory: string, plan: RestoreReport, progress: Pro
     // Joining nodes receive the snapshot first, and must not contact the old members.
     membership: { logId: clampTerm(original.membership.logId), membership },
   };
+  const meter = new CopyMeter({
+    sizeBytes: plan.backup.snapshot.sizeBytes,
+    reserveBytes: 0,
+    freeBytes: () => systemFileSystem.freeBytes(directory),
+    toError: (problem) => new StorageError(`cannot restore into ${plan.directory}: ${problem}`),
+  });
   const { logStore, snapshotStore, close } = await openDurableStorage({ directory });
   try {
     await logStore.open({ nodeId, clusterName, newInstanceId: instanceId });
@@ -110,7 +119,7 @@ async function writeStores(directory: string, plan: RestoreReport, progress: Pro
     await logStore.purge(lastLogId);
     await snapshotStore.open(plan.identity);
     const writer = await snapshotStore.create(meta, codecId);
-    for await (const chunk of readSnapshot(plan.file, progress)) {
+    for await (const chunk of meter.measure(readSnapshot(plan.file, progress))) {
       await writer.write(chunk);
     }
     await writer.publish();

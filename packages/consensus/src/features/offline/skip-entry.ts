@@ -4,7 +4,8 @@
  * results: sessions, timers and the outcomes of effects.
  */
 
-import { copyFile, stat } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { LOG_MARKER_FILE } from '../../adapters/storage/data-directory.ts';
 import { readChecksum } from '../../adapters/storage/snapshots/checksum-file.ts';
@@ -13,6 +14,7 @@ import type { LogWrite } from '../../adapters/storage/wal/log-writer.ts';
 import { checkedFileSystem, storageFailure } from '../../adapters/system/file-io.ts';
 import { systemFileSystem } from '../../adapters/system/system-file-system.ts';
 import { CorruptionError, StorageError } from '../../base/errors.ts';
+import { CopyMeter } from '../../base/storage/copy-room.ts';
 import { storeName } from '../../base/storage/store-identity.ts';
 import { encodeBatch, requestsOf, tagOf } from '../../codec/batch.ts';
 import { encodeDiscarded, requestIn, unwrap, type WrappedRequest } from '../../codec/session-bytes.ts';
@@ -246,19 +248,34 @@ async function copyStores(scan: StorageScan, partial: string): Promise<void> {
     names.push(...listed.filter((name) => !name.endsWith('.backup')).map((name) => join(folder, name)));
   }
   const sizes = await Promise.all(names.map(async (name) => (await stat(join(directory, name))).size));
-  const [neededBytes, freeBytes] = [sizes.reduce((sum, size) => sum + size, 0), await files.freeBytes(directory)];
-  if (neededBytes > freeBytes) {
-    throw new StorageError(`a copy of the original data needs ${neededBytes} bytes, but ${freeBytes} are free`);
-  }
+  const meter = new CopyMeter({
+    sizeBytes: sizes.reduce((sum, size) => sum + size, 0),
+    reserveBytes: 0,
+    freeBytes: () => files.freeBytes(directory),
+    toError: (problem) => new StorageError(`cannot keep the original data: ${problem}`),
+  });
+  await meter.check();
   for (const folder of folders) {
     await files.makeDirectory(join(partial, folder));
   }
   for (const name of names) {
-    await copyFile(join(directory, name), join(partial, name));
-    const file = await files.openForWriting(join(partial, name));
-    await file.sync().finally(() => file.close());
+    await copyFile(join(directory, name), join(partial, name), meter);
   }
   for (const folder of [...folders, '']) {
     await files.syncDirectory(join(partial, folder));
+  }
+}
+
+async function copyFile(from: string, to: string, meter: CopyMeter): Promise<void> {
+  const file = await files.openForWriting(to);
+  try {
+    let position = 0;
+    for await (const chunk of meter.measure(createReadStream(from, { highWaterMark: 1024 * 1024 }))) {
+      await file.write(position, chunk);
+      position += chunk.byteLength;
+    }
+    await file.sync();
+  } finally {
+    await file.close();
   }
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { NO_LOG_ID } from '../../../src/core/ids.ts';
+import { snapshotMeter } from '../../../src/engine/snapshot/disk-room.ts';
 import { SnapshotBuilder } from '../../../src/engine/snapshot/snapshot-builder.ts';
 import { StoreLock } from '../../../src/engine/snapshot/store-access.ts';
 import { type Cluster, startCluster } from '../../support/cluster.ts';
@@ -33,6 +34,7 @@ async function flushing() {
       snapshotStore: store,
       lock,
       policy: { logsSinceLast: 10, logBytesSinceLast: 0, isLogDurable: true },
+      createMeter: () => snapshotMeter({}, { reserveBytes: 0 }),
       backoffMinMs: 0,
       logBytes: () => 0,
       whenAtEntryEnd: () => null,

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { StoredSnapshot } from '../../../src/base/ports/snapshot-store.ts';
 import { logId } from '../../../src/core/ids.ts';
+import { snapshotMeter } from '../../../src/engine/snapshot/disk-room.ts';
 import { SnapshotBuilder } from '../../../src/engine/snapshot/snapshot-builder.ts';
 import { StoreLock } from '../../../src/engine/snapshot/store-access.ts';
 import { fakeEnvironment } from '../../support/fake-environment.ts';
@@ -38,6 +39,7 @@ async function makeKit(options: KitOptions = {}) {
         logBytesSinceLast: options.logBytesSinceLast ?? 0,
         isLogDurable: options.isLogDurable ?? true,
       },
+      createMeter: () => snapshotMeter({}, { reserveBytes: 0 }),
       backoffMinMs: BACKOFF_MS,
       logBytes: (after, index) => 10 * (index - after),
       whenAtEntryEnd: () => null,

@@ -11,6 +11,7 @@ import type { Message } from '../../../src/core/message.ts';
 import { Applier } from '../../../src/engine/apply/applier.ts';
 import { ApplyQueue } from '../../../src/engine/apply/apply-queue.ts';
 import { LogCache } from '../../../src/engine/replication/log-cache.ts';
+import { snapshotMeter } from '../../../src/engine/snapshot/disk-room.ts';
 import type { SnapshotSink } from '../../../src/engine/snapshot/snapshot-inbox.ts';
 import { SnapshotReceiver } from '../../../src/engine/snapshot/snapshot-receiver.ts';
 import { StoreLock } from '../../../src/engine/snapshot/store-access.ts';
@@ -58,6 +59,7 @@ async function makeKit(inner?: SnapshotStore) {
     lock,
     post: (input) => posted.push(input),
     onRejected: (_header, error) => refused.push(error.message),
+    createMeter: (copy) => snapshotMeter({ freeBytes: async () => room.bytes }, { ...copy, reserveBytes: 0 }),
     makeRoom: async ({ sizeBytes }, receivedBytes) => (sizeBytes - receivedBytes > room.bytes ? 'no room' : null),
     onInstalled: ({ meta }) => installed.push(meta.lastLogId.index),
     mayOverwrite: () => true,
@@ -395,6 +397,21 @@ describe('a snapshot that this node cannot use', () => {
     assert.deepEqual(kit.refused, [error.message]);
     kit.room.bytes += 1;
     assert.equal((await accepted(kit, header)).offsetBytes, 4);
+  });
+
+  test('is rejected and removed if the disk fills during its transfer', async () => {
+    const kit = await makeKit();
+    kit.room.bytes = 3e6;
+    const small = await headerOf('s', 20);
+    const header = { ...small, snapshot: { ...small.snapshot, sizeBytes: 3e6 } };
+    const sink = await accepted(kit, header);
+    await sink.write(new Uint8Array(1e6));
+    kit.room.bytes = 1.5e6;
+    await assert.rejects(sink.write(new Uint8Array(1e6)), { code: 'SNAPSHOT', message: /needs 2000000 free bytes/ });
+    await sink.abort();
+    assert.equal(kit.refused.length, 1);
+    kit.room.bytes = 3e6;
+    assert.equal((await accepted(kit, header)).offsetBytes, 0);
   });
 
   test('holds the store lock during verification, and cannot exceed its announced size', async () => {

@@ -165,7 +165,7 @@ describe('backupStorage and restoreBackup', () => {
     await compact((await workspace.single(1)).node);
     const directory = workspace.directory(1);
     const { identity: source } = await inspectStorage({ directory });
-    const copy = { path: await newestSnapshot(directory), source, file: workspace.at('backup') };
+    const copy = { path: await newestSnapshot(directory), source, file: workspace.at('backup'), reserveBytes: 0 };
     for (const fault of ['write', 'sync', 'rename', 'corrupt'] as const) {
       const expected = fault === 'corrupt' ? /block checksum/ : /the disk is full/;
       await assert.rejects(copySnapshot(copy, {}, fileSystemWith(fault)), expected);

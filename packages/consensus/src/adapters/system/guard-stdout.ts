@@ -1,0 +1,33 @@
+import { fstatSync, writeFileSync } from 'node:fs';
+
+/**
+ * For the entry point of a command: if any output is lost, reports that and turns exit code 0 into 1. A pipe whose reader
+ * has exited, as `head` does, is no failure. The process keeps running in both cases.
+ */
+export function guardStdout(command: string): void {
+  const { stdout, stderr } = process;
+  if (fstatSync(stdout.fd).isFile()) {
+    // Node.js ignores a short write to a file, so the end of the output could be lost without an error.
+    stdout._write = (chunk: Uint8Array, _encoding, done) => {
+      try {
+        writeFileSync(stdout.fd, chunk);
+      } catch (error) {
+        // Safe: `node:fs` throws only errors.
+        return done(error as Error);
+      }
+      done();
+    };
+  }
+  let hasFailed = false;
+  stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code !== 'EPIPE' && !hasFailed) {
+      hasFailed = true;
+      stderr.write(`${command}: the output is incomplete: ${error.message}\n`);
+    }
+  });
+  process.on('exit', (code) => {
+    if (code === 0 && hasFailed) {
+      process.exitCode = 1;
+    }
+  });
+}
