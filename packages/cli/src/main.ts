@@ -1,9 +1,11 @@
 #!/usr/bin/env node
+import { guardStdout } from 'zlayer-consensus/toolkit';
 /** The entry point of the `zlayer-consensus` command. */
 import { InterruptedError, runCli } from './run-cli.ts';
 
-// EPIPE: the reader of stdout, such as `head`, has exited.
-process.stdout.on('error', () => process.exit(0));
+guardStdout('zlayer-consensus');
+// A command that streams would otherwise continue without a reader.
+process.stdout.on('error', () => process.exit());
 const controller = new AbortController();
 // The first signal aborts the command, which then cleans up. A second one terminates the process immediately.
 for (const name of ['SIGINT', 'SIGTERM'] as const) {

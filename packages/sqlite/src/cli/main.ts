@@ -1,7 +1,9 @@
 #!/usr/bin/env node
+import { guardStdout } from 'zlayer-consensus/toolkit';
 /** Entry point of the `zlayer-sqlite` command. */
 import { runCli } from './run-cli.ts';
 
+guardStdout('zlayer-sqlite');
 const exitCode = await runCli(
   process.argv.slice(2),
   (line) => process.stdout.write(`${line}\n`),

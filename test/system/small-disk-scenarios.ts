@@ -1,0 +1,267 @@
+/** Copies of a state on a tmpfs that is too small. `small-disk.slow.test.ts` runs this file in a mount namespace. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { closeSync, openSync, readdirSync, readFileSync, statfsSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, type TestContext, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
+import { startNode } from 'zlayer-consensus';
+import { backupStorage, recoverQuorum, restoreBackup } from 'zlayer-consensus/offline';
+import { FileSnapshotStore } from 'zlayer-consensus/storage/files';
+import { systemFileSystem } from 'zlayer-consensus/toolkit';
+import { LmdbStateMachine } from 'zlayer-consensus-lmdb';
+import { GroupClient, memoryKind, startHost } from 'zlayer-groups';
+import { openDatabase, sql } from 'zlayer-sqlite';
+import { Workspace } from '../../packages/consensus/test/features/offline/durable-cluster.ts';
+import { SILENT } from '../../packages/consensus/test/support/cluster.ts';
+import { saveReplacedState } from '../../packages/groups/src/backup/replaced-state.ts';
+import { resolveStore } from '../../packages/sqlite/src/backup/store.ts';
+import { backupFile, restoreFile } from '../../packages/sqlite/src/cli/offline/backup-restore.ts';
+import { writeBackup } from '../../packages/sqlite/src/file/database-file.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { NodeProcess } from '../support/node-process.ts';
+import { REAL_TIME_CONFIG } from '../support/real-time.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+const MIB = 2 ** 20;
+const NO_ROOM = /needs \d+ free bytes/;
+const mounted: string[] = [];
+after(() => execFileSync('umount', ['--lazy', ...mounted]));
+
+function newDisk(sizeMib = 200): string {
+  const directory = temporaryDirectory();
+  execFileSync('mount', ['-t', 'tmpfs', '-o', `size=${sizeMib * MIB},mode=700`, 'tmpfs', directory]);
+  mounted.push(directory);
+  return directory;
+}
+
+function leaveFree(disk: string, freeMib: number): void {
+  const { blocks, bfree, bsize } = statfsSync(disk);
+  execFileSync('mount', [
+    '-t',
+    'tmpfs',
+    '-o',
+    `remount,size=${(blocks - bfree) * bsize + freeMib * MIB}`,
+    'tmpfs',
+    disk,
+  ]);
+}
+
+function assertNoFile(disk: string, pattern = /unfinished|partial|\.backup/): void {
+  assert.deepEqual(
+    readdirSync(disk, { recursive: true, encoding: 'utf8' }).filter((name) => pattern.test(name)),
+    [],
+  );
+}
+
+/** Returns a function that gives the settings of a node, with a new disk. */
+async function settingsOf(count: number) {
+  const peers = await freeAddresses(count);
+  const config = { ...REAL_TIME_CONFIG, minFreeDiskBytes: 2 * MIB };
+  return (id: number) => ({ id, address: peers[id - 1] ?? '', peers, directory: newDisk(), config, logger: SILENT });
+}
+
+/** A request is the number of MiB by which the state grows, times `factor`. */
+function growing(factor = 1) {
+  return {
+    initialState: () => new Map<number, Uint8Array>(),
+    apply(state: Map<number, Uint8Array>, mib: number): void {
+      for (let count = 0; count < 16 * mib * factor; count++) {
+        state.set(state.size, new Uint8Array(MIB / 16));
+      }
+    },
+  };
+}
+
+async function startSingle(t: TestContext) {
+  const settings = (await settingsOf(1))(1);
+  const node = await startNode({ ...settings, ...growing() });
+  t.after(() => node.shutdown());
+  await node.propose(12);
+  return { node, directory: settings.directory };
+}
+
+test('a node gives up the snapshot of a grown state, and builds it once there is room', async (t) => {
+  const { node, directory } = await startSingle(t);
+  leaveFree(directory, 8);
+  await assert.rejects(node.raft.trigger().snapshot(), { code: 'SNAPSHOT', message: NO_ROOM });
+  assertNoFile(directory);
+  assert.equal(await node.read((state) => state.size), 12 * 16);
+  leaveFree(directory, 20);
+  await node.raft.trigger().snapshot();
+});
+
+test('a backup keeps a reserve only beside a running node, and gives up if the disk fills meanwhile', async (t) => {
+  const { node, directory } = await startSingle(t);
+  await node.raft.trigger().snapshot();
+  const target = newDisk(13);
+  const options = { directory, file: join(target, 'backup'), minIndex: 1, clusterId: node.metrics().clusterId };
+  await assert.rejects(backupStorage(options), NO_ROOM);
+  await node.shutdown();
+  await assert.rejects(backupStorage({ ...options, onProgress: () => leaveFree(target, 1) }), NO_ROOM);
+  assertNoFile(target, /^/);
+  leaveFree(target, 13);
+  const { file } = await backupStorage(options);
+
+  const restored = newDisk(11);
+  await assert.rejects(restoreBackup({ file, directory: restored, nodeId: 1, address: 'a:1' }), NO_ROOM);
+  assertNoFile(restored, /^/);
+});
+
+test('a skip changes nothing if the copy of the original data does not fit', async (t) => {
+  const directory = newDisk();
+  const config = { minFreeDiskBytes: MIB };
+  const { node } = await (await Workspace.prepare(t)).single(0, { directory, config, onApply: () => assert.fail() });
+  await node.ensureLinearizable();
+  const options = { directory, nodeId: 1, skipEntry: node.metrics().lastApplied.index + 1 };
+  await assert.rejects(node.propose({ key: 'k', value: 1 }));
+  await node.shutdown();
+  leaveFree(directory, 1 / 256);
+  await assert.rejects(recoverQuorum(options), NO_ROOM);
+  assertNoFile(directory, /recover/);
+  leaveFree(directory, 50);
+  assert.notEqual((await recoverQuorum(options)).plan.skipped, null);
+});
+
+test('replaceState leaves a receiver in LMDB ready if each file fits, but not all', async (t) => {
+  const of = await settingsOf(2);
+  const start = async (id: number) => {
+    const settings = of(id);
+    const stateMachine = new LmdbStateMachine({
+      directory: join(settings.directory, 'state'),
+      apply: (transaction, key: number) => transaction.table('rows').put(key, 'x'.repeat(MIB)),
+    });
+    const node = await startNode({ ...settings, stateMachine });
+    t.after(() => node.shutdown());
+    return { node, stateMachine, directory: settings.directory };
+  };
+  const [, { node, stateMachine, directory }] = await Promise.all([start(1), start(2)]);
+  await Promise.all(Array.from({ length: 8 }, (_, key) => node.propose(key)));
+  await node.ensureLinearizable();
+  await stateMachine.inPlaceSnapshot.flush();
+  leaveFree(directory, 24);
+  await assert.rejects(node.replaceState({ from: 1, to: [2] }), NO_ROOM);
+  assert.ok(node.health().ready);
+  assertNoFile(directory);
+  leaveFree(directory, 48);
+  await node.replaceState({ from: 1, to: [2] });
+});
+
+test("replaceState counts the source's state if that is the larger one", async (t) => {
+  const of = await settingsOf(2);
+  const settings = of(2);
+  const [source, receiver] = await Promise.all([
+    startNode({ ...of(1), ...growing() }),
+    startNode({ ...settings, ...growing(0) }),
+  ]);
+  t.after(() => Promise.all([source.shutdown(), receiver.shutdown()]));
+  await source.propose(12);
+  await source.ensureLinearizable();
+  leaveFree(settings.directory, 8);
+  await assert.rejects(source.replaceState({ from: 1, to: [2] }), NO_ROOM);
+  assert.ok(receiver.health().ready);
+});
+
+test('a node gives up saving its state if the disk fills meanwhile', async (t) => {
+  const of = await settingsOf(2);
+  const settings = of(2);
+  const { saveBackup } = FileSnapshotStore.prototype;
+  const onFullerDisk: typeof saveBackup = function (this: FileSnapshotStore, reader, source) {
+    leaveFree(settings.directory, 3);
+    return saveBackup.call(this, reader, source);
+  };
+  t.mock.method(FileSnapshotStore.prototype, 'saveBackup', onFullerDisk);
+  const [source, receiver] = await Promise.all([
+    startNode({ ...of(1), ...growing() }),
+    startNode({ ...settings, ...growing() }),
+  ]);
+  t.after(() => Promise.all([source.shutdown(), receiver.shutdown()]));
+  await receiver.propose(4);
+  await receiver.ensureLinearizable();
+  await assert.rejects(source.replaceState({ from: 1, to: [2] }), /stopped copying the state/);
+  assertNoFile(settings.directory);
+  assert.ok(receiver.health().ready);
+});
+
+test('a host gives up a snapshot and a backup that do not fit, and keeps serving', async (t) => {
+  const of = await settingsOf(1);
+  const settings = of(1);
+  const host = await startHost({ ...settings, kinds: { files: memoryKind(growing()) }, replicationFactor: 1 });
+  const client = new GroupClient({ endpoints: settings.peers });
+  t.after(() => Promise.all([client.close(), host.shutdown()]));
+  const group = host.group('files', 'first');
+  await group.propose(0);
+  leaveFree(settings.directory, 10);
+  await group.propose(12);
+  const isForRoom = (error: unknown): boolean => NO_ROOM.test(inspect(error, { depth: 5 }));
+  await assert.rejects(client.backup({ directory: temporaryDirectory(), force: true }), isForRoom);
+  assertNoFile(settings.directory);
+  assert.equal(await group.read((state) => state.size), 12 * 16);
+
+  leaveFree(settings.directory, 100);
+  const target = newDisk(8);
+  await assert.rejects(
+    client.backup({ directory: target }),
+    (error) => isForRoom(error) && inspect(error).includes(target),
+  );
+  assertNoFile(target, /snapshot/);
+});
+
+test('a host keeps its reserve when it saves the state of a replica', async () => {
+  const directory = newDisk(5);
+  const log = {
+    backups: { fileSystem: systemFileSystem, directory },
+    freeBytes: () => systemFileSystem.freeBytes(directory),
+  };
+  const save = (mib: number) =>
+    saveReplacedState(log, { id: 1, kind: 'files', key: 'first' }, 'id', {
+      reader: null,
+      tail: new Uint8Array(mib * MIB),
+      reserveBytes: 10 * MIB,
+    });
+  await assert.rejects(save(4), NO_ROOM);
+  assertNoFile(directory, /^/);
+  await save(1);
+});
+
+test('the copies of SQLite follow the same rule', async (t) => {
+  const settings = (await settingsOf(1))(1);
+  const database = await openDatabase({ ...settings, migrations: { '001': 'CREATE TABLE file (bytes BLOB)' } });
+  t.after(() => database.close());
+  await database.run(sql`INSERT INTO file VALUES (zeroblob(4000000))`);
+  const [source, backup] = [join(settings.directory, 'db'), join(newDisk(5), 'backup')];
+  await assert.rejects(database.backup(backup), NO_ROOM);
+  await database.close();
+  await backupFile(source, backup);
+  await restoreFile(backup, newDisk(5));
+
+  const target = newDisk(20);
+  async function* whileDiskFills(): AsyncGenerator<Uint8Array> {
+    const bytes = readFileSync(backup);
+    yield bytes.subarray(0, MIB);
+    leaveFree(target, 1);
+    yield bytes.subarray(MIB);
+  }
+  await assert.rejects(writeBackup(join(target, 'backup'), whileDiskFills()), NO_ROOM);
+  await assert.rejects(resolveStore(target).put('part', new Uint8Array(2 * MIB), t.signal), NO_ROOM);
+  assertNoFile(target, /^/);
+});
+
+for (const folder of ['cli/src', 'sqlite/src/cli', 'etcd/src/cli']) {
+  const main = fileURLToPath(new URL(`../../packages/${folder}/main.ts`, import.meta.url));
+  const args = [...process.execArgv.filter((flag) => !flag.startsWith('--test')), main, '--help'];
+
+  test(`the command in ${folder} fails if the end of its output does not fit, but not for a closed pipe`, async (t) => {
+    const file = openSync(join(newDisk(1), 'output'), 'w');
+    writeSync(file, new Uint8Array(MIB - 10));
+    const { status, stderr } = spawnSync(process.execPath, args, { stdio: ['ignore', file, 'pipe'], encoding: 'utf8' });
+    closeSync(file);
+    assert.equal(status, 1);
+    assert.match(stderr, /the output is incomplete: ENOSPC/);
+
+    const piped = new NodeProcess(t, [main, '--help']);
+    piped.child.stdout.destroy();
+    assert.deepEqual([await piped.exit, piped.stderr], [[0, null], '']);
+  });
+}
