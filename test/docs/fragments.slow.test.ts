@@ -58,6 +58,8 @@ const commands = scripts.flatMap((code) => code.replaceAll('\\\n', '').split(/\n
 test('the JavaScript fragments in the documents compile', () => {
   const fragments = blocks
     .filter(({ language, path }) => language === 'js' && !EXECUTED.test(path))
+    // `runbooks.slow.test.ts` runs this program. Its commands have no types.
+    .filter(({ code }) => !code.startsWith('// repair.mjs'))
     .map(({ path, line, code }) => [`${ROOT}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const);
   assert.ok(fragments.length > 0);
   const files = new Map([[`${ROOT}context.ts`, CONTEXT], ...fragments]);

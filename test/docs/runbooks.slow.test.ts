@@ -1,12 +1,13 @@
 /** Runs the commands of the runbooks in a shell, against three nodes of an application with typed commands. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { startNode } from 'zlayer-consensus';
 import { appBuilder } from 'zlayer-consensus/app';
+import { lmdbApp, type StateReadTransaction, type StateTransaction } from 'zlayer-consensus-lmdb';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -14,38 +15,74 @@ import { until } from '../support/until.ts';
 import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
 
 const MAIN = fileURLToPath(new URL('../../packages/cli/src/main.ts', import.meta.url));
-const PROGRAM = `"${process.execPath}" --conditions=zlayer-source --no-warnings "${MAIN}"`;
+const NODE = `"${process.execPath}" --conditions=zlayer-source --no-warnings`;
+const PROGRAM = `${NODE} "${MAIN}"`;
 const RECOVERY_PAGE = 'docs/operations/backup-and-recovery.md';
 const [TOKEN, WRITER_TOKEN] = ['the-secret-of-the-cluster', 'the-secret-of-a-writer'];
 
-function commandsOf(page: string, level: number, title: string): string[] {
+function commandsOf(page: string, level: number, title: string, position = 0): string[] {
   const section = findSections(readRepositoryFile(page), level).find(({ heading }) => heading === title);
-  const [block] = findCodeBlocks(section?.text ?? '');
+  const block = findCodeBlocks(section?.text ?? '')[position];
   assert.ok(block !== undefined, `${page} has no commands under "${title}"`);
   return block.code.trim().split('\n');
 }
 
+interface Account {
+  readonly name: string;
+  readonly balance: bigint;
+}
+
 /** @param fee What a bad release takes from each deposit. */
 function accountsApp(fee: bigint, send: (name: string) => void) {
-  const { command, effect, define } = appBuilder(() => ({ accounts: new Map<string, { balance: bigint }>() }));
+  const { command, query, effect, define } = appBuilder(() => ({ accounts: new Map<string, { balance: bigint }>() }));
   const welcome = effect({ run: async ({ name }: { name: string; at: Date }) => send(name), maxAttempts: 1 });
   const commands = {
     open: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 0n }) }),
     deposit: command({ run: ({ accounts }, name: string) => void accounts.set(name, { balance: 400n - fee }) }),
     greet: command({ run: (_state, name: string, { emit }) => void emit(welcome, { name, at: new Date(0) }) }),
     deleteAll: command({ run: ({ accounts }) => accounts.clear() }),
+    restoreAccount: command({
+      run: ({ accounts }, { name, balance }: Account) =>
+        !accounts.has(name) && accounts.set(name, { balance }).has(name),
+    }),
   };
-  return define({ commands, effects: { welcome } });
+  return define({ commands, queries: { all: query({ run: ({ accounts }) => [...accounts] }) }, effects: { welcome } });
 }
 
-async function startService(t: TestContext, { badNodeId = 0, send = (_name: string): void => undefined } = {}) {
+/** The calls of `accountsApp` that a repair needs. */
+function accountsInLmdb(directory: string) {
+  const { command, query, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const tableIn = (rows: StateTransaction) => rows.table<string, { balance: bigint }>('accounts');
+  const commands = {
+    open: command({ run: (rows, name: string) => tableIn(rows).put(name, { balance: 0n }) }),
+    deposit: command({ run: (rows, name: string) => tableIn(rows).put(name, { balance: 400n }) }),
+    deleteAll: command({ run: (rows) => void [...tableIn(rows).range()].map(([name]) => tableIn(rows).remove(name)) }),
+    restoreAccount: command({
+      run(rows, { name, balance }: Account) {
+        const isMissing = tableIn(rows).get(name) === undefined;
+        if (isMissing) {
+          tableIn(rows).put(name, { balance });
+        }
+        return isMissing;
+      },
+    }),
+  };
+  const all = query({ run: (rows) => [...rows.table('accounts').range()] });
+  return lmdbApp(define({ commands, queries: { all } }), { directory });
+}
+
+async function startService(
+  t: TestContext,
+  { badNodeId = 0, isInLmdb = false, send = (_name: string): void => undefined } = {},
+) {
   const folder = temporaryDirectory();
   const peers = await freeAddresses(3);
   const logged: string[] = [];
   const log = (_fields: unknown, message: string): void => void logged.push(message);
   writeFileSync(join(folder, 'token'), TOKEN);
   writeFileSync(join(folder, 'writer'), WRITER_TOKEN);
-  const start = async (id: number, others: object = { peers }) => {
+  const start = async (id: number) => {
+    const others: object = isInLmdb ? { app: accountsInLmdb(join(folder, `node-${id}`, 'state')) } : {};
     const node = await startNode({
       id,
       address: peers[id - 1] ?? '',
@@ -64,6 +101,7 @@ async function startService(t: TestContext, { badNodeId = 0, send = (_name: stri
   /** Resolves with stdout and stderr, once the command has exited with `code`. */
   const run = async (command: string, code = 0): Promise<string> => {
     const line = command
+      .replace(/^node/, NODE)
       .replace('zlayer-consensus', PROGRAM)
       .replaceAll('/data/', '')
       .replaceAll(/10\.0\.0\.(\d):9000/g, (_address, id) => peers[id - 1] ?? '');
@@ -73,7 +111,7 @@ async function startService(t: TestContext, { badNodeId = 0, send = (_name: stri
     assert.equal(found, code, `${command}\n${text}`);
     return text;
   };
-  return { nodes: await Promise.all([start(1), start(2), start(3)]), start, run, logged, folder, peers };
+  return { nodes: await Promise.all([start(1), start(2), start(3)]), run, logged, folder };
 }
 
 test('finds the one row that a bad release has changed', async (t) => {
@@ -125,3 +163,31 @@ test('retries a dead letter, and discards another', async (t) => {
   assert.match(await run(retry.replace('KEY', bob.key), 1), /there is no dead letter/);
   assert.ok(logged.some((line) => line.includes(`retryDeadLetter {"key":"${ada.key}"}`) && line.endsWith('OK')));
 });
+
+for (const isInLmdb of [false, true]) {
+  test(`gets 300 deleted accounts back ${isInLmdb ? 'in LMDB' : 'in memory'}, and keeps later writes`, async (t) => {
+    const { nodes, run, folder } = await startService(t, { isInLmdb });
+    const [{ commands }] = nodes;
+    const namesOf = (prefix: string, length: number) => Array.from({ length }, (_, number) => `${prefix}-${number}`);
+    const [old, later] = [namesOf('old', 300), [...namesOf('later', 50), 'old-7']];
+    await Promise.all(old.map((name) => commands.deposit(name)));
+    await run('zlayer-consensus backup /data/node-1 --to backup --url 10.0.0.1:9000 --token-file token');
+    await commands.open('between the backup and the mistake');
+    await commands.deleteAll();
+    await Promise.all(later.map((name) => commands.open(name)));
+
+    const blockAt = (position: number) => commandsOf(RECOVERY_PAGE, 2, 'Repairing a wrong request', position);
+    writeFileSync(join(folder, 'repair.mjs'), blockAt(1).join('\n'));
+    symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), join(folder, 'node_modules'));
+    let transcript = '';
+    for (const command of blockAt(0)) {
+      transcript += `$ ${command}\n${await run(command)}`;
+    }
+    t.diagnostic(transcript);
+    assert.match(transcript, /restored 299 accounts/);
+    const rows = (names: string[], balance: bigint) => names.map((name) => [name, { balance }] as const);
+    for (const node of nodes) {
+      assert.deepEqual(new Map(await node.queries.all()), new Map([...rows(old, 400n), ...rows(later, 0n)]));
+    }
+  });
+}
