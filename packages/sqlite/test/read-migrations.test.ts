@@ -4,10 +4,11 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
-import { readMigrations } from '../src/database/migration-files.ts';
-import { findPending } from '../src/database/migrations.ts';
+import { loadMigrations, readMigrations } from '../src/database/migration-files.ts';
+import { isMigrated } from '../src/database/migrations.ts';
 import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, openAlone, SILENT, type TestOptions } from './support/databases.ts';
+import { directoryWith } from './support/directory-with.ts';
 import { newPath } from './support/replica.ts';
 
 test('readMigrations reads the directory layouts of Drizzle and Prisma', () => {
@@ -15,7 +16,7 @@ test('readMigrations reads the directory layouts of Drizzle and Prisma', () => {
   for (const name of ['meta', '20260101_items']) {
     mkdirSync(join(directory, name));
   }
-  const files = ['0000_first.sql', '20260101_items/migration.sql', 'migration_lock.toml', 'meta/_journal.json'];
+  const files = ['0000_first.sql', '20260101_items/migration.sql', 'migration_lock.toml', 'meta/0000_snapshot.json'];
   for (const name of files) {
     writeFileSync(join(directory, name), `of ${name}`);
   }
@@ -51,22 +52,11 @@ test('a migration counts as applied with either line ending, also if Drizzle app
     );
   }
   for (const ending of ['\n', '\r\n']) {
-    assert.deepEqual(
-      findPending(database, { migrations: { a: text('a', ending), b: text('b', ending), c: text('c', ending) } }),
-      [],
-    );
+    const migrations = loadMigrations({ a: text('a', ending), b: text('b', ending), c: text('c', ending) });
+    assert.equal(isMigrated(database, migrations), true);
   }
-  assert.throws(() => findPending(database, { migrations: { a: text('a', ' ') } }), /was modified/);
+  assert.equal(isMigrated(database, loadMigrations({ a: text('a', ' ') })), false);
 });
-
-function directoryWith(files: Readonly<Record<string, string>>): string {
-  const directory = temporaryDirectory();
-  for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(directory, name)), { recursive: true });
-    writeFileSync(join(directory, name), text);
-  }
-  return directory;
-}
 
 const [CREATE, EMPTY] = ['CREATE TABLE item (text);', 'DELETE FROM item;'];
 const add = (text: string): string => `INSERT INTO item VALUES ('${text}');`;
@@ -113,7 +103,7 @@ test('a directory without migrations, and a down section that is unclear, are re
   const start = await existing(t, CREATE);
   for (const marker of ['-- Down', '-- +goose Down', '---- create above / drop below ----']) {
     await assert.rejects(
-      start({ migrations: { a: add('a'), b: `${marker}\n${EMPTY}` } }),
+      start({ migrations: { a: add('a'), b: `${marker}\n${EMPTY}` }, migrationsBaseline: 'none' }),
       /migration b .*down section/,
     );
   }
@@ -133,7 +123,7 @@ test('a database that 0.2.0 migrated starts, and runs neither a recorded file no
   const warnings: unknown[] = [];
   const logger = { ...SILENT, warn: (_fields: unknown, message: unknown) => void warnings.push(message) };
   assert.deepEqual(await start({ migrations, logger }), ['old', '6']);
-  assert.match(warnings.join(), /4\/up.sql .*migrationsBaseline/);
+  assert.match(warnings.join(), /4\/up.sql.*migrationsBaseline/);
   assert.deepEqual(await start({ migrations, migrationsBaseline: '4' }), ['old', '6', '5']);
   assert.deepEqual(await start({ migrations }), ['old', '6', '5']);
 });
@@ -141,9 +131,17 @@ test('a database that 0.2.0 migrated starts, and runs neither a recorded file no
 test('NAME/up.sql runs on existing tables only with a baseline, which a new database ignores', async (t) => {
   const migrations = directoryWith({ '1/up.sql': `DROP TABLE IF EXISTS item; ${CREATE}`, '2/up.sql': add('2') });
   const start = await existing(t, CREATE + add('old'));
-  await assert.rejects(start({ migrations }), /1\/up.sql .*migrationsBaseline/);
+  await assert.rejects(start({ migrations }), /1\/up.sql.*migrationsBaseline/);
   await assert.rejects(start({ migrations, migrationsBaseline: '0' }), /the name of a migration/);
   assert.deepEqual(await start({ migrations, migrationsBaseline: '1' }), ['old', '2']);
   assert.deepEqual(await (await existing(t, CREATE + add('old')))({ migrations, migrationsBaseline: 'none' }), ['2']);
   assert.deepEqual(await (await existing(t, ''))({ migrations, migrationsBaseline: '2' }), ['2']);
+});
+
+test('a baseline that was forgotten, or that makes the next migration fail, can still be corrected', async (t) => {
+  const migrations = { 1: EMPTY, 2: CREATE, 3: add('3') };
+  const start = await existing(t, CREATE + add('old'));
+  await assert.rejects(start({ migrations }), /may already have 1, 2, 3: set migrationsBaseline/);
+  await assert.rejects(start({ migrations, migrationsBaseline: '1' }), /already exists/);
+  assert.deepEqual(await start({ migrations, migrationsBaseline: '2' }), ['old', '3']);
 });

@@ -1,6 +1,6 @@
 /** Schema migrations. Each runs once per cluster, on whichever node reaches it first, after it has confirmed its file. */
 
-import { createHash } from 'node:crypto';
+import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusError, type Logger } from 'zlayer-consensus';
 import { type Rule, rule } from 'zlayer-consensus/toolkit';
 import { type ScrubTarget, scrubFile } from '../file/scrub.ts';
@@ -10,19 +10,9 @@ import { Connection } from '../sql/connection.ts';
 import { isClusterError, isCorruption } from '../sql/errors.ts';
 import { sql } from '../sql/sql.ts';
 import { View } from '../sql/view.ts';
-import { type Migrations, readMigrations, UP_FILE, upMigrationsOf, upSectionsOf } from './migration-files.ts';
+import type { MigrationSet, Migrations } from './migration-files.ts';
+import { type AcceptedPlan, type MigrationHistory, type MigrationRow, planMigrations } from './migration-plan.ts';
 import { checkForeignKeys, runMigrationScript, runTransaction, type Transaction } from './transaction.ts';
-
-/** The options `migrations` and `migrationsBaseline`, after they have been read and checked. */
-export interface MigrationPlan {
-  readonly migrations: Migrations;
-  readonly baseline?: string | undefined;
-}
-
-/** The value of `migrationsBaseline` for existing tables that have none of the migrations. */
-const NO_BASELINE = 'none';
-/** This row of `zlayer_migration` shows that the other rows account for the existing tables: see `adoptTables`. */
-const ADOPTED = 'zlayer:baseline';
 
 /** The rule for the option `migrations`. */
 export const MIGRATIONS: Rule<Migrations | string> = rule(
@@ -31,26 +21,10 @@ export const MIGRATIONS: Rule<Migrations | string> = rule(
 );
 
 const CREATE = sql`CREATE TABLE IF NOT EXISTS zlayer_migration (name TEXT PRIMARY KEY, text TEXT NOT NULL)`;
+const APPLICATION_TABLE = sql`SELECT 1 FROM sqlite_schema WHERE tbl_name NOT GLOB 'zlayer_*' AND tbl_name NOT GLOB 'sqlite_*'`;
 
 /** One day. Indexing a large table is slow, and the cluster may still be forming. */
 export const START_TIMEOUT_MS: number = 24 * 3600 * 1000;
-
-/** @throws TypeError if the baseline names no migration; the errors of `readMigrations` */
-export function planMigrations(given: Migrations | string = {}, baseline?: string): MigrationPlan {
-  const migrations = typeof given === 'string' ? readMigrations(given) : given;
-  const names = upMigrationsOf(migrations).map(([name]) => name);
-  if (names.length === 0 && Object.keys(migrations).length > 0) {
-    throw new TypeError('the option `migrations` has only down migrations, which are never run');
-  }
-  if (baseline === undefined || baseline === NO_BASELINE) {
-    return { migrations, baseline };
-  }
-  const found = names.find((name) => [baseline, baseline + UP_FILE, `${baseline}.up`].includes(name));
-  if (found === undefined) {
-    throw new TypeError(`migrationsBaseline must be '${NO_BASELINE}' or the name of a migration, not '${baseline}'`);
-  }
-  return { migrations, baseline: found };
-}
 
 /**
  * After a crash, the file may contain a batch that never reached the log, which the application must not read. Writing
@@ -80,49 +54,58 @@ export async function confirmFile(
  *
  * Foreign keys are checked only at the end of each migration. Otherwise `DROP TABLE` would cascade to the rows that
  * reference the table.
- * @throws TypeError if a migration with the same name but different SQL was applied; SQLite's error if a migration
- * fails
+ * @throws TypeError if `planMigrations` refuses; SQLite's error if a migration fails
  */
 export async function migrate(
   node: DatabaseNode,
   state: SqliteStateMachine,
   {
-    plan,
+    migrations,
     signal,
     logger,
-  }: { readonly plan: MigrationPlan; readonly signal: AbortSignal | undefined; readonly logger: Logger },
+  }: { readonly migrations: MigrationSet; readonly signal: AbortSignal | undefined; readonly logger: Logger },
 ): Promise<void> {
   const options = { signal, timeoutMs: START_TIMEOUT_MS };
-  const readPending = (): Promise<ReturnType<typeof findPending>> =>
-    node.read((view) => findPending(view, plan), options);
-  const pending = await readPending().catch(async (error: unknown) => {
+  const readPlan = (): Promise<AcceptedPlan> => node.read((view) => requirePlan(view, migrations), options);
+  const plan = await readPlan().catch(async (error: unknown) => {
     // A damaged page can look like a modified migration, and would then keep this node from ever starting its scrub.
     if (isClusterError(error) || signal?.aborted || !(await isDamaged(state, error))) {
       throw error;
     }
     await confirmFile(node, state, signal);
-    return await readPending();
+    return await readPlan();
   });
-  const withheld = View.readOwnTables(state.view, () => findWithheld(state.view, plan));
-  if (withheld.length > 0) {
-    logger.warn({ migrations: withheld }, describeWithheld(withheld));
+  for (const warning of plan.warnings) {
+    logger.warn({}, warning);
   }
-  // A file that is refused must be found before the first one runs.
-  const scripts = pending.map(([name, text]) => ({ name, text, sections: upSectionsOf(name, text) }));
-  for (const { name, text, sections } of scripts) {
-    const run = (transaction: Transaction): void => {
-      transaction.run(CREATE);
-      adoptTables(transaction, plan);
-      // Another node may have applied the migration in the meantime.
-      if (hasRun(transaction, name, text) || findWithheld(transaction, plan).includes(name)) {
-        return;
-      }
-      runMigrationScript(transaction, sections);
-      transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
-      checkForeignKeys(transaction, state.view, `migration ${name}`);
-    };
-    await state.transaction((writer) => runTransaction(Connection.of(writer), run), { ...options, isMigration: true });
+  /** Returns the number of migrations that remain. */
+  const runNext = (transaction: Transaction): number => {
+    // Another node may have migrated in the meantime.
+    const { toRecord, toRun } = requirePlan(transaction, migrations);
+    const [next, ...rest] = toRun;
+    const record = ({ name, text }: MigrationRow): void =>
+      void transaction.run(sql`REPLACE INTO zlayer_migration VALUES (${name}, ${text})`);
+    transaction.run(CREATE);
+    // If a wrong baseline makes the migration fail, it is not recorded either, and so can be corrected.
+    toRecord.forEach(record);
+    if (next !== undefined) {
+      runMigrationScript(transaction, next.up);
+      record(next);
+      checkForeignKeys(transaction, state.view, `migration ${next.name}`);
+    }
+    return rest.length;
+  };
+  const run = (writer: DatabaseSync): number => runTransaction(Connection.of(writer), runNext);
+  // The count always decreases, so the loop ends even if a migration deletes the history.
+  for (let count = countTransactions(plan); count > 0; ) {
+    count = Math.min(count - 1, await state.transaction(run, { ...options, isMigration: true }));
   }
+}
+
+/** True if `migrate` would neither change nor refuse this state of the database. */
+export function isMigrated(view: View, migrations: MigrationSet): boolean {
+  const plan = planMigrations(migrations, readHistory(view));
+  return plan.type === 'accepted' && countTransactions(plan) === 0;
 }
 
 /** @throws AggregateError, which includes the `symptom` that led here, if the file cannot be verified */
@@ -138,112 +121,31 @@ export async function isDamaged(target: ScrubTarget, symptom: unknown): Promise<
   }
 }
 
-/**
- * Decides once per database which migrations its existing tables already have, and records those without running them.
- * Release 0.2.0 ignored `NAME/up.sql`, so another tool may have applied such a file, and only the user can know.
- * @throws TypeError if that needs a baseline, and the database has never been migrated
- */
-function adoptTables(transaction: Transaction, plan: MigrationPlan): void {
-  const { migrations, baseline } = plan;
-  const upFiles = Object.keys(migrations).filter((name) => name.endsWith(UP_FILE));
-  const history = upFiles.length > 0 || baseline !== undefined ? readHistory(transaction) : 'adopted';
-  if (history === 'unknown' && baseline === undefined) {
-    throw new TypeError(describeWithheld(upFiles));
+function countTransactions({ toRecord, toRun }: AcceptedPlan): number {
+  return Math.max(toRun.length, Math.min(toRecord.length, 1));
+}
+
+function requirePlan(view: View, migrations: MigrationSet): AcceptedPlan {
+  const plan = planMigrations(migrations, readHistory(view));
+  if (plan.type === 'refused') {
+    throw new TypeError(plan.reason);
   }
-  if (history === 'adopted' || (history === 'recorded' && baseline === undefined)) {
-    return;
-  }
-  if (history !== 'empty' && baseline !== undefined && baseline !== NO_BASELINE) {
-    for (const [name, text] of findPending(transaction, plan)) {
-      if (name <= baseline && (history === 'unknown' || upFiles.includes(name))) {
-        transaction.run(sql`INSERT INTO zlayer_migration VALUES (${name}, ${text})`);
-      }
-    }
-  }
-  transaction.run(sql`INSERT INTO zlayer_migration VALUES (${ADOPTED}, ${baseline ?? NO_BASELINE})`);
+  return plan;
 }
 
-/**
- * What is known about the origin of the application's tables:
- * - `empty`: there are none;
- * - `unknown`: no migration is recorded, as after an import;
- * - `recorded`: migrations are recorded, but the files `NAME/up.sql` may have been ignored;
- * - `adopted`: every migration that is not recorded has yet to run.
- */
-function readHistory(view: View): 'empty' | 'unknown' | 'recorded' | 'adopted' {
-  const names = hasTable(view, 'zlayer_migration')
-    ? view.prepare('SELECT name FROM zlayer_migration').pluck<string>().all()
-    : [];
-  if (names.some((name) => name === ADOPTED || name.endsWith(UP_FILE))) {
-    return 'adopted';
-  }
-  if (
-    view.get(sql`SELECT 1 FROM sqlite_schema WHERE tbl_name NOT GLOB 'zlayer_*' AND tbl_name NOT GLOB 'sqlite_*'`) ===
-    undefined
-  ) {
-    return 'empty';
-  }
-  return names.length > 0 ? 'recorded' : 'unknown';
-}
-
-/** The migrations that a database which has been migrated before starts without, until it is given a baseline. */
-function findWithheld(view: View, { migrations, baseline }: MigrationPlan): readonly string[] {
-  const upFiles = Object.keys(migrations).filter((name) => name.endsWith(UP_FILE));
-  return upFiles.length > 0 && baseline === undefined && readHistory(view) === 'recorded' ? upFiles : [];
-}
-
-function describeWithheld(names: readonly string[]): string {
-  return (
-    `${names[0]}.sql and any other up.sql were not run, because the existing tables may have these migrations ` +
-    `already: set migrationsBaseline to the name of the last one that they have, or to '${NO_BASELINE}' to run all`
-  );
-}
-
-/**
- * Returns the migrations that have yet to run, in order. An imported database may have had some applied by Prisma or
- * Drizzle, which record them by name and by SHA-256 respectively.
- */
-export function findPending(view: View, plan: MigrationPlan): readonly (readonly [name: string, text: string])[] {
-  return View.readOwnTables(view, () => listPending(view, plan));
-}
-
-function listPending(view: View, plan: MigrationPlan): ReturnType<typeof findPending> {
-  const read = (table: string, text: string): unknown[] =>
-    hasTable(view, table) ? view.prepare(text).pluck().all() : [];
-  const names = read(
-    '_prisma_migrations',
-    'SELECT migration_name FROM _prisma_migrations WHERE finished_at IS NOT NULL AND rolled_back_at IS NULL',
-  );
-  const hashes = read('__drizzle_migrations', 'SELECT hash FROM __drizzle_migrations');
-  // Each row accounts for one migration, because a later one may have the same text.
-  const takeHash = (text: string): boolean => {
-    const spellings = [text, withLineEnding(text, '\n'), withLineEnding(text, '\r\n')];
-    const own: unknown[] = spellings.map((spelling) => createHash('sha256').update(spelling).digest('hex'));
-    const index = hashes.findIndex((hash) => own.includes(hash));
-    return index >= 0 && hashes.splice(index, 1).length > 0;
-  };
-  const withheld = findWithheld(view, plan);
-  return upMigrationsOf(plan.migrations)
-    .filter(([name]) => !withheld.includes(name))
-    .filter(([name, text]) => !hasRun(view, name, text) && !names.includes(name) && !takeHash(text));
-}
-
-/** Git converts line endings on checkout, so the same migration differs between builds on Windows and on Linux. */
-function withLineEnding(text: string, ending: string): string {
-  return text.replace(/\r?\n/g, ending);
-}
-
-function hasTable(view: View, name: string): boolean {
-  return view.get(sql`SELECT 1 FROM sqlite_schema WHERE name = ${name}`) !== undefined;
-}
-
-function hasRun(view: View, name: string, text: string): boolean {
-  if (!hasTable(view, 'zlayer_migration')) {
-    return false;
-  }
-  const found = view.get<{ text: string }>(sql`SELECT text FROM zlayer_migration WHERE name = ${name}`);
-  if (found !== undefined && withLineEnding(found.text, '\n') !== withLineEnding(text, '\n')) {
-    throw new TypeError(`migration ${name} was modified after it was applied: revert it and add a new migration`);
-  }
-  return found !== undefined;
+function readHistory(view: View): MigrationHistory {
+  const read = <Found>(table: string, columns: string, condition = '1'): Found[] =>
+    view.get(sql`SELECT 1 FROM sqlite_schema WHERE name = ${table}`) === undefined
+      ? []
+      : view.prepare<[], Found>(`SELECT ${columns} FROM ${table} WHERE ${condition}`).all();
+  return View.readOwnTables(view, () => ({
+    hasTables: view.get(APPLICATION_TABLE) !== undefined,
+    rows: read<MigrationRow>('zlayer_migration', 'name, text'),
+    prisma: read<{ name: string; finished: number }>(
+      '_prisma_migrations',
+      'migration_name AS name, finished_at IS NOT NULL AS finished',
+      'rolled_back_at IS NULL',
+    ).map(({ name, finished }) => ({ name: String(name), isFinished: finished === 1 })),
+    drizzleHashes: read<{ hash: unknown }>('__drizzle_migrations', 'hash').map(({ hash }) => String(hash)),
+  }));
 }

@@ -60,10 +60,10 @@ function* tokensOf(text: string): Generator<Token, void> {
   }
 }
 
-/** Yields the `--` comments of a script. */
-export function* lineCommentsOf(text: string): Generator<Token, void> {
+/** Yields the comments of a script. */
+export function* commentsOf(text: string): Generator<Token, void> {
   for (const { 0: match, index } of text.matchAll(TOKEN)) {
-    if (match.startsWith('--')) {
+    if (match.startsWith('--') || match.startsWith('/*')) {
       yield { text: match, start: index };
     }
   }

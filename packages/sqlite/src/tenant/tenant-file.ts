@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type CallOptions, type LogIndex, StoppedError, StorageError } from 'zlayer-consensus';
 import type { ReplicaInfo } from 'zlayer-groups';
 import { NoReplicaError } from 'zlayer-groups';
-import type { MigrationPlan } from '../database/migrations.ts';
+import type { MigrationSet } from '../database/migration-files.ts';
 import { ReadTransaction } from '../file/connections.ts';
 import { BUSY_TIMEOUT_MS } from '../file/replica-file.ts';
 import { FileMarkers } from '../node/copy/file-markers.ts';
@@ -33,7 +33,7 @@ export interface FileOwner {
   /** @throws StoppedError until the replica has started */
   readonly call: Call<NodeCalls>;
   /** Waits until the file is up to date and has all migrations. */
-  prepare(plan: MigrationPlan, limit: CallOptions & { readonly timeoutMs: number }): Promise<void>;
+  prepare(migrations: MigrationSet, limit: CallOptions & { readonly timeoutMs: number }): Promise<void>;
 }
 
 /** The state that a hibernating replica has left in its file. */
