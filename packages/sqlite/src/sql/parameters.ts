@@ -1,7 +1,7 @@
 /** Matches values to the parameters of a statement. `node:sqlite` would bind NULL to a parameter that has no value. */
 
 import { QUOTED } from './check-statement.ts';
-import { checkValue, type Sql, type SqlValue } from './sql.ts';
+import { checkValue, type Sql, type SqlValue, toBindable } from './sql.ts';
 import { DatabaseSync } from './system/node-sqlite.ts';
 
 /**
@@ -56,7 +56,9 @@ export function isNamed(placeholder: string | null): placeholder is string {
  * Returns the arguments for a method of `StatementSync`. Named values that the statement does not use are ignored.
  * @throws RangeError if a value is missing, or there are too many positional values
  */
-export function toArguments(placeholders: Placeholders, { text, values, named = {} }: Sql): readonly SqlValue[] {
+export function toArguments(placeholders: Placeholders, query: Sql): readonly SqlValue[] {
+  const { text, named = {} } = query;
+  const values = query.values.map(toBindable);
   if (values.length === placeholders.length && placeholders.every((placeholder) => placeholder === null)) {
     return values;
   }
@@ -70,7 +72,7 @@ export function toArguments(placeholders: Placeholders, { text, values, named = 
       throw new RangeError(`Missing named parameter "${key}"`);
     }
     checkValue(named[key], name, text);
-    return [name, named[key]];
+    return [name, toBindable(named[key])];
   });
   const isByPosition = (index: number): boolean => NUMBERED_BIND_BY_POSITION || others[index] === null;
   const numbered = values.flatMap((value, index) => (isByPosition(index) ? [] : [[others[index], value]]));

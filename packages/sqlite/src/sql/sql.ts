@@ -91,6 +91,14 @@ export function copySql(query: Sql): Sql {
   return { text: query.text, values: query.values.map(copy), named, readsBigInts: query.readsBigInts };
 }
 
+/** Node.js 22 passes an empty array that has no memory to SQLite as NULL. This one has memory. */
+const EMPTY_BLOB = new Uint8Array(new ArrayBuffer(1), 0, 0);
+
+/** Call it for each value that goes to SQLite, so that an empty blob stays a blob. */
+export function toBindable<T>(value: T): T | Uint8Array {
+  return ArrayBuffer.isView(value) && value.byteLength === 0 ? EMPTY_BLOB : value;
+}
+
 const ADVICE: ReadonlyMap<string, string> = new Map([
   ['boolean', 'use 1 or 0'],
   ['undefined', 'use null'],
