@@ -15,7 +15,7 @@ async function actionsAt(...lengths: number[]): Promise<string[]> {
   };
   // Safe: `Checkpoints` uses only these members.
   const limit = (): void => checkpoints.limit(file as unknown as ReplicaFile);
-  const checkpoints = new Checkpoints({ trySettle: () => true, onCopied: limit });
+  const checkpoints = new Checkpoints({ trySettle: () => true, onCopied: limit, onAttempted: () => undefined });
   for (const length of lengths) {
     [file.walFrames, file.uncopiedFrames] = [length, length];
     limit();

@@ -16,6 +16,8 @@ export interface CheckpointsOwner {
   readonly trySettle: () => boolean;
   /** Called after a checkpoint on another thread. It should call `limit` again, unless the file is in use. */
   readonly onCopied: () => void;
+  /** Called after each attempt to restart the WAL, whether or not a reader has prevented it. */
+  readonly onAttempted: () => void;
 }
 
 export class Checkpoints {
@@ -25,6 +27,8 @@ export class Checkpoints {
   #background: Promise<void> | null = null;
   /** True if the other thread has failed. A checkpoint on this thread then either succeeds, or reports the cause. */
   #mustBlock = false;
+  /** True from `request` until a checkpoint begins. */
+  #isRequested = false;
 
   constructor(owner: CheckpointsOwner) {
     this.#owner = owner;
@@ -35,11 +39,16 @@ export class Checkpoints {
     return this.#background;
   }
 
+  /** Makes `limit` disregard earlier attempts, because the readers that prevented them may have ended. */
+  request(): void {
+    this.#isRequested = true;
+  }
+
   /** Checkpoints or syncs the WAL, if that is due. */
   limit(file: ReplicaFile): void {
     const { walFrames } = file;
     // SQLite restarts a WAL that has been copied.
-    this.#leftFrames = Math.min(this.#leftFrames, walFrames);
+    this.#leftFrames = this.#isRequested ? 0 : Math.min(this.#leftFrames, walFrames);
     const isDue = walFrames - this.#leftFrames >= CHECKPOINT_FRAMES && this.#background === null;
     if (isDue && this.#owner.trySettle()) {
       this.#checkpoint(file);
@@ -50,10 +59,12 @@ export class Checkpoints {
   }
 
   #checkpoint(file: ReplicaFile): void {
+    this.#isRequested = false;
     if (file.uncopiedFrames <= BLOCKING_FRAMES_MAX || this.#mustBlock) {
       file.checkpoint();
       this.#mustBlock = false;
       [this.#leftFrames, this.#syncedFrames] = [file.walFrames, file.walFrames];
+      this.#owner.onAttempted();
       return;
     }
     this.#background = this.#copyInBackground(file).finally(() => {

@@ -1,0 +1,153 @@
+/**
+ * Lets the WAL restart under overlapping read-only transactions. SQLite can restart it only while nothing reads it, so
+ * once it is large, new transactions are held until the open ones have ended and a checkpoint has run.
+ *
+ * An open transaction may be long, or may itself await one that is held. It is never ended for that. Instead the hold
+ * times out, and the next one begins only after that transaction has ended. Writes are never held.
+ *
+ * ```text
+ *          the WAL is large, and all open transactions are recent
+ *   open  ------------------------------------------------------->  holding
+ *         <-------------------------------------------------------
+ *          a checkpoint has run without them, or the hold times out
+ * ```
+ */
+import { BusyError } from 'zlayer-consensus';
+import type { TimerHandle } from 'zlayer-consensus/ports';
+import { withoutCaller } from 'zlayer-consensus/toolkit';
+import { READERS_MAX } from '../../file/replica-file.ts';
+import type { Time } from '../../sql/system/pause.ts';
+import { type TransactionHandle, WAITING_DEFAULT } from '../waiting-transaction.ts';
+
+/** 32 MiB. Readers are idle during a hold, so holds must be much rarer than checkpoints. */
+export const HOLD_FRAMES = 8192;
+/** The limits of the first holds. One long transaction thus delays the others only by the first. */
+const FIRST_HOLDS_MS = [100, 500];
+/** The limit of further holds. An older transaction counts as long, and nothing is held for it. */
+const HOLD_MAX_MS = 1000;
+/** The pause after a hold is a multiple of its duration, which bounds the share of the time in which readers wait. */
+const PAUSE_FACTOR = 5;
+/** The pause grows with up to this many failed holds. */
+const FAILURES_MAX = 5;
+
+export interface ReaderGateOwner {
+  readonly walFrames: () => number;
+  /** Runs a checkpoint as soon as possible, and then calls `onCheckpoint`. */
+  readonly requestCheckpoint: () => void;
+}
+
+type Phase =
+  | { readonly type: 'open'; readonly nextHoldAtMs: number; readonly lastHoldAtMs: number }
+  | { readonly type: 'holding'; readonly sinceMs: number; readonly limitMs: number; readonly timer: TimerHandle };
+
+export class ReaderGate {
+  readonly #time: Time;
+  readonly #owner: ReaderGateOwner;
+  /** The transactions that have been admitted and have not ended, oldest first. */
+  readonly #admitted = new Set<{ readonly sinceMs: number }>();
+  /** For each waiting transaction, the function that admits it. */
+  readonly #waiting = new Set<() => void>();
+  #phase: Phase = { type: 'open', nextHoldAtMs: Number.NEGATIVE_INFINITY, lastHoldAtMs: Number.NEGATIVE_INFINITY };
+  /** The number of holds that have failed since the WAL last restarted. */
+  #failureCount = 0;
+
+  constructor(time: Time, owner: ReaderGateOwner) {
+    this.#time = time;
+    this.#owner = owner;
+  }
+
+  /**
+   * Calls `start` at once, or after the current hold.
+   * @throws BusyError if too many transactions are waiting
+   */
+  admit<T extends { readonly ended: Promise<void> }>(start: () => TransactionHandle<T>): TransactionHandle<T> {
+    if (this.#phase.type === 'open' && this.#waiting.size === 0) {
+      return this.#track(start());
+    }
+    if (this.#waiting.size >= WAITING_DEFAULT) {
+      throw new BusyError(
+        'transactions',
+        `overloaded: ${WAITING_DEFAULT} read-only transactions are waiting; retry later`,
+      );
+    }
+    const { promise: done, resolve, reject } = Promise.withResolvers<T>();
+    let started: TransactionHandle<T> | null = null;
+    const resume = (): void => {
+      started = this.#track(start());
+      resolve(started.done);
+    };
+    this.#waiting.add(resume);
+    return { done, abort: (reason) => (this.#waiting.delete(resume) ? reject(reason) : started?.abort(reason)) };
+  }
+
+  /** Call after each checkpoint, and after the file has been closed or replaced. */
+  onCheckpoint(): void {
+    const isShort = this.#owner.walFrames() < HOLD_FRAMES;
+    if (isShort) {
+      this.#failureCount = 0;
+    }
+    // If the WAL stays large without any of these transactions, another program is reading it.
+    if (isShort || this.#admitted.size === 0) {
+      this.#endHold();
+    }
+  }
+
+  #track<T extends { readonly ended: Promise<void> }>(started: TransactionHandle<T>): TransactionHandle<T> {
+    const reader = { sinceMs: this.#time.clock.nowMs() };
+    this.#admitted.add(reader);
+    const leave = (): void => {
+      this.#admitted.delete(reader);
+      this.#onLeave();
+    };
+    // The caller gets the error of a transaction that has not opened.
+    void started.done.then(({ ended }) => void ended.then(leave), leave);
+    return started;
+  }
+
+  #onLeave(): void {
+    this.#resumeWaiting();
+    if (this.#owner.walFrames() >= HOLD_FRAMES) {
+      this.#tryHold();
+    }
+    if (this.#phase.type === 'holding' && this.#admitted.size === 0) {
+      withoutCaller(this.#owner.requestCheckpoint);
+    }
+  }
+
+  #tryHold(): void {
+    const [phase, nowMs, [oldest]] = [this.#phase, this.#time.clock.nowMs(), this.#admitted];
+    if (phase.type === 'holding' || nowMs < phase.nextHoldAtMs) {
+      return;
+    }
+    if (oldest === undefined || oldest.sinceMs > Math.max(phase.lastHoldAtMs, nowMs - HOLD_MAX_MS)) {
+      const limitMs = FIRST_HOLDS_MS[this.#failureCount] ?? HOLD_MAX_MS;
+      const timer = withoutCaller(() => this.#time.timers.setTimer(limitMs, () => this.#endHold()));
+      this.#phase = { type: 'holding', sinceMs: nowMs, limitMs, timer };
+    }
+  }
+
+  #endHold(): void {
+    if (this.#phase.type !== 'holding') {
+      return;
+    }
+    const [{ sinceMs, limitMs, timer }, nowMs] = [this.#phase, this.#time.clock.nowMs()];
+    timer.cancel();
+    const hasFailed = this.#owner.walFrames() >= HOLD_FRAMES;
+    // The first failure has no pause: the best moment for a hold is when a long or nested transaction has just ended.
+    const weightMs = hasFailed ? limitMs * this.#failureCount : Math.min(limitMs, nowMs - sinceMs);
+    this.#failureCount = hasFailed ? Math.min(this.#failureCount + 1, FAILURES_MAX) : 0;
+    this.#phase = { type: 'open', nextHoldAtMs: nowMs + PAUSE_FACTOR * weightMs, lastHoldAtMs: sinceMs };
+    this.#resumeWaiting();
+  }
+
+  /** More transactions may have arrived during a hold than can be open at once. The rest follow as those end. */
+  #resumeWaiting(): void {
+    for (const resume of this.#waiting) {
+      if (this.#phase.type === 'holding' || this.#admitted.size >= READERS_MAX) {
+        return;
+      }
+      this.#waiting.delete(resume);
+      resume();
+    }
+  }
+}

@@ -1,0 +1,48 @@
+/** Reports a WAL that stays large. */
+import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
+import { withoutCaller } from 'zlayer-consensus/toolkit';
+import { PAGE_BYTES } from '../../file/database-file.ts';
+import { HOLD_FRAMES, type ReaderGateOwner } from './reader-gate.ts';
+
+export const LARGE_FRAMES: number = 2 * HOLD_FRAMES;
+/** The default of `limitMs`, so that one transaction with that limit causes no warning. */
+export const LARGE_FOR_MS = 5000;
+
+const PROBLEM =
+  `has had a WAL of over ${(LARGE_FRAMES * PAGE_BYTES) / 2 ** 20} MiB for ${LARGE_FOR_MS} ms or more, and each write ` +
+  'adds to it: end long or nested read-only transactions, and those of other programs that have the file open';
+
+export interface WalMonitorOwner extends ReaderGateOwner {
+  readonly report: (problem: string | null) => void;
+}
+
+export class WalMonitor {
+  readonly #timers: Timers;
+  readonly #owner: WalMonitorOwner;
+  /** Set while the WAL is large. */
+  #timer: TimerHandle | null = null;
+
+  constructor(timers: Timers, owner: WalMonitorOwner) {
+    this.#timers = timers;
+    this.#owner = owner;
+  }
+
+  /** Call when the size of the WAL may have changed. */
+  update(): void {
+    if (this.#owner.walFrames() >= LARGE_FRAMES) {
+      this.#timer ??= withoutCaller(() => this.#timers.setTimer(LARGE_FOR_MS, () => this.#onTimeout()));
+    } else if (this.#timer !== null) {
+      this.#timer.cancel();
+      this.#timer = null;
+      this.#owner.report(null);
+    }
+  }
+
+  #onTimeout(): void {
+    this.#timer = null;
+    // Nothing announces that another program has stopped reading, and no further write may come.
+    this.#owner.requestCheckpoint();
+    this.#owner.report(this.#owner.walFrames() >= LARGE_FRAMES ? PROBLEM : null);
+    this.update();
+  }
+}
