@@ -1,0 +1,146 @@
+/**
+ * Records which versions of SQLite have computed the entries of an index on an expression or a virtual column. Versions
+ * can differ in the result, for example in the text of a fraction: https://sqlite.org/staleexpridx.html. A node then
+ * misses rows that another one has indexed.
+ *
+ * The replicated table `zlayer_index` has a row for each such index, unless its version is unknown. Creating or rebuilding
+ * the index sets the row to the writer's version. A write by another version adds that one, so the index stays suspect
+ * after all nodes have the first version again. Each change of the table comes with a new schema version, which therefore
+ * tells when to read it again.
+ */
+import { quoteName } from './sql.ts';
+import { DatabaseSync } from './system/node-sqlite.ts';
+
+export const SQLITE_VERSION: string = readVersion();
+
+export interface ComputedIndex {
+  readonly name: string;
+  readonly table: string;
+  readonly rootPage: number;
+  /** Empty if they are unknown. */
+  readonly versions: readonly string[];
+}
+
+/** Stands for the version that has written the entries which an import has found to be wrong. */
+const OTHER_VERSION = 'a version with different results';
+/** SQLite's result code for invalid SQL, such as a call of a function that is not defined. */
+const SQLITE_ERROR = 1;
+
+/** Without row IDs, so that a write does not change the caller's `last_insert_rowid()`. */
+const CREATE = 'CREATE TABLE IF NOT EXISTS main.zlayer_index (name TEXT PRIMARY KEY, versions TEXT) WITHOUT ROWID';
+const OBJECTS = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema WHERE rootpage > 0';
+/** An index on a list of names, without a condition. Most are like that, and need no further query. */
+const PLAIN_INDEX = /^[^(]*\((?:\s*[\w"`[\]]+(?:\s+(?:asc|desc))?\s*[,)])+\s*$/i;
+/** A call, or an operator that converts its operands. A condition that only compares stored values has neither. */
+const COMPUTATION = /(?<!\b(?:in|and|or|not))(?<=[\w"`\]])\s*\(|[|+*/%]|->|\b(?:like|glob)\b/i;
+/** `cid` of an expression in PRAGMA index_xinfo, and `hidden` of a virtual column in PRAGMA table_xinfo. */
+const [EXPRESSION, VIRTUAL] = [-2, 2];
+
+export function listComputedIndexes(database: DatabaseSync): readonly ComputedIndex[] {
+  const all = (text: string) => database.prepare(text).all();
+  const objects = all(OBJECTS);
+  const definitions = new Map(objects.map(({ name, sql }) => [name, String(sql ?? '')]));
+  const isComputed = (name: unknown, table: string, definition: string): boolean => {
+    const columns = /\bas\b/i.test(definitions.get(table) ?? '')
+      ? all(`PRAGMA main.table_xinfo(${quoteName(table)})`)
+      : [];
+    const virtual = columns.filter(({ hidden }) => hidden === VIRTUAL);
+    if (virtual.length === 0 && (definition === '' || PLAIN_INDEX.test(definition))) {
+      return false;
+    }
+    const keys = all(`PRAGMA main.index_xinfo(${quoteName(name)})`).map(({ cid }) => cid);
+    const condition = /\bwhere\b(.*)/is.exec(definition)?.[1]?.toLowerCase() ?? '';
+    return (
+      keys.includes(EXPRESSION) ||
+      COMPUTATION.test(condition) ||
+      virtual.some((column) => keys.includes(column['cid']) || condition.includes(String(column['name']).toLowerCase()))
+    );
+  };
+  const rows = definitions.has('zlayer_index') ? all('SELECT * FROM main.zlayer_index') : [];
+  const versions = new Map(rows.map((row) => [row['name'], String(row['versions']).split(',')]));
+  return objects
+    .filter(
+      ({ type, name, tbl_name, sql }) => type === 'index' && isComputed(name, String(tbl_name), String(sql ?? '')),
+    )
+    .map(({ name, tbl_name, rootpage }) => ({
+      name: String(name),
+      table: String(tbl_name),
+      rootPage: Number(rootpage),
+      versions: versions.get(name) ?? [],
+    }));
+}
+
+/** Returns a predicate for "node 1" that names the indexes which another version may have written, or null. */
+export function describeSuspectIndexes(indexes: readonly ComputedIndex[]): string | null {
+  const suspect = indexes
+    .filter(({ versions }) => versions.join() !== SQLITE_VERSION)
+    .map(({ name, versions }) => `${name} (written by ${versions.join(' and ') || 'an unknown version'})`);
+  return suspect.length === 0
+    ? null
+    : `has SQLite ${SQLITE_VERSION}, which may compute other entries for the index ${suspect.join(', ')}, so queries ` +
+        'may miss rows: once all nodes have the same version of Node.js, run REINDEX for each such index';
+}
+
+/** Call before a commit, with the indexes at the beginning and at the end. Returns true if it has changed the table. */
+export function recordWrite(
+  database: DatabaseSync,
+  { before, after }: Readonly<Record<'before' | 'after', readonly ComputedIndex[]>>,
+): boolean {
+  let hasChanged = false;
+  for (const { name, versions } of after) {
+    const isNew = before !== after && !before.some((index) => index.name === name);
+    if (isNew || (versions.length > 0 && !versions.includes(SQLITE_VERSION))) {
+      record(database, name, [...(isNew ? [] : versions), SQLITE_VERSION]);
+      hasChanged = true;
+    }
+  }
+  return hasChanged;
+}
+
+/** Call after the REINDEX statement `text` has succeeded. Returns true if it has changed the table. */
+export function recordReindex(database: DatabaseSync, text: string): boolean {
+  // The statement may name an index, a table or a collation: https://sqlite.org/opcode.html#Clear
+  const steps = database.prepare(`EXPLAIN ${text}`).all();
+  const rootPages = steps.filter(({ opcode, p2 }) => opcode === 'Clear' && p2 === 0).map(({ p1 }) => p1);
+  const rebuilt = listComputedIndexes(database).filter(({ rootPage }) => rootPages.includes(rootPage));
+  for (const { name } of rebuilt) {
+    record(database, name, [SQLITE_VERSION]);
+  }
+  return rebuilt.length > 0;
+}
+
+/** Compares the indexes of a file that is being imported with what this version computes, and records the result. */
+export function checkImportedIndexes(database: DatabaseSync): void {
+  for (const [table, indexes] of Map.groupBy(listComputedIndexes(database), (index) => index.table)) {
+    const version = isIntact(database, table) ? SQLITE_VERSION : OTHER_VERSION;
+    for (const { name } of indexes) {
+      record(database, name, [version]);
+    }
+  }
+}
+
+function isIntact(database: DatabaseSync, table: string): boolean {
+  try {
+    return database.prepare(`PRAGMA main.integrity_check(${quoteName(table)})`).get()?.['integrity_check'] === 'ok';
+  } catch (error) {
+    // This version cannot compute the expression for a row that has an entry.
+    if (Object(error).errcode === SQLITE_ERROR) {
+      return false;
+    }
+    throw error;
+  }
+}
+
+function record(database: DatabaseSync, name: string, versions: readonly string[]): void {
+  database.exec(CREATE);
+  database.prepare('REPLACE INTO main.zlayer_index VALUES (?, ?)').get(name, versions.join());
+}
+
+function readVersion(): string {
+  const database = new DatabaseSync(':memory:');
+  try {
+    return String(database.prepare('SELECT sqlite_version() AS version').get()?.['version']);
+  } finally {
+    database.close();
+  }
+}
