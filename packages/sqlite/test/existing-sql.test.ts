@@ -175,7 +175,7 @@ describe('an imported database', () => {
     const old = new DatabaseSync(from);
     old.exec(CREATE);
     old.close();
-    const database = await openAlone(t, { from, migrations: { '001': ADD } });
+    const database = await openAlone(t, { from, migrations: { '001': ADD }, migrationsBaseline: 'none' });
     const tables = await new Kysely({ dialect: new ReplicatedDialect(database) }).introspection.getTables();
     assert.deepEqual(
       tables.map(({ name }) => name),

@@ -14,7 +14,7 @@ async function clusterWithOrphans(t: TestContext): Promise<OpenNode> {
     CREATE TABLE label (text PRIMARY KEY, shelf REFERENCES shelf) WITHOUT ROWID;
     INSERT INTO book VALUES (1, 1), (2, 9), (1 << 60, 9); INSERT INTO label VALUES ('b', 9)`);
   database.close();
-  return await newCluster(t, 1, { ...IN_THIS_THREAD, from });
+  return await newCluster(t, 1, { ...IN_THIS_THREAD, from, migrationsBaseline: 'none' });
 }
 
 describe('existing foreign key violations', () => {

@@ -107,7 +107,7 @@ describe('an existing file', () => {
       `CREATE TABLE shelf (id INTEGER PRIMARY KEY, name); CREATE TABLE label (shelf REFERENCES shelf (name));
       CREATE TABLE book (shelf REFERENCES shelf)`,
     );
-    const open = await newCluster(t, 1, { ...IN_THIS_THREAD, from });
+    const open = await newCluster(t, 1, { ...IN_THIS_THREAD, from, migrationsBaseline: 'none' });
     await assert.rejects(open(1, { migrations: { 1: 'INSERT INTO book VALUES (9)' } }), /leaves rows of book/);
     const mismatch = 'CREATE TABLE sign (shelf REFERENCES shelf (name))';
     await assert.rejects(open(1, { migrations: { 1: mismatch } }), /foreign key mismatch - "sign"/);

@@ -39,9 +39,9 @@ describe('importing an existing database', () => {
     const from = makeShop(t);
     const migrations = { '001': 'ALTER TABLE item ADD COLUMN price INTEGER DEFAULT 5' };
     const [first, second, third] = await Promise.all([
-      open(1, { from, migrations }),
-      open(2, { from, migrations }),
-      open(3, { from: join(from, 'absent'), migrations }),
+      open(1, { from, migrations, migrationsBaseline: 'none' }),
+      open(2, { from, migrations, migrationsBaseline: 'none' }),
+      open(3, { from: join(from, 'absent'), migrations, migrationsBaseline: 'none' }),
     ]);
     assert.ok(first && second && third);
     await third.run(sql`INSERT INTO item (name) VALUES ('new')`);
