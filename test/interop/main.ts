@@ -1,6 +1,6 @@
 /**
  * `npm run interop`: tests zlayer-etcd with etcd's releases, clients and test suites, and with those of its users; and
- * zlayer-sqlite with real applications.
+ * zlayer-sqlite with real applications and migration tools.
  */
 
 import { execFile, spawn, spawnSync } from 'node:child_process';
@@ -12,6 +12,7 @@ import { Cluster, OWN_PROGRAM, type Program } from '../../packages/etcd/test/sup
 import { createCommand, runCommand, UsageError } from '../../tools/shared/command.ts';
 import { median } from '../../tools/shared/percentile.ts';
 import { testApplications } from './applications.ts';
+import { testMigrations } from './migrations.ts';
 import { common, kubeadm, openstack, robustness, type SuiteOptions, storage } from './suites.ts';
 import { exitsCleanly, GoModule, run } from './tools.ts';
 
@@ -34,8 +35,9 @@ Parts that test the server given by --against:
   openstack   etcd3gw and tooz; needs python3
   kubeadm     kubeadm join of two control planes; needs Linux, root and micromamba
 
-A part that tests zlayer-sqlite, and needs no Go:
-  applications  Payload, Strapi and others, on a file and on three nodes; needs haproxy and a C++ compiler`;
+Parts that test zlayer-sqlite:
+  applications  Payload, Strapi and others, on a file and on three nodes; needs haproxy and a C++ compiler
+  migrations    continues what eight migration tools have begun; those that lack Go, or Cargo and libsqlite3, are untested`;
 
 const TESTS = [
   'test/system/etcd/differences.slow.test.ts',
@@ -129,22 +131,22 @@ async function withBoth(module: GoModule, use: (etcd: Cluster, own: Cluster) => 
 
 interface Settings extends Omit<SuiteOptions, 'module'> {
   readonly release: string;
-  readonly only: readonly (keyof typeof PARTS | 'applications')[];
+  readonly only: readonly (keyof typeof PARTS | 'applications' | 'migrations')[];
 }
 
 await runCommand(async (argv) => {
-  const names = [...Object.keys(PARTS), 'applications'];
+  const names = [...Object.keys(PARTS), 'applications', 'migrations'];
   const { release, only, ...options } = createCommand('interop', DESCRIPTION)
     .option('--release <x.y.z>', 'the etcd release', RELEASE)
     .addOption(new Option('--only <part...>', 'run only these parts').choices(names).default(names, 'all'))
     .addOption(
       new Option('--against <server>', 'the server under test').choices(['zlayer-etcd', 'etcd']).default('zlayer-etcd'),
     )
-    .option('--tests <pattern>', 'run only the Go tests or the applications that match', '.')
+    .option('--tests <pattern>', 'run only the Go tests, applications or migration tools that match', '.')
     .addHelpText('after', EPILOG)
     .parse(argv, { from: 'user' })
     .opts<Settings>();
-  const parts = only.filter((part) => part !== 'applications');
+  const parts = only.filter((part) => part !== 'applications' && part !== 'migrations');
   if (parts.length > 0 && spawnSync('go', ['version']).status !== 0) {
     throw new UsageError('`go` is not in PATH; install Go 1.26 or newer');
   }
@@ -154,5 +156,10 @@ await runCommand(async (argv) => {
     console.log(`== etcd ${release}: ${part}`);
     await PARTS[part]({ module, ...options });
   }
-  return !only.includes('applications') || (await testApplications(new RegExp(options.tests))) ? 0 : 1;
+  const pattern = new RegExp(options.tests);
+  const results = [
+    !only.includes('migrations') || (await testMigrations(pattern)),
+    !only.includes('applications') || (await testApplications(pattern)),
+  ];
+  return results.includes(false) ? 1 : 0;
 });
