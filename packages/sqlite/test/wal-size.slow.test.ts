@@ -27,12 +27,15 @@ type Begin = () => Promise<{ commit(): Promise<void> }>;
 const walMiB = (directory: string): number => statSync(join(directory, 'db-wal')).size / 2 ** 20;
 
 /**
- * Writes until the WAL has restarted twice. Each reader ends only once the next one has opened, or has failed to do so
+ * Writes until the WAL has restarted. Each reader ends only once the next one has opened, or has failed to do so
  * during three writes, so the readers overlap unless they are held.
  */
 async function assertRestarts(writer: BaseDatabase, begin: Begin, directory: string): Promise<void> {
-  let [open, restartCount, sizeMiB] = [await begin(), 0, 0];
-  while (restartCount < 2) {
+  let [open, sizeMiB] = [await begin(), 0];
+  // Only a restart of a WAL that the readers have made large counts.
+  while (sizeMiB < 16 || walMiB(directory) >= sizeMiB) {
+    sizeMiB = walMiB(directory);
+    assert.ok(sizeMiB < 512, 'the WAL does not restart');
     const next = begin();
     for (let count = 0; count < 3; count += 1) {
       await writer.run(WRITE);
@@ -40,9 +43,6 @@ async function assertRestarts(writer: BaseDatabase, begin: Begin, directory: str
     }
     await open.commit();
     open = await next;
-    restartCount += Number(walMiB(directory) < sizeMiB);
-    sizeMiB = walMiB(directory);
-    assert.ok(sizeMiB < 512, 'the WAL does not restart');
   }
   await open.commit();
 }

@@ -10,7 +10,7 @@ import { IN_THIS_THREAD, newCluster, type OpenNode } from '../support/databases.
 import { newPath } from '../support/replica.ts';
 
 const CREATE = 'CREATE TABLE IF NOT EXISTS item (text)';
-const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': CREATE } };
+const OPTIONS = { ...IN_THIS_THREAD, migrations: { '001': CREATE }, migrationsBaseline: '001' };
 const REJECTED = { code: 'IDENTITY', message: /was not initialized from .*db-restored.*every node/ };
 
 function fileWith(t: TestContext, text: string): string {
