@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { until } from '../../../test/support/until.ts';
 import type { BaseDatabase } from '../src/database/database.ts';
@@ -27,20 +26,17 @@ type Begin = () => Promise<{ commit(): Promise<void> }>;
 const walMiB = (directory: string): number => statSync(join(directory, 'db-wal')).size / 2 ** 20;
 
 /**
- * Writes until the WAL has restarted. Each reader ends only once the next one has opened, or has failed to do so
- * during three writes, so the readers overlap unless they are held.
+ * Writes until the WAL has restarted. Each reader ends one write after the next one was requested, so the readers overlap
+ * unless they are held.
  */
 async function assertRestarts(writer: BaseDatabase, begin: Begin, directory: string): Promise<void> {
   let [open, sizeMiB] = [await begin(), 0];
   // Only a restart of a WAL that the readers have made large counts.
   while (sizeMiB < 16 || walMiB(directory) >= sizeMiB) {
     sizeMiB = walMiB(directory);
-    assert.ok(sizeMiB < 512, 'the WAL does not restart');
+    assert.ok(sizeMiB < 256, 'the WAL does not restart');
     const next = begin();
-    for (let count = 0; count < 3; count += 1) {
-      await writer.run(WRITE);
-      await nextTurn();
-    }
+    await writer.run(WRITE);
     await open.commit();
     open = await next;
   }

@@ -4,9 +4,9 @@ import { withoutCaller } from 'zlayer-consensus/toolkit';
 import { PAGE_BYTES } from '../../file/database-file.ts';
 import { HOLD_FRAMES, type ReaderGateOwner } from './reader-gate.ts';
 
-export const LARGE_FRAMES: number = 2 * HOLD_FRAMES;
+const LARGE_FRAMES = 2 * HOLD_FRAMES;
 /** The default of `limitMs`, so that one transaction with that limit causes no warning. */
-export const LARGE_FOR_MS = 5000;
+const LARGE_FOR_MS = 5000;
 
 const PROBLEM =
   `has had a WAL of over ${(LARGE_FRAMES * PAGE_BYTES) / 2 ** 20} MiB for ${LARGE_FOR_MS} ms or more, and each write ` +
