@@ -266,9 +266,10 @@ describe('the tables', () => {
 
 describe('the public API', () => {
   test('has one base class for errors', () => {
-    const bases = API_REPORTS.flatMap((report) => [...report.matchAll(/^export class (\w+) extends Error\b/gm)]);
-    // An invariant is violated only inside the core, and reaches the application as the cause of `FATAL`.
-    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError', 'InvariantViolation']);
+    const bases = API_REPORTS.flatMap((report) => [
+      ...report.matchAll(/^export (?:abstract )?class (\w+) extends Error\b/gm),
+    ]);
+    assert.deepEqual(bases.map(([, name]) => name).toSorted(), ['ConsensusError']);
   });
 
   test('names the limits among its options maxX', () => {

@@ -367,6 +367,5 @@ function isRejection(error: Error): boolean {
  * final: it can resolve itself, for example when a stale DNS record expires.
  */
 function isFinal(error: Error): boolean {
-  // Only `PeerRefusedError` has a `reason`. `instanceof` would miss an error from another copy of this package.
   return isRejection(error) && !(ConsensusError.is(error) && error.code === 'PEER_REFUSED' && error.reason === 'node');
 }
