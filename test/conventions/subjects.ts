@@ -8,6 +8,7 @@ import { ConsensusClient } from 'zlayer-consensus/client';
 import * as http from 'zlayer-consensus/network/http';
 import * as offline from 'zlayer-consensus/offline';
 import { operationsService } from 'zlayer-consensus/operations';
+import type { Logger } from 'zlayer-consensus/ports';
 import * as files from 'zlayer-consensus/storage/files';
 import { MemStateMachine } from 'zlayer-consensus/storage/memory';
 import * as lmdb from 'zlayer-consensus-lmdb';
@@ -20,7 +21,9 @@ import { restoreSnapshot, startEtcd } from 'zlayer-etcd';
 import { GroupClient, memoryKind, startHost } from 'zlayer-groups';
 import { openDatabase, recoverDatabase, sql } from 'zlayer-sqlite';
 import { sqliteKind } from 'zlayer-sqlite/groups';
+import { freeAddresses } from '../support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../support/real-time.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 /** What a test gives to a subject. */
 export interface Setting {
@@ -238,3 +241,26 @@ export const EXEMPT: Readonly<Record<string, string>> = {
 
 /** The packages that have an API. The others are programs. */
 export const PACKAGES: readonly string[] = ['consensus', 'coordination', 'etcd', 'groups', 'lmdb', 'sqlite', 'testing'];
+
+export async function firstOf<T>(values: AsyncIterable<T>): Promise<T | undefined> {
+  for await (const value of values) {
+    return value;
+  }
+  return undefined;
+}
+
+/** The options of a cluster of one node that logs nothing. */
+export async function nodeOptions(): Promise<{
+  id: number;
+  address: string;
+  peers: string[];
+  directory: string;
+  logger: Logger;
+  config: typeof REAL_TIME_CONFIG;
+}> {
+  const ignore = (): void => undefined;
+  const [address = ''] = await freeAddresses(1);
+  const logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
+  const directory = join(temporaryDirectory(), 'data');
+  return { id: 1, address, peers: [address], directory, logger, config: REAL_TIME_CONFIG };
+}

@@ -1,6 +1,7 @@
 /** The watches of queries on a node. After the state has changed, it runs the query of each topic again. */
 
 import { whenAborted } from '../base/abort.ts';
+import { copyOfData } from '../base/copy-data.ts';
 import { NotLeaderError } from '../base/errors.ts';
 import type { TimerHandle } from '../base/ports/clock.ts';
 import { withoutCaller } from '../base/system/async-context.ts';
@@ -74,7 +75,8 @@ export class QueryWatches {
 
   /** See `ConsensusNode.watchQuery`. */
   watchQuery<Result>(query: unknown, options: ReadOptions): Watch<Result> {
-    const payload = this.#runtime.codec.encode(query);
+    // A custom codec may return the caller's own bytes.
+    const payload = this.#runtime.codec.encode(copyOfData(query));
     return this.#watch(options, (notify) => this.#joinNamed(payload, notify, null));
   }
 

@@ -1,4 +1,6 @@
 /** The application's view of the store: string keys, `Buffer` values and prefix ranges. */
+
+import { types } from 'node:util';
 import type { KeyRange, KeyValue, TransactionRequest } from '../core/requests.ts';
 import type { WatchedRevision } from '../watch/watcher.ts';
 
@@ -37,7 +39,7 @@ export function withBytes(part: unknown): unknown {
   }
   const converted = Object.entries(part).map(([name, value]) => {
     const isBytes = ['key', 'end', 'value'].includes(name) || (name === 'operand' && Object(part).field === 'value');
-    if (isBytes && typeof value === 'string') {
+    if (isBytes && (typeof value === 'string' || types.isUint8Array(value))) {
       return [name, Buffer.from(value)];
     }
     return [name, ['compare', 'success', 'failure'].includes(name) ? withBytes(value) : value];

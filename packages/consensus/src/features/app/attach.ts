@@ -165,7 +165,7 @@ function resolveQuery(
     (input: unknown): BoundQuery =>
     (state) =>
       handler.run(state, input, context);
-  return handler.input === undefined ? bind(given) : parseThen(query, handler.input, given, bind);
+  return handler.input === undefined ? bind(copyOfData(given)) : parseThen(query, handler.input, given, bind);
 }
 
 function handlerOf<Handler>(kind: string, handlers: ReadonlyMap<unknown, Handler>, name: unknown): Handler {

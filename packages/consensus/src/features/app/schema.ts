@@ -33,7 +33,7 @@ export const SCHEMA: Rule<Schema<unknown, unknown>> = rule(
 const ISSUES_MAX = 10;
 
 /**
- * Parses `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous or zod's.
+ * Parses a copy of `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous or zod's.
  * @param name - The command or query, for the error.
  * @throws InvalidRequestError with `thrown.fields.issues`, a list of `{ path, message }`
  */
@@ -45,7 +45,9 @@ export function parseThen<T>(
 ): T | Promise<T> {
   let result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>;
   try {
-    result = isZod(schema) ? parseWithZod(schema, given) : schema['~standard'].validate(given);
+    // A schema may read its input later, or return parts of it. The caller may reuse it as soon as the call returns.
+    const copy = copyOfData(given);
+    result = isZod(schema) ? parseWithZod(schema, copy) : schema['~standard'].validate(copy);
   } catch (error) {
     throwInvalid(error);
   }
@@ -67,8 +69,7 @@ function isZod(schema: Schema<unknown, unknown>): schema is Schema<unknown, unkn
  * twice, and a rejection in the first run is unhandled.
  */
 async function parseWithZod(schema: ZodSchema, given: unknown): Promise<SchemaResult<unknown>> {
-  // The result may share parts with the input, which the caller may reuse as soon as the call returns.
-  const { data, error } = await schema.safeParseAsync(copyOfData(given));
+  const { data, error } = await schema.safeParseAsync(given);
   return error ?? { value: data };
 }
 

@@ -1,5 +1,6 @@
 /** The watches of a client. They share one long poll, which node/rpc/query-poll.ts serves. */
 
+import { copyOfData } from '../../base/copy-data.ts';
 import { Deadline } from '../../base/deadline.ts';
 import { BusyError, NotLeaderError, PayloadTooLargeError } from '../../base/errors.ts';
 import { isError } from '../../base/realm.ts';
@@ -64,7 +65,7 @@ export class QueryPoller {
     const set = this.#set;
     checkReadOptions('watch', options);
     const { signal, timeoutMs = this.#deps.timeoutMs, consistency = 'linearizable', maxAgeMs } = options;
-    const payload = this.#deps.codec.encodeRequest(query);
+    const payload = this.#deps.codec.encodeRequest(copyOfData(query));
     if (payload.byteLength > WATCHED_QUERY_BYTES_MAX) {
       throw new PayloadTooLargeError(payload.byteLength, WATCHED_QUERY_BYTES_MAX, 'the limit of a watched query');
     }

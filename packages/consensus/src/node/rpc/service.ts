@@ -1,5 +1,6 @@
 /** The handlers that a `ConsensusNode` serves to clients and other members, and their local entry points. */
 
+import { copyOfData } from '../../base/copy-data.ts';
 import { type CallOptions, Deadline, withTimeout } from '../../base/deadline.ts';
 import {
   IndeterminateError,
@@ -152,7 +153,7 @@ export class NodeService implements Service {
     const runtime = this.#runtime;
     const { timers } = runtime.env;
     const { codec } = runtime;
-    const request = { payload: codec.encode(argument) };
+    const request = { payload: codec.encode(copyOfData(argument)) };
     const attempt = (): Promise<ResponseOf<'call'>> => {
       const limit = deadline.rest;
       return isCoreLeader(runtime)
