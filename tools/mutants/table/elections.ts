@@ -1,11 +1,9 @@
-/** Election bugs: votes, terms and pre-votes (§5.2, §5.4.1, thesis §9.6). */
-import type { Mutant } from '../mutant.ts';
-import { repeatedFaults } from '../mutant.ts';
+import { type AnyMutant, repeatedFaults } from '../mutant.ts';
 
 const VOTE = 'packages/consensus/src/core/handler/vote.ts';
 const BUMP_TERM = 'packages/consensus/src/core/role/follower.ts';
 
-export const ELECTION_MUTANTS: readonly Mutant[] = [
+export const ELECTION_MUTANTS: readonly AnyMutant[] = [
   {
     name: 'majority-of-half',
     bug: 'Half of the voters count as a majority, so two majorities of an even number need not intersect.',
@@ -166,5 +164,19 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
       },
     ],
     options: { faults: ['non-member'] },
+  },
+  {
+    name: 'election-waits-for-lookups',
+    bug: 'A connection waits for a new lookup, which may queue behind those of the application.',
+    origin: 'release 0.3.0',
+    patches: [
+      {
+        file: 'packages/consensus/src/adapters/network/http/host-lookup.ts',
+        search: 'const hasResult = host.addresses.length > 0',
+        replace: 'const hasResult = false',
+      },
+    ],
+    test: 'packages/consensus/test/adapters/network/http/dns.test.ts',
+    titles: 'uses that result',
   },
 ];

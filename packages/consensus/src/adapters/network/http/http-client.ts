@@ -1,8 +1,6 @@
 /** Sends one HTTP request to a peer on a new connection, and translates failures into errors with a remedy. */
 
-import { lookup } from 'node:dns';
 import type { ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
-import type { LookupFunction } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { abortable } from '../../../base/abort.ts';
 import { ConsensusError, ProtocolError, UnauthenticatedError, UnreachableError } from '../../../base/errors.ts';
@@ -12,6 +10,7 @@ import { fromRemoteFailure, remoteFailure } from '../../../codec/rpc/remote-erro
 import { validate } from '../../../codec/rpc/schema.ts';
 import { http, https } from '../../system/node-http.ts';
 import { AUTH_HINT, authenticateServer, type ExpectedNode } from './auth.ts';
+import { followHost, lookupWith } from './host-lookup.ts';
 import type { HttpNetworkConfig } from './options.ts';
 import { addressProblem, parseAddress } from './peer-address.ts';
 import type { HttpHeaders } from './rejection.ts';
@@ -69,15 +68,30 @@ export async function call(attempt: Attempt, httpCall: HttpCall): Promise<Upgrad
   const { config, addr, signal } = attempt;
   const { timeoutMs, explain = (reason) => reason } = httpCall;
   signal.throwIfAborted();
-  const request = startRequest(attempt, httpCall);
   const { promise: responded, resolve, reject } = Promise.withResolvers<Upgraded | HttpResponse>();
   const fail = (error: unknown): void =>
     reject(ConsensusError.is(error) ? error : new UnreachableError(addr, explain(reasonOf(error)), error));
-  request.on('error', fail);
-  request.on('response', (response) => readResponse(addr, response).then(resolve, fail));
-  request.on('upgrade', (response, socket, head) => {
-    socket.unshift(head);
-    resolve({ socket, headers: response.headers });
+  const start = (): ClientRequest => {
+    const started = startRequest(attempt, httpCall);
+    started.on('error', (error) => started === request && fail(error));
+    started.on('response', (response) => readResponse(addr, response).then(resolve, fail));
+    started.on('upgrade', (response, socket, head) => {
+      socket.unshift(head);
+      resolve({ socket, headers: response.headers });
+    });
+    return started;
+  };
+  let request = start();
+  // The host's former address may drop packets. Nothing has been sent to it, so the request can start over.
+  const stopFollowing = followHost(addr, () => {
+    try {
+      if (request.socket?.connecting === true) {
+        request.destroy();
+        request = start();
+      }
+    } catch (error) {
+      fail(error);
+    }
   });
   const hint = 'check the DNS server, firewalls and routes, and whether the peer process hangs';
   const timeoutError = new Error(`no response within ${timeoutMs} ms (connectTimeoutMs); ${hint}`);
@@ -89,6 +103,7 @@ export async function call(attempt: Attempt, httpCall: HttpCall): Promise<Upgrad
     throw error;
   } finally {
     timer.cancel();
+    stopFollowing();
   }
 }
 
@@ -100,7 +115,7 @@ function startRequest({ config, addr, expected }: Attempt, { method, route, head
     throw new UnreachableError(addr, `the address ${addressProblem(addr)}`);
   }
   const options = {
-    lookup: sharedLookup,
+    lookup: lookupWith(config.timers),
     // By default Node.js allows 250 ms for each address of a name except the last. A peer on another continent needs
     // longer, so it would be unreachable if its name also has an IPv6 address without a route.
     autoSelectFamilyAttemptTimeout: Math.max(10, Math.ceil(connectTimeoutMs / 4)),
@@ -221,30 +236,3 @@ export function codeOf(error: unknown): string {
   }
   return errors?.[0] === undefined ? '' : codeOf(errors[0]);
 }
-
-type LookupCallback = Parameters<LookupFunction>[2];
-
-/** The callbacks of the DNS lookups in flight, keyed by host name and options. */
-const lookupsInFlight = new Map<string, LookupCallback[]>();
-
-/**
- * A `lookup` function for `net.connect` that shares one DNS lookup among concurrent callers. Node.js runs only two
- * lookups at a time per process, and an unresponsive DNS server blocks each for up to a minute. Without sharing,
- * reconnection attempts would pile up and delay every other lookup of the application.
- */
-const sharedLookup: LookupFunction = (hostname, options, callback) => {
-  const key = JSON.stringify([hostname, options]);
-  const others = lookupsInFlight.get(key);
-  if (others !== undefined) {
-    others.push(callback);
-    return;
-  }
-  const all = [callback];
-  lookupsInFlight.set(key, all);
-  lookup(hostname, options, (...result) => {
-    lookupsInFlight.delete(key);
-    for (const notify of all) {
-      notify(...result);
-    }
-  });
-};

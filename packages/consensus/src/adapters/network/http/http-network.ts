@@ -23,6 +23,7 @@ import type { Message } from '../../../core/message.ts';
 import { ClientStream } from './client-stream.ts';
 import { queueOf } from './frame-io.ts';
 import { type ConnectionDeps, isPeerGone, openStream, requestHandshake, upgrade } from './handshake.ts';
+import { followHost } from './host-lookup.ts';
 import { toUnreachable } from './http-client.ts';
 import { type HttpNetworkConfig, type HttpNetworkOptions, resolveNetworkOptions } from './options.ts';
 import { addressProblem } from './peer-address.ts';
@@ -115,6 +116,7 @@ export class HttpNetwork implements Network {
 class HttpConnection implements PeerConnection {
   readonly #deps: ConnectionDeps;
   readonly #onClose: () => void;
+  readonly #stopFollowingHost: () => void;
   readonly #closing = new AbortController();
   /** At most one of these three is set: the connection is connecting, open, or in backoff. */
   #opening: Promise<void> | null = null;
@@ -134,6 +136,7 @@ class HttpConnection implements PeerConnection {
   constructor(deps: ConnectionDeps, onClose: () => void) {
     this.#deps = deps;
     this.#onClose = onClose;
+    this.#stopFollowingHost = followHost(deps.peer.addr, () => this.#endBackoff());
     this.#lastError = new UnreachableError(deps.peer.addr, 'no connection was established');
   }
 
@@ -177,6 +180,7 @@ class HttpConnection implements PeerConnection {
     this.#takeQueued();
     this.#stream?.close(this.#lastError);
     this.#stream = null;
+    this.#stopFollowingHost();
     this.#onClose();
   }
 
@@ -298,14 +302,19 @@ class HttpConnection implements PeerConnection {
     this.#stream = null;
     this.#lastError = error;
     this.#takeQueued();
-    this.#backoffTimer = config.timers.setTimer(isFinal(error) ? config.rejectedRetryMs : this.#nextBackoffMs(), () => {
-      this.#backoffTimer = null;
-      if (this.#queued.length > 0) {
-        void this.#open();
-      }
-    });
+    this.#backoffTimer = config.timers.setTimer(isFinal(error) ? config.rejectedRetryMs : this.#nextBackoffMs(), () =>
+      this.#endBackoff(),
+    );
     if (!isRepeated) {
       events.onUnreachable(error);
+    }
+  }
+
+  #endBackoff(): void {
+    this.#backoffTimer?.cancel();
+    this.#backoffTimer = null;
+    if (this.#queued.length > 0) {
+      void this.#open();
     }
   }
 

@@ -1,0 +1,109 @@
+/**
+ * Resolves host names with the system's resolver, and uses the last result while a lookup is slow.
+ *
+ * Node.js runs only two lookups at a time per process, and cannot cancel one. An unresponsive DNS server blocks each for up
+ * to a minute, so the application's lookups of other domains can delay ours. Concurrent callers share one lookup, so that
+ * reconnection attempts do not delay the application's lookups in turn.
+ */
+
+import { ADDRCONFIG, type LookupAddress, lookup } from 'node:dns';
+import { isIP, type LookupFunction } from 'node:net';
+import type { Timers } from '../../../base/ports/clock.ts';
+import { parseAddress } from './peer-address.ts';
+
+/** A lookup is slow after this time. That is enough for a local resolver, and short compared with an election. */
+const SLOW_LOOKUP_MS = 50;
+
+/** Beyond this many names, the least recently used one without a listener is forgotten. */
+const HOSTS_MAX = 1000;
+
+/** The options that `net.connect` uses. */
+const LOOKUP_OPTIONS = { all: true, hints: process.platform === 'win32' ? 0 : ADDRCONFIG } as const;
+
+type Waiter = (error: Error | null, addresses: LookupAddress[]) => void;
+
+interface Lookup {
+  readonly waiters: Set<Waiter>;
+  isSlow: boolean;
+}
+
+interface Host {
+  /** The last result; empty before the first. */
+  addresses: LookupAddress[];
+  inFlight: Lookup | null;
+  readonly listeners: Set<() => void>;
+}
+
+const hosts = new Map<string, Host>();
+
+/**
+ * Resolves the host of `address` in the background, unless it has a result. Until the returned function is called, `onChange`
+ * is called whenever a slow lookup shows that the result which was used meanwhile is out of date.
+ */
+export function followHost(address: string, onChange: () => void): () => void {
+  const name = parseAddress(address)?.host;
+  if (name === undefined || isIP(name) !== 0) {
+    return () => undefined;
+  }
+  const host = hostNamed(name);
+  host.listeners.add(onChange);
+  if (host.addresses.length === 0 && host.inFlight === null) {
+    startLookup(name, host);
+  }
+  return () => host.listeners.delete(onChange);
+}
+
+/** Returns a `lookup` function for `net.connect`. */
+export function lookupWith(timers: Timers): LookupFunction {
+  return (name, { all }, callback) => {
+    const host = hostNamed(name);
+    const inFlight = host.inFlight ?? startLookup(name, host);
+    const waiter: Waiter = (error, addresses) => {
+      timer?.cancel();
+      inFlight.waiters.delete(waiter);
+      callback(error, all === true ? addresses : (addresses[0]?.address ?? ''), addresses[0]?.family);
+    };
+    const useLastResult = (): void => {
+      inFlight.isSlow = true;
+      waiter(null, host.addresses);
+    };
+    const hasResult = host.addresses.length > 0;
+    const timer = hasResult ? timers.setTimer(inFlight.isSlow ? 0 : SLOW_LOOKUP_MS, useLastResult) : null;
+    inFlight.waiters.add(waiter);
+  };
+}
+
+function hostNamed(name: string): Host {
+  const host = hosts.get(name) ?? { addresses: [], inFlight: null, listeners: new Set() };
+  hosts.delete(name);
+  for (const [oldest, { listeners }] of hosts) {
+    if (hosts.size < HOSTS_MAX) {
+      break;
+    }
+    if (listeners.size === 0) {
+      hosts.delete(oldest);
+    }
+  }
+  hosts.set(name, host);
+  return host;
+}
+
+function startLookup(name: string, host: Host): Lookup {
+  const started: Lookup = { waiters: new Set(), isSlow: false };
+  lookup(name, LOOKUP_OPTIONS, (error, found) => {
+    const before = host.addresses;
+    host.inFlight = null;
+    host.addresses = error === null ? found : before;
+    // This code means that the DNS server has not responded, which says nothing about the name.
+    const failure = error?.code === 'EAI_AGAIN' && before.length > 0 ? null : error;
+    for (const waiter of started.waiters) {
+      waiter(failure, host.addresses);
+    }
+    const hasNewAddress = host.addresses.some(({ address }) => !before.some((old) => old.address === address));
+    for (const listener of started.isSlow && hasNewAddress ? [...host.listeners] : []) {
+      listener();
+    }
+  });
+  host.inFlight = started;
+  return started;
+}
