@@ -10,6 +10,7 @@ import type { Group } from '../engine/group.ts';
 import type { Health } from '../engine/health.ts';
 import type { Peers } from '../engine/replication/peers.ts';
 import type { Persister } from '../engine/replication/persister.ts';
+import { BLOCKED_POOL_HINT } from '../engine/storage-timeout.ts';
 import type { Switches } from '../engine/switches.ts';
 
 type RejectedClaim = Extract<Effect, { type: 'claim-rejected' }>;
@@ -186,11 +187,10 @@ export class HealthChecks {
     const intervalMs = config.heartbeatIntervalMs;
     const isSlow = clock.nowMs() - (persister.oldestWriteMs ?? Number.POSITIVE_INFINITY) > intervalMs;
     this.#slowDiskMs = Math.max(0, Math.min(SLOW_DISK_MS, this.#slowDiskMs + (isSlow ? intervalMs : -intervalMs)));
+    const isPoolBlocked = isSlow && this.#env.timers.isThreadPoolBlocked?.() === true;
     if (this.#slowDiskMs === SLOW_DISK_MS) {
-      health.state(
-        'DISK_SLOW',
-        `node ${nodeId} takes more than ${intervalMs} ms to write its log: use a dedicated or faster disk`,
-      );
+      const hint = isPoolBlocked ? BLOCKED_POOL_HINT : 'use a dedicated or faster disk';
+      health.state('DISK_SLOW', `node ${nodeId} takes more than ${intervalMs} ms to write its log: ${hint}`);
     } else if (this.#slowDiskMs === 0) {
       health.withdraw('DISK_SLOW');
     }

@@ -6,7 +6,7 @@ import type { ApplyQueue } from './apply/apply-queue.ts';
 import type { Group } from './group.ts';
 import type { Persister } from './replication/persister.ts';
 import type { SnapshotBuilder } from './snapshot/snapshot-builder.ts';
-import { storageTimeoutError } from './storage-timeout.ts';
+import { StorageWait } from './storage-timeout.ts';
 
 export interface WatchdogDeps {
   readonly group: Pick<Group, 'stepDown'> & { readonly applyQueue: Pick<ApplyQueue, 'startedMs'> };
@@ -25,11 +25,12 @@ export class Watchdog {
   #lateMs = 0;
   #oldestWriteMs: number | null = null;
   /** The age of that write, counted in ticks so that time in which the process was suspended is excluded. */
-  #waitedMs = 0;
+  readonly #writeWait: StorageWait;
 
   constructor(env: Environment, deps: WatchdogDeps) {
     this.#env = env;
     this.#deps = deps;
+    this.#writeWait = new StorageWait(env, 'write the log', env.config.storageTimeoutMs);
   }
 
   /** @param runChecks - Called at the end of each tick. */
@@ -84,9 +85,13 @@ export class Watchdog {
     const { config, fail } = this.#env;
     const isSame = oldestWriteMs !== null && oldestWriteMs === this.#oldestWriteMs;
     this.#oldestWriteMs = oldestWriteMs;
-    this.#waitedMs = isSame ? this.#waitedMs + config.heartbeatIntervalMs : 0;
-    if (this.#waitedMs >= config.storageTimeoutMs) {
-      fail(storageTimeoutError('write the log', this.#waitedMs));
+    if (!isSame) {
+      this.#writeWait.reset();
+      return;
+    }
+    const error = this.#writeWait.add(config.heartbeatIntervalMs);
+    if (error !== null) {
+      fail(error);
     }
   }
 

@@ -43,6 +43,10 @@ export class TimerWheel implements Timers {
     this.#timers.scheduleImmediate(callback);
   }
 
+  isThreadPoolBlocked(): boolean {
+    return this.#timers.isThreadPoolBlocked?.() === true;
+  }
+
   #slotAt(dueMs: number): Slot {
     const position = this.#positionOf(dueMs);
     let slot = this.#slots[position];

@@ -26,6 +26,11 @@ export interface Timers {
   setTimer(delayMs: number, callback: () => void): TimerHandle;
   /** Runs `callback` after pending I/O has been processed, like `setImmediate`. Callbacks run in call order. */
   scheduleImmediate(callback: () => void): void;
+  /**
+   * Probes the thread pool, in which file operations run, with a job that needs no disk. Returns true if the previous probe
+   * has had to wait. A node calls it repeatedly while a storage operation is overdue. Omit it if there is no such pool.
+   */
+  isThreadPoolBlocked?(): boolean;
 }
 
 /** The source of randomness. */

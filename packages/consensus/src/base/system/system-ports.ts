@@ -1,5 +1,5 @@
 /** The real clock, timers and randomness. No other module of the library accesses them directly. */
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 // Imported because the global `performance` is a getter, and each write reads the clock a dozen times.
 import { performance } from 'node:perf_hooks';
 // Imported because fake timers replace the globals. A node on real sockets and files must keep running in real time.
@@ -24,6 +24,7 @@ export const systemTimers: Timers = Object.freeze({
   scheduleImmediate(callback: () => void): void {
     withoutCaller(() => setImmediate(callback));
   },
+  isThreadPoolBlocked,
 });
 
 /** Timers that do not keep the process alive, for network adapters, whose sockets already do. */
@@ -45,4 +46,23 @@ const MAX_DELAY_MS = 0x7fff_ffff;
 
 function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {
   return withoutCaller(() => setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS)));
+}
+
+/** A free thread runs a probe within microseconds. This much is left for a busy CPU. */
+const BLOCKED_POOL_MS = 100;
+
+/** When the probe in flight was started. There is at most one, however many operations wait. */
+let probeStartedMs: number | null = null;
+let lastProbeDurationMs = 0;
+
+function isThreadPoolBlocked(): boolean {
+  const nowMs = performance.now();
+  if (probeStartedMs === null) {
+    probeStartedMs = nowMs;
+    randomBytes(1, () => {
+      probeStartedMs = null;
+      lastProbeDurationMs = performance.now() - nowMs;
+    });
+  }
+  return Math.max(lastProbeDurationMs, nowMs - probeStartedMs) > BLOCKED_POOL_MS;
 }

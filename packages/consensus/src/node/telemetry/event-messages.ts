@@ -53,7 +53,7 @@ function levelOf(code: string): keyof Logger {
 }
 
 const SLOW = {
-  disk: 'a write to the log is slow: if it recurs, check what else uses the disk',
+  disk: 'a write to the log is slow: if it recurs, check what else uses the disk or the thread pool',
   apply: 'apply is slow: if it recurs, look for large requests, or too little CPU',
   snapshot: 'writes wait while a snapshot is built: see "Snapshots of in-memory state" in docs/operations/running.md',
   'event-loop': 'the event loop was blocked: if it recurs, look for long tasks, or too little CPU',
