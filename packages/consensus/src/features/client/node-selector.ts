@@ -1,14 +1,22 @@
-/** Chooses the node that a client calls next: the leader if known, since others only relay to it, or else each in turn. */
+/**
+ * Chooses the node that a client calls next: the leader if known, since others only relay to it, or else each in turn.
+ * An address that the client has learned may drop its packets, so it gets calls only after it has responded to a probe.
+ */
 import type { Clock } from '../../base/ports/clock.ts';
 
 /** The pause before a node that failed is called again. */
 export const BACKOFF_MS = 100;
 
-/** For this long after a node was unreachable, the client ignores hints that it is the leader and uses a relay. */
-const UNREACHABLE_MS = 10_000;
+/** The pause before an address that has not responded is probed again, while calls succeed elsewhere. */
+const PROBE_INTERVAL_MS = 2000;
 
 /** For this long after a node was unreachable or isolated, the client prefers the others, which may be electing a leader. */
 const ELECTION_MS = 3000;
+
+/** `silent`: the address has never responded, or not since its last failure at `sinceMs`. */
+type Contact = { readonly type: 'responded' | 'probing' } | { readonly type: 'silent'; readonly sinceMs: number };
+
+const RESPONDED: Contact = { type: 'responded' };
 
 export class NodeSelector {
   readonly #clock: Clock;
@@ -19,7 +27,7 @@ export class NodeSelector {
   /** True if the nodes withhold their addresses, as at a `clientAddress`. The leader's is then not for this client. */
   #keepsToEndpoints = false;
   readonly #backoffUntilMs = new Map<string, number>();
-  readonly #unreachableUntilMs = new Map<string, number>();
+  readonly #contacts = new Map<string, Contact>();
   readonly #avoidedUntilMs = new Map<string, number>();
 
   constructor(clock: Clock, endpoints: readonly string[]) {
@@ -38,6 +46,37 @@ export class NodeSelector {
     const known = new Set([...this.#endpoints, ...members]);
     const added = [...known].filter((address) => !this.#addresses.includes(address));
     this.#addresses = [...this.#addresses.filter((address) => known.has(address)), ...added];
+    for (const byAddress of [this.#contacts, this.#backoffUntilMs, this.#avoidedUntilMs]) {
+      for (const address of [...byAddress.keys()].filter((each) => !known.has(each))) {
+        byAddress.delete(address);
+      }
+    }
+    for (const address of known) {
+      this.#learn(address);
+    }
+  }
+
+  /** Returns the addresses to probe now. Report each outcome to `onProbe`. While calls fail, probes are repeated sooner. */
+  takeProbes(areCallsFailing: boolean): readonly string[] {
+    const pauseMs = areCallsFailing ? BACKOFF_MS : PROBE_INTERVAL_MS;
+    const due: string[] = [];
+    for (const [address, contact] of this.#contacts) {
+      // While calls fail, they try the endpoints themselves.
+      if (
+        contact.type === 'silent' &&
+        this.#clock.nowMs() - contact.sinceMs >= pauseMs &&
+        !(areCallsFailing && this.#endpoints.includes(address))
+      ) {
+        this.#contacts.set(address, { type: 'probing' });
+        due.push(address);
+      }
+    }
+    return due;
+  }
+
+  /** Records the outcome of a probe or of any other handshake. */
+  onProbe(address: string, hasResponded: boolean): void {
+    this.#contacts.set(address, hasResponded ? RESPONDED : { type: 'silent', sinceMs: this.#clock.nowMs() });
   }
 
   /** Returns the node to call, and how long to wait before calling it. */
@@ -48,8 +87,9 @@ export class NodeSelector {
       return { address: this.#preferred, inMs: 0 };
     }
     const dueInMs = (address: string): number => Math.max(backoffMs(address), this.#avoidedForMs(address));
-    let [best = ''] = this.#addresses;
-    for (const address of this.#addresses) {
+    const usable = this.#addresses.filter((address) => this.#endpoints.includes(address) || this.#isReachable(address));
+    let [best = ''] = usable;
+    for (const address of usable) {
       best = dueInMs(address) < dueInMs(best) ? address : best;
     }
     return { address: best, inMs: backoffMs(best) };
@@ -57,6 +97,8 @@ export class NodeSelector {
 
   /** Records a response. `leader` is the leader's address, if that is another node. */
   onResponse(address: string, leader: string | null): void {
+    this.#contacts.set(address, RESPONDED);
+    this.#learnLeader(leader);
     this.#preferred = leader !== null && this.#isReachable(leader) ? leader : address;
     if (this.#isReachable(this.#preferred)) {
       this.#avoidedUntilMs.delete(this.#preferred);
@@ -68,10 +110,11 @@ export class NodeSelector {
     const nowMs = this.#clock.nowMs();
     this.#backoffUntilMs.set(address, nowMs + BACKOFF_MS);
     if (isUnreachable) {
-      this.#unreachableUntilMs.set(address, nowMs + UNREACHABLE_MS);
+      this.#contacts.set(address, { type: 'silent', sinceMs: nowMs });
       this.#avoidedUntilMs.set(address, nowMs + ELECTION_MS);
     }
     this.demote(address);
+    this.#learnLeader(leader);
     const isUsable = leader !== null && leader !== address && this.#isReachable(leader);
     this.#preferred = isUsable && this.#avoidedForMs(leader) === 0 ? leader : null;
   }
@@ -97,11 +140,23 @@ export class NodeSelector {
     this.demote(this.next().address);
   }
 
+  #learnLeader(leader: string | null): void {
+    if (leader !== null && !this.#keepsToEndpoints) {
+      this.#learn(leader);
+    }
+  }
+
+  #learn(address: string): void {
+    if (!this.#contacts.has(address)) {
+      this.#contacts.set(address, { type: 'silent', sinceMs: Number.NEGATIVE_INFINITY });
+    }
+  }
+
   #avoidedForMs(address: string): number {
     return Math.max(0, (this.#avoidedUntilMs.get(address) ?? 0) - this.#clock.nowMs());
   }
 
   #isReachable(address: string): boolean {
-    return !this.#keepsToEndpoints && (this.#unreachableUntilMs.get(address) ?? 0) <= this.#clock.nowMs();
+    return !this.#keepsToEndpoints && this.#contacts.get(address)?.type === 'responded';
   }
 }

@@ -30,3 +30,21 @@ test('retries the only node after a short backoff, even if it was unreachable', 
   nodes.onFailure('a', SILENT);
   assert.deepEqual(nodes.next(), { address: 'a', inMs: 100 });
 });
+
+test('gives calls to a learned address only while it responds', async () => {
+  const time = new FakeTime();
+  const nodes = new NodeSelector(time, ['proxy']);
+  nodes.onProbe('proxy', true);
+  nodes.setMembers(['a', 'b']);
+  assert.deepEqual([nodes.takeProbes(false), nodes.takeProbes(false)], [['a', 'b'], []]);
+  nodes.onResponse('proxy', 'a');
+  assert.equal(nodes.next().address, 'proxy');
+  nodes.onFailure('proxy', SILENT);
+  assert.deepEqual(nodes.next(), { address: 'proxy', inMs: 100 });
+  nodes.onProbe('a', true);
+  assert.deepEqual(nodes.next(), { address: 'a', inMs: 0 });
+  nodes.onFailure('a', SILENT);
+  await time.advance(60_000);
+  nodes.onResponse('proxy', 'a');
+  assert.deepEqual([nodes.next().address, nodes.takeProbes(false)], ['proxy', ['a']]);
+});
