@@ -374,6 +374,7 @@ export class TestCluster<State, Request, Response, Api = unknown> {
    *
    * @throws Error with a diff if the states differ, which means that `apply` is not deterministic.
    * @throws TypeError if the determinism guard has failed a request, even one without a caller, such as a timer's.
+   * @throws TypeError if a snapshot could not store the state.
    * @throws ApplyFailedError if the command of a timer or an effect has thrown, and `advance` has not reported that.
    */
   async agreedState(): Promise<State> {
@@ -387,6 +388,7 @@ export class TestCluster<State, Request, Response, Api = unknown> {
     }
     this.#throwUnhandled();
     const state = this.state(leader.nodeId);
+    this.#machine(leader.nodeId).guard?.checkState(state);
     const own = capture(this.#machine(leader.nodeId).stateMachine);
     const compared = running.map(async ({ id, stateMachine }) => {
       const difference = stateDifference(await capture(stateMachine), await own);

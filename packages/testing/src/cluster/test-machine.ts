@@ -61,6 +61,8 @@ const SYNC_MAX_MS = 2;
 const IN_FLIGHT_MAX = 1000;
 
 export class TestMachine<State, Request, Response, Api> {
+  /** That of the current process. */
+  guard: ApplyGuard | null = null;
   readonly id: NodeId;
   /** The code of the next process. */
   release: TestRelease<State, Request, Response, Api>;
@@ -186,6 +188,7 @@ export class TestMachine<State, Request, Response, Api> {
   ): AppInstance<State, unknown> {
     const { time, applied, onViolation, onUnhandled } = this.#deps;
     const guard = new ApplyGuard({ mode: 'strict', clock: process, onViolation });
+    this.guard = guard;
     const host = { guardsQueries: true, clock: process, timers: process };
     let instance: AppInstance<State, unknown>;
     if ('app' in release) {

@@ -2,6 +2,7 @@
 
 const LOGGING = '. A logger also reads the clock, so log in the caller or in an effect';
 const TIME = `use context.timeMs${LOGGING}`;
+const TEMPORAL = 'use Temporal.Instant.fromEpochMilliseconds(context.timeMs), and name the time zone';
 const RANDOM = "use context.random() in a command, or seededRandom(context) of 'zlayer-consensus/app'";
 const ID = "use context.uuid() in a command, or seededRandom(context).uuid() of 'zlayer-consensus/app'";
 const TIMER = "use context.schedule() in a command of 'zlayer-consensus/app'";
@@ -18,10 +19,13 @@ export function watchGlobals(
   onUse: (name: string, advice: string, call: Error) => void,
 ): () => void {
   const timers = watchesTimers ? ['setTimeout', 'setInterval', 'setImmediate'] : [];
+  // Node.js has `Temporal` since version 26.
+  const now: object = Reflect.get(globalThis, 'Temporal')?.Now ?? {};
   const watched: readonly Watched[] = [
     [Date, 'now', 'Date.now()', TIME],
     [globalThis, 'Date', 'new Date()', `use new Date(context.timeMs)${LOGGING}`],
     [performance, 'now', 'performance.now()', TIME],
+    ...Object.getOwnPropertyNames(now).map((name): Watched => [now, name, `Temporal.Now.${name}()`, TEMPORAL]),
     [Math, 'random', 'Math.random()', RANDOM],
     [crypto, 'randomUUID', 'crypto.randomUUID()', ID],
     [crypto, 'getRandomValues', 'crypto.getRandomValues()', RANDOM],

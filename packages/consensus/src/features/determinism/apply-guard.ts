@@ -1,6 +1,6 @@
 /**
  * Detects mistakes in an application's `apply` or commands that would make the replicas diverge: using the clock,
- * randomness or timers, putting a class instance into the state, changing the state before a rejection, and not
+ * randomness or timers, putting anything but plain data into the state, changing the state before a rejection, and not
  * returning a rejection.
  *
  * A strict guard, which the test kit uses, fails the request. On a host of groups a guard only reports, because
@@ -8,13 +8,14 @@
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
+import { isGuard } from '../../adapters/storage/memory/copy-on-write.ts';
+import { faultOf, inspect, MemoryRanges } from '../../adapters/storage/memory/state-containers.ts';
 import { watchGlobals } from '../../adapters/system/watch-globals.ts';
 import { copyOfData } from '../../base/copy-data.ts';
 import { placeOf } from '../../base/error-text.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import type { Clock } from '../../base/ports/clock.ts';
-import { prototypeOf } from '../../base/realm.ts';
-import { containerTypeOf, MEMORY_TYPES, nameOfClass } from '../../codec/value/value-format.ts';
+import { containerTypeOf, nameOfClass } from '../../codec/value/value-format.ts';
 
 /** The checks of a guard. */
 export interface ApplyGuardOptions {
@@ -37,15 +38,15 @@ interface Subject<Response> {
 const TIME_SHARE = 0.02;
 const BURST_MS = 50;
 
-/** The search for class instances ends after this many values. A snapshot reports those that it misses. */
+/** After a request, only this many values are checked. A snapshot and `agreedState` check all. */
 const INSPECTED_VALUES_MAX = 20_000;
-
-const MEMORY_PROTOTYPES: ReadonlySet<unknown> = new Set([Uint8Array, ...MEMORY_TYPES].map((type) => type.prototype));
 
 export class ApplyGuard {
   readonly #options: ApplyGuardOptions;
   readonly #reported = new Set<string>();
-  readonly #reportedInstances = new WeakSet<object>();
+  readonly #reportedObjects = new WeakSet<object>();
+  /** True once `wrap` was called for a state that must be plain data. */
+  #guardsPlainData = false;
   /** The time at which the budget is full again. */
   #refilledAtMs = Number.NEGATIVE_INFINITY;
 
@@ -58,6 +59,7 @@ export class ApplyGuard {
     subject: Subject<Response>,
   ): (state: State, request: Request, context: Context) => Response {
     const { mode, clock } = this.#options;
+    this.#guardsPlainData ||= subject.isInMemory;
     const checked = (state: State, request: Request, context: Context): Response => {
       const startedMs = clock.nowMs();
       if (mode === 'report' && this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE) {
@@ -70,6 +72,19 @@ export class ApplyGuard {
       }
     };
     return mode === 'off' ? apply : checked;
+  }
+
+  /**
+   * Checks the whole state, which includes what a migration or `initialState` has put there.
+   * @throws TypeError if it is in memory, and is not plain data
+   */
+  checkState(state: unknown): void {
+    const [found] = this.#guardsPlainData ? findUnsavable(state, Number.POSITIVE_INFINITY, true) : [];
+    if (found !== undefined) {
+      throw new TypeError(
+        `the state has ${found.what} at ${found.path}, which a snapshot cannot store: use plain data`,
+      );
+    }
   }
 
   #check<Response>(state: unknown, at: ApplyContext, subject: Subject<Response>, apply: () => Response): Response {
@@ -102,8 +117,11 @@ export class ApplyGuard {
       const what = `called ${dropped.message}${atPlaceOf(dropped)}, but did not return the result: add 'return'`;
       this.#fail('dropped rejection', violation(at, what));
     }
-    const found = isInMemory ? this.#findInstance(state) : null;
-    if (found !== null) {
+    for (const found of isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX, this.#options.mode === 'strict') : []) {
+      if (this.#reportedObjects.has(found.object)) {
+        continue;
+      }
+      this.#reportedObjects.add(found.object);
       const what = `left ${found.what} in the state at ${found.path}, which a snapshot cannot store: use plain data`;
       this.#fail(found.what, violation(at, what));
     }
@@ -129,35 +147,53 @@ export class ApplyGuard {
       throw error;
     }
   }
+}
 
-  /** Returns a function or class instance that has not been reported yet. It calls no code of the application. */
-  #findInstance(state: unknown): { readonly what: string; readonly path: string } | null {
-    // A Map's iterator also visits what is added meanwhile.
-    const paths = new Map<unknown, () => string>([[state, () => 'state']]);
-    let left = INSPECTED_VALUES_MAX;
-    for (const [value, path] of paths) {
-      const object: object = Object(value);
-      const isData =
-        containerTypeOf(object) !== null || types.isDate(object) || MEMORY_PROTOTYPES.has(prototypeOf(object));
-      if (object === value && !isData && !this.#reportedInstances.has(object)) {
-        this.#reportedInstances.add(object);
-        return {
-          what: typeof value === 'function' ? 'a function' : `an instance of ${nameOfClass(object)}`,
-          path: path(),
-        };
+interface Unsavable {
+  /** The object that has the fault, or that holds the symbol. */
+  readonly object: object;
+  readonly what: string;
+  readonly path: string;
+}
+
+/**
+ * Yields what is not plain data among the first `valuesMax` values of a state. It calls no code of the application.
+ * @param isStrict Also yields a `Map` or `Set` with hidden properties, which a snapshot stores without them.
+ */
+function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): Generator<Unsavable, void> {
+  // A Map's iterator also visits what is added meanwhile.
+  const paths = new Map<object, () => string>(Object(state) === state ? [[Object(state), () => 'state']] : []);
+  const memory = new MemoryRanges();
+  let left = valuesMax;
+  for (const [object, path] of paths) {
+    const fault = typeof object === 'function' ? 'a function' : faultOf(object, inspect(object), memory);
+    const what = fault ?? (isStrict ? hiddenPropertyOf(object) : null);
+    if (what !== null) {
+      yield { object, what, path: path() };
+    }
+    const pathOf = (key: unknown): string =>
+      `${path()}${types.isMap(object) ? `.get(${shown(key)})` : `.${String(key)}`}`;
+    for (const [key, member] of left > 0 ? membersOf(object) : []) {
+      if (typeof member === 'symbol') {
+        yield { object, what: 'a symbol', path: pathOf(key) };
+      } else if (Object(member) === member && !paths.has(Object(member))) {
+        paths.set(Object(member), () => pathOf(key));
       }
-      for (const [key, member] of left > 0 ? membersOf(object) : []) {
-        if (Object(member) === member && !paths.has(member)) {
-          paths.set(member, () => `${path()}${types.isMap(value) ? `.get(${shown(key)})` : `.${String(key)}`}`);
-        }
-        left -= 1;
-        if (left === 0) {
-          break;
-        }
+      left -= 1;
+      if (left === 0) {
+        break;
       }
     }
-    return null;
   }
+}
+
+/** immer freezes a `Map` or `Set` with methods of its own that throw. A node that has restarted lacks them. */
+function hiddenPropertyOf(object: object): string | null {
+  const names = types.isMap(object) || types.isSet(object) ? Reflect.ownKeys(object) : [];
+  const hidden = names.find((name) => !isGuard(object, name));
+  return hidden === undefined
+    ? null
+    : `a ${nameOfClass(object)} with the hidden property '${String(hidden)}' (with immer, call setAutoFreeze(false))`;
 }
 
 /** The methods of the prototypes bypass the guards of copy-on-write, which would copy every member. */

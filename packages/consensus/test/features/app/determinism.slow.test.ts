@@ -17,6 +17,33 @@ const MISTAKES: readonly (readonly [run: (state: Map<string, unknown>) => unknow
     (state) => state.set('a', { links: [new URL('http://a')] }).size,
     /instance of URL in the state at state\.get\('a'\)\.links\.0/,
   ],
+  [
+    (state) =>
+      state.set('b', {
+        get total() {
+          return 1;
+        },
+      }).size,
+    /getter or setter 'total' in the state at state\.get\('b'\)/,
+  ],
+  [(state) => state.set('c', 'a1'.match(/\d/)).size, /extra property/],
+  [(state) => state.set('d', [Symbol('d')]).size, /a symbol in the state at state\.get\('d'\)\.0/],
+  [
+    (state) =>
+      state.set(
+        'e',
+        [new Uint8Array(4)].flatMap((all) => [all, all.subarray(1)]),
+      ).size,
+    /shares its memory/,
+  ],
+  [
+    (state) => state.set('f', Object.defineProperty(new Map(), 'set', { value: null })).size,
+    /Map with the hidden property 'set'.*setAutoFreeze.*state\.get\('f'\)/,
+  ],
+  [
+    (state) => state.set('g', Object.defineProperty(new Set(), 'add', { value: null })).size,
+    /Set with the hidden property 'add'/,
+  ],
 ];
 
 describe('the test kit', () => {
@@ -32,6 +59,26 @@ describe('the test kit', () => {
     }
     assert.deepEqual(globals(), before);
     await assert.rejects(typed.agreedState(), /Date\.now\(\)/);
+  });
+
+  test('fails a request that calls Temporal.Now', async (t) => {
+    if (!('Temporal' in globalThis)) {
+      Reflect.set(globalThis, 'Temporal', { Now: { plainDateISO: () => '2026-01-01' } });
+      t.after(() => Reflect.deleteProperty(globalThis, 'Temporal'));
+    }
+    const today = command({ run: () => String(Reflect.get(globalThis, 'Temporal').Now.plainDateISO()) });
+    const cluster = await startTestCluster({ app: define({ commands: { today } }), nodes: 1 });
+    assert.match(
+      (await cluster.run(failureOf(cluster.node(1).commands.today()))).message,
+      /Temporal\.Now\.plainDateISO/,
+    );
+  });
+
+  test('checks all values of a large state in agreedState', async () => {
+    const fill = command({ run: (state) => state.set('a', [...Array(30_000).keys(), 'a1'.match(/\d/)]).size });
+    const cluster = await startTestCluster({ app: define({ commands: { fill } }), nodes: 1 });
+    await cluster.run(cluster.node(1).commands.fill());
+    await assert.rejects(cluster.agreedState(), /extra property.*state\.get\('a'\)\.30000/);
   });
 
   test('reports a command that changes the state before it rejects', async () => {

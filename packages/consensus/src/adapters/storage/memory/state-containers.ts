@@ -35,6 +35,26 @@ export function inspect(value: object): Inspected {
   return { type, integrity, fault, content: value };
 }
 
+const LEAF_PROTOTYPES: ReadonlySet<unknown> = new Set(
+  [Date, Uint8Array, ...MEMORY_TYPES].map((type) => type.prototype),
+);
+
+/**
+ * Defines plain data, for snapshots and for the test kit. Describes why a snapshot would not restore an object unchanged,
+ * or returns `null`. It does not look at the members.
+ * @param memory The binary data that has been seen so far in the same state.
+ */
+export function faultOf(value: object, { type, fault }: Inspected, memory: MemoryRanges): string | null {
+  if (fault !== null || type !== null) {
+    return fault;
+  }
+  if (!LEAF_PROTOTYPES.has(prototypeOf(value))) {
+    return `an instance of ${nameOfClass(value)}`;
+  }
+  const isShared = (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) && !memory.tryAdd(value);
+  return isShared ? `a ${value.constructor.name} that shares its memory with other data` : null;
+}
+
 /** The members of a `Map` or `Set` in arrays, which are filled ten times as fast as a new `Map` or `Set`. */
 class ListedMembers {
   /** `null` for a `Set`. */

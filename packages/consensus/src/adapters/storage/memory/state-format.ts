@@ -17,7 +17,6 @@
  * ```
  */
 
-import { types } from 'node:util';
 import { SnapshotError } from '../../../base/errors.ts';
 import type { ContentChecksum } from '../../../base/ports/state-machine.ts';
 import type { Slices } from '../../../base/slices.ts';
@@ -33,7 +32,16 @@ import {
 import { ValueReader } from '../../../codec/value/value-reader.ts';
 import { describePath, ValueFault, ValueWriter } from '../../../codec/value/value-writer.ts';
 import type { StateCopy } from './copy-on-write.ts';
-import { copyContent, inspect, isKeyed, MemoryRanges, membersOf, setIntegrity, sizeOf } from './state-containers.ts';
+import {
+  copyContent,
+  faultOf,
+  inspect,
+  isKeyed,
+  MemoryRanges,
+  membersOf,
+  setIntegrity,
+  sizeOf,
+} from './state-containers.ts';
 
 /** Identifies the format and version of the snapshots that a `MemStateMachine` writes. */
 export const MEM_STATE_CODEC_ID = 'zlayer-mem-state/1';
@@ -151,14 +159,13 @@ export class StateWriter extends ValueWriter {
   }
 
   protected override writeObject(value: object, depth: number): void {
-    const { type, integrity, fault, content } = this.#copy?.get(value) ?? inspect(value);
+    const inspected = this.#copy?.get(value) ?? inspect(value);
+    const { type, integrity, content } = inspected;
+    const fault = faultOf(value, inspected, this.#memory);
     if (fault !== null) {
       throw this.fault(fault, depth);
     }
     if (type === null) {
-      if ((ArrayBuffer.isView(value) || types.isArrayBuffer(value)) && !this.#memory.tryAdd(value)) {
-        throw this.fault(`a ${value.constructor.name} that shares its memory with other data`, depth);
-      }
       this.#writeWith(integrity, () => this.writeLeaf(content, depth));
     } else if (this.at >= FRAME_BYTES || depth >= INLINE_DEPTH_MAX || sizeOf(content, type) > INLINE_MEMBERS_MAX) {
       this.#writeDeferred(value, type, integrity, depth);
