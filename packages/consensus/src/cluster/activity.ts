@@ -86,7 +86,7 @@ export class Activity {
     this.#counts = [];
     // Only a leader receives the totals of other nodes, so they would be out of date when this node leads again.
     for (const id of this.#totals.keys()) {
-      if (role !== 'leader' && id !== nodeId) {
+      if (id !== nodeId && (role !== 'leader' || !group.status.membership.membership.nodes.has(id))) {
         this.#totals.delete(id);
       }
     }

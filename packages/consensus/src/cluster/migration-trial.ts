@@ -64,6 +64,7 @@ export class MigrationTrial {
   constructor(env: Environment, deps: MigrationTrialDeps) {
     this.#env = env;
     this.#deps = deps;
+    env.events.keepOnlyMembers(this.#failures);
     this.#ownFailure = deps.memory?.get();
     env.events.listen(({ type }) => {
       if (type === 'role-changed') {

@@ -13,6 +13,10 @@ export class MemberAddresses {
     return move?.from === node.addr ? { ...node, addr: move.to } : node;
   }
 
+  forget(nodeId: NodeId): void {
+    this.#moves.delete(nodeId);
+  }
+
   recordMove(nodeId: NodeId, node: BasicNode, address: string): void {
     this.#moves.set(nodeId, { from: node.addr, to: address });
   }

@@ -116,6 +116,20 @@ export class Events {
     return () => this.#listeners.delete(listener);
   }
 
+  /** Whenever a membership is committed, deletes the entries of all other nodes from these maps. */
+  keepOnlyMembers(...maps: readonly Map<NodeId, unknown>[]): void {
+    this.listen((event) => {
+      if (event.type === 'membership-changed' && event.isCommitted) {
+        const { nodes } = event.membership.membership;
+        for (const map of maps) {
+          for (const id of [...map.keys()].filter((each) => !nodes.has(each))) {
+            map.delete(id);
+          }
+        }
+      }
+    });
+  }
+
   /** Yields every later event in order. Ends after `stopped`, or when the caller leaves the loop. */
   iterate(): AsyncIterableIterator<NodeEvent> {
     return new EventIterator(this.#isClosed ? null : (listener) => this.listen(listener));

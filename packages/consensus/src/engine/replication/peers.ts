@@ -81,6 +81,9 @@ export class Peers {
       if (isSame || (node === undefined && keep(peer))) {
         continue;
       }
+      if (node === undefined) {
+        addresses.forget(peer);
+      }
       replicator.close();
       this.#replicators.delete(peer);
       this.#roundTrips.delete(peer);

@@ -72,7 +72,11 @@ export class SnapshotSender {
    */
   async prepareFor(peer: NodeId): Promise<void> {
     const minIndex = this.#deps.changedIndex();
-    this.#firstIndexes.delete(peer);
+    for (const [id, { expiresMs }] of this.#firstIndexes) {
+      if (id === peer || (expiresMs < this.#env.clock.nowMs() && this.#deps.connection(id) === null)) {
+        this.#firstIndexes.delete(id);
+      }
+    }
     if (minIndex === 0) {
       return;
     }

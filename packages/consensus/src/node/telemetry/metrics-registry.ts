@@ -44,6 +44,8 @@ export class MetricsRegistry implements Observer {
   #leaderSinceMs: number | null = null;
   readonly #history: HistoryLine[] = [];
   #lines = 0;
+  /** `null` until the membership has changed. */
+  #members: ReadonlyMap<NodeId, unknown> | null = null;
 
   constructor(observer: Observer) {
     this.#observer = observer;
@@ -72,6 +74,10 @@ export class MetricsRegistry implements Observer {
   record(name: string, value: number): void {
     let histogram = this.#durations.get(name);
     if (histogram === undefined) {
+      // A removed node gets heartbeats until it has learned of its removal.
+      if (this.#isOfRemovedPeer(name)) {
+        return;
+      }
       histogram = new Histogram();
       this.#durations.set(name, histogram);
     }
@@ -106,6 +112,9 @@ export class MetricsRegistry implements Observer {
       const atMs = node.clock.wallMs();
       this.count(`event.${event.type}`, 1);
       this.#noteLeader(event, atMs);
+      if (event.type === 'membership-changed' && event.isCommitted) {
+        this.#dropRemovedPeers(event.membership.membership.nodes);
+      }
       // Failed requests can be numerous, and say nothing about the health of the cluster. Their lines also name
       // local files, which must not reach a remote reader.
       const line = event.type === 'request-failed' ? null : lineOf(event, node);
@@ -117,6 +126,21 @@ export class MetricsRegistry implements Observer {
         this.#history.shift();
       }
     });
+  }
+
+  #dropRemovedPeers(members: ReadonlyMap<NodeId, unknown>): void {
+    this.#members = members;
+    for (const byName of [this.#counts, this.#durations]) {
+      for (const name of [...byName.keys()].filter((each) => this.#isOfRemovedPeer(each))) {
+        byName.delete(name);
+      }
+    }
+  }
+
+  /** The name of a measurement for one peer has its ID in the middle, as in `round-trip.2.ms`. */
+  #isOfRemovedPeer(name: string): boolean {
+    const peer = /\.(\d+)\./.exec(name)?.[1];
+    return peer !== undefined && this.#members?.has(Number(peer)) === false;
   }
 
   #isRecent(message: string, nowMs: number): boolean {

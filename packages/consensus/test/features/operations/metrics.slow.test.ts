@@ -63,6 +63,21 @@ describe('metrics', () => {
     assert.equal(readValue(node, 'zlayer_consensus_events_total', 'type="stopped"'), 1);
   });
 
+  test('has no line for a member that was removed', async (t) => {
+    const node = (await startCluster(t, { ids: [1], learners: [2, 3] })).node(1);
+    const peersAfterTraffic = (): Set<string> => {
+      for (const peer of [2, 3]) {
+        node.raft.runtime.inbound.countBytes?.(peer, 'sent', 10);
+        node.raft.runtime.inbound.countBytes?.(peer, 'received', 10);
+      }
+      return new Set(prometheusText(node.raft).match(/(?<=peer=")\d+/g));
+    };
+    assert.deepEqual(peersAfterTraffic(), new Set(['2', '3']));
+    await node.removeMember(2);
+    await node.wait().metrics(({ replication }) => replication?.has(2) === false, 'node 2 to learn of its removal');
+    assert.deepEqual(peersAfterTraffic(), new Set(['3']));
+  });
+
   test('escapes quotes and line breaks in label values', async (t) => {
     const cluster = await startCluster(t, { ids: [1], config: { clusterName: 'a"b\\c\nd' } });
     assert.equal(readValue(cluster.node(1), 'zlayer_consensus_ready', 'cluster="a\\"b\\\\c\\nd"'), 1);
