@@ -111,4 +111,32 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
     test: 'packages/coordination/test/lease/checkpoints.test.ts',
     titles: 'until the cluster version',
   },
+  {
+    name: 'client-request-unchecked',
+    bug: "A node proposes a client's request without checking its limits.",
+    origin: 'release 0.3.0',
+    patches: [
+      {
+        file: 'packages/coordination/src/client/serve-clients.ts',
+        search: 'async (request) => checked(request)',
+        replace: 'async (request) => request',
+      },
+    ],
+    test: 'packages/coordination/test/client/limits.slow.test.ts',
+    titles: 'refuses oversized',
+  },
+  {
+    name: 'results-unbounded',
+    bug: 'Every node builds all results of a transaction, whatever their size.',
+    origin: 'release 0.3.0',
+    patches: [
+      {
+        file: 'packages/coordination/src/state-machine/coordination-state-machine.ts',
+        search: 'new ResultBudget(RESULT_BYTES_MAX)',
+        replace: 'new ResultBudget(Number.POSITIVE_INFINITY)',
+      },
+    ],
+    test: 'packages/coordination/test/client/limits.slow.test.ts',
+    titles: 'results are too large',
+  },
 ];

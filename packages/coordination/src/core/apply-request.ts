@@ -11,6 +11,7 @@ import type {
   SingleRequest,
   SingleResponse,
 } from './requests.ts';
+import type { ResultBudget } from './result-budget.ts';
 import { keyText } from './rows.ts';
 import { runDelete, runPut, runTransaction } from './run-operation.ts';
 import { runRange } from './run-range.ts';
@@ -21,13 +22,14 @@ import type { Tables } from './tables.ts';
 /** Called after each request, with the resulting state. */
 export type OnApplied = (state: StateReader, request: SingleRequest, response: SingleResponse) => void;
 
-/** Applies the requests in order and returns one response for each. */
+/** Applies the requests in order and returns one response for each. They are incomplete if `results` is exceeded. */
 export function applyRequests(
   tables: Tables,
   requests: readonly SingleRequest[],
   onApplied: OnApplied = () => undefined,
+  results?: ResultBudget,
 ): readonly SingleResponse[] {
-  const state = new StateWriter(tables);
+  const state = new StateWriter(tables, results);
   const responses = requests.map((request) => {
     const response = applyRequest(state, request);
     onApplied(state, request, response);
@@ -70,7 +72,7 @@ function applyRequest(state: StateWriter, request: SingleRequest): SingleRespons
 function run(state: StateWriter, request: SingleRequest): SingleResponse {
   switch (request.type) {
     case 'range':
-      return runRange(state, request);
+      return runRange(state, request, state.results);
     case 'put':
       return runPut(state, request);
     case 'delete':

@@ -63,6 +63,9 @@ export function* withDeferredResults(
     }
     return { ...response, responses };
   }
+  if ('isDeferred' in response) {
+    cursor.results.assertRoom();
+  }
   if (operation.type === 'range' && 'isDeferred' in response) {
     const isPlain = written.length === 0 || Boolean(operation.revision);
     return yield* readRange(cursor, operation, revision, isPlain ? undefined : partsOf(operation, written, revision));

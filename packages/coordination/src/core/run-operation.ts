@@ -4,6 +4,7 @@ import type {
   Comparison,
   DeleteRequest,
   DeleteResponse,
+  KeyValue,
   Operation,
   OperationResponse,
   PutRequest,
@@ -13,7 +14,18 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from './requests.ts';
-import { type Head, isSingleKey, keyText, keyValueOf, leaseOf, NO_HEAD, type Span, spanOf } from './rows.ts';
+import { KEY_OVERHEAD_BYTES } from './result-budget.ts';
+import {
+  type Head,
+  isSingleKey,
+  type KeyText,
+  keyText,
+  keyValueOf,
+  leaseOf,
+  NO_HEAD,
+  type Span,
+  spanOf,
+} from './rows.ts';
 import { readRange, runRange } from './run-range.ts';
 import type { StateReader } from './state.ts';
 import type { StateWriter } from './state-writer.ts';
@@ -36,7 +48,8 @@ export function runDelete(
     return { type: 'delete', revision, deleted: 0, previous: [], isDeferred: true };
   }
   // The values stay in the history until this revision is swept.
-  const previous = request.withPrevious === true ? rows.map(([key, head]) => keyValueOf(key, state.rowOf(head))) : [];
+  const previous =
+    request.withPrevious === true ? rows.flatMap(([key, head]) => previousOf(state, key, head) ?? []) : [];
   return { type: 'delete', revision, deleted: rows.length, previous };
 }
 
@@ -44,7 +57,7 @@ export function runDelete(
 export function runTransaction(state: StateWriter, request: TransactionRequest): TransactionResponse {
   const plan = planOf(state, request);
   checkPlan(state, plan);
-  const cursor = new Cursor(state, request.keysPerStep);
+  const cursor = new Cursor(state, request.keysPerStep, state.results);
   const runPlan = ({ succeeded, steps }: Plan): TransactionResponse => {
     const responses = steps.map((step): OperationResponse => {
       if ('steps' in step) {
@@ -64,7 +77,7 @@ export function runTransaction(state: StateWriter, request: TransactionRequest):
 function readOrDefer(cursor: Cursor, request: RangeRequest): RangeResponse {
   const { revision } = cursor.state;
   if (isSingleKey(spanOf(request))) {
-    return runRange(cursor.state, request);
+    return runRange(cursor.state, request, cursor.results);
   }
   const { value } = readRange(cursor, request, revision).next();
   return value ?? { type: 'range', revision, keyValues: [], count: null, hasMore: false, isDeferred: true };
@@ -89,6 +102,7 @@ export function* readTransaction(
       const message = `a read-only transaction cannot contain a ${operation.type}; propose it instead`;
       throw new CoordinationError('MALFORMED', message);
     }
+    cursor.results.assertRoom();
     responses.push(
       operation.type === 'range'
         ? yield* readRange(cursor, operation, revision)
@@ -142,8 +156,18 @@ function put(state: StateWriter, { key, value, lease = 0n, withPrevious = false 
   return {
     type: 'put',
     revision: state.revision,
-    previous: withPrevious && previous !== undefined ? keyValueOf(text, state.rowOf(previous)) : null,
+    previous: withPrevious && previous !== undefined ? previousOf(state, text, previous) : null,
   };
+}
+
+/** Returns `null` once the results are too large. */
+function previousOf(state: StateWriter, key: KeyText, head: Head): KeyValue | null {
+  if (state.results.isExceeded) {
+    return null;
+  }
+  const previous = keyValueOf(key, state.rowOf(head));
+  state.results.spend(KEY_OVERHEAD_BYTES + key.length + previous.value.byteLength);
+  return previous;
 }
 
 function holdsNow(state: StateReader, comparison: Comparison): boolean {

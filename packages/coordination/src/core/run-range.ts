@@ -2,6 +2,7 @@
 
 import { KEYS_PER_STEP } from './check-request.ts';
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
+import { KEY_OVERHEAD_BYTES, type ResultBudget } from './result-budget.ts';
 import { type Head, isSingleKey, type KeyText, keyValueOf, type Row, type Span, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
 import { Cursor, inOneStep, type Steps } from './steps.ts';
@@ -20,8 +21,8 @@ const COMPARISONS_PER_ROW = 32;
 export type Part = readonly [span: Span, revision: number];
 
 /** @throws CoordinationError `FUTURE_REVISION` or `COMPACTED` */
-export function runRange(state: StateReader, request: RangeRequest): RangeResponse {
-  return inOneStep(readRange(new Cursor(state), request, state.revision));
+export function runRange(state: StateReader, request: RangeRequest, results?: ResultBudget): RangeResponse {
+  return inOneStep(readRange(new Cursor(state, undefined, results), request, state.revision));
 }
 
 /**
@@ -51,9 +52,10 @@ export function* readRange(
     count += 1;
     if (matchesFilters(head, request)) {
       found.add(request.sortBy === 'value' ? [key, head, loadRow(cursor, head)] : [key, head]);
+      cursor.results.spend(isSortedLater || found.count <= limit ? KEY_OVERHEAD_BYTES + key.length : 0);
     }
     // In key order, one key beyond the limit is enough to determine `hasMore`.
-    return order !== null || found.count <= limit;
+    return !cursor.results.isExceeded && (order !== null || found.count <= limit);
   };
   let isComplete = true;
   for (const [span, atRevision] of parts) {
@@ -62,14 +64,14 @@ export function* readRange(
   const selected = isSortedLater ? (yield* sort(cursor, found.take(), order)).slice(0, limit) : found.take();
   const keyValues: KeyValue[] = [];
   let freeBytes = request.limitBytes || Number.POSITIVE_INFINITY;
-  for (const each of selected) {
+  for (const each of cursor.results.isExceeded ? [] : selected) {
     if (cursor.spend(1)) {
       yield* cursor.pause();
     }
     const keyValue = keyValueFor(cursor, request, each);
     keyValues.push(keyValue);
     freeBytes -= keyValue.key.byteLength + keyValue.value.byteLength;
-    if (freeBytes <= 0) {
+    if (freeBytes <= 0 || cursor.results.isExceeded) {
       break;
     }
   }
@@ -125,6 +127,7 @@ function* sort(cursor: Cursor, items: readonly Found[], order: Order): Steps<rea
 function loadRow(cursor: Cursor, head: Head): Row {
   const row = cursor.state.rowOf(head);
   cursor.spend(row[0].byteLength / BYTES_PER_ROW);
+  cursor.results.spend(row[0].byteLength);
   return row;
 }
 

@@ -2,6 +2,7 @@
 import { CoordinationError } from '../errors.ts';
 import { type DeferredDeletion, deletionOf } from './deferred-deletion.ts';
 import type { ImportedKey, ScannedPart, Setting } from './requests.ts';
+import { ResultBudget } from './result-budget.ts';
 import {
   type Change,
   type Head,
@@ -41,6 +42,8 @@ const INDEXED_VERSIONS = 8;
 const KEYS_PER_DELETION_MIN = 16;
 
 export class StateWriter extends StateReader {
+  /** Shared by all requests of a batch. It never affects their writes. */
+  readonly results: ResultBudget;
   readonly #stored: Counters;
   readonly #tables: Tables;
   readonly #keys: Table<KeyText, Head>;
@@ -53,8 +56,9 @@ export class StateWriter extends StateReader {
   /** The number of keys that the deletions of this batch have visited. */
   #visitedCount = 0;
 
-  constructor(tables: Tables) {
+  constructor(tables: Tables, results: ResultBudget = new ResultBudget(Number.POSITIVE_INFINITY)) {
     super(tables);
+    this.results = results;
     this.#stored = this.counters;
     this.#tables = tables;
     this.#keys = tables.table('keys');

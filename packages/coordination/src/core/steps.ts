@@ -2,6 +2,8 @@
  * Reads that can pause, so that a large one does not block the event loop. They are generators over a `Cursor`. The
  * same code runs in one step, with a cursor that has no limit.
  */
+
+import { ResultBudget } from './result-budget.ts';
 import { type Head, type KeyText, nextKey, type Span } from './rows.ts';
 import type { StateReader } from './state.ts';
 
@@ -19,10 +21,16 @@ export class Cursor {
   state: StateReader;
   /** The oldest revision that is being read. */
   revision: number;
+  readonly results: ResultBudget;
   readonly #rowsPerStep: number;
   #rowCount = 0;
 
-  constructor(state: StateReader, rowsPerStep: number = Number.POSITIVE_INFINITY) {
+  constructor(
+    state: StateReader,
+    rowsPerStep: number = Number.POSITIVE_INFINITY,
+    results: ResultBudget = new ResultBudget(Number.POSITIVE_INFINITY),
+  ) {
+    this.results = results;
     this.state = state;
     this.revision = state.revision;
     this.#rowsPerStep = rowsPerStep;

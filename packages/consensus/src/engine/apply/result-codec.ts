@@ -19,6 +19,12 @@ export class EncodedResponse {
   }
 }
 
+/** A state machine returns this in place of a response that it cannot build. The caller gets `INDETERMINATE` with `isApplied`. */
+export function omittedResponse<Response>(cause: Error): Response {
+  // Safe: the library passes no `EncodedResponse` on to a caller.
+  return new EncodedResponse(null, cause) as Response;
+}
+
 /** The result of an entry that was not passed to the state machine. The caller receives `error`. */
 export class RejectedResult {
   readonly error: ConsensusError;

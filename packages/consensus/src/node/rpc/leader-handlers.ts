@@ -66,8 +66,9 @@ async function prepared(
   if (header === null) {
     return payload;
   }
-  const request = await prepare(deps.codec.decodeAt(payload, header.byteLength, payload.byteLength));
-  return Buffer.concat([header, deps.codec.encode(request)]);
+  const given = deps.codec.decodeAt(payload, header.byteLength, payload.byteLength);
+  const request = await prepare(given);
+  return request === given ? payload : Buffer.concat([header, deps.codec.encode(request)]);
 }
 
 function toResponse(logId: LogId, encoded: unknown): ResponseOf<'propose'> {
