@@ -55,6 +55,32 @@ test('after each restore of one backup, tokens increase, watches fail with COMPA
   assert.equal(response.type === 'rejected' && response.code, 'FUTURE_REVISION');
 });
 
+test('after a restore, a lease with a checkpoint has its full TTL, also after another restart', async (t) => {
+  const folder = temporaryDirectory();
+  const [address = ''] = await freeAddresses(1);
+  const [file, directory] = [join(folder, 'backup'), join(folder, 'restored')];
+  const options = { id: 1, address, peers: [address], directory: join(folder, 'original'), logger };
+  let keys = await startCoordination(options);
+  t.after(() => keys.shutdown());
+  const node = storeNodeOf(keys);
+  await node.propose({ type: 'grant', lease: 7n, ttlMs: 3_600_000 });
+  const leases = [{ lease: 7n, period: 1, leftMs: 100_000 }];
+  await node.propose({ type: 'checkpoint', term: node.metrics().currentTerm, leases });
+  const { lastApplied, clusterId } = node.metrics();
+  await node.raft.trigger().snapshot();
+  await backupStorage({ directory: options.directory, file, minIndex: lastApplied.index, clusterId });
+  await keys.shutdown();
+  await restoreBackup({ file, directory, nodeId: 1, address });
+
+  keys = await startCoordination({ ...options, directory });
+  assert.ok(Number(await keys.leaseLeftMs(7n)) > 3_000_000);
+  const storedLeftMs = () => storeNodeOf(keys).read((state) => Object(state).lease(7n).leftMs);
+  await t.waitFor(async () => assert.ok((await storedLeftMs()) > 3_000_000), { timeout: 20_000 });
+  await keys.shutdown();
+  keys = await startCoordination({ ...options, directory });
+  assert.ok(Number(await keys.leaseLeftMs(7n)) > 3_000_000);
+});
+
 test('compacted history is removed on both sides of the gap in the revisions', () => {
   const tables = new MemoryTables();
   const put = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const;

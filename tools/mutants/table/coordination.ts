@@ -9,8 +9,8 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/coordination/src/lease/lease-clock.ts',
-        search: 'Math.max(startedAtMs, this.#leaderSinceMs) + (leftMs ?? ttlMs)',
-        replace: 'startedAtMs + ttlMs',
+        search: 'Math.max(tracked.startedAtMs, this.#leaderSinceMs) + (leftMs ?? tracked.ttlMs)',
+        replace: 'tracked.startedAtMs + tracked.ttlMs',
       },
     ],
     test: 'packages/coordination/test/lease/leases.test.ts',

@@ -46,7 +46,8 @@ export class Renewals {
         settle.resolve(renewed.has(lease));
       }
     } catch (error) {
-      // One lease may be denied, or need a log entry while the disk is full. That must not end the others.
+      // One lease may be denied, or need a log entry that a leader of 0.3.0 refuses on a full disk.
+      // That must not end the others.
       if (round.length > 1 && ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code)) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);

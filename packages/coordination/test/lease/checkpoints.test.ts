@@ -52,6 +52,23 @@ test('a renewal after a checkpoint gives the lease its whole TTL, also under the
   assert.ok((await msUntilEnd(10 * TTL_MS)) >= TTL_MS);
 });
 
+test('a lease with a checkpoint is renewed while the disks are low', async (t) => {
+  const { cluster, node, state, pause } = await start(t);
+  const leases = [{ lease: LEASE, period: 1, leftMs: 5000 }];
+  await node.propose({ type: 'checkpoint', term: node.metrics().currentTerm, leases });
+  for (const member of cluster.members) {
+    const { reporter } = member.node.raft.runtime;
+    const report = reporter.report.bind(reporter);
+    reporter.report = () => ({ ...report(), hasDiskSpace: false });
+  }
+  await pause(1000);
+  const [, follower] = await cluster.roles();
+  await assert.rejects(follower.keys.put('a', 'b'), { code: 'NO_SPACE' });
+  assert.equal(await follower.keys.renewLease(LEASE, 1000), true);
+  assert.equal(state.lease(LEASE)?.leftMs, undefined);
+  assert.equal((await follower.node.session().propose({ type: 'renew', leases: [LEASE] })).type, 'renew');
+});
+
 test('a lease that ends under one leader does not raise the cluster version', async (t) => {
   const { node, msUntilEnd } = await start(t);
   assert.ok((await msUntilEnd(10 * TTL_MS)) <= TTL_MS + 1000);

@@ -193,7 +193,7 @@ export class HostBuilder<Of extends Kinds> implements NodeApp<unknown, unknown> 
       attach: (node) => {
         handleOf(node).extend({
           // Deleting and moving groups frees up space. The placement of a new group checks the space.
-          ignoresDiskSpace: true,
+          ignoresDiskSpace: () => true,
           startupProblem: () => (this.#service === null ? 'this host is checking its shared log' : null),
           intercept: (from, request, options) => {
             if (!isHostMethod(request.method)) {
