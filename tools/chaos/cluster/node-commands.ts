@@ -69,6 +69,8 @@ export type NodeCommands = {
   readonly report: { readonly params: null; readonly result: HostReport };
   /** Makes the process kill itself in its next async transaction, while it has the write lease. */
   readonly 'die-in-transaction': { readonly params: null; readonly result: unknown };
+  /** Runs a variant of the fault `neighbour`, and responds when it is over. */
+  readonly occupy: { readonly params: { readonly variant: string; readonly holdMs: number }; readonly result: unknown };
   readonly stop: { readonly params: null; readonly result: unknown };
 };
 

@@ -10,6 +10,7 @@ import { notifyParent, serveRpc } from '../../shared/rpc.ts';
 import { tokenOf } from '../cleanup/run-id.ts';
 import { NOT_APPLIED } from '../client/call-node.ts';
 import type { OperationRequest, OperationResponse } from '../client/protocol.ts';
+import { occupy } from './neighbour.ts';
 import type { NodeCommands, NodeSetup, NodeStatus, NodeStopped } from './node-commands.ts';
 import { OperationError, type Replica, type StartReplica } from './replica.ts';
 
@@ -153,5 +154,6 @@ serveRpc<NodeCommands>({
   ledger: async () => running().ledger?.() ?? null,
   drain: async ({ nodeId }) => await running().drain?.(nodeId),
   report: async () => running().report?.() ?? assert.fail('this node is not a host'),
+  occupy: ({ variant, holdMs }) => occupy(variant, holdMs).catch(reportStop),
   'die-in-transaction': async () => replica?.dieInTransaction?.(),
 });

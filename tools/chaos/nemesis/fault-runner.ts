@@ -9,7 +9,7 @@ import type { FaultName, PlannedFault } from './fault.ts';
 import { membership } from './membership-faults.ts';
 import type { FaultContext, Nemesis } from './nemesis.ts';
 import { delay, hostile, loss, partition } from './network-faults.ts';
-import { kill, pause, restart } from './process-faults.ts';
+import { kill, neighbour, pause, restart } from './process-faults.ts';
 
 const NEMESES: Readonly<Record<FaultName, Nemesis>> = {
   kill,
@@ -22,6 +22,7 @@ const NEMESES: Readonly<Record<FaultName, Nemesis>> = {
   membership,
   restart,
   hostile,
+  neighbour,
   drain,
   power,
   foreign,

@@ -26,6 +26,7 @@ export type FaultName =
   | 'membership'
   | 'restart'
   | 'hostile'
+  | 'neighbour'
   | 'drain'
   | 'power'
   | 'foreign';
@@ -100,6 +101,13 @@ export const FAULTS: Readonly<Record<FaultName, FaultKind>> = {
     variants: ['all', 'leader'],
     holdMs: [5000, 10_000],
     pauseMs: [3000, 6000],
+  },
+  neighbour: {
+    title: "a busy application in the node's process: a full thread pool, stuck lookups, or a blocked event loop",
+    minNodes: 1,
+    variants: ['pool', 'lookups', 'event-loop'],
+    holdMs: [2000, 9000],
+    pauseMs: [1000, 3000],
   },
   drain: {
     title: 'groups: one host after another is drained, so that replicas keep moving',

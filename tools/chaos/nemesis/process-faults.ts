@@ -1,4 +1,4 @@
-/** Kills, pauses and restarts node processes. */
+/** Kills, pauses, occupies and restarts node processes. */
 import type { Cluster, Member } from '../cluster/cluster.ts';
 import { claimVictims, inOrder, type Nemesis, names, release } from './nemesis.ts';
 
@@ -31,6 +31,22 @@ export const pause: Nemesis = async (fault, { cluster }) => {
     what: `SIGSTOP ${names(victims)}`,
     end: () => endAll(victims, async (victim) => cluster.resume(victim)),
   };
+};
+
+/** Imitates a busy application. Stuck lookups affect all nodes and claim none, so that `kill` causes elections meanwhile. */
+export const neighbour: Nemesis = async (fault, { cluster }) => {
+  const { variant, holdMs, strength } = fault;
+  const isLookups = variant === 'lookups';
+  const claimed = isLookups
+    ? []
+    : await claimVictims(cluster, { ...fault, variant: strength < 0.5 ? 'leader' : 'one' });
+  const victims = isLookups ? cluster.members.filter(({ isUp, isClaimed }) => isUp && !isClaimed) : claimed;
+  if (victims.length === 0) {
+    return null;
+  }
+  // The call fails if another fault ends or pauses the process. The process itself reports a failure of the work.
+  const calls = Promise.allSettled(victims.map((victim) => cluster.call(victim, 'occupy', { variant, holdMs })));
+  return { what: `occupy the ${variant} of ${names(victims)}`, end: () => calls.then(() => release(claimed)) };
 };
 
 /** Restarts each node gracefully, and waits for it to serve before restarting the next. */

@@ -28,6 +28,14 @@ export interface NamespaceNetworkOptions {
   readonly nodes: number;
   /** Proxies are needed to delay links and stall connections. Cutting links works without them. */
   readonly proxies: ProxiesOptions | null;
+  /** If true, peers connect to the names in `hostsFileOf`. */
+  readonly hasHostNames?: boolean;
+}
+
+/** Returns the text of a hosts file with the names of the nodes. */
+export function hostsFileOf(nodes: number): string {
+  const lines = Array.from({ length: nodes }, (_, slot) => `${addressOf(slot)} ${hostNameOf(slot)}\n`);
+  return `127.0.0.1 localhost\n${lines.join('')}`;
 }
 
 /** Returns the reason why network namespaces are unavailable, or `null` if they are available. */
@@ -85,7 +93,7 @@ export class NamespaceNetwork implements ClusterNetwork {
     const host = addressOf(slot);
     return {
       namespace: this.#name(String(slot + 1)),
-      peerAddress: `${host}:${PEER_PORT}`,
+      peerAddress: `${this.#options.hasHostNames ? hostNameOf(slot) : host}:${PEER_PORT}`,
       ...(this.#proxies === null
         ? { peerHost: host, peerPort: PEER_PORT }
         : { peerHost: '127.0.0.1', peerPort: INNER_PORT }),
@@ -210,6 +218,10 @@ function portOf(end: number): string {
 
 function addressOf(end: number): string {
   return `10.200.0.${end + 1}`;
+}
+
+function hostNameOf(slot: number): string {
+  return `node-${slot + 1}.example`;
 }
 
 function macOf(end: number): string {

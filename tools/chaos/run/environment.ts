@@ -29,6 +29,7 @@ export async function probeEnvironment(args: ChaosArguments, directory: string):
   const problems: Partial<Record<FaultName, string | null>> = {
     'disk-full': args.nemeses.includes('disk-full') ? await diskProblem(directory) : null,
     clock: faketimeLibrary === null ? 'libfaketime is not installed (Debian: apt-get install faketime)' : null,
+    neighbour: networkKind === 'loopback' ? 'its name server needs network namespaces' : null,
     foreign:
       args.nemeses.includes('foreign') && !(await canRun('sqlite3', ['-version'])) ? 'sqlite3 is not installed' : null,
     ...(args.backup !== undefined && { clock: '--backup needs correct clocks' }),
@@ -57,7 +58,7 @@ async function chooseNetwork({ network }: ChaosArguments): Promise<'namespaces' 
     return 'loopback';
   }
   throw new UsageError(
-    `--network namespaces: ${problem}; use --network loopback, which needs no privileges and supports the same faults`,
+    `--network namespaces: ${problem}; use --network loopback, which needs no privileges and supports the same network faults`,
   );
 }
 

@@ -1,5 +1,6 @@
 /** Sets up the directories, disks and network of a run. All are tagged with the run ID and removed at the end. */
 import { cpSync, mkdirSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type RunId, workDirectory } from '../cleanup/run-id.ts';
 import type { ChaosArguments } from '../cli/arguments.ts';
@@ -7,7 +8,7 @@ import { ClockFiles } from '../nemesis/clock-faults.ts';
 import type { FaultName } from '../nemesis/fault.ts';
 import type { ClusterNetwork } from '../network/cluster-network.ts';
 import { LoopbackNetwork } from '../network/loopback-network.ts';
-import { NamespaceNetwork } from '../network/namespace-network.ts';
+import { hostsFileOf, NamespaceNetwork } from '../network/namespace-network.ts';
 import type { Launcher } from '../support/launch.ts';
 import { type Environment, mountDisk } from './environment.ts';
 
@@ -45,10 +46,16 @@ export async function openWorkspace(
   }
   const proxies = { launcher, logFile: join(reportDirectory, 'proxies.log'), seed: args.seed };
   const hasProxies = nemeses.some((name) => PROXIED.includes(name));
+  const hasHostNames = nemeses.includes('neighbour');
+  if (hasHostNames) {
+    await writeFile(join(dataDirectory, 'hosts'), hostsFileOf(args.nodes));
+    await writeFile(join(dataDirectory, 'resolv.conf'), 'nameserver 127.0.0.1\noptions timeout:1 attempts:1\n');
+    launcher.useResolverFiles(dataDirectory);
+  }
   const network =
     networkKind === 'loopback'
       ? await LoopbackNetwork.open(args.nodes, proxies)
-      : await NamespaceNetwork.open({ runId, nodes: args.nodes, proxies: hasProxies ? proxies : null });
+      : await NamespaceNetwork.open({ runId, nodes: args.nodes, proxies: hasProxies ? proxies : null, hasHostNames });
   return { launcher, network, clocks, dataDirectory, reportDirectory };
 }
 

@@ -60,6 +60,8 @@ export class Launcher {
   readonly #runId: RunId;
   /** A command prefix that makes the kernel kill a child, even a paused one, when its parent dies. May be empty. */
   readonly #killWithParent: readonly string[];
+  /** A command prefix that gives a child in a network namespace the files of `useResolverFiles`. May be empty. */
+  #withResolverFiles: readonly string[] = [];
   readonly #children = new Set<ChildProcess>();
 
   static async open(runId: RunId): Promise<Launcher> {
@@ -76,9 +78,15 @@ export class Launcher {
     return this.spawn([node, ...SOURCE_FLAGS, new URL(`../${module}`, import.meta.url), ...args], options);
   }
 
+  /** From now on, children in a network namespace see the files `hosts` and `resolv.conf` of this folder in /etc. */
+  useResolverFiles(folder: string): void {
+    const script = 'for name in hosts resolv.conf; do mount --bind "$0/$name" "/etc/$name" || exit; done; exec "$@"';
+    this.#withResolverFiles = ['unshare', '--mount', 'sh', '-c', script, folder];
+  }
+
   /** Starts any program. */
   spawn(words: readonly (string | URL)[], { namespace = null, environment, logFile }: SpawnOptions): ChildProcess {
-    const entering = namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`];
+    const entering = namespace === null ? [] : ['nsenter', `--net=/run/netns/${namespace}`, ...this.#withResolverFiles];
     const command = [...this.#killWithParent, ...entering];
     const env = { ...environment, [RUN_ID_VARIABLE]: this.#runId };
     const log = openSync(logFile, 'a');
