@@ -18,13 +18,13 @@ import type {
 } from 'zlayer-consensus/ports';
 import type { NotCovered } from './conformance-suite.ts';
 
-const TESTED = null;
+const TESTED = 'tested';
 const NO_CASE = 'no case tests this member';
 const IF_PRESENT = 'this member is optional, and the cases do not notice if the adapter lacks it';
 const INDIRECT = 'this port has no suite; the cases test it only as far as the adapter uses it';
 
-function untested<Port>(port: string, reasons: Readonly<Record<keyof Port, string | null>>): NotCovered[] {
-  return Object.entries<string | null>(reasons).flatMap(([member, reason]) =>
+function untested<Port>(port: string, reasons: Readonly<Record<keyof Port, string>>): NotCovered[] {
+  return Object.entries<string>(reasons).flatMap(([member, reason]) =>
     reason === TESTED ? [] : { name: `${port}.${member}`, reason },
   );
 }
