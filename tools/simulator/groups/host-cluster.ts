@@ -1,7 +1,7 @@
 /** The hosts of a run: starts and stops their processes, and reports failures that no injected fault explains. */
 
 import { ByteReader, protocolErrorIn } from '../../../packages/consensus/src/codec/bytes.ts';
-import { decodePooledMessage } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
+import { decodeMessageCopy } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Host } from '../../../packages/groups/src/index.ts';
 import { REPLICA_MESSAGES } from '../../../packages/groups/src/replicas/shared-network.ts';
@@ -331,6 +331,6 @@ function* describeBatch(body: Uint8Array): Generator<string> {
       reader.counter(),
       reader.counter(),
     ];
-    yield `g${group} ${describeMessage(decodePooledMessage(reader.bytes()))}`;
+    yield `g${group} ${describeMessage(decodeMessageCopy(reader.bytes()))}`;
   }
 }

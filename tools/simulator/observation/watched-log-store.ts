@@ -23,14 +23,12 @@ export interface LogStoreWatcher {
 
 export class WatchedLogStore implements LogStore {
   readonly isDurable: boolean;
-  readonly copiesEntries: boolean;
   readonly #inner: LogStore;
   readonly #watcher: LogStoreWatcher;
 
   constructor(inner: LogStore, watcher: LogStoreWatcher) {
     this.#inner = inner;
     this.isDurable = inner.isDurable;
-    this.copiesEntries = inner.copiesEntries === true;
     this.#watcher = watcher;
   }
 
@@ -54,9 +52,7 @@ export class WatchedLogStore implements LogStore {
   }
 
   append(entries: readonly Entry[]): Promise<void> {
-    // The watcher keeps the entries, so it gets copies, as `copiesEntries` requires.
-    const copies = entries.map((entry) => ({ ...entry, payload: entry.payload.slice() }));
-    return this.#write({ type: 'append', entries: copies }, () => this.#inner.append(entries));
+    return this.#write({ type: 'append', entries }, () => this.#inner.append(entries));
   }
 
   truncate(fromIndex: LogIndex): Promise<void> {

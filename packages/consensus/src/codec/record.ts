@@ -1,18 +1,3 @@
-/**
- * The encoding of a log entry. The log and the wire use the same format, so that each entry is encoded only once.
- *
- * ```text
- *    0  CRC-32 of all that follows : u32
- *    4  format version : u8 | kind : u8 | count - 1 : u16
- *    8  payload bytes : u32
- *   12  term : u64 | first index : u64 | timeMs : u64
- *   36  payload: the batch of requests, or the membership
- * ```
- *
- * The layout of the first five bytes must never change. The checksum comes first so that it covers one contiguous
- * range.
- */
-import { returnBuffer, takeBuffer } from '../base/buffer-pool.ts';
 import {
   blankEntry,
   type Entry,
@@ -46,13 +31,10 @@ const corruption = corruptionErrorIn('log record');
 /** Caches an entry's record. A `WeakMap` would keep the bytes alive for one more garbage collection. */
 const RECORD: unique symbol = Symbol('record');
 
-/** The pooled buffer that an entry owns; `null` once the entry is shared or released. */
-const POOLED: unique symbol = Symbol('pooled');
-
 /** Marks a payload that is preceded by space for a record header. */
 const HAS_HEADER_SPACE: unique symbol = Symbol('hasHeaderSpace');
 
-type CachingEntry = Entry & { readonly [RECORD]?: Uint8Array; [POOLED]?: ArrayBuffer | null };
+type CachingEntry = Entry & { readonly [RECORD]?: Uint8Array };
 type Payload = Uint8Array & { readonly [HAS_HEADER_SPACE]?: true };
 
 /** Allocates an uninitialized payload that `recordOf` can turn into a record without copying it. */
@@ -68,33 +50,9 @@ export function allocatePayload(size: number): Uint8Array {
 /**
  * Returns the record of an entry, which must not be modified. The log and all peers share it: an entry is encoded at
  * most once, and not at all if it comes from `decodeEntries`.
- * @throws TypeError if the entry was released
  */
 export function recordOf(entry: CachingEntry): Uint8Array {
-  const record = entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
-  if (record.length === 0) {
-    throw new TypeError(`entry ${entry.logId.index} is used after its buffer was released`);
-  }
-  return record;
-}
-
-/** Ensures that the entry's memory is never reused, so that anyone may keep the entry. */
-export function shareEntry(entry: CachingEntry): void {
-  if (entry[POOLED] !== undefined) {
-    entry[POOLED] = null;
-  }
-}
-
-/**
- * Returns the buffer of an entry from `decodePooledEntries` to the pool, which empties its payload. Does nothing if the
- * entry was shared, or has another origin. Only `LogCache` calls this.
- */
-export function releaseEntry(entry: CachingEntry): void {
-  const buffer = entry[POOLED] ?? null;
-  if (buffer !== null) {
-    entry[POOLED] = null;
-    returnBuffer(buffer);
-  }
+  return entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
 }
 
 /** Encodes one entry. The caller owns the result. */
@@ -124,13 +82,13 @@ export function decodeEntries(bytes: Uint8Array, count: number, makeError: MakeE
   return decodeEach(bytes, count, makeError, entryOf);
 }
 
-/** Like `decodeEntries`, but copies each record into a pooled buffer, which its entry owns until `releaseEntry`. */
-export function decodePooledEntries(
+/** Like `decodeEntries`, but copies each record, so that no entry refers to `bytes`. */
+export function decodeEntryCopies(
   bytes: Uint8Array,
   count: number,
   makeError: MakeError = corruption,
 ): readonly Entry[] {
-  return decodeEach(bytes, count, makeError, pooledEntryOf);
+  return decodeEach(bytes, count, makeError, (record, problem) => entryOf(record.slice(), problem));
 }
 
 function decodeEach(bytes: Uint8Array, count: number, makeError: MakeError, decode: typeof entryOf): readonly Entry[] {
@@ -243,13 +201,6 @@ function recordAt(bytes: Uint8Array, offset: number, problem: MakeError): Uint8A
     throw problem(`truncated record: ${size} bytes needed, but only ${left} remain`);
   }
   return new Uint8Array(bytes.buffer, bytes.byteOffset + offset, size);
-}
-
-function pooledEntryOf(received: Uint8Array, problem: MakeError): Entry {
-  const buffer = takeBuffer(received.length);
-  const record = new Uint8Array(buffer, 0, received.length);
-  record.set(received);
-  return Object.defineProperty(entryOf(record, problem), POOLED, { value: buffer, writable: true });
 }
 
 /** Verifies and decodes a complete record. */

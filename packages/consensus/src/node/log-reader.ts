@@ -43,7 +43,7 @@ export async function readLog(runtime: Runtime, fromIndex: LogIndex, limit: Time
   await group.reads.whenApplied(fromIndex, limit);
   requireRetained(runtime, fromIndex);
   const toIndex = Math.min(runtime.appliedLogId.index + 1, fromIndex + ENTRIES_MAX);
-  const entries = cache.borrow(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, BYTES_MAX));
+  const entries = cache.slice(fromIndex, toIndex) ?? (await logStore.read(fromIndex, toIndex, BYTES_MAX));
   // The entries may have been purged during the read.
   requireRetained(runtime, fromIndex);
   const requests: AppliedRequest[] = [];

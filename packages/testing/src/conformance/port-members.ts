@@ -65,7 +65,6 @@ export const UNTESTED_LOG_STORE: readonly NotCovered[] = [
     read: TESTED,
     close: TESTED,
     isDurable: NO_CASE,
-    copiesEntries: NO_CASE,
     saveFormatVersion: NO_CASE,
     checkFiles: NO_CASE,
     freeBytes: NO_CASE,

@@ -73,11 +73,6 @@ export interface LogStore {
   /** True if acknowledged writes survive a restart; false for an in-memory log. */
   readonly isDurable: boolean;
   /**
-   * True if the store no longer refers to entries or their payloads once `append` has resolved. The node then reuses
-   * their memory, which avoids full garbage collections. Default `false`: the store may keep the entries.
-   */
-  readonly copiesEntries?: boolean;
-  /**
    * Opens (or creates) the store. Called once.
    *
    * An incomplete last write looks the same as one that was acknowledged and then corrupted. A store that discards such

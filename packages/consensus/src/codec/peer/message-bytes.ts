@@ -9,7 +9,7 @@ import type { AppendRequest, AppendResponse, HeartbeatRequest, Message, PreVoteR
 import { type ByteReader, type ByteWriter, type MakeError, protocolErrorIn } from '../bytes.ts';
 import { beginChecksummed, CHECKSUM_HEADER_BYTES, finishChecksummed, openChecksummed } from '../checksummed-bytes.ts';
 import { crcOfChecksums } from '../crc.ts';
-import { decodeEntries, decodePooledEntries, recordOf } from '../record.ts';
+import { decodeEntries, decodeEntryCopies, recordOf } from '../record.ts';
 
 /** The wire number of each message type. A number is never reused. */
 export const MESSAGE_TYPES: Readonly<Record<Message['type'], number>> = {
@@ -55,12 +55,9 @@ export function decodeMessage(bytes: Uint8Array): Message {
   return readMessage(bytes, decodeEntries);
 }
 
-/**
- * Like `decodeMessage`, but the result does not refer to `bytes`. The caller must pass it to one node and not keep it,
- * because that node reuses the memory of the entries (see `decodePooledEntries`).
- */
-export function decodePooledMessage(bytes: Uint8Array): Message {
-  return readMessage(bytes, decodePooledEntries);
+/** Like `decodeMessage`, but the result does not refer to `bytes`. */
+export function decodeMessageCopy(bytes: Uint8Array): Message {
+  return readMessage(bytes, decodeEntryCopies);
 }
 
 function readMessage(bytes: Uint8Array, decode: typeof decodeEntries): Message {

@@ -38,7 +38,7 @@ export interface ApplierDeps {
   readonly stateMachine: Pick<ReplicatedState, 'apply'>;
   readonly codec: Codec<unknown, unknown>;
   readonly logStore: Pick<LogStore, 'read'>;
-  readonly cache: Pick<LogCache, 'borrow'>;
+  readonly cache: Pick<LogCache, 'slice'>;
   /** Called once for each entry of any kind, in log order, before its first request is applied. */
   readonly claim: (entry: Entry) => BatchReceiver | null;
   /** Called once for each entry, before its last request is applied. If true, no later entry joins the same call. */
@@ -358,13 +358,13 @@ const READ_BYTES = 1024 * 1024;
 
 /** Supplies committed entries from the cache or, if they were evicted, from the log store. */
 class CommittedEntries {
-  readonly #cache: Pick<LogCache, 'borrow'>;
+  readonly #cache: Pick<LogCache, 'slice'>;
   readonly #logStore: Pick<LogStore, 'read'>;
   /** These entries are committed, so a truncation cannot invalidate them. */
   #entries: readonly Entry[] = [];
   #offset = 0;
 
-  constructor(cache: Pick<LogCache, 'borrow'>, logStore: Pick<LogStore, 'read'>) {
+  constructor(cache: Pick<LogCache, 'slice'>, logStore: Pick<LogStore, 'read'>) {
     this.#cache = cache;
     this.#logStore = logStore;
   }
@@ -388,7 +388,7 @@ class CommittedEntries {
   /** Makes the entry that contains `fromIndex` the first. Returns false if `load` must be called instead. */
   seek(fromIndex: LogIndex, toIndex: LogIndex): boolean {
     if (!contains(this.first, fromIndex)) {
-      this.#hold(this.#cache.borrow(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
+      this.#hold(this.#cache.slice(fromIndex, Math.min(toIndex, fromIndex + SLICE_INDEXES)) ?? []);
     }
     return contains(this.first, fromIndex);
   }

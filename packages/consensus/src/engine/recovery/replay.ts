@@ -105,7 +105,7 @@ async function applyAll(deps: ReplayDeps, check: ReplayCheck, reporter: StartPro
     {
       stateMachine,
       logStore: { read },
-      cache: { borrow: () => null },
+      cache: { slice: () => null },
       codec: deps.codec,
       claim: () => null,
       endsCall: () => false,

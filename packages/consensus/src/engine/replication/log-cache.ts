@@ -1,18 +1,6 @@
-/**
- * The newest log entries, held in memory for the replicators, the applier and the log reader.
- *
- * The cache owns the pooled buffers of the entries that a follower receives. `releaseTo` is the only place that reuses
- * one, and only if all of the following hold:
- *
- * - The entry is durable, and the log store has declared that it keeps no entries (`LogStore.copiesEntries`).
- * - The entry is applied, so no caller of `borrow` still uses it.
- * - `slice` never returned it.
- *
- * All other entries are left to the garbage collector, including all that this node has sent to a peer.
- */
+/** The newest log entries, held in memory for the replicators, the applier and the log reader. */
 import type { ByteBudget } from '../../base/byte-budget.ts';
 import { EntryList } from '../../base/entry-list.ts';
-import { releaseEntry, shareEntry } from '../../codec/record.ts';
 import { type Entry, entryBytes, lastIndexOf } from '../../core/entry.ts';
 import type { LogIndex } from '../../core/ids.ts';
 
@@ -27,8 +15,6 @@ const OBJECTS_BYTES = 208;
 const TAIL_BYTES = 256 * 1024;
 
 export interface LogCacheOptions {
-  /** `LogStore.copiesEntries` of the node's log store. Default false. */
-  readonly mayReuse?: boolean | undefined;
   /** See `TAIL_BYTES`, which is the default. */
   readonly tailBytes?: number | undefined;
   /** Limits several caches together. Each is then also limited to its share. */
@@ -39,16 +25,14 @@ export class LogCache {
   readonly #budget: ByteBudget | undefined;
   readonly #maxBytes: number;
   readonly #tailBytes: number;
-  readonly #mayReuse: boolean;
   #entries = new EntryList();
   #lastIndex: LogIndex;
   #bytes = 0;
 
   constructor(lastIndex: LogIndex, maxBytes: number, options: LogCacheOptions = {}) {
-    const { mayReuse = false, tailBytes = TAIL_BYTES, budget } = options;
+    const { tailBytes = TAIL_BYTES, budget } = options;
     this.#tailBytes = Math.min(tailBytes, maxBytes / 2);
     this.#budget = budget;
-    this.#mayReuse = mayReuse;
     this.#lastIndex = lastIndex;
     this.#maxBytes = maxBytes;
   }
@@ -91,18 +75,8 @@ export class LogCache {
     this.#add(-this.#bytes);
   }
 
-  /**
-   * Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. The caller
-   * may keep them, because their buffers will never be reused.
-   */
+  /** Returns the whole entries that overlap `[fromIndex, toIndex)`, or `null` unless all of them are cached. */
   slice(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
-    const entries = this.borrow(fromIndex, toIndex);
-    entries?.forEach(shareEntry);
-    return entries;
-  }
-
-  /** Like `slice`, but once an entry is applied, its buffer may be reused as soon as the caller returns or awaits. */
-  borrow(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] | null {
     if (fromIndex < this.firstIndex || toIndex > this.lastIndex + 1) {
       return null;
     }
@@ -118,11 +92,11 @@ export class LogCache {
   }
 
   /**
-   * Evicts entries up to `index`, except for a short tail, and reuses their buffers. They must be durable and applied,
+   * Evicts entries up to `index`, except for a short tail. They must be durable and applied,
    * and should have been sent to the peers.
    */
   releaseTo(index: LogIndex): void {
-    this.#evict(index, this.#tailBytes, this.#mayReuse);
+    this.#evict(index, this.#tailBytes);
   }
 
   /** Evicts all entries that end at or before `index`, which were purged from the log. */
@@ -135,16 +109,13 @@ export class LogCache {
     this.#budget?.add(bytes);
   }
 
-  #evict(index: LogIndex, maxBytes: number, isReleased: boolean = false): void {
+  #evict(index: LogIndex, maxBytes: number): void {
     while (this.#bytes > maxBytes) {
       const entry = this.#entries.shiftUpTo(index);
       if (entry === undefined) {
         return;
       }
       this.#add(-memoryBytes(entry));
-      if (isReleased) {
-        releaseEntry(entry);
-      }
     }
   }
 }

@@ -286,7 +286,7 @@ function batchKit(counts: readonly number[], overrides: Partial<ApplierDeps> = {
   });
   const slice = (from: number, to: number): Entry[] =>
     log.filter((entry) => lastIndexOf(entry) >= from && entry.logId.index < to);
-  return kitOf([], 1e9, { cache: { borrow: slice }, ...overrides });
+  return kitOf([], 1e9, { cache: { slice }, ...overrides });
 }
 
 test('gives each request of a batch its own index, and claims each entry once', async () => {

@@ -11,7 +11,7 @@ import type {
   PeerResponse,
 } from 'zlayer-consensus/ports';
 import { envelopeTo, toRemoteFailure } from 'zlayer-consensus/test-support';
-import { decodePooledMessage, encodeMessage } from 'zlayer-consensus/toolkit';
+import { decodeMessageCopy, encodeMessage } from 'zlayer-consensus/toolkit';
 import { exchange } from './exchange.ts';
 import type { Lane } from './link.ts';
 import type { HintListener, LossReason, SimEndpoint, VirtualNetwork } from './virtual-network.ts';
@@ -195,9 +195,9 @@ export class SimConnection implements PeerConnection {
   }
 }
 
-/** The receiver gets its own entries in pooled buffers, as it does over HTTP. */
+/** The receiver gets its own entries, as it does over HTTP. */
 function asReceived(message: Message): Message {
-  return laneOf(message) === 'small' ? message : decodePooledMessage(Buffer.concat(encodeMessage(message)));
+  return laneOf(message) === 'small' ? message : decodeMessageCopy(Buffer.concat(encodeMessage(message)));
 }
 
 function laneOf(message: Message): Lane {

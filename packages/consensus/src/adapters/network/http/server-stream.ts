@@ -24,7 +24,7 @@ import {
   decodeRequestBatch,
   encodeResponseBatch,
 } from '../../../codec/peer/call-batch.ts';
-import { decodePooledMessage, encodeMessage } from '../../../codec/peer/message-bytes.ts';
+import { decodeMessageCopy, encodeMessage } from '../../../codec/peer/message-bytes.ts';
 import {
   decodeEnvelope,
   decodePeerRequest,
@@ -168,7 +168,7 @@ export class ServerStream implements PeerStream {
     const { streams, inbound, from } = this.#options;
     this.#hasReceivedFrame = true;
     if (type === 'message') {
-      const message = decodePooledMessage(body);
+      const message = decodeMessageCopy(body);
       streams.counters.messages += 1;
       inbound.receive(from, message, this.#reply);
     } else if (type === 'request') {

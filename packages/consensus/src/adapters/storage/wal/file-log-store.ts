@@ -59,8 +59,6 @@ export const FILE_LOG_STORE_DEFAULTS: Readonly<Pick<Required<FileLogStoreOptions
  */
 export class FileLogStore implements LogStore {
   readonly isDurable = true;
-  /** False for a subclass, which may keep the entries. */
-  readonly copiesEntries: boolean = this.constructor === FileLogStore;
   readonly #directory: string;
   readonly #segmentBytes: number;
   readonly #fileSystem: FileSystem;
