@@ -3,6 +3,9 @@ import { test } from 'node:test';
 import type { ReplicaFile } from '../../src/file/replica-file.ts';
 import { Checkpoints } from '../../src/replica/state-machine/checkpoints.ts';
 
+/** A checkpoint on another thread fails at these lengths. */
+const FAILING = [10_000, 20_000, 40_000];
+
 /** Returns what is done at each length of a WAL that a reader keeps from restarting. */
 async function actionsAt(...lengths: number[]): Promise<string[]> {
   const actions: string[] = [];
@@ -10,12 +13,22 @@ async function actionsAt(...lengths: number[]): Promise<string[]> {
     walFrames: 0,
     uncopiedFrames: 0,
     checkpoint: () => actions.push(`checkpoint ${file.walFrames}`) < 0,
-    checkpointInBackground: async () => void actions.push(`background ${file.walFrames}`),
+    checkpointInBackground: async () => {
+      if (FAILING.includes(file.walFrames)) {
+        throw new Error(`failed ${file.walFrames}`);
+      }
+      actions.push(`background ${file.walFrames}`);
+    },
     syncInBackground: () => void actions.push(`sync ${file.walFrames}`),
   };
   // Safe: `Checkpoints` uses only these members.
   const limit = (): void => checkpoints.limit(file as unknown as ReplicaFile);
-  const checkpoints = new Checkpoints({ trySettle: () => true, onCopied: limit, onAttempted: () => undefined });
+  const checkpoints = new Checkpoints({
+    trySettle: () => true,
+    onCopied: limit,
+    onAttempted: () => undefined,
+    onBackgroundFailure: (error) => void actions.push(String(error)),
+  });
   for (const length of lengths) {
     [file.walFrames, file.uncopiedFrames] = [length, length];
     limit();
@@ -31,4 +44,16 @@ test('checkpoints and background syncs are due at fixed intervals, counted from 
 
 test('a checkpoint on another thread that a reader has prevented is not repeated at once', async () => {
   assert.deepEqual(await actionsAt(5000, 5001, 7000), ['background 5000', 'sync 5000', 'background 7000', 'sync 7000']);
+});
+
+test('a lasting failure on another thread is reported once, and this thread runs the checkpoints', async () => {
+  assert.deepEqual(await actionsAt(10_000, 20_000, 30_000, 40_000), [
+    'Error: failed 10000',
+    'checkpoint 10000',
+    'checkpoint 20000',
+    'background 30000',
+    'sync 30000',
+    'Error: failed 40000',
+    'checkpoint 40000',
+  ]);
 });

@@ -18,6 +18,8 @@ export interface CheckpointsOwner {
   readonly onCopied: () => void;
   /** Called after each attempt to restart the WAL, whether or not a reader has prevented it. */
   readonly onAttempted: () => void;
+  /** Called if a checkpoint on another thread fails, but not again until one has succeeded. */
+  readonly onBackgroundFailure: (error: unknown) => void;
 }
 
 export class Checkpoints {
@@ -27,6 +29,7 @@ export class Checkpoints {
   #background: Promise<void> | null = null;
   /** True if the other thread has failed. A checkpoint on this thread then either succeeds, or reports the cause. */
   #mustBlock = false;
+  #isFailureReported = false;
   /** True from `request` until a checkpoint begins. */
   #isRequested = false;
 
@@ -77,12 +80,17 @@ export class Checkpoints {
     const { walFrames } = file;
     try {
       await file.checkpointInBackground();
+      this.#isFailureReported = false;
       // A reader has prevented it, so another attempt would be useless for now.
       if (file.walFrames - file.uncopiedFrames < walFrames) {
         this.#leftFrames = file.walFrames;
       }
-    } catch {
+    } catch (error) {
       this.#mustBlock = true;
+      if (!this.#isFailureReported) {
+        this.#isFailureReported = true;
+        this.#owner.onBackgroundFailure(error);
+      }
     }
   }
 }
