@@ -5,7 +5,7 @@ import type { CallOptions } from 'zlayer-consensus';
 import type { Database } from '../src/database/database.ts';
 import type { Transaction } from '../src/database/transaction.ts';
 import { sql } from '../src/sql/sql.ts';
-import { IN_THIS_THREAD, newCluster } from './support/databases.ts';
+import { IN_THIS_THREAD, newCluster, SILENT } from './support/databases.ts';
 
 const CREATE = { '001-items': 'CREATE TABLE item (text TEXT); CREATE INDEX by_text ON item (text)' };
 
@@ -86,6 +86,22 @@ describe('openDatabase', () => {
       alone.read(() => null, { timeoutMs: 50 }),
       ({ code }) => code === 'TIMEOUT' || code === 'NOT_LEADER',
     );
+  });
+
+  test('logs why its migrations are refused while it waits for a leader', async (t) => {
+    const open = await newCluster(t, 2, { ...IN_THIS_THREAD, migrations: CREATE });
+    const databases = await Promise.all([1, 2].map((id) => open(id)));
+    await Promise.all(databases.map((database) => database.close()));
+    const config = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 };
+    const warned = new AbortController();
+    const warn = (_fields: unknown, message: string): void => {
+      if (message.includes('001-items was modified')) {
+        warned.abort(new Error(message));
+      }
+    };
+    const signal = AbortSignal.any([warned.signal, t.signal]);
+    const opening = open(1, { config, migrations: { '001-items': '' }, logger: { ...SILENT, warn }, signal });
+    await assert.rejects(opening, /waiting for a leader/);
   });
 
   test('applies each migration once and atomically, including those that a later release adds', async (t) => {

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { loadMigrations, readMigrations } from '../src/database/migration-files.ts';
-import { isMigrated } from '../src/database/migrations.ts';
+import { createMigrationCheck } from '../src/database/migrations.ts';
 import { sql } from '../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster, openAlone, SILENT, type TestOptions } from './support/databases.ts';
 import { directoryWith } from './support/directory-with.ts';
@@ -53,9 +53,9 @@ test('a migration counts as applied with either line ending, also if Drizzle app
   }
   for (const ending of ['\n', '\r\n']) {
     const migrations = loadMigrations({ a: text('a', ending), b: text('b', ending), c: text('c', ending) });
-    assert.equal(isMigrated(database, migrations), true);
+    assert.equal(createMigrationCheck(database, migrations, SILENT)(), true);
   }
-  assert.equal(isMigrated(database, loadMigrations({ a: text('a', ' ') })), false);
+  assert.equal(createMigrationCheck(database, loadMigrations({ a: text('a', ' ') }), SILENT)(), false);
 });
 
 const [CREATE, EMPTY] = ['CREATE TABLE item (text);', 'DELETE FROM item;'];

@@ -102,10 +102,23 @@ export async function migrate(
   }
 }
 
-/** True if `migrate` would neither change nor refuse this state of the database. */
-export function isMigrated(view: View, migrations: MigrationSet): boolean {
-  const plan = planMigrations(migrations, readHistory(view));
-  return plan.type === 'accepted' && countTransactions(plan) === 0;
+/**
+ * For a node without a leader. The returned function tells whether `migrate` would neither change nor refuse the local
+ * file. It logs a refusal once instead of throwing it: the file may be outdated, and the others may need this node's vote.
+ */
+export function createMigrationCheck(view: View, migrations: MigrationSet, logger: Logger): () => boolean {
+  let hasWarned = false;
+  return () => {
+    const plan = planMigrations(migrations, readHistory(view));
+    if (plan.type === 'refused' && !hasWarned) {
+      hasWarned = true;
+      logger.warn(
+        {},
+        `waiting for a leader; if this node's file is up to date, the start will then fail: ${plan.reason}`,
+      );
+    }
+    return plan.type === 'accepted' && countTransactions(plan) === 0;
+  };
 }
 
 /** @throws AggregateError, which includes the `symptom` that led here, if the file cannot be verified */
