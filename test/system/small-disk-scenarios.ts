@@ -248,6 +248,16 @@ test('the copies of SQLite follow the same rule', async (t) => {
   assertNoFile(target, /^/);
 });
 
+test('the backups of an open database keep its configured reserve instead of the default', async (t) => {
+  const settings = (await settingsOf(1))(1);
+  const migrations = { '001': 'CREATE TABLE file AS SELECT randomblob(8000000)' };
+  const database = await openDatabase({ ...settings, migrations, backup: { store: newDisk(12) } });
+  t.after(() => database.close());
+  await database.backup(join(newDisk(12), 'backup'));
+  // This rejects if the continuous backup is incomplete.
+  await database.close();
+});
+
 for (const folder of ['cli/src', 'sqlite/src/cli', 'etcd/src/cli']) {
   const main = fileURLToPath(new URL(`../../packages/${folder}/main.ts`, import.meta.url));
   const args = [...process.execArgv.filter((flag) => !flag.startsWith('--test')), main, '--help'];

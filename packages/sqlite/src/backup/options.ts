@@ -37,9 +37,9 @@ const RULES: OptionRules<BackupOptions> = {
 };
 
 /** @throws TypeError, RangeError for an invalid option */
-export function resolveBackup(options: BackupOptions): BackupConfig {
+export function resolveBackup(options: BackupOptions, minFreeDiskBytes?: number): BackupConfig {
   checkOptions('backup', options, RULES);
   const { store, intervalMs = 500, snapshotIntervalMs = DAY_MS, retentionMs = 7 * DAY_MS } = options;
   checkTime('intervalMs', intervalMs);
-  return { store: resolveStore(store), intervalMs, snapshotIntervalMs, retentionMs };
+  return { store: resolveStore(store, minFreeDiskBytes), intervalMs, snapshotIntervalMs, retentionMs };
 }

@@ -22,9 +22,9 @@ export interface BackupStore {
 }
 
 /** @throws TypeError unless `store` is the path of a directory or a `BackupStore` */
-export function resolveStore(store: string | BackupStore): BackupStore {
+export function resolveStore(store: string | BackupStore, minFreeDiskBytes?: number): BackupStore {
   if (typeof store === 'string' && store !== '' && !store.includes('://')) {
-    return new DirectoryStore(resolve(store));
+    return new DirectoryStore(resolve(store), minFreeDiskBytes);
   }
   const hasMethods = ['put', 'get', 'list', 'delete'].every((name) => typeof Object(store)[name] === 'function');
   if (typeof store === 'string' || !hasMethods) {
@@ -103,18 +103,20 @@ function isRefusal(error: unknown): boolean {
  */
 class DirectoryStore implements BackupStore {
   readonly #root: string;
+  readonly #minFreeDiskBytes: number | undefined;
   /** A snapshot consists of many objects, so all that were written since the last deletion count as one copy. */
   #meter: CopyMeter | null = null;
 
-  constructor(root: string) {
+  constructor(root: string, minFreeDiskBytes: number | undefined) {
     this.#root = root;
+    this.#minFreeDiskBytes = minFreeDiskBytes;
   }
 
   async put(key: string, bytes: Uint8Array): Promise<void> {
     const path = join(this.#root, key);
     const partial = `${path}.${randomId(8)}.partial`;
     await systemFileSystem.makeDirectory(dirname(path));
-    this.#meter ??= copyMeterFor(this.#root);
+    this.#meter ??= copyMeterFor(this.#root, this.#minFreeDiskBytes);
     await this.#meter.add(bytes.byteLength);
     try {
       await writeFile(partial, bytes, { flush: true, mode: fileModeFor(partial) });
