@@ -163,7 +163,7 @@ function checkBaseline(found: Comparison): string | null {
     isCovered(found, file, 'name') !== isCovered(found, file, 'numericKey');
   const ambiguous = pending.filter((file) => acceptsBaseline(found, file) && isAmbiguous(file));
   if (ambiguous.length > 0) {
-    return `only one of the alphabetical and numeric orders has ${namesOf(ambiguous)} before the baseline ${baseline.name}: ${ADD_ZEROS}`;
+    return `the alphabetical and numeric orders disagree on whether to put ${namesOf(ambiguous)} before the baseline ${baseline.name}: ${ADD_ZEROS}`;
   }
   // A file before a baseline that has been used is new, unless 0.3.0 missed it by comparing the names as text.
   const late = pending

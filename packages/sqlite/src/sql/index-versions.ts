@@ -70,7 +70,7 @@ export function listComputedIndexes(database: DatabaseSync): readonly ComputedIn
     }));
 }
 
-/** Returns a predicate for "node 1" that names the indexes which another version may have written, or null. */
+/** Names the indexes that another version may have written, or returns null. The text follows "node 1" in a warning. */
 export function describeSuspectIndexes(indexes: readonly ComputedIndex[]): string | null {
   const suspect = indexes
     .filter(({ versions }) => versions.join() !== SQLITE_VERSION)

@@ -43,7 +43,7 @@ export class CopyMeter {
     this.#writtenBytes = options.writtenBytes ?? 0;
   }
 
-  /** Rejects unless the rest of the copy fits. Of an unknown size, that is `nextBytes`, a buffer and one more step. */
+  /** Rejects unless the rest of the copy fits. If its size is unknown, the rest counts as `nextBytes` plus two steps. */
   async check(nextBytes = 0): Promise<void> {
     const writtenBytes = this.#writtenBytes;
     const { sizeBytes = writtenBytes + nextBytes + 2 * STEP_BYTES, reserveBytes, freeBytes, toError } = this.#options;
