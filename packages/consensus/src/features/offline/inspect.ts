@@ -3,6 +3,7 @@
 import { LogView } from '../../adapters/storage/wal/log-view.ts';
 import { isDirectoryInUse } from '../../adapters/system/directory-lock.ts';
 import { isMissing } from '../../adapters/system/file-io.ts';
+import { StorageError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import type { RecoveryPlan } from '../../base/storage/recovery-plan.ts';
 import { COUNT, checkOptions, required, STRING } from '../../base/validation.ts';
@@ -14,7 +15,15 @@ import type { LogId, LogIndex } from '../../core/ids.ts';
 import type { Membership, StoredMembership } from '../../core/membership/membership.ts';
 import { type RecoveryNote, readRecoveryNote } from './new-cluster.ts';
 import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
-import { analyze, findStorage, listIssues, readStorage, type StorageScan, scanStorage } from './scan.ts';
+import {
+  analyze,
+  findOwningPackage,
+  findStorage,
+  listIssues,
+  readStorage,
+  type StorageScan,
+  scanStorage,
+} from './scan.ts';
 import {
   catchCorruption,
   isCorruption,
@@ -212,12 +221,17 @@ function inspectEntry({ logId, kind, count, timeMs, payload, membership }: Entry
  * Reads every log entry, every snapshot and every row of an on-disk state, and checks them against their checksums. It then
  * checks them against each other with the same rules that a node applies when it starts. It changes nothing and takes no
  * lock, so it also works while a node is running on the directory.
- * @throws StorageError if the directory is not a data directory, or cannot be read
+ * @throws StorageError if the directory is not a data directory, belongs to a host of groups, or cannot be read
  * @throws CorruptionError if all files of the log are missing
  */
 export async function verifyStorage(options: VerifyOptions): Promise<VerifyReport> {
   checkOptions('verifyStorage', options, { ...OFFLINE_OPTIONS, directory: required(STRING) });
   const paths = await findStorage(options.directory);
+  if ((await findOwningPackage(paths)) === 'groups') {
+    throw new StorageError(
+      `${paths.directory} belongs to a host, whose scrub verifies its groups: run \`zlayer-consensus groups status\`, or verify the result of \`groups backup\`. \`inspect\` checks its catalogue`,
+    );
+  }
   const { directory } = paths;
   const isInUse = await isDirectoryInUse(directory);
   const found: StorageIssue[] = [];

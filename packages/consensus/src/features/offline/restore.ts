@@ -11,7 +11,7 @@ import { systemRandom } from '../../base/system/system-ports.ts';
 import { COUNT, checkOptions, type OptionRules, required, STRING } from '../../base/validation.ts';
 import type { HardState } from '../../core/hard-state.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
-import { type BackupHeader, describeBackup } from './backup.ts';
+import { type BackupHeader, describeBackup, rejectCatalogue } from './backup.ts';
 import {
   type BumpOptions,
   checkNode,
@@ -74,7 +74,7 @@ export interface RestoreReport {
  * A node does not start on the directory until the restore is complete and synced.
  * @throws CorruptionError if the backup is corrupt
  * @throws RangeError if `bumpIndex` is out of range
- * @throws StorageError if a file cannot be read or written, or the directory is not empty
+ * @throws StorageError if a file cannot be read or written, the directory is not empty, or the backup is from a host of groups
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreReport> {
   checkOptions('restoreBackup', options, RESTORE_OPTIONS);
@@ -83,6 +83,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRep
   const directory = resolve(options.directory);
   await checkEmpty(directory, STORES);
   const { file, header: backup } = await describeBackup(resolve(options.file));
+  await rejectCatalogue({ file, header: backup });
   const clusterName = options.clusterName ?? backup.source.clusterName;
   const instanceId = systemRandom.uniqueId();
   const identity = { nodeId, instanceId, clusterId: newClusterId(instanceId, backup.source.clusterId), clusterName };

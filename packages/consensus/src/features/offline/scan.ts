@@ -1,5 +1,6 @@
 /** Reads a data directory without changing it, and derives what a node would do with it at its next start. */
 
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { checkDirectoryFormat, checkLogMarker } from '../../adapters/storage/data-directory.ts';
 import { EARLIER_SNAPSHOT_FILE, ONLY_EARLIER_SNAPSHOT } from '../../adapters/storage/snapshots/earlier-snapshot.ts';
@@ -132,6 +133,15 @@ export async function findOwningPackage({ directory }: StoragePaths): Promise<'s
     return 'groups';
   }
   return (await listDirectory(directory))?.includes('db-node') === true ? 'sqlite' : null;
+}
+
+/** @throws StorageError if the directory is that of a host, whose snapshots contain none of its groups */
+export function rejectBackupOfHost(directory: string): void {
+  if (existsSync(join(directory, 'groups', 'journal'))) {
+    throw new StorageError(
+      `${directory} belongs to a host, and this backup would contain none of its groups: use \`zlayer-consensus groups backup\` or GroupClient.backup`,
+    );
+  }
 }
 
 export async function scanStorage(scan: ScanOptions, options: OfflineOptions): Promise<StorageScan> {

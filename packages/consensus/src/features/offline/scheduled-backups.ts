@@ -1,4 +1,5 @@
 /** A series of backups in one folder, with a retention policy, and a scheduler that backs up a running node. */
+
 import { stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { checkedFileSystem } from '../../adapters/system/file-io.ts';
@@ -18,6 +19,7 @@ import {
 } from '../../base/validation.ts';
 import { BACKUP_SOURCE_OPTIONS, type BackupOptions, type BackupReport, backupStorage } from './backup.ts';
 import type { OfflineOptions } from './progress.ts';
+import { rejectBackupOfHost } from './scan.ts';
 
 /** A backup's name contains its creation time in UTC, so names sort by age. Files with other names are ignored. */
 const NAME = /^backup-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
@@ -174,9 +176,11 @@ const RETRY_MS = 1000;
  * startBackups(node, { directory: '/var/lib/orders', folder: '/backups/node-1', keepCount: 14 });
  * ```
  * @returns a function that stops the schedule and aborts the backup in progress
+ * @throws StorageError if the directory belongs to a host of groups
  */
 export function startBackups(node: BackedUpNode, options: StartBackupsOptions): () => void {
   checkOptions('startBackups', options, START_OPTIONS);
+  rejectBackupOfHost(options.directory);
   const controller = new AbortController();
   const signal = AbortSignal.any([controller.signal, node.raft.shutdownSignal]);
   // The schedule logs its failures, and ends only when it is aborted.

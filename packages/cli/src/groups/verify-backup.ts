@@ -1,0 +1,54 @@
+/** `verify` for the result of `groups backup`. */
+
+import { readdir } from 'node:fs/promises';
+import { ConsensusError } from 'zlayer-consensus';
+import type { BackupState, GroupName } from 'zlayer-groups';
+import { type Context, EXIT_CODES } from '../context.ts';
+import { formatCount } from '../format.ts';
+import { loadGroups } from './connection.ts';
+import { formatName } from './format-status.ts';
+
+/** `--json` lists all. */
+const PRINTED_ISSUES_MAX = 50;
+
+/** Also true for an interrupted backup, which has no manifest. The caller reports a path that cannot be read. */
+export async function isBackupOfGroups(path: string): Promise<boolean> {
+  const names = await readdir(path).catch(() => []);
+  return names.some((name) => /^(manifest\.jsonl|\d+\.snapshot)$/.test(name));
+}
+
+export async function verifyBackupOfGroups(context: Context, directory: string): Promise<void> {
+  const states = await (await loadGroups()).readBackupStates(directory);
+  const issues: (GroupName & { readonly problem: string })[] = [];
+  for (const [position, { kind, key, snapshot }] of states.entries()) {
+    const problem = await problemOf(snapshot, context.signal);
+    if (problem !== null) {
+      issues.push({ kind, key, problem });
+    }
+    context.showProgress({ step: 'verify', unit: 'groups', done: position + 1, total: states.length });
+  }
+  const isIntact = issues.length === 0;
+  const lines = [
+    `Backup ${directory}, ${formatCount(states.length, 'group')}, ${isIntact ? 'intact' : `${issues.length} CORRUPT`}`,
+    ...issues.slice(0, PRINTED_ISSUES_MAX).map((issue) => `${formatName(issue)}: ${issue.problem}`),
+  ];
+  const report = { directory, isIntact, groupCount: states.length, issues };
+  context.finish(report, () => lines.join('\n'), isIntact ? EXIT_CODES.ok : EXIT_CODES.corrupt);
+}
+
+async function problemOf(snapshot: BackupState['snapshot'], signal: AbortSignal): Promise<string | null> {
+  if (snapshot === null) {
+    return 'it could not be read when the backup was made';
+  }
+  try {
+    for await (const _chunk of snapshot.chunks) {
+      signal.throwIfAborted();
+    }
+    return null;
+  } catch (error) {
+    if (ConsensusError.is(error) && error.code === 'CORRUPTION') {
+      return error.message;
+    }
+    throw error;
+  }
+}
