@@ -48,6 +48,13 @@ interface NodeRequest {
   readonly signal?: AbortSignal;
 }
 
+interface StopAssessment {
+  readonly id: number;
+  /** The member can be stopped if there are none. */
+  readonly problems: readonly string[];
+  readonly notes: readonly string[];
+}
+
 export class ClusterClient {
   readonly #url: URL;
   /** The token and the certificates. */
@@ -83,6 +90,13 @@ export class ClusterClient {
     }
     const leaderUrl = new URL(`${this.#url.protocol}//${status.leader.address}`);
     return await this.#statusAt(leaderUrl, { idleTimeoutMs }).catch(() => status);
+  }
+
+  /** Asks the host that has responded with `status` what the stop of each member would do to the groups. */
+  async assessStops({ nodeId, address }: ClusterStatus): Promise<StopAssessment[]> {
+    const url = (await this.nodeStatus()).nodeId === nodeId ? this.#url : new URL(`${this.#url.protocol}//${address}`);
+    // Safe: the host serializes this type.
+    return (await json(await this.#send(url, 'can-stop', {}))) as StopAssessment[];
   }
 
   /**

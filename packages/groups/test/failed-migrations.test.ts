@@ -90,3 +90,10 @@ test('a group is migrated, or fails, while one of its hosts is down', async () =
   assert.equal(await hosts.run(group('good').query(null)), 'GOOD');
   await failsAtOnce(group('bad').query(null));
 });
+
+test('a group that has failed is named by a drain, and does not block it', async () => {
+  const { hosts, group, failsAtOnce } = await start(faulty);
+  await failsAtOnce(group('bad').query(null));
+  await hosts.run(hosts.host(2).node.drain());
+  assert.match(hosts.logLines.join('\n'), /groups that have failed are ignored \(1, such as .*bad/);
+});

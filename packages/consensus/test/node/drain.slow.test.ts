@@ -84,7 +84,7 @@ async function withDrained(id: NodeId): Promise<FakeCluster> {
   return cluster;
 }
 
-function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<void> {
+function startDrain({ time, nodes }: FakeCluster, id: NodeId): Promise<unknown> {
   const runtime = nodes.get(id)?.runtime ?? assert.fail(`there is no node ${id}`);
   return drain(runtime, new Deadline(time, { timeoutMs: 600_000 }, 0));
 }

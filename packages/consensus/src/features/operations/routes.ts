@@ -71,7 +71,7 @@ async function callMethod<Name extends AdminMethod>(
 ): Promise<object> {
   const request = is.validate(METHODS[method].request, fields);
   const result = await node.raft.runtime.server.handleAction(caller, method, request, options);
-  return method === 'replaceState' ? result : {};
+  return method === 'replaceState' || method === 'drain' ? result : {};
 }
 
 function readRoute(run: Route['run']): Route {

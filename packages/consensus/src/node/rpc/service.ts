@@ -267,8 +267,10 @@ function adminHandlers(
       done(raft.trigger().transferLeadership(id, { ...rest, ...limits(call) })),
     acceptClockJump: (rest, call) => done(acceptClockJump(runtime, { ...rest, ...limits(call) })),
     acceptLogLoss: (rest, call) => done(acceptLogLoss(runtime, { ...rest, ...limits(call) })),
-    drain: (rest, call) =>
-      done(drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs))),
+    drain: async (rest, call) => {
+      const notes = await drain(runtime, new Deadline(clock, { ...rest, ...limits(call) }, config.proposeTimeoutMs));
+      return notes.length === 0 ? {} : { notes };
+    },
     replaceState: ({ from, to, ...rest }, call) =>
       runtime.stateReplacement.run(
         { from, to },

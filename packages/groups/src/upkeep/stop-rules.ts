@@ -1,0 +1,112 @@
+/** Decides from the reports of all hosts what the stop of one would do to a group. `stops.ts` collects the reports. */
+
+import type { NodeId } from 'zlayer-consensus';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+
+/** What a host that has responded says about itself. The sets hold the IDs of groups. */
+export interface HostFacts {
+  readonly phase: 'starting' | 'running' | 'stopping';
+  readonly failedMigrations: ReadonlySet<number>;
+  readonly failed: ReadonlySet<number>;
+  /** The replicas that may have lost writes. */
+  readonly incomplete: ReadonlySet<number>;
+}
+
+type Facts = ReadonlyMap<NodeId, HostFacts>;
+
+/** Each completes the phrase "wait for host 1, ...". */
+const OBSTACLES = {
+  starting: 'which is starting',
+  stopping: 'which is being drained',
+  silent: 'which does not respond',
+  down: 'which is down',
+  failed: 'whose replicas have failed',
+  lost: 'whose replicas are being replaced',
+  incomplete: 'whose replicas may have lost writes',
+} as const;
+
+type Condition = 'running' | keyof typeof OBSTACLES;
+
+/** A host that is only `silent` may still serve the others, so it is no evidence that a quorum is already lost. */
+const ABSENT: readonly Condition[] = ['down', 'failed', 'lost'];
+
+/** With fewer replicas, no quorum survives the loss of one. */
+export const REDUNDANT_REPLICAS_MIN = 3;
+
+/** A list of groups follows the text. */
+export interface StopEffect {
+  readonly isBlocking: boolean;
+  readonly text: string;
+}
+
+/** Returns `null` if the group works, and keeps its quorum without the host. */
+export function effectOfStop(catalogue: Catalogue, facts: Facts, record: GroupRecord, host: NodeId): StopEffect | null {
+  const outage = outageOf(catalogue, facts, record);
+  if (outage !== null) {
+    return { isBlocking: false, text: outage };
+  }
+  const condition = (replica: ReplicaRecord): Condition => conditionOf(catalogue, facts, record, replica);
+  for (const voters of votersOf(catalogue, record)) {
+    const own = voters.find((replica) => replica.host === host);
+    const missing = voters.filter((replica) => replica !== own && condition(replica) !== 'running');
+    if (own === undefined || ABSENT.includes(condition(own)) || 2 * (missing.length + 1) < voters.length) {
+      continue;
+    }
+    const hostCount = [...catalogue.state.hosts.values()].filter(({ kinds }) => kinds.includes(record.kind)).length;
+    if (Math.max(voters.length, Math.min(catalogue.replicationFactor, hostCount)) < REDUNDANT_REPLICAS_MIN) {
+      return { isBlocking: false, text: 'groups with fewer than three replicas are unavailable during the stop' };
+    }
+    const awaited = missing.map((replica) => `host ${replica.host}, ${Reflect.get(OBSTACLES, condition(replica))}`);
+    const remedy = awaited.sort().join(', or ') || 'their missing replicas';
+    return { isBlocking: true, text: `wait for ${remedy}, or groups would lose their quorum` };
+  }
+  return null;
+}
+
+/** Says why a group takes no writes already; `null` if it may. */
+export function outageOf(catalogue: Catalogue, facts: Facts, record: GroupRecord): string | null {
+  const configs = votersOf(catalogue, record).map((voters) =>
+    voters.map((replica) => conditionOf(catalogue, facts, record, replica)),
+  );
+  const isHalf = (all: readonly Condition[], counted: readonly Condition[]): boolean =>
+    2 * all.filter((each) => counted.includes(each)).length >= all.length;
+  const hasFailedMigration = record.replicas.some(({ host }) => facts.get(host)?.failedMigrations.has(record.id));
+  if (hasFailedMigration || configs.every((all) => isHalf(all, ['failed']))) {
+    return 'groups that have failed are ignored';
+  }
+  // A replica that may have lost writes votes only in a unanimous election.
+  const lacksQuorum = (all: readonly Condition[]): boolean =>
+    all.some((each) => ABSENT.includes(each)) && isHalf(all, [...ABSENT, 'incomplete']);
+  return configs.every(lacksQuorum) ? 'groups that already lack a quorum are ignored' : null;
+}
+
+/** The hosts whose replica must take part in a comparison. */
+export function comparableHosts(catalogue: Catalogue, facts: Facts, record: GroupRecord): NodeId[] {
+  return record.replicas
+    .filter((each) => !ABSENT.includes(conditionOf(catalogue, facts, record, each)))
+    .map(({ host }) => host);
+}
+
+/** During a move, the group may have the voters from before it or those from after it. */
+function votersOf({ state }: Catalogue, { id, replicas }: GroupRecord): (readonly ReplicaRecord[])[] {
+  const move = state.moves.get(id);
+  return move === undefined
+    ? [replicas]
+    : [move.to, move.from].map((other) => replicas.filter(({ host }) => host !== other));
+}
+
+function conditionOf(catalogue: Catalogue, facts: Facts, { id, kind }: GroupRecord, replica: ReplicaRecord): Condition {
+  const { state } = catalogue;
+  const found = facts.get(replica.host);
+  if (replica.isCorrupt === true || isLost(state, replica) || !catalogue.isMember(replica.host)) {
+    return 'lost';
+  }
+  if (found === undefined) {
+    return state.hosts.get(replica.host)?.isDown === true ? 'down' : 'silent';
+  }
+  if (found.failed.has(id) || state.hosts.get(replica.host)?.kinds.includes(kind) === false) {
+    return 'failed';
+  }
+  return found.incomplete.has(id) ? 'incomplete' : found.phase;
+}

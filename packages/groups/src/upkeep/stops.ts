@@ -1,0 +1,383 @@
+/**
+ * `drain` and `can-stop` for the groups: a stop must cost no group its quorum, and must not spread a bad release.
+ *
+ * A host declares itself `stopping` before it asks the others for the reports on which it relies. Of two hosts that drain at
+ * once, at least one therefore sees the other. If both do, both withdraw, and retry after a random pause.
+ */
+
+import { ConsensusError, MembershipError, type NodeId, TimeoutError } from 'zlayer-consensus';
+import {
+  type ClusterView,
+  canStop,
+  type HostStops,
+  isAvailable,
+  type NodeHandle,
+  type StopPermission,
+} from 'zlayer-consensus/extension';
+import { type Caller, Deadline, schema as is, sleep, type TimeLimit } from 'zlayer-consensus/toolkit';
+import type { Catalogue } from '../catalogue/catalogue.ts';
+import type { GroupRecord } from '../catalogue/catalogue-state.ts';
+import { mayView } from '../catalogue/listing.ts';
+import { labelOf } from '../catalogue/names.ts';
+import { inSteps, NOTABLE_MAX } from '../catalogue/scan.ts';
+import type { SharedLog } from '../log/shared-log.ts';
+import { bodyOf, EMPTY_BODY, isUnknownMethod, type RemoteMethod, serve } from '../replicas/remote-method.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { Maintenance, MaintenanceCall, Router } from '../routing/router.ts';
+import { HOST_REPORT, REPORT_TIMEOUT_MS } from '../status/host-report.ts';
+import type { Dispute, DivergedGroups } from './diverged-groups.ts';
+import { CONCURRENT_GROUPS } from './mover.ts';
+import type { Readiness } from './readiness.ts';
+import type { Repair } from './repair.ts';
+import { comparableHosts, effectOfStop, type HostFacts, outageOf, REDUNDANT_REPLICAS_MIN } from './stop-rules.ts';
+
+interface StopsDeps {
+  readonly node: NodeHandle;
+  readonly log: SharedLog;
+  readonly catalogue: Catalogue;
+  readonly replicas: Replicas;
+  readonly router: Router;
+  readonly repair: Repair;
+  readonly readiness: Readiness;
+  readonly diverged: DivergedGroups;
+}
+
+/** `HostFacts` as they are sent, and what is to be compared. */
+interface StopReport {
+  readonly phase: HostFacts['phase'];
+  readonly failedMigrations: readonly number[];
+  readonly failed: readonly number[];
+  readonly incomplete: readonly number[];
+  readonly uncompared: readonly number[];
+  /** Of the replicas that this process has started. */
+  readonly kindsWithoutChecksum: readonly string[];
+}
+
+const groupIds = is.array(is.counter);
+
+/** The protocol version that has added the two methods below. */
+const SINCE_PROTOCOL = 4;
+
+/** The remote method that calls `Stops.report`. */
+export const STOP_REPORT: RemoteMethod<null, StopReport> = {
+  name: 'stop-report',
+  request: EMPTY_BODY,
+  response: bodyOf(
+    is.object<StopReport>({
+      phase: is.oneOf('starting', 'running', 'stopping'),
+      failedMigrations: groupIds,
+      failed: groupIds,
+      incomplete: groupIds,
+      uncompared: groupIds,
+      kindsWithoutChecksum: is.array(is.string),
+    }),
+  ),
+  isUrgent: true,
+};
+
+const COMPARE_STATES: RemoteMethod<readonly NodeId[], boolean> = {
+  name: 'compare-states',
+  request: bodyOf(is.array(is.nodeId)),
+  response: bodyOf(is.boolean),
+};
+
+export const compareStates: Maintenance = serve(COMPARE_STATES, (hosts, { replica, limit }: MaintenanceCall) =>
+  replica.comparison.compareNow(hosts, limit),
+);
+
+interface Report extends HostFacts, Pick<StopReport, 'uncompared' | 'kindsWithoutChecksum'> {
+  readonly isOlderRelease: boolean;
+  readonly disputes: readonly Dispute[];
+}
+
+/** Has no entry for a host that has not responded. */
+type Reports = ReadonlyMap<NodeId, Report>;
+
+/** Sentences for the operator. */
+interface Assessment {
+  readonly problems: string[];
+  readonly notes: string[];
+}
+
+/** The progress of the comparisons of one drain. */
+interface Comparisons {
+  /** The hosts whose `uncompared` groups are in `groups`. Later writes need no comparison, or a busy cluster would never finish. */
+  readonly hosts: Set<NodeId>;
+  readonly groups: Map<number, 'pending' | 'done' | 'unsupported'>;
+}
+
+export class Stops implements HostStops {
+  readonly #deps: StopsDeps;
+  /** The calls of `drain`, by their deadlines, for which this host counts as stopping. One that succeeds stays. */
+  readonly #declared = new Set<Deadline>();
+  readonly #kindsWithoutChecksum = new Set<string>();
+
+  constructor(deps: StopsDeps) {
+    this.#deps = deps;
+    deps.node.extend({ host: this, endpoints: new Map([['can-stop', (caller) => this.assessAll(caller)]]) });
+  }
+
+  onReplicaStarted(group: number): void {
+    const { catalogue, replicas } = this.#deps;
+    const record = catalogue.state.groups.get(group);
+    if (record !== undefined && replicas.awake.get(group)?.handle.hasChecksum === false) {
+      this.#kindsWithoutChecksum.add(record.kind);
+    }
+  }
+
+  report(): StopReport {
+    const { log, replicas, repair, readiness } = this.#deps;
+    const isStopping = this.#declared.size > 0 || replicas.closing.aborted;
+    return {
+      phase: isStopping ? 'stopping' : readiness.isStarting ? 'starting' : 'running',
+      failedMigrations: [...replicas.failedMigrations],
+      failed: [...replicas.failures.keys()],
+      incomplete: [...repair.unrepaired(), ...replicas.awake.keys()].filter((id) => log.lossMark(id) !== null),
+      uncompared: replicas.uncompared(),
+      kindsWithoutChecksum: [...this.#kindsWithoutChecksum],
+    };
+  }
+
+  /** It cannot ask the hosts, so it assumes that any two of them share a group. */
+  canStop({ members }: ClusterView, host: NodeId): boolean {
+    const { state, replicationFactor } = this.#deps.catalogue;
+    const holders = [...state.replicaCounts].flatMap(([id, count]) => (count > 0 ? id : []));
+    const working = members.filter(
+      (member) => isAvailable(member) && !member.report?.details?.reasons.some(({ code }) => code === 'STARTING'),
+    );
+    const isWorking = (id: NodeId): boolean => id === host || working.some((member) => member.id === id);
+    return replicationFactor < REDUNDANT_REPLICAS_MIN || !holders.includes(host) || holders.every(isWorking);
+  }
+
+  /** Answers `can-stop` for every member. Only the catalogue's leader can approve a stop. */
+  async assessAll(caller?: Caller): Promise<(Assessment & { readonly id: NodeId })[]> {
+    const { node } = this.#deps;
+    const reports = await this.#collect({ timeoutMs: REPORT_TIMEOUT_MS });
+    const view = node.view();
+    const all = [];
+    for (const id of node.status.membership.membership.nodes.keys()) {
+      const { problems, notes } = await this.#assess(id, reports, caller);
+      const isApproved = view !== null && canStop(view, id);
+      const other = differenceIn(reports, id) ?? (isApproved ? [] : 'the leader of the catalogue has not approved it');
+      all.push({ id, problems: problems.concat(other), notes });
+    }
+    return all;
+  }
+
+  async drain(deadline: Deadline, permission: StopPermission): Promise<readonly string[]> {
+    const { node, catalogue } = this.#deps;
+    const { nodeId, logger } = node.env;
+    const comparisons: Comparisons = { hosts: new Set(), groups: new Map() };
+    try {
+      await this.#waitUntilSafe(deadline, comparisons);
+      await permission.request();
+      // That may have taken long. The reports must be recent, and this copy of the catalogue must have all groups.
+      await catalogue.sync(deadline);
+      const notes = await this.#waitUntilSafe(deadline, comparisons);
+      for (const note of notes) {
+        logger.warn({ nodeId }, `host ${nodeId} may stop, but ${note}`);
+      }
+      return notes;
+    } catch (error) {
+      this.#declared.delete(deadline);
+      if (this.#declared.size === 0 && node.stopped === null) {
+        permission.withdraw();
+      }
+      throw error;
+    }
+  }
+
+  /** Resolves with the notes. This host has then been `stopping` since before it asked for the last reports. */
+  async #waitUntilSafe(deadline: Deadline, comparisons: Comparisons): Promise<string[]> {
+    const { node } = this.#deps;
+    const { nodeId, timers, random, config } = node.env;
+    let problem = 'not all hosts have responded';
+    while (deadline.remainingMs > 0) {
+      const timeoutMs = Math.min(REPORT_TIMEOUT_MS, Math.ceil(deadline.timeoutMs / 4), deadline.rest.timeoutMs);
+      const reports = await this.#collect({ signal: deadline.signal, timeoutMs });
+      node.assertRunning();
+      if (deadline.remainingMs <= 0) {
+        break;
+      }
+      const difference = differenceIn(reports, nodeId);
+      if (difference !== null) {
+        const remedy = 'Stop the rollout, and see "Replicas that differ" in docs/operations/groups.md';
+        throw new MembershipError(`cannot drain host ${nodeId}: ${difference}. ${remedy}`);
+      }
+      const { problems, notes } = await this.#assess(nodeId, reports);
+      if (problems.length > 0) {
+        this.#declared.delete(deadline);
+        // The host that this one waits for may return with another release.
+        comparisons.hosts.clear();
+        problem = problems.join('; ');
+      } else if (!this.#declared.has(deadline)) {
+        this.#declared.add(deadline);
+        continue;
+      } else if (this.#addUncompared(reports, comparisons) === 0) {
+        return [...notes, ...(await this.#describeSkipped(reports, comparisons))];
+      } else {
+        await this.#comparePending(reports, comparisons, deadline);
+        const pending = this.#groupsIn(comparisons, 'pending');
+        if (pending.length === 0) {
+          continue;
+        }
+        problem = await withNames('the states of groups have not been compared', pending);
+      }
+      const pauseMs = Math.min(random.next() * config.electionTimeoutMinMs, deadline.rest.timeoutMs);
+      await sleep(timers, pauseMs, deadline.signal);
+    }
+    throw new TimeoutError(`the drain of host ${nodeId}`, deadline.timeoutMs, problem);
+  }
+
+  /** Returns the number of pending comparisons. */
+  #addUncompared(reports: Reports, comparisons: Comparisons): number {
+    for (const [host, { uncompared }] of reports) {
+      for (const id of comparisons.hosts.has(host) ? [] : uncompared) {
+        comparisons.groups.set(id, 'pending');
+      }
+      comparisons.hosts.add(host);
+    }
+    return this.#groupsIn(comparisons, 'pending').length;
+  }
+
+  #groupsIn({ groups }: Comparisons, wanted: 'pending' | 'unsupported'): GroupRecord[] {
+    return [...groups].flatMap(([id, stage]) => (stage === wanted && this.#deps.catalogue.state.groups.get(id)) || []);
+  }
+
+  async #comparePending(reports: Reports, comparisons: Comparisons, deadline: Deadline): Promise<void> {
+    const queue = this.#groupsIn(comparisons, 'pending').values();
+    const work = async (): Promise<void> => {
+      for (const record of queue) {
+        if (deadline.remainingMs > 0) {
+          comparisons.groups.set(record.id, await this.#compare(record, reports, deadline.rest));
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: CONCURRENT_GROUPS }, work));
+  }
+
+  async #compare(
+    record: GroupRecord,
+    reports: Reports,
+    { signal, timeoutMs }: TimeLimit,
+  ): Promise<'pending' | 'done' | 'unsupported'> {
+    const { node, catalogue, router } = this.#deps;
+    const { clock, config } = node.env;
+    const hosts = comparableHosts(catalogue, reports, record);
+    if (hosts.length < 2 || outageOf(catalogue, reports, record) !== null) {
+      return 'done';
+    }
+    const deadline = new Deadline(clock, { signal }, Math.min(timeoutMs, config.proposeTimeoutMs));
+    try {
+      return (await router.maintain(record, COMPARE_STATES, hosts, deadline)) ? 'done' : 'pending';
+    } catch (error) {
+      if (isUnknownMethod(error) && hosts.some((host) => reports.get(host)?.isOlderRelease)) {
+        return 'unsupported';
+      }
+      this.#logFailure('the comparison of a group', error);
+      return 'pending';
+    }
+  }
+
+  async #describeSkipped(reports: Reports, comparisons: Comparisons): Promise<string[]> {
+    const kinds = [...new Set([...reports.values()].flatMap((report) => report.kindsWithoutChecksum))];
+    const groups = this.#groupsIn(comparisons, 'unsupported');
+    return [
+      kinds.length > 0 && `kinds without checksums are not compared: ${kinds.sort().join(', ')}`,
+      groups.length > 0 && (await withNames('groups whose leader runs release 0.3.0 are not compared', groups)),
+    ].filter((note) => note !== false);
+  }
+
+  /** Reads only this host's copy of the catalogue, and wakes no group. */
+  async #assess(host: NodeId, reports: Reports, caller?: Caller): Promise<Assessment> {
+    const { node, catalogue } = this.#deps;
+    const found = new Map<string, { readonly isBlocking: boolean; readonly records: GroupRecord[] }>();
+    for await (const records of inSteps(catalogue.state.groups.values(), node.env.timers)) {
+      for (const record of records.filter(({ replicas }) => replicas.some((replica) => replica.host === host))) {
+        const effect = effectOfStop(catalogue, reports, record, host);
+        if (effect !== null) {
+          const entry = found.get(effect.text) ?? { isBlocking: effect.isBlocking, records: [] };
+          entry.records.push(record);
+          found.set(effect.text, entry);
+        }
+      }
+    }
+    const assessment: Assessment = { problems: [], notes: [] };
+    for (const [text, { isBlocking, records }] of found) {
+      assessment[isBlocking ? 'problems' : 'notes'].push(await withNames(text, records, caller));
+    }
+    const older = [...reports].flatMap(([id, { isOlderRelease }]) => (isOlderRelease ? id : []));
+    if (older.length > 0) {
+      assessment.notes.push(
+        `hosts of release 0.3.0 report neither their drains, their readiness nor their writes: ${older.join(', ')}`,
+      );
+    }
+    return assessment;
+  }
+
+  async #collect(limit: TimeLimit): Promise<Reports> {
+    const members = [...this.#deps.node.status.membership.membership.nodes.keys()];
+    const fetch = async (host: NodeId): Promise<[NodeId, Report][]> => {
+      try {
+        const [report, disputes] = await Promise.all([
+          this.#fetch(host, limit),
+          this.#deps.diverged.fetch(host, 0, limit),
+        ]);
+        const [failed, incomplete] = [new Set(report.failed), new Set(report.incomplete)];
+        return [
+          [host, { ...report, disputes, failed, incomplete, failedMigrations: new Set(report.failedMigrations) }],
+        ];
+      } catch (error) {
+        this.#logFailure(`the call ${STOP_REPORT.name} to host ${host}`, error);
+        return [];
+      }
+    };
+    return new Map((await Promise.all(members.map(fetch))).flat());
+  }
+
+  async #fetch(host: NodeId, limit: TimeLimit): Promise<StopReport & Pick<Report, 'isOlderRelease'>> {
+    const { node, replicas } = this.#deps;
+    try {
+      const isOwn = host === node.env.nodeId;
+      const report = isOwn ? this.report() : await replicas.network.callHost(host, STOP_REPORT, null, limit);
+      return { ...report, isOlderRelease: false };
+    } catch (error) {
+      // The version alone is no evidence: it is the oldest one until the host has connected to this one.
+      if (!isUnknownMethod(error) || node.clusterVersion.protocolOf(host) >= SINCE_PROTOCOL) {
+        throw error;
+      }
+    }
+    const { hasCatalogue, failed, incomplete } = await replicas.network.callHost(host, HOST_REPORT, null, limit);
+    const unknown = { failedMigrations: [], uncompared: [], kindsWithoutChecksum: [] };
+    const phase = hasCatalogue ? 'running' : 'starting';
+    return { ...unknown, phase, failed: failed.map(({ id }) => id), incomplete, isOlderRelease: true };
+  }
+
+  /** @throws the error unless it is one of the library, as for an abort */
+  #logFailure(subject: string, error: unknown): void {
+    const { node, replicas } = this.#deps;
+    const { nodeId, logger } = node.env;
+    if (!ConsensusError.is(error)) {
+      throw error;
+    }
+    const message = `${subject} failed during the check of a stop: ${error.message}`;
+    replicas.shared.logLines.add({ level: 'warn', subject, message, fields: { nodeId } }, logger);
+  }
+}
+
+/** The rule of the leader's `drainRefusal`, on reports that are more recent than the leader's. */
+function differenceIn(reports: Reports, host: NodeId): string | null {
+  const ids = [...reports].flatMap(([id, { disputes }]) =>
+    disputes.some(({ isFenced }) => id !== host || !isFenced) ? id : [],
+  );
+  const hosts = `${ids.length === 1 ? 'host' : 'hosts'} ${ids.join(', ')}`;
+  return ids.length === 0 ? null : `replicas on ${hosts} are fenced or differ (GROUPS_DIVERGED)`;
+}
+
+/** Appends the number of the groups, and the first few that the caller may see. */
+async function withNames(text: string, records: readonly GroupRecord[], caller?: Caller): Promise<string> {
+  const first = records.slice(0, NOTABLE_MAX);
+  const isVisible = await Promise.all(first.map((record) => mayView(caller, 'status', record)));
+  const names = first.filter((_, index) => isVisible[index]).map(labelOf);
+  return `${text} (${records.length}${names.length === 0 ? '' : `, such as ${names.join(', ')}`})`;
+}
