@@ -77,7 +77,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: In {{ $labels.cluster }}, {{ $value }} effects '{{ $labels.effect }}' have used up their attempts.
-          action: Run zlayer-consensus dead-letters list, remove the cause, and then retry or discard them.
+          action: Run zlayer-consensus dead-letters list, remove the cause, and then retry or discard them. On hosts, groups status names the groups.
       - alert: ConsensusGroupsUnderReplicated
         expr: max by (cluster) (zlayer_consensus_groups_under_replicated) > 0
         for: 10m

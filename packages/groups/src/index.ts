@@ -40,6 +40,7 @@ export type {
   HostLoad,
   HostStatus,
   NotableGroups,
+  StuckGroup,
   UnhealthyGroup,
   UnhealthyReason,
 } from './status/status.ts';

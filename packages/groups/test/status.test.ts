@@ -46,6 +46,7 @@ describe('status', () => {
       needsCatalogueVoters: false,
       versions: { list: 1 },
       outdatedCount: 0,
+      stuckCount: 0,
       groupCount: 3,
       underReplicatedCount: 0,
       unavailableCount: 0,

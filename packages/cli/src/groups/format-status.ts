@@ -38,11 +38,12 @@ function formatSummary(status: GroupsStatus): string {
     `${health}: ${formatCount(groupCount, 'group')} on ${formatCount(hosts.length, 'host')}, as seen by host ${hostId}`,
     !status.hasCatalogueLeader && 'The catalogue has no leader, so groups cannot be created, deleted or moved.',
     status.needsCatalogueVoters && 'The catalogue has too few working voters to survive the failure of one.',
-    unavailableCount > 0 && `Groups without a quorum: ${formatNumber(unavailableCount)}`,
+    unavailableCount > 0 && `Groups that have failed or lack a quorum: ${formatNumber(unavailableCount)}`,
     underReplicatedCount > 0 && `Under-replicated groups: at least ${formatNumber(underReplicatedCount)}`,
     ...formatVersions(status),
     status.outdatedCount > 0 &&
       `Groups on old versions: ${formatNumber(status.outdatedCount)}; run zlayer-consensus groups upgrade`,
+    status.stuckCount > 0 && `Groups with dead letters or blocked work: at least ${formatNumber(status.stuckCount)}`,
     moveCount > 0 && `Replicas being moved: ${formatNumber(moveCount)}`,
   ];
   return findings.filter((finding) => finding !== false).join('\n');
@@ -80,7 +81,7 @@ function formatState({ address, isReachable, hasSpace, isDraining, replicaCount,
   return states.filter((state) => state !== false).join(', ') || 'ok';
 }
 
-function formatGroups({ diverged = [], unhealthy, largest, busiest }: NotableGroups): string[] {
+function formatGroups({ diverged = [], stuck = [], unhealthy, largest, busiest }: NotableGroups): string[] {
   const section = (title: string, rows: readonly Row[]): string =>
     rows.length === 0 ? '' : `${title}\n${formatTable(rows)}`;
   const differing = diverged.map(({ message, ...name }) => [formatName(name), message]);
@@ -93,11 +94,17 @@ function formatGroups({ diverged = [], unhealthy, largest, busiest }: NotableGro
       reason,
       escapeControls(message ?? (host === null ? '' : `host ${host}`)),
     ]);
+  const waiting = stuck.map(({ hosts, deadLetterCount, blockedBy, ...name }) => [
+    formatName(name),
+    [deadLetterCount > 0 && formatCount(deadLetterCount, 'dead letter'), blockedBy].filter(Boolean).join(', '),
+    `on hosts ${hosts.join(', ')}`,
+  ]);
   const sizes = largest.map((group) => [formatName(group), formatSize(group.bytes)]);
   const rates = busiest.map((group) => [formatName(group), `${group.callsPerSecond.toFixed(1)} calls/s`]);
   return [
     section('Groups whose states differ', differing) + remedy,
     section('Unhealthy groups', problems),
+    section('Groups with dead letters or blocked work', waiting),
     section('Largest groups', sizes),
     section('Busiest groups', rates),
   ];

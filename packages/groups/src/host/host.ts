@@ -18,6 +18,7 @@ import { type Group, GroupHandle } from '../routing/group.ts';
 import type { HandleOf, Kinds, OpenableKind, OpenableNames } from '../routing/kinds.ts';
 import { type LocalReplica, type ReplicaInfo, replicaContext } from '../routing/local-replica.ts';
 import type { GroupsStatus } from '../status/status.ts';
+import { groupDeadLetterActions, updateStuckGroups } from '../status/stuck-groups.ts';
 import type { HostParts } from './host-parts.ts';
 import { type OpenOptions, openGroup } from './open.ts';
 
@@ -42,6 +43,7 @@ export class Host<Of extends Kinds = Kinds> {
     this.parts = parts;
     this.#handle = handleOf(node);
     const { clock, timers, config, fail } = this.#handle.env;
+    this.#handle.extend({ actions: groupDeadLetterActions((name) => this.#groupHandle(name).deadLetters) });
     const filesCheck = new BackgroundTask(clock, fail);
     const tasks = [
       { action: 'finish the deletion of a group', run: () => deletion.finishAbandoned() },
@@ -56,6 +58,10 @@ export class Host<Of extends Kinds = Kinds> {
       { action: 'save a replica with a new version', run: () => replicas.saveVersions() },
       { action: 'check whether this host is ready', run: () => parts.readiness.update() },
       { action: 'report the replicas that differ', run: async () => parts.diverged.updateHealth() },
+      {
+        action: 'report stuck timers and effects',
+        run: async () => updateStuckGroups({ node: this.#handle, log, replicas }),
+      },
       { action: 'verify a replica', run: () => scrub.run() },
     ].map((task) => this.#starterOf(task));
     let tasksDueMs = clock.nowMs();
@@ -100,10 +106,14 @@ export class Host<Of extends Kinds = Kinds> {
    * @throws TypeError for an unknown kind, RangeError for an empty or oversized key
    */
   group<Name extends keyof Of & string>(kind: Name, key: string): Group<Of[Name]> {
-    const { router, watches, replicas, checkName } = this.parts;
-    checkName({ kind, key });
     // Safe: a handle has the calls of every kind, and the replicas check which of them apply.
-    return new GroupHandle({ kind, key }, { node: this.#handle, router, watches, codec: replicas.codec }) as never;
+    return this.#groupHandle({ kind, key }) as never;
+  }
+
+  #groupHandle(name: GroupName): GroupHandle {
+    const { router, watches, replicas, checkName } = this.parts;
+    checkName(name);
+    return new GroupHandle(name, { node: this.#handle, router, watches, codec: replicas.codec });
   }
 
   /**

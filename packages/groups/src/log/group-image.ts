@@ -40,6 +40,14 @@ export interface SavedState {
   readonly index: LogIndex;
 }
 
+/** The timers and effects of a replica that need an operator. */
+export interface StuckWork {
+  /** The number of dead letters of each effect that has some. */
+  readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
+  /** Why pending work cannot run; otherwise `null`. */
+  readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
+}
+
 /** Everything about a group but its entries and its snapshot, which the head only locates. */
 export interface GroupHead {
   instanceId: string;
@@ -54,6 +62,7 @@ export interface GroupHead {
   /** The latest checksum of the state. */
   checksum: StateChecksum | null;
   verdict?: StateVerdict | undefined;
+  stuckWork?: StuckWork | undefined;
   snapshot: SnapshotLocation | null;
   /** In the order of their indexes, without gaps. `lastPurged` may lie within the first. */
   extents: readonly Extent[];
@@ -71,7 +80,7 @@ export type GroupChange =
   | { readonly type: 'snapshot'; readonly snapshot: SnapshotLocation }
   | { readonly type: 'wake-time'; readonly wakeAtMs: number | null }
   | { readonly type: 'saved'; readonly saved: SavedState }
-  | ({ readonly type: 'checksum' } & Readonly<Pick<GroupHead, 'checksum' | 'verdict'>>)
+  | ({ readonly type: 'checksum' } & Readonly<Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>>)
   /** The archive now has these entries. The extent replaces those that it covers. */
   | { readonly type: 'extent'; readonly extent: Extent }
   /** A block has a new position in the archive. */
@@ -179,6 +188,7 @@ export class GroupImage {
       case 'checksum':
         head.checksum = change.checksum;
         head.verdict = change.verdict;
+        head.stuckWork = change.stuckWork;
         return;
       case 'extent':
         this.#addExtent(change.extent);

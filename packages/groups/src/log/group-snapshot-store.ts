@@ -130,7 +130,8 @@ export class GroupSnapshotStore implements SnapshotStore {
     const group = this.#opened('saveChecksum');
     group.checkWritable('saveChecksum');
     if (checksum !== group.image.head.checksum) {
-      group.change({ type: 'checksum', checksum, verdict: group.image.head.verdict });
+      const { verdict, stuckWork } = group.image.head;
+      group.change({ type: 'checksum', checksum, verdict, stuckWork });
     }
     await group.journal.acknowledge();
   }
@@ -142,7 +143,8 @@ export class GroupSnapshotStore implements SnapshotStore {
   async saveVerdict(verdict: StateVerdict | null): Promise<void> {
     const group = this.#opened('saveVerdict');
     group.checkWritable('saveVerdict');
-    group.change({ type: 'checksum', checksum: group.image.head.checksum, verdict: verdict ?? undefined });
+    const { checksum, stuckWork } = group.image.head;
+    group.change({ type: 'checksum', checksum, verdict: verdict ?? undefined, stuckWork });
     await group.journal.acknowledge();
   }
 

@@ -3,7 +3,7 @@
 import { CorruptionError } from 'zlayer-consensus';
 import { decodeVerdict, isDisputed } from 'zlayer-consensus/toolkit';
 import { positionCountOf } from './archive.ts';
-import { type GroupChange, type GroupHead, type GroupId, GroupImage } from './group-image.ts';
+import { type GroupChange, type GroupHead, type GroupId, GroupImage, type StuckWork } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
@@ -21,6 +21,7 @@ export class GroupTable {
   /** During the replay: the groups with records whose head has not come yet. */
   readonly #headless = new Set<GroupId>();
   readonly #disputed = new Set<GroupId>();
+  readonly #stuckWork = new Map<GroupId, StuckWork>();
   #neededPositionCount = 0;
   #largeSnapshotBytes = 0;
 
@@ -49,6 +50,10 @@ export class GroupTable {
   /** The groups whose verdict `isDisputed`. */
   get disputed(): ReadonlySet<GroupId> {
     return this.#disputed;
+  }
+
+  get stuckWork(): ReadonlyMap<GroupId, StuckWork> {
+    return this.#stuckWork;
   }
 
   ids(): IterableIterator<GroupId> {
@@ -161,7 +166,12 @@ export class GroupTable {
 
   /** Adds a group to the totals, or subtracts it. */
   #count(group: GroupId, image: GroupImage, sign: 1 | -1): void {
-    const { snapshot, verdict } = image.head;
+    const { snapshot, verdict, stuckWork } = image.head;
+    if (sign === 1 && stuckWork !== undefined) {
+      this.#stuckWork.set(group, stuckWork);
+    } else {
+      this.#stuckWork.delete(group);
+    }
     if (isDisputed(decodeVerdict(verdict ?? null))) {
       this.#disputed[sign === 1 ? 'add' : 'delete'](group);
     }

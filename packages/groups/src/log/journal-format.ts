@@ -18,14 +18,17 @@ import {
   ByteWriter,
   corruptionErrorIn,
   decodeRecord,
+  schema as is,
   parseVerdict,
   putCounter,
   putU32,
   readHardState,
   recordOf,
   rejectNewerFormat,
+  type Schema,
   writeHardState,
 } from 'zlayer-consensus/toolkit';
+import type { StuckWork } from './group-image.ts';
 import {
   continues,
   type Extent,
@@ -95,10 +98,18 @@ const SNAPSHOT_TYPES: readonly SnapshotLocation['type'][] = ['journal', 'archive
 
 const EXTENT_BYTES = 36;
 
-type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict'>;
+type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>;
 
 /** JSON has no raw line feed. */
 const VERDICT_SEPARATOR = '\nverdict:';
+
+/** Takes the place of the verdict before the stuck work. Release 0.3.0 reads it as that of a trusted replica. */
+const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":false,"backup":null,"source":null}';
+
+export const stuckWorkSchema: Schema<StuckWork> = is.object<StuckWork>({
+  deadLetters: is.array(is.object({ effect: is.string, count: is.counter })),
+  blockedBy: is.nullable(is.oneOf('handler-missing', 'migration-failed', 'max-bytes')),
+});
 
 const corruption = corruptionErrorIn('record of the shared log');
 
@@ -300,24 +311,38 @@ function readSaved(reader: ByteReader): SavedState {
 
 /**
  * The verdict shares the field of the checksum, as JSON after the name of its method. That is the format of release 0.2.0,
- * which must be able to read the journal after a rollback.
+ * which must be able to read the journal after a rollback. The stuck work follows as a third part, which 0.3.0 ignores.
  */
-function writeChecksum(writer: ByteWriter, { checksum, verdict }: ChecksumFields): void {
-  const stored = checksum ?? (verdict === undefined ? null : { at: NO_LOG_ID, method: '', value: '' });
+function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: ChecksumFields): void {
+  const verdictJson = verdict === undefined ? stuckWork && NO_VERDICT : JSON.stringify(verdict);
+  const parts = [verdictJson, stuckWork && JSON.stringify(stuckWork)].filter((part) => part !== undefined);
+  const stored = checksum ?? (parts.length === 0 ? null : { at: NO_LOG_ID, method: '', value: '' });
   writer.optional(stored, ({ at, method, value }) => {
     writer.logId(at);
-    writer.string(verdict === undefined ? method : `${method}${VERDICT_SEPARATOR}${JSON.stringify(verdict)}`);
+    writer.string([method, ...parts].join(VERDICT_SEPARATOR));
     writer.string(value);
   });
 }
 
 function readChecksum(reader: ByteReader): ChecksumFields {
   const stored = reader.optional(() => ({ at: reader.logId(), method: reader.string(), value: reader.string() }));
-  const [method = '', json] = stored?.method.split(VERDICT_SEPARATOR) ?? [];
+  const [method = '', json, workJson] = stored?.method.split(VERDICT_SEPARATOR) ?? [];
   if (stored === null || json === undefined) {
     return { checksum: stored };
   }
-  return { checksum: stored.at.index === 0 ? null : { ...stored, method }, verdict: parseVerdict(json) };
+  return {
+    checksum: stored.at.index === 0 ? null : { ...stored, method },
+    ...((workJson === undefined || json !== NO_VERDICT) && { verdict: parseVerdict(json) }),
+    ...(workJson !== undefined && { stuckWork: parseStuckWork(workJson) }),
+  };
+}
+
+function parseStuckWork(json: string): StuckWork {
+  try {
+    return is.validate(stuckWorkSchema, JSON.parse(json));
+  } catch (cause) {
+    throw corruption('the stuck work of a group has an unknown form', cause);
+  }
 }
 
 function writeExtent(writer: ByteWriter, { position, sizeBytes, firstIndex, last }: Extent): void {

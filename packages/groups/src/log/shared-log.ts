@@ -26,6 +26,7 @@ import {
   type Verdict,
 } from 'zlayer-consensus/toolkit';
 import { Compactor } from './compactor.ts';
+import type { StuckWork } from './group-image.ts';
 import {
   type GroupChange,
   type GroupHead,
@@ -221,6 +222,20 @@ export class SharedLog {
   /** The groups whose replica is fenced or part of a split. */
   get disputed(): ReadonlySet<GroupId> {
     return this.#parts.table.disputed;
+  }
+
+  /** The groups that have stuck work, whether or not they are open. */
+  get stuckWork(): ReadonlyMap<GroupId, StuckWork> {
+    return this.#parts.table.stuckWork;
+  }
+
+  /** Records a group's stuck work, or that it has none. It becomes durable with the next write, or at `close`. */
+  setStuckWork(group: GroupId, stuckWork: StuckWork | undefined): void {
+    const { table } = this.#parts;
+    const head = table.get(group)?.head;
+    if (head !== undefined && JSON.stringify(head.stuckWork) !== JSON.stringify(stuckWork)) {
+      table.change(group, { type: 'checksum', checksum: head.checksum, verdict: head.verdict, stuckWork });
+    }
   }
 
   /** See `SharedLogStores.backups`. */

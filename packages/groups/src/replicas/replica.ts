@@ -40,6 +40,8 @@ export class Replica implements ReplicaId {
   readonly handle: ReplicaHandle;
   readonly copyState: KindInstance['copyState'];
   readonly comparison: StateComparison;
+  /** True if the state was above its `maxBytes` when it was last measured. */
+  readonly isFull: () => boolean;
   /** The applied index at which the replica last tried to save its state because it had no leader. */
   saveAttemptIndex: LogIndex = 0;
   /** The wake time that was last written to the shared log. */
@@ -55,7 +57,8 @@ export class Replica implements ReplicaId {
   #recentCalls = 0;
   #countedMs = 0;
 
-  constructor({ group, generation }: ReplicaId, handle: ReplicaHandle, instance: KindInstance) {
+  constructor({ group, generation }: ReplicaId, handle: ReplicaHandle, instance: KindInstance, isFull: () => boolean) {
+    this.isFull = isFull;
     this.group = group;
     this.generation = generation;
     this.node = instance.attach(handle.node);

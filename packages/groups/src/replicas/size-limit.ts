@@ -30,12 +30,12 @@ export function defaultMaxBytes(): number {
   return Math.floor(getHeapStatistics().heap_size_limit * HEAP_SHARE);
 }
 
-/** Makes a replica that is starting enforce `maxBytes`, if its state is in memory. */
+/** Makes a replica that is starting enforce `maxBytes`, if its state is in memory. The result tells whether it is full. */
 export async function limitSize(
   handle: ReplicaHandle,
   machine: Pick<StateMachine<unknown, unknown>, 'estimateBytes'>,
   group: LimitedGroup,
-): Promise<void> {
+): Promise<() => boolean> {
   const estimate = machine.estimateBytes?.bind(machine);
   if (estimate !== undefined && group.maxBytes() !== Number.POSITIVE_INFINITY) {
     const limit = new SizeLimit(handle, estimate, group);
@@ -43,7 +43,9 @@ export async function limitSize(
     await limit.measure();
     // A migration is exempt, so that a full group can still be read after a release.
     handle.extend({ checkProposal: (requestBytes, isVersionChange) => isVersionChange || limit.check(requestBytes) });
+    return () => limit.isFull;
   }
+  return () => false;
 }
 
 class SizeLimit {
@@ -65,6 +67,10 @@ class SizeLimit {
     this.#estimate = estimate;
     this.#group = group;
     this.#maxBytes = group.maxBytes();
+  }
+
+  get isFull(): boolean {
+    return (this.#measured?.bytes ?? 0) > this.#maxBytes;
   }
 
   async measure(): Promise<void> {
@@ -93,7 +99,7 @@ class SizeLimit {
       this.#maxBytes = this.#group.maxBytes();
     }
     const { bytes = 0, index, limitBytes = 0 } = this.#measured ?? {};
-    const isFull = bytes > this.#maxBytes;
+    const { isFull } = this;
     const hasGrown = this.#addedBytes >= GROWTH_SHARE * Math.min(Math.max(bytes, SIZE_MIN_BYTES), this.#maxBytes);
     const hasChanged = this.#handle.appliedLogId.index !== index;
     const isDue = hasChanged && (isFull || hasGrown || clock.nowMs() >= this.#dueMs);

@@ -9,7 +9,8 @@ export class WakeTimes {
 
   constructor(log: SharedLog) {
     for (const group of log.groups()) {
-      this.set(group, log.summary(group)?.wakeAtMs ?? null);
+      // This process may run a release that lets blocked work continue.
+      this.set(group, log.stuckWork.get(group)?.blockedBy ? 0 : (log.summary(group)?.wakeAtMs ?? null));
     }
   }
 

@@ -74,3 +74,16 @@ export function hostMetrics(read: () => GroupMetrics): readonly MetricSpec[] {
   };
   return [...gauges, queues, ...counters];
 }
+
+/** The gauge of a node with typed commands, so that the same alert applies. */
+export function deadLetterMetric(read: () => ReadonlyMap<string, number>): MetricSpec {
+  const description = 'The effects that have used up their attempts.';
+  return {
+    name: 'effects.dead',
+    type: 'gauge',
+    unit: '{effect}',
+    description,
+    attribute: 'effect',
+    read: () => [...read()],
+  };
+}

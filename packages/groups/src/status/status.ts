@@ -46,7 +46,8 @@ export interface HostStatus {
  * - `no-quorum`: at most half of the group's replicas work, so its calls fail. A replica that may have lost writes
  *   counts only if all others work.
  * - `diverged`: the states of the replicas differ. See `NotableGroups.diverged`.
- * - `failed`: a replica has stopped with an error, or could not start.
+ * - `failed`: a replica has stopped with an error, could not start, or its migration has failed. If most replicas have
+ *   failed, this is the reason instead of `no-quorum`.
  * - `unreachable`: the host of a replica does not respond.
  * - `lost`: the host of a replica was removed, or has lost its data.
  * - `corrupt`: the stored data of a replica is corrupt.
@@ -72,7 +73,16 @@ export interface UnhealthyGroup extends GroupName {
   readonly message: string | null;
 }
 
-/** Up to ten groups each, except for `diverged`, the most notable first. They have only groups that the caller may see. */
+/** A group whose timers or effects need an operator. That alone does not affect `GroupsStatus.health`. */
+export interface StuckGroup extends GroupName {
+  /** The hosts of its replicas, which serve `deadLetters`. */
+  readonly hosts: readonly NodeId[];
+  readonly deadLetterCount: number;
+  /** Why pending timers or effects cannot run; otherwise `null`. */
+  readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
+}
+
+/** Up to ten groups each, except for `diverged` and `stuck`, the most notable first. They have only groups that the caller may see. */
 export interface NotableGroups {
   /** By the size of the largest replica. */
   readonly largest: readonly (GroupName & { readonly bytes: number })[];
@@ -80,6 +90,8 @@ export interface NotableGroups {
   readonly unhealthy: readonly UnhealthyGroup[];
   /** The first 1,000 groups whose states differ, by ID. They wait for `GroupClient.replaceState`. */
   readonly diverged: readonly DivergedGroup[];
+  /** The first 100 groups with dead letters or blocked work, by ID. */
+  readonly stuck: readonly StuckGroup[];
 }
 
 /** The result of `status`. It is the view of one host, so a host that this one cannot reach counts as failed. */
@@ -88,7 +100,7 @@ export interface GroupsStatus {
    * `healthy` means that any one host can fail now: every host has responded and has disk space, the catalogue has a
    * leader and enough voters, and every group has all its replicas. A cluster that was formed with one host and still has
    * one, or whose `replicationFactor` is below 3, can be `healthy` without surviving that. `unavailable` if a group has no
-   * quorum.
+   * quorum, or has failed on most replicas.
    */
   readonly health: 'healthy' | 'degraded' | 'unavailable';
   /** The host whose view this is. */
@@ -100,12 +112,14 @@ export interface GroupsStatus {
   readonly groupCount: number;
   /** At least this many groups have fewer working, up-to-date replicas than the `replicationFactor`. */
   readonly underReplicatedCount: number;
-  /** At least this many of them have no quorum. */
+  /** At least this many of them have no quorum, or have failed on most replicas. */
   readonly unavailableCount: number;
   /** The active request version of each kind that has had a group. */
   readonly versions: Readonly<Record<string, number>>;
   /** At least this many groups have a replica that needs an older version. If 0, no host that has responded has one. */
   readonly outdatedCount: number;
+  /** At least this many groups have dead letters or blocked work. */
+  readonly stuckCount: number;
   /** The number of replicas that are being moved. */
   readonly moveCount: number;
   /** Sorted by ID. */

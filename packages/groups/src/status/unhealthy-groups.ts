@@ -51,9 +51,9 @@ export async function findUnhealthyGroups(
   for await (const records of inSteps(catalogue.state.groups.values(), timers)) {
     const found = records.flatMap((record) => examine(catalogue, findings, record) ?? []);
     underReplicatedCount += found.length;
-    unavailableCount += found.filter(({ reason }) => reason === 'no-quorum').length;
+    unavailableCount += found.filter(({ reason, hasFailed }) => reason === 'no-quorum' || hasFailed).length;
     // `isVisible` calls the application, so it is asked only about groups that would be kept.
-    for (const group of found) {
+    for (const { hasFailed: _hasFailed, ...group } of found) {
       const last = examples[NOTABLE_MAX - 1];
       if ((last === undefined || severityOf(group) > severityOf(last)) && (await isVisible(group))) {
         examples = top([...examples, group], NOTABLE_MAX, severityOf);
@@ -63,7 +63,12 @@ export async function findUnhealthyGroups(
   return { underReplicatedCount, unavailableCount, examples };
 }
 
-function examine(catalogue: Catalogue, findings: Findings, record: GroupRecord): UnhealthyGroup | null {
+/** `hasFailed` is set if the failed replicas alone make the group unavailable. */
+function examine(
+  catalogue: Catalogue,
+  findings: Findings,
+  record: GroupRecord,
+): (UnhealthyGroup & { readonly hasFailed?: true }) | null {
   const { hosts, unrepaired, incomplete } = findings;
   const { id, kind, key } = record;
   const problemOf = (replica: ReplicaRecord): UnhealthyReason | null => {
@@ -85,6 +90,10 @@ function examine(catalogue: Catalogue, findings: Findings, record: GroupRecord):
     return reason === null ? [] : { kind, key, reason, host, message: hosts.get(host)?.get(id) ?? null };
   });
   const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
+  // The remedy for `no-quorum` is a forced restore, which would not help such a group.
+  if (2 * problems.filter(({ reason }) => reason === 'failed').length > voters.length) {
+    return { ...worst, hasFailed: true };
+  }
   if (2 * problems.length >= voters.length) {
     return { ...worst, reason: 'no-quorum' };
   }

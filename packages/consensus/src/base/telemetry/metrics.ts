@@ -23,7 +23,7 @@ export interface AppStatus {
   readonly pendingTimers: number;
   /** When the earliest timer is due, in ms since 1970 by the log's time; `null` if there is none. */
   readonly nextTimerMs: number | null;
-  /** When the next attempt of an effect is due, in the same way; `null` if no effect is pending or failing. */
+  /** When the next attempt of an effect is due, in the same way; `null` if none with a handler is pending or failing. */
   readonly nextEffectMs: number | null;
   /** Every effect that is defined or has been emitted, sorted by name. */
   readonly effects: readonly EffectStatus[];

@@ -38,7 +38,7 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
   executor.onChange(() => dispatcher.wake());
   const operator = operatorApi(node, store);
   handle.extend({
-    actions: deadLetterActions(operator.deadLetters),
+    actions: deadLetterActions(() => operator.deadLetters),
     leaderJob: dispatcher,
     appStatus: () => replica.status(),
     metrics: appMetrics(() => replica.status()),
@@ -46,6 +46,8 @@ export function attach(node: AnyNode, replica: Replica): OperatorApi & { command
     prepareRequest: (request) => prepareForClient(node, replica, request),
     resolveQuery: (request) => resolveQuery(replica, Object(request)),
   });
+  // A replica of a group may stop again before the first update of its dispatcher.
+  replica.checkHandlers();
   const order = new CallOrder(handle.env.timers);
   const commands = [...registry.commands.keys()].map((name) => [name, callerOf(node, replica, order, name)]);
   const queries = [...registry.queries.keys()].map((query) => {

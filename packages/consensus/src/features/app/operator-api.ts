@@ -120,26 +120,29 @@ export function operatorApi(node: ConsensusNode<unknown, unknown>, store: AppSto
   };
 }
 
-/** The actions behind `zlayer-consensus dead-letters`. */
-export function deadLetterActions({ list, retry, discard }: OperatorApi['deadLetters']): Extension['actions'] & object {
+/** The actions behind `zlayer-consensus dead-letters`. `select` gets the arguments of each call. */
+export function deadLetterActions(
+  select: (args: Readonly<Record<string, unknown>>) => OperatorApi['deadLetters'],
+): Extension['actions'] & object {
   const change =
-    (run: typeof retry) =>
-    async ({ key }: Readonly<Record<string, unknown>>, options: CallOptions): Promise<object> => {
+    (method: 'retry' | 'discard') =>
+    async (args: Readonly<Record<string, unknown>>, options: CallOptions): Promise<object> => {
+      const { key } = args;
       checkKey('the key', key);
-      if (!(await run(key, options))) {
+      if (!(await select(args)[method](key, options))) {
         throw new RangeError(`there is no dead letter with the key ${JSON.stringify(key)}`);
       }
       return {};
     };
-  const listAsJson = async ({ limit }: Readonly<Record<string, unknown>>, options: CallOptions): Promise<object> => {
+  const listAsJson = async (args: Readonly<Record<string, unknown>>, options: CallOptions): Promise<object> => {
     // Safe: `list` checks the limit.
-    const letters = await list({ ...options, limit: limit as number | undefined });
+    const letters = await select(args).list({ ...options, limit: args['limit'] as number | undefined });
     return letters.map((letter) => ({ ...letter, input: toTaggedJson(letter.input) }));
   };
   return new Map([
     ['listDeadLetters', listAsJson],
-    ['retryDeadLetter', change(retry)],
-    ['discardDeadLetter', change(discard)],
+    ['retryDeadLetter', change('retry')],
+    ['discardDeadLetter', change('discard')],
   ]);
 }
 

@@ -136,7 +136,7 @@ function statusOf(tables: ReadTables, registry: Registry): AppStatus {
     }),
   );
   const nextTimerMs = firstRow(tables, TIMERS)?.dueMs ?? null;
-  const dueTimes = [...names]
+  const dueTimes = [...registry.effects.keys()]
     .flatMap((name) => [effectTable('pending', name), effectTable('failing', name)])
     .flatMap((table) => firstRow(tables, table)?.dueMs ?? []);
   const nextEffectMs = dueTimes.length === 0 ? null : Math.min(...dueTimes);

@@ -1,0 +1,105 @@
+/** Shows the groups that have dead letters or blocked work, also while they hibernate, and serves `dead-letters`. */
+
+import type { NodeId } from 'zlayer-consensus';
+import type { OperatorApi } from 'zlayer-consensus/app';
+import type { Extension } from 'zlayer-consensus/extension';
+import { deadLetterActions, schema as is, type TimeLimit } from 'zlayer-consensus/toolkit';
+import type { GroupName } from '../catalogue/names.ts';
+import type { StuckWork } from '../log/group-image.ts';
+import { stuckWorkSchema } from '../log/journal-format.ts';
+import { stuckWorkOf } from '../replicas/pending-work.ts';
+import { bodyOf, EMPTY_BODY, isUnknownMethod, type RemoteMethod } from '../replicas/remote-method.ts';
+import type { MonitorDeps } from './host-report.ts';
+import type { StuckGroup } from './status.ts';
+
+export interface StuckReport {
+  readonly count: number;
+  /** Those with the lowest IDs. */
+  readonly first: readonly { readonly id: number; readonly work: StuckWork }[];
+}
+
+const LISTED_MAX = 100;
+
+/** The remote method that calls `ownStuckGroups`. Since protocol version 4. */
+export const STUCK_GROUPS: RemoteMethod<null, StuckReport> = {
+  name: 'stuck-groups',
+  request: EMPTY_BODY,
+  response: bodyOf(
+    is.object<StuckReport>({
+      count: is.counter,
+      first: is.array(is.object({ id: is.counter, work: stuckWorkSchema })),
+    }),
+  ),
+  isUrgent: true,
+};
+
+export function ownStuckGroups({ log }: Pick<MonitorDeps, 'log'>): StuckReport {
+  const first = [...log.stuckWork].sort(([a], [b]) => a - b).slice(0, LISTED_MAX);
+  return { count: log.stuckWork.size, first: first.map(([id, work]) => ({ id, work })) };
+}
+
+/** A host of 0.3.0 has none. Its response shows that, whereas its version is unknown until it connects to this host. */
+export async function fetchStuckGroups(deps: MonitorDeps, host: NodeId, limit: TimeLimit): Promise<StuckReport> {
+  if (host === deps.node.env.nodeId) {
+    return ownStuckGroups(deps);
+  }
+  return await deps.replicas.network
+    .callHost(host, STUCK_GROUPS, null, limit)
+    .catch((error: unknown) => (isUnknownMethod(error) ? { count: 0, first: [] } : Promise.reject(error)));
+}
+
+export function combineStuckGroups(
+  { catalogue }: MonitorDeps,
+  reports: readonly StuckReport[],
+): { readonly count: number; readonly groups: StuckGroup[] } {
+  const byId = Map.groupBy(
+    reports.flatMap(({ first }) => first).sort((a, b) => a.id - b.id),
+    ({ id }) => id,
+  );
+  const groups = [...byId].flatMap(([id, found]) => {
+    const record = catalogue.state.groups.get(id);
+    const counts = found.map(({ work }) => work.deadLetters.reduce((sum, { count }) => sum + count, 0));
+    const [blockedBy = null] = found.flatMap(({ work }) => work.blockedBy ?? []);
+    const hosts = record?.replicas.map(({ host }) => host) ?? [];
+    return record ? { kind: record.kind, key: record.key, hosts, deadLetterCount: Math.max(...counts), blockedBy } : [];
+  });
+  return { count: Math.max(groups.length, ...reports.map(({ count }) => count)), groups: groups.slice(0, LISTED_MAX) };
+}
+
+/** Records the stuck work of the awake replicas, and updates the host's warning `HANDLER_MISSING`. */
+export function updateStuckGroups({ node, log, replicas }: Pick<MonitorDeps, 'node' | 'log' | 'replicas'>): void {
+  for (const replica of replicas.awake.values()) {
+    if (replica.hasLeader && replica.handle.stopped === null) {
+      log.setStuckWork(replica.group, stuckWorkOf(replica));
+    }
+  }
+  if ([...log.stuckWork.values()].some(({ blockedBy }) => blockedBy === 'handler-missing')) {
+    const problem = 'pending work of groups needs handlers that this release lacks';
+    node.health.state('HANDLER_MISSING', `${problem}: run \`zlayer-consensus groups status\``);
+  } else {
+    node.health.withdraw('HANDLER_MISSING');
+  }
+}
+
+/** The dead letters of this host's replicas, by effect. */
+export function countDeadLetters({ log }: MonitorDeps): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const { effect, count } of [...log.stuckWork.values()].flatMap(({ deadLetters }) => deadLetters)) {
+    counts.set(effect, (counts.get(effect) ?? 0) + count);
+  }
+  return counts;
+}
+
+/** The actions of a node, with the further argument `group`. */
+export function groupDeadLetterActions(
+  apiOf: (name: GroupName) => OperatorApi['deadLetters'],
+): Extension['actions'] & object {
+  return deadLetterActions(({ group }) => {
+    if (group === undefined) {
+      throw new TypeError(
+        'this is a host: pass the kind and the key of a group that `zlayer-consensus groups status` lists',
+      );
+    }
+    return apiOf(Object(group));
+  });
+}
