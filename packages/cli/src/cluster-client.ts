@@ -56,6 +56,8 @@ interface StopAssessment {
 }
 
 export class ClusterClient {
+  /** True once a status has shown that the node is a host of groups. Every action fetches one. */
+  isCatalogue = false;
   readonly #url: URL;
   /** The token and the certificates. */
   readonly #credentials: RequestOptions;
@@ -135,7 +137,9 @@ export class ClusterClient {
 
   async #statusAt(url: URL, request: NodeRequest): Promise<ClusterStatus> {
     // Safe: the node serializes this type.
-    return (await json(await this.#send(url, 'status', request))) as ClusterStatus;
+    const status = (await json(await this.#send(url, 'status', request))) as ClusterStatus;
+    this.isCatalogue ||= status.isCatalogue === true;
+    return status;
   }
 
   /** Resolves with the response if its status is 2xx, and otherwise throws the error that it contains. */

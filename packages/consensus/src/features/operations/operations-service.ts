@@ -54,9 +54,9 @@ export interface OperationsService {
 export type OperationsTarget = ClusterNode | (() => ClusterNode | null);
 
 /** The dashboard's path below the prefix. The page contains no data, so it needs no token; it prompts for one. */
-const PAGE = '/ui';
+export const PAGE = '/ui';
 
-const PROBES: readonly string[] = ['/livez', '/readyz'];
+export const PROBES: readonly string[] = ['/livez', '/readyz'];
 
 /**
  * Returns a request handler for the monitoring and administration endpoints:
