@@ -131,3 +131,16 @@ test('a comparison that does not finish fails the drain and names the group, als
   failing.mock.restore();
   await drain(cluster, 3);
 });
+
+test('a host that hangs is named, and a drain that is aborted blocks no other', async () => {
+  const cluster = await startFilled(3);
+  const { hosts } = cluster;
+  hosts.machine(3).running?.process.stall(25_000);
+  await assert.rejects(drain(cluster, 2), { code: 'TIMEOUT', message: /wait for host 3/ });
+  const controller = new AbortController();
+  const draining = hosts.host(2).node.drain({ signal: controller.signal, timeoutMs: 60_000 });
+  await hosts.until(() => hosts.host(2).parts.stops.report().phase === 'stopping', 'the declaration');
+  controller.abort(new Error('cancelled'));
+  await assert.rejects(hosts.run(draining), /cancelled/);
+  await drain(cluster, 1);
+});

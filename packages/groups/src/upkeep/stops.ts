@@ -5,7 +5,7 @@
  * once, at least one therefore sees the other. If both do, both withdraw, and retry after a random pause.
  */
 
-import { ConsensusError, MembershipError, type NodeId, TimeoutError } from 'zlayer-consensus';
+import { MembershipError, type NodeId, TimeoutError } from 'zlayer-consensus';
 import {
   type ClusterView,
   canStop,
@@ -196,7 +196,8 @@ export class Stops implements HostStops {
       const timeoutMs = Math.min(REPORT_TIMEOUT_MS, Math.ceil(deadline.timeoutMs / 4), deadline.rest.timeoutMs);
       const reports = await this.#collect({ signal: deadline.signal, timeoutMs });
       node.assertRunning();
-      if (deadline.remainingMs <= 0) {
+      // Calls that the deadline has cut short say nothing about the hosts.
+      if (deadline.remainingMs <= 1) {
         break;
       }
       const difference = differenceIn(reports, nodeId);
@@ -274,6 +275,7 @@ export class Stops implements HostStops {
       if (isUnknownMethod(error) && hosts.some((host) => reports.get(host)?.isOlderRelease)) {
         return 'unsupported';
       }
+      signal?.throwIfAborted();
       this.#logFailure('the comparison of a group', error);
       return 'pending';
     }
@@ -328,6 +330,7 @@ export class Stops implements HostStops {
           [host, { ...report, disputes, failed, incomplete, failedMigrations: new Set(report.failedMigrations) }],
         ];
       } catch (error) {
+        limit.signal?.throwIfAborted();
         this.#logFailure(`the call ${STOP_REPORT.name} to host ${host}`, error);
         return [];
       }
@@ -353,14 +356,10 @@ export class Stops implements HostStops {
     return { ...unknown, phase, failed: failed.map(({ id }) => id), incomplete, isOlderRelease: true };
   }
 
-  /** @throws the error unless it is one of the library, as for an abort */
   #logFailure(subject: string, error: unknown): void {
     const { node, replicas } = this.#deps;
     const { nodeId, logger } = node.env;
-    if (!ConsensusError.is(error)) {
-      throw error;
-    }
-    const message = `${subject} failed during the check of a stop: ${error.message}`;
+    const message = `${subject} failed during the check of a stop: ${String(error)}`;
     replicas.shared.logLines.add({ level: 'warn', subject, message, fields: { nodeId } }, logger);
   }
 }
