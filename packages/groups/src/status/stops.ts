@@ -24,11 +24,11 @@ import type { SharedLog } from '../log/shared-log.ts';
 import { bodyOf, EMPTY_BODY, isUnknownMethod, type RemoteMethod, serve } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { Maintenance, MaintenanceCall, Router } from '../routing/router.ts';
-import { HOST_REPORT, REPORT_TIMEOUT_MS } from '../status/host-report.ts';
-import type { Dispute, DivergedGroups } from './diverged-groups.ts';
-import { CONCURRENT_GROUPS } from './mover.ts';
-import type { Readiness } from './readiness.ts';
-import type { Repair } from './repair.ts';
+import type { Dispute, DivergedGroups } from '../upkeep/diverged-groups.ts';
+import { CONCURRENT_GROUPS } from '../upkeep/mover.ts';
+import type { Readiness } from '../upkeep/readiness.ts';
+import type { Repair } from '../upkeep/repair.ts';
+import { HOST_REPORT, REPORT_TIMEOUT_MS } from './host-report.ts';
 import { comparableHosts, effectOfStop, type HostFacts, outageOf, REDUNDANT_REPLICAS_MIN } from './stop-rules.ts';
 
 interface StopsDeps {
@@ -154,7 +154,7 @@ export class Stops implements HostStops {
     const { node } = this.#deps;
     const reports = await this.#collect({ timeoutMs: REPORT_TIMEOUT_MS });
     const view = node.view();
-    const all = [];
+    const all: (Assessment & { readonly id: NodeId })[] = [];
     for (const id of node.status.membership.membership.nodes.keys()) {
       const { problems, notes } = await this.#assess(id, reports, caller);
       const isApproved = view !== null && canStop(view, id);
