@@ -314,7 +314,7 @@ async function drainAndDisconnect(cluster: RunningCluster, id: number): Promise<
 }
 
 test('watch exits with 130 if it is interrupted while it waits for an update', async (t) => {
-  const update = { history: [{ atMs: 0, level: 'info', message: 'started' }] };
+  const update = { status: {}, history: [{ atMs: 0, level: 'info', message: 'started' }] };
   const server = createServer((_request, response) => response.write(`${JSON.stringify(update)}\n`));
   t.after(() => closeServer(server));
   const controller = new AbortController();
