@@ -57,6 +57,8 @@ class Rollout {
   readonly #random: SeededRandom;
   readonly #trace: Trace;
   readonly #isBad: boolean;
+  /** Low for a bad release, because a fault stops its rollout before any comparison does. */
+  readonly #faultRate: number;
   /** The hosts that run the previous release. */
   readonly #old: Set<NodeId>;
   #hasWrongWrite = false;
@@ -66,6 +68,7 @@ class Rollout {
     this.#random = random;
     this.#trace = trace;
     this.#isBad = random.chance(0.5);
+    this.#faultRate = this.#isBad ? 0.05 : 0.3;
     this.#old = new Set(hosts.ids);
   }
 
@@ -73,7 +76,7 @@ class Rollout {
     await this.#write(KEYS);
     for (let step = 0; step < STEPS_MAX; step += 1) {
       const mustStop = this.#hasWrongWrite;
-      const failure = await this.#step(step < STEPS_MAX / 2 && this.#random.chance(0.3));
+      const failure = await this.#step(step < STEPS_MAX / 2 && this.#random.chance(this.#faultRate));
       if (failure !== null) {
         return failure;
       }
@@ -110,7 +113,7 @@ class Rollout {
     }
     for (const id of granted) {
       this.#old.delete(id);
-      await (random.chance(0.7) ? hosts.stop(id) : hosts.crash(id, false));
+      await (random.chance(1 - this.#faultRate) ? hosts.stop(id) : hosts.crash(id, false));
     }
     await hosts.run(Promise.all(absent.map((id) => this.#start(id))));
     return null;
