@@ -167,7 +167,9 @@ test('the access matrix: every credential against every gRPC method and JSON rou
   const overJson = async (path: string, headers: Record<string, string>): Promise<number> => {
     const body = needsKey(path) ? JSON.stringify({ key: btoa('z') }) : null;
     const response = await fetch(`http://${address}${path}`, { method: 'POST', headers, body });
-    return JSON.parse((await response.text()) || '{}').code ?? status.OK;
+    const { code, error } = JSON.parse((await response.text()) || '{}');
+    // In a stream, the code is within `error`.
+    return code ?? error?.code ?? status.OK;
   };
   const entries = [
     ...served.map((path) => ({ path, method: path, send: overGrpc })),
