@@ -148,6 +148,15 @@ describe('a client', () => {
     );
   });
 
+  test('returns the status of a leader that has joined since the last call', async (t) => {
+    const { cluster, client } = await start(t, { ids: [1, 2], spares: [3] }, [2]);
+    await client.status();
+    await cluster.node(1).addVoter(3, addressOf(3));
+    await cluster.node(1).transferLeadership(3);
+    await cluster.node(1).ensureLinearizable();
+    assert.equal((await client.status()).nodeId, 3);
+  });
+
   test('rejects invalid calls with specific errors and changes nothing', async (t) => {
     const validate = ({ key }: KvRequest): void => assert.notEqual(key, '', 'the key is empty');
     const { cluster, client } = await start(t, { ids: [1], validate });
