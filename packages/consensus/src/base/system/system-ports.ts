@@ -48,7 +48,7 @@ function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {
   return withoutCaller(() => setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS)));
 }
 
-/** A free thread runs a probe within microseconds. This much is left for a busy CPU. */
+/** A free thread runs a probe within microseconds. The limit is much higher, to allow for a busy CPU. */
 const BLOCKED_POOL_MS = 100;
 
 /** When the probe in flight was started. There is at most one, however many operations wait. */

@@ -37,8 +37,8 @@ interface Host {
 const hosts = new Map<string, Host>();
 
 /**
- * Resolves the host of `address` in the background, unless it has a result. Until the returned function is called, `onChange`
- * is called whenever a slow lookup shows that the result which was used meanwhile is out of date.
+ * Resolves the host of `address` in the background, unless it is already resolved. Calls `onChange` whenever a slow lookup
+ * finds a new address, because connections may have tried the old one meanwhile. Returns a function that ends these calls.
  */
 export function followHost(address: string, onChange: () => void): () => void {
   const name = parseAddress(address)?.host;
@@ -94,7 +94,7 @@ function startLookup(name: string, host: Host): Lookup {
     const before = host.addresses;
     host.inFlight = null;
     host.addresses = error === null ? found : before;
-    // This code means that the DNS server has not responded, which says nothing about the name.
+    // `EAI_AGAIN` means that the DNS server has not responded, which says nothing about the name.
     const failure = error?.code === 'EAI_AGAIN' && before.length > 0 ? null : error;
     for (const waiter of started.waiters) {
       waiter(failure, host.addresses);
