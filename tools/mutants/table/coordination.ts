@@ -118,7 +118,7 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: 'packages/coordination/src/client/serve-clients.ts',
-        search: 'async (request) => checked(request)',
+        search: 'async (request) => checked(request, state)',
         replace: 'async (request) => request',
       },
     ],

@@ -275,7 +275,7 @@ export interface DeleteResponse {
   readonly deleted: number;
   /** Empty unless `withPrevious` was set. */
   readonly previous: readonly KeyValue[];
-  /** Set if the deletion was deferred. `deleted` is then 0 and `previous` empty; see `StepwiseReader.complete`. */
+  /** Set if the deletion or its result was deferred. `deleted` is then 0 and `previous` empty; see `StepwiseReader.complete`. */
   readonly isDeferred?: true;
 }
 

@@ -20,6 +20,21 @@ export class ResultBudget {
     return this.#usedBytes > this.#limitBytes;
   }
 
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
+  /** Returns the result of `build`. If that exceeds the budget, returns `null` and spends nothing. */
+  tryBuild<T>(build: () => T): T | null {
+    const usedBytes = this.#usedBytes;
+    const result = build();
+    if (!this.isExceeded) {
+      return result;
+    }
+    this.#usedBytes = usedBytes;
+    return null;
+  }
+
   spend(bytes: number): void {
     this.#usedBytes += bytes;
   }

@@ -44,12 +44,16 @@ export function runDelete(
 ): DeleteResponse {
   const rows = state.deleteRange(spanOf(request), keysPerStep, request.scanned);
   const { revision } = state;
-  if (rows === null) {
+  // The values stay in the history until this revision is swept.
+  const readPrevious = (): readonly KeyValue[] =>
+    rows !== null && request.withPrevious === true
+      ? rows.flatMap(([key, head]) => previousOf(state, key, head) ?? [])
+      : [];
+  // A proposer that sets `keysPerStep` reads deferred results itself, so those need not fit into the budget.
+  const previous = Number.isFinite(keysPerStep) ? state.results.tryBuild(readPrevious) : readPrevious();
+  if (rows === null || previous === null) {
     return { type: 'delete', revision, deleted: 0, previous: [], isDeferred: true };
   }
-  // The values stay in the history until this revision is swept.
-  const previous =
-    request.withPrevious === true ? rows.flatMap(([key, head]) => previousOf(state, key, head) ?? []) : [];
   return { type: 'delete', revision, deleted: rows.length, previous };
 }
 

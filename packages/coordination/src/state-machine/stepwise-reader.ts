@@ -9,6 +9,7 @@ import type {
   TransactionRequest,
   TransactionResponse,
 } from '../core/requests.ts';
+import { RESULT_BYTES_MAX } from '../core/result-budget.ts';
 import { readTransaction } from '../core/run-operation.ts';
 import { readRange } from '../core/run-range.ts';
 import type { StateReader } from '../core/state.ts';
@@ -38,7 +39,7 @@ const ROWS_PER_READ_MIN = 16;
  */
 export class StepwiseReader {
   readonly #deps: StepwiseDeps;
-  readonly #paused: (() => void)[] = [];
+  readonly #paused: { readonly resume: () => void; readonly resultBytes: number }[] = [];
   /** The work that reads have done in this turn of the event loop. */
   #turnRowCount = 0;
   #isTurnScheduled = false;
@@ -117,10 +118,21 @@ export class StepwiseReader {
         return step.value;
       }
       await new Promise<void>((resume) => {
-        this.#paused.push(resume);
+        this.#paused.push({ resume, resultBytes: running?.cursor.results.usedBytes ?? 0 });
         this.#scheduleTurn();
       });
     }
+  }
+
+  /**
+   * Reads take turns, unless the unfinished results of all but the largest one take too much memory. The largest read
+   * then continues until it ends.
+   */
+  #nextPosition(): number {
+    const sizes = this.#paused.map(({ resultBytes }) => resultBytes);
+    const largestBytes = sizes.reduce((max, bytes) => Math.max(max, bytes), 0);
+    const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, 0) - largestBytes;
+    return otherBytes > RESULT_BYTES_MAX / 2 ? sizes.indexOf(largestBytes) : 0;
   }
 
   /** Resumes one paused read in each turn of the event loop. */
@@ -132,7 +144,7 @@ export class StepwiseReader {
     this.#deps.timers.scheduleImmediate(() => {
       this.#isTurnScheduled = false;
       this.#turnRowCount = 0;
-      this.#paused.shift()?.();
+      this.#paused.splice(this.#nextPosition(), 1)[0]?.resume();
       if (this.#paused.length > 0) {
         this.#scheduleTurn();
       }

@@ -6,13 +6,16 @@ import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { REAL_TIME_CONFIG } from '../../../../test/support/real-time.ts';
 import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { SILENT } from '../../../consensus/test/support/cluster.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import { prefixRange } from '../../src/client/items.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
 import { applyRequests } from '../../src/core/apply-request.ts';
 import type { Operation, Request, TransactionRequest } from '../../src/core/requests.ts';
 import { ResultBudget } from '../../src/core/result-budget.ts';
+import { StateReader } from '../../src/core/state.ts';
 import { startCoordination } from '../../src/start-coordination.ts';
 import { MemoryTables } from '../../src/state-machine/memory-tables.ts';
+import { StepwiseReader } from '../../src/state-machine/stepwise-reader.ts';
 
 const ALL = { type: 'range', ...prefixRange('k/') } as const;
 
@@ -48,6 +51,7 @@ test('a node refuses oversized and internal requests of a client before it propo
     [{ type: 'checkpoint', term: 1, leases: [] }, 'MALFORMED'],
     [{ type: 'import', revision: 2, keys: [] }, 'MALFORMED'],
     [{ type: 'setting', name: 'auth', version: 0, value: null }, 'MALFORMED'],
+    [{ type: 'revoke', lease: 1n, keysPerStep: 1001 }, 'MALFORMED'],
     [put('x'.repeat(2000)), 'KEY_TOO_LONG'],
   ];
   const { lastLogIndex } = local.node.metrics();
@@ -78,6 +82,20 @@ test('a transaction whose results are too large is applied, and its caller is to
   });
 });
 
+test('a node refuses a transaction that would delete too many keys in one step', async (t) => {
+  const { local, remote } = await start(t);
+  await Promise.all(Array.from({ length: 200 }, (_, key) => remote.put(`k/${key}`.padEnd(1900), '')));
+  const remove = { ...ALL, type: 'delete' } as const;
+  // Each range counts, so a few keys are enough to reach the limit.
+  for (const keys of [local, remote]) {
+    await assert.rejects(keys.txn(txn([txn(Array(100).fill(remove))])), {
+      code: 'TOO_MANY_OPERATIONS',
+      message: /too many keys/,
+    });
+  }
+  assert.partialDeepStrictEqual((await remote.txn(txn([remove]))).responses, [{ deleted: 201 }]);
+});
+
 test('every kind of result counts toward the budget, which changes no write', () => {
   const puts = Array.from({ length: 100 }, (_, key) => put(`k/${key}`, new Uint8Array(1000)));
   const kinds: readonly (readonly Operation[])[] = [
@@ -97,4 +115,40 @@ test('every kind of result counts toward the budget, which changes no write', ()
     assert.ok(budget.isExceeded && text.split('createRevision').length <= 10);
     assert.deepEqual([...bounded.chunks()], [...unbounded.chunks()]);
   }
+});
+
+/** Returns a store with `count` keys, and its reader. */
+function storeOf(count: number, valueBytes: number, onStep?: () => void) {
+  const tables = new MemoryTables();
+  applyRequests(
+    tables,
+    Array.from({ length: count }, (_, key) => put(`k/${key}`, new Uint8Array(valueBytes))),
+  );
+  const readState = <T>(read: (state: StateReader) => T): T => {
+    onStep?.();
+    return read(new StateReader(tables));
+  };
+  return { tables, reader: new StepwiseReader({ timers: new FakeTime({ immediates: 'real' }), readState }) };
+}
+
+test('a prepared delete returns all previous values, even if they exceed the budget', async () => {
+  const remove = { ...ALL, type: 'delete', withPrevious: true } as const;
+  for (const request of [remove, txn([put('a'), remove, ALL])]) {
+    const { tables, reader } = storeOf(10, 1000);
+    const budget = new ResultBudget(5000);
+    const [response] = applyRequests(tables, [await reader.prepare(request)], undefined, budget);
+    assert.equal(budget.isExceeded, false);
+    assert.ok(response?.type === 'delete' || response?.type === 'transaction');
+    assert.deepEqual([await reader.complete(request, response)], applyRequests(storeOf(10, 1000).tables, [request]));
+  }
+});
+
+test('concurrent large reads finish one after another, so that their results do not add up', async () => {
+  let stepCount = 0;
+  const { reader } = storeOf(100, 200_000, () => {
+    stepCount += 1;
+  });
+  const reads = Array.from({ length: 20 }, () => reader.range(ALL).then(() => stepCount));
+  const firstEnd = Math.min(...(await Promise.all(reads)));
+  assert.ok(firstEnd < stepCount / 3, `the first read ended at step ${firstEnd} of ${stepCount}`);
 });
