@@ -97,3 +97,19 @@ test('a group that has failed is named by a drain, and does not block it', async
   await hosts.run(hosts.host(2).node.drain());
   assert.match(hosts.logLines.join('\n'), /groups that have failed are ignored \(1, such as .*bad/);
 });
+
+test('a group that was migrated without its faulty host still needs its quorum', async () => {
+  const { hosts, group, deploy, failsAtOnce } = await start(faulty);
+  await deploy(upperCase, [1, 2]);
+  await failsAtOnce(group('bad', 3).query(null));
+  hosts.machine(3).running?.process.stall(10_000);
+  await hosts.advance(5000);
+  // These writes keep the group awake until host 3 has caught up.
+  for (let second = 0; second < 10; second += 1) {
+    await hosts.run(group('bad').propose('a'));
+    await hosts.advance(1000);
+  }
+  hosts.crash(1, false);
+  const draining = hosts.host(2).node.drain({ timeoutMs: 1000 });
+  await assert.rejects(hosts.run(draining), { code: 'TIMEOUT', message: /would lose their quorum .*bad/ });
+});

@@ -144,3 +144,32 @@ test('a host that hangs is named, and a drain that is aborted blocks no other', 
   await assert.rejects(hosts.run(draining), /cancelled/);
   await drain(cluster, 1);
 });
+
+test('a write that differs is found if its group has hibernated while the host with that write was restarting', async () => {
+  const cluster = await startFilled(3);
+  const { hosts } = cluster;
+  const waitUntilReady = (): Promise<void> => hosts.until(() => hosts.host(3).node.health().ready, 'readiness');
+  await cluster.deploy(release(1, 1, '!'), [3]);
+  await waitUntilReady();
+  await cluster.write('y', '0');
+  await hosts.advance(300);
+  await hosts.stop(3);
+  await cluster.asleep();
+  await hosts.run(hosts.launch(3, release(1, 1, '!'), hosts.ids));
+  await waitUntilReady();
+  await assert.rejects(drain(cluster, 2), { code: 'MEMBERSHIP', message: /host 3 are fenced/ });
+});
+
+test('a drain that fails does not withdraw the permission of another drain of the same host', async () => {
+  const { hosts } = await startFilled(5);
+  const { node, parts } = hosts.running.find((host) => !host.node.isLeader()) ?? assert.fail();
+  const { reporter } = parts.node.raft.runtime;
+  const first = node.drain({ timeoutMs: 60_000 });
+  await hosts.until(() => reporter.drain !== 'none', 'the request');
+  const other = hosts.running.find((host) => host.node !== node && !host.node.isLeader()) ?? assert.fail();
+  hosts.crash(other.node.nodeId, false);
+  await assert.rejects(hosts.run(node.drain({ timeoutMs: 10_000 })), { code: 'TIMEOUT' });
+  await hosts.restart(other.node.nodeId);
+  await hosts.run(first);
+  assert.equal(reporter.drain, 'granted');
+});

@@ -103,7 +103,7 @@ type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>;
 /** JSON has no raw line feed. */
 const VERDICT_SEPARATOR = '\nverdict:';
 
-/** Takes the place of the verdict before the stuck work. Release 0.3.0 reads it as that of a trusted replica. */
+/** Written if a replica has stuck work but no verdict. Release 0.3.0 reads it as the verdict `trusted`. */
 const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":false,"backup":null,"source":null}';
 
 export const stuckWorkSchema: Schema<StuckWork> = is.object<StuckWork>({

@@ -4,7 +4,7 @@ import type { NodeId } from 'zlayer-consensus';
 import type { Catalogue } from '../catalogue/catalogue.ts';
 import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
 
-/** What a host that has responded says about itself. The sets hold the IDs of groups. */
+/** The state that a host has reported. The sets contain group IDs. */
 export interface HostFacts {
   readonly phase: 'starting' | 'running' | 'stopping';
   readonly failedMigrations: ReadonlySet<number>;
@@ -28,13 +28,13 @@ const OBSTACLES = {
 
 type Condition = 'running' | keyof typeof OBSTACLES;
 
-/** A host that is only `silent` may still serve the others, so it is no evidence that a quorum is already lost. */
+/** The conditions in which a replica cannot vote. `silent` is not one, because other hosts may still reach that host. */
 const ABSENT: readonly Condition[] = ['down', 'failed', 'lost'];
 
 /** With fewer replicas, no quorum survives the loss of one. */
 export const REDUNDANT_REPLICAS_MIN = 3;
 
-/** A list of groups follows the text. */
+/** The effect of a stop on a group. The caller appends the names of the affected groups to `text`. */
 export interface StopEffect {
   readonly isBlocking: boolean;
   readonly text: string;
@@ -64,7 +64,7 @@ export function effectOfStop(catalogue: Catalogue, facts: Facts, record: GroupRe
   return null;
 }
 
-/** Says why a group takes no writes already; `null` if it may. */
+/** Returns the note for a group that is already unavailable; otherwise `null`. */
 export function outageOf(catalogue: Catalogue, facts: Facts, record: GroupRecord): string | null {
   const configs = votersOf(catalogue, record).map((voters) =>
     voters.map((replica) => conditionOf(catalogue, facts, record, replica)),

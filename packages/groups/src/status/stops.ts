@@ -42,14 +42,14 @@ interface StopsDeps {
   readonly diverged: DivergedGroups;
 }
 
-/** `HostFacts` as they are sent, and what is to be compared. */
+/** The wire form of `HostFacts`, with the groups that a drain must compare. */
 interface StopReport {
   readonly phase: HostFacts['phase'];
   readonly failedMigrations: readonly number[];
   readonly failed: readonly number[];
   readonly incomplete: readonly number[];
   readonly uncompared: readonly number[];
-  /** Of the replicas that this process has started. */
+  /** Lists only kinds of which this process has started a replica. */
   readonly kindsWithoutChecksum: readonly string[];
 }
 
@@ -108,7 +108,9 @@ interface Comparisons {
 
 export class Stops implements HostStops {
   readonly #deps: StopsDeps;
-  /** The calls of `drain`, by their deadlines, for which this host counts as stopping. One that succeeds stays. */
+  /** The calls of `drain` that are in progress or have succeeded. They share one permission of the catalogue's leader. */
+  #drainCount = 0;
+  /** The deadlines of the drains that have declared this host `stopping`. A successful drain is never removed. */
   readonly #declared = new Set<Deadline>();
   readonly #kindsWithoutChecksum = new Set<string>();
 
@@ -130,7 +132,7 @@ export class Stops implements HostStops {
     const isStopping = this.#declared.size > 0 || replicas.closing.aborted;
     return {
       phase: isStopping ? 'stopping' : readiness.isStarting ? 'starting' : 'running',
-      failedMigrations: [...replicas.failedMigrations],
+      failedMigrations: replicas.failedMigrations,
       failed: [...replicas.failures.keys()],
       incomplete: [...repair.unrepaired(), ...replicas.awake.keys()].filter((id) => log.lossMark(id) !== null),
       uncompared: replicas.uncompared(),
@@ -138,7 +140,7 @@ export class Stops implements HostStops {
     };
   }
 
-  /** It cannot ask the hosts, so it assumes that any two of them share a group. */
+  /** This check is synchronous and has no reports of the hosts, so it assumes that any two hosts share a group. */
   canStop({ members }: ClusterView, host: NodeId): boolean {
     const { state, replicationFactor } = this.#deps.catalogue;
     const holders = [...state.replicaCounts].flatMap(([id, count]) => (count > 0 ? id : []));
@@ -168,10 +170,11 @@ export class Stops implements HostStops {
     const { node, catalogue } = this.#deps;
     const { nodeId, logger } = node.env;
     const comparisons: Comparisons = { hosts: new Set(), groups: new Map() };
+    this.#drainCount += 1;
     try {
       await this.#waitUntilSafe(deadline, comparisons);
       await permission.request();
-      // That may have taken long. The reports must be recent, and this copy of the catalogue must have all groups.
+      // The wait for the permission may have been long, so check again with a current catalogue and new reports.
       await catalogue.sync(deadline);
       const notes = await this.#waitUntilSafe(deadline, comparisons);
       for (const note of notes) {
@@ -180,14 +183,15 @@ export class Stops implements HostStops {
       return notes;
     } catch (error) {
       this.#declared.delete(deadline);
-      if (this.#declared.size === 0 && node.stopped === null) {
+      this.#drainCount -= 1;
+      if (this.#drainCount === 0 && node.stopped === null) {
         permission.withdraw();
       }
       throw error;
     }
   }
 
-  /** Resolves with the notes. This host has then been `stopping` since before it asked for the last reports. */
+  /** Resolves with the notes once the stop is safe, according to reports requested after this host declared `stopping`. */
   async #waitUntilSafe(deadline: Deadline, comparisons: Comparisons): Promise<string[]> {
     const { node } = this.#deps;
     const { nodeId, timers, random, config } = node.env;
@@ -345,7 +349,7 @@ export class Stops implements HostStops {
       const report = isOwn ? this.report() : await replicas.network.callHost(host, STOP_REPORT, null, limit);
       return { ...report, isOlderRelease: false };
     } catch (error) {
-      // The version alone is no evidence: it is the oldest one until the host has connected to this one.
+      // Both conditions are needed to detect 0.3.0: `protocolOf` also returns 3 for a host that has not connected yet.
       if (!isUnknownMethod(error) || node.clusterVersion.protocolOf(host) >= SINCE_PROTOCOL) {
         throw error;
       }
@@ -364,7 +368,7 @@ export class Stops implements HostStops {
   }
 }
 
-/** The rule of the leader's `drainRefusal`, on reports that are more recent than the leader's. */
+/** Describes the replicas that differ, except fenced ones on `host`. The leader's `drainRefusal` uses older reports. */
 function differenceIn(reports: Reports, host: NodeId): string | null {
   const ids = [...reports].flatMap(([id, { disputes }]) =>
     disputes.some(({ isFenced }) => id !== host || !isFenced) ? id : [],

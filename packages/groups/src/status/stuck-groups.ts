@@ -14,7 +14,7 @@ import type { StuckGroup } from './status.ts';
 
 export interface StuckReport {
   readonly count: number;
-  /** Those with the lowest IDs. */
+  /** Up to `LISTED_MAX` groups, sorted by ID. */
   readonly first: readonly { readonly id: number; readonly work: StuckWork }[];
 }
 
@@ -38,7 +38,7 @@ export function ownStuckGroups({ log }: Pick<MonitorDeps, 'log'>): StuckReport {
   return { count: log.stuckWork.size, first: first.map(([id, work]) => ({ id, work })) };
 }
 
-/** A host of 0.3.0 has none. Its response shows that, whereas its version is unknown until it connects to this host. */
+/** Returns an empty report for a host of 0.3.0, which lacks the method. */
 export async function fetchStuckGroups(deps: MonitorDeps, host: NodeId, limit: TimeLimit): Promise<StuckReport> {
   if (host === deps.node.env.nodeId) {
     return ownStuckGroups(deps);
@@ -90,7 +90,7 @@ export function countDeadLetters({ log }: MonitorDeps): Map<string, number> {
   return counts;
 }
 
-/** The actions of a node, with the further argument `group`. */
+/** The dead-letter actions of a node, with the additional argument `group`. */
 export function groupDeadLetterActions(
   apiOf: (name: GroupName) => OperatorApi['deadLetters'],
 ): Extension['actions'] & object {
