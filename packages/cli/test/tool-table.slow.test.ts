@@ -14,7 +14,9 @@ import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { copySnapshot } from '../../consensus/src/features/offline/backup.ts';
 import { PAGE, PROBES } from '../../consensus/src/features/operations/operations-service.ts';
+import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
 import { ROUTES } from '../../consensus/src/features/operations/routes.ts';
+import { ClusterClient } from '../src/cluster-client.ts';
 import { runCli } from '../src/run-cli.ts';
 import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 
@@ -73,9 +75,9 @@ function run(line: string): Promise<CommandResult> {
   return runCommand(words.map((word) => word.replace('@', directory)));
 }
 
-async function get(path: string): Promise<string> {
+async function request(path: string, method = 'GET'): Promise<string> {
   return await (
-    await fetch(`http://${peers[0]}/raft${path}`, { headers: { authorization: `Bearer ${TOKEN}` } })
+    await fetch(`http://${peers[0]}/raft${path}`, { method, headers: { authorization: `Bearer ${TOKEN}` } })
   ).text();
 }
 
@@ -149,6 +151,35 @@ describe('the table of tools', () => {
     }
   });
 
+  test('the reports of the other offline functions say that they cover the catalogue', async () => {
+    const own = join(directory, '1');
+    assert.ok((await offline.inspectStorage({ directory: own })).isCatalogue);
+    assert.ok((await offline.compareStorages({ directories: [own] })).storages[0]?.isCatalogue);
+    assert.ok((await offline.recoverQuorum({ directory: own, nodeId: 1, dryRun: true })).isCatalogue);
+  });
+
+  test('can-stop fails if the status of the leader is that of release 0.3.0', async (t) => {
+    const { status } = ClusterClient.prototype;
+    t.mock.method(ClusterClient.prototype, 'status', async function (this: ClusterClient) {
+      const { isCatalogue: _isCatalogue, ...older } = await status.call(this);
+      return older;
+    });
+    const { code, errors } = await run('can-stop --id 2 URL');
+    assert.deepEqual([code, errors.includes('cannot check the groups')], [1, true]);
+  });
+
+  test('a host exports the metrics of every alert that applies to it', async () => {
+    const texts = hosts.map(({ parts }) => prometheusText(parts.node.raft));
+    const alerts = readRepositoryFile('examples/monitoring/alerts.yml').split('- alert: ').slice(1);
+    const applicable = alerts.filter((alert) => cellOf(alert.slice(0, alert.indexOf('\n'))) !== 'n/a');
+    const names = matches(applicable.join(), /(zlayer_consensus_\w+)/g);
+    assert.deepEqual(
+      names.filter((name) => !texts.join().includes(name)),
+      // These hosts do not use TLS.
+      ['zlayer_consensus_certificate_remaining_days'],
+    );
+  });
+
   test('verify checks a backup of groups, and notices a damaged or missing file', async () => {
     assert.match((await run('verify @/groups')).output, /2 groups, intact/);
     const flip = (path: string): void =>
@@ -167,9 +198,13 @@ describe('the table of tools', () => {
   });
 
   test('the routes and the metrics of the alerts cover the groups, or say that they do not', async () => {
-    assert.equal(JSON.parse(await get('/status')).isCatalogue, true);
-    assert.equal(JSON.parse(await get('/groups')).stuckCount, 2);
-    assert.match(await get('/metrics'), /^zlayer_consensus_effects_dead\S* 2$/m);
+    assert.equal(JSON.parse(await request('/status')).isCatalogue, true);
+    assert.equal(JSON.parse(await request('/actions/buildSnapshot', 'POST')).isCatalogue, true);
+    for (const path of PROBES) {
+      assert.equal((await fetch(`http://${peers[0]}${path}`)).status, 200, path);
+    }
+    assert.equal(JSON.parse(await request('/groups')).stuckCount, 2);
+    assert.match(await request('/metrics'), /^zlayer_consensus_effects_dead\S* 2$/m);
     assert.match((await run('groups status URL')).output, /wallet\/a +1 dead letter/);
   });
 

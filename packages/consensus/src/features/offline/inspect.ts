@@ -17,6 +17,7 @@ import { type RecoveryNote, readRecoveryNote } from './new-cluster.ts';
 import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
 import {
   analyze,
+  catalogueMark,
   findOwningPackage,
   findStorage,
   listIssues,
@@ -79,6 +80,8 @@ export interface LogStatus {
 /** The result of `inspectStorage`. */
 export interface StorageReport {
   readonly directory: string;
+  /** Set for a host of groups. The report then describes only its catalogue. */
+  readonly isCatalogue?: true;
   /** True if a node is running on the directory, so that the report may already be out of date. */
   readonly isInUse: boolean;
   readonly identity: StoreIdentity;
@@ -158,6 +161,7 @@ export async function inspectStorage(options: InspectOptions): Promise<StorageRe
     const { lastLogId } = scan.log;
     return {
       directory: paths.directory,
+      ...(await catalogueMark(paths)),
       isInUse,
       identity,
       hardState,

@@ -39,6 +39,7 @@ import {
 } from './new-cluster.ts';
 import { OFFLINE_OPTIONS, type OfflineOptions, ProgressTracker } from './progress.ts';
 import {
+  catalogueMark,
   findStorage,
   listIssues,
   listLogCorruption,
@@ -66,6 +67,8 @@ export interface CompareOptions extends OfflineOptions {
 /** One data directory in a comparison. */
 export interface ComparedStorage {
   readonly directory: string;
+  /** Set for a host of groups. The comparison then covers only its catalogue. */
+  readonly isCatalogue?: true;
   /** True if a node is running on the directory, so that it may have more entries by now. */
   readonly isInUse: boolean;
   readonly identity: StoreIdentity;
@@ -150,6 +153,8 @@ export interface RecoverQuorumReport {
   readonly plan: RecoverQuorumPlan;
   /** False after a dry run, or if `confirm` returned false. */
   readonly isDone: boolean;
+  /** Set for a host of groups. The recovery then covers only its catalogue. */
+  readonly isCatalogue?: true;
 }
 
 const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
@@ -194,6 +199,7 @@ async function describeSurvivor(paths: StoragePaths, options: OfflineOptions): P
   const scan = await LogView.use(paths.log, isInUse, (view) => scanSurvivor(paths, view, options));
   return {
     directory: paths.directory,
+    ...(await catalogueMark(paths)),
     isInUse,
     identity: scan.identity,
     end: scan.end,
@@ -236,9 +242,10 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
   checkOptions('recoverQuorum', options, RECOVER_OPTIONS);
   const paths = await findStorage(options.directory);
+  const mark = await catalogueMark(paths);
   if (options.dryRun === true) {
     const isInUse = await isDirectoryInUse(paths.directory);
-    return { plan: (await prepare(paths, isInUse, options)).plan, isDone: false };
+    return { plan: (await prepare(paths, isInUse, options)).plan, isDone: false, ...mark };
   }
   const lock = await lockDirectory(paths.directory);
   try {
@@ -263,7 +270,7 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
         await writeVerdict(verdictFile(paths, identity), null);
       }
     }
-    return { plan, isDone: isConfirmed };
+    return { plan, isDone: isConfirmed, ...mark };
   } finally {
     await lock.release();
   }

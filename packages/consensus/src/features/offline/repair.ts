@@ -81,7 +81,8 @@ function findOtherMember(member: NodeId, own: NodeId, nodes: ReadonlyMap<NodeId,
 
 /**
  * Lets a stopped node vote normally although it may have lost entries. **This can lose acknowledged writes**; see
- * `ConsensusNode.acceptLogLoss`, which does the same on a running node.
+ * `ConsensusNode.acceptLogLoss`, which does the same on a running node. On a host of groups, this function covers only the
+ * catalogue.
  * @throws StorageError if the directory is in use, or cannot be read or written
  * @throws ProtocolError if the node has lost no entries
  */

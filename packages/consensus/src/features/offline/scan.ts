@@ -135,6 +135,11 @@ export async function findOwningPackage({ directory }: StoragePaths): Promise<'s
   return (await listDirectory(directory))?.includes('db-node') === true ? 'sqlite' : null;
 }
 
+/** Returns the field that marks a report on the directory of a host. */
+export async function catalogueMark(paths: StoragePaths): Promise<{ readonly isCatalogue?: true }> {
+  return (await findOwningPackage(paths)) === 'groups' ? { isCatalogue: true } : {};
+}
+
 /** @throws StorageError if the directory is that of a host, whose snapshots contain none of its groups */
 export function rejectBackupOfHost(directory: string): void {
   if (existsSync(join(directory, 'groups', 'journal'))) {

@@ -71,7 +71,10 @@ async function callMethod<Name extends AdminMethod>(
 ): Promise<object> {
   const request = is.validate(METHODS[method].request, fields);
   const result = await node.raft.runtime.server.handleAction(caller, method, request, options);
-  return method === 'replaceState' || method === 'drain' ? result : {};
+  const body = method === 'replaceState' || method === 'drain' ? result : {};
+  const isHost = node.raft.runtime.extensions.current.host !== undefined;
+  const coversGroups = method === 'drain' || method === 'acceptLogLoss';
+  return isHost && !coversGroups ? { ...body, isCatalogue: true } : body;
 }
 
 function readRoute(run: Route['run']): Route {
