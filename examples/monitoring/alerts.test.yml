@@ -189,4 +189,4 @@ tests:
           - exp_labels: { cluster: orders, effect: mail, severity: warning }
             exp_annotations:
               summary: In orders, 2 effects 'mail' have used up their attempts.
-              action: Run zlayer-consensus dead-letters list, remove the cause, and then retry or discard them.
+              action: Run zlayer-consensus dead-letters list, remove the cause, and then retry or discard them. On hosts, groups status names the groups.
