@@ -1,7 +1,7 @@
 /**
  * Serves `watchQueries`, the long poll that carries all watches of a client. Nothing is kept for a client between polls.
- * Instead, each result has a tag, which the client sends back. A tag of another process makes the query wait for a
- * linearizable read, so that a client that changes its node never goes back.
+ * Instead, each result has a tag, which the client sends back. If another process issued that tag, this node performs
+ * a linearizable read before it responds, so that a client that switches nodes never receives an older result.
  */
 
 import { whenAborted } from '../../base/abort.ts';
