@@ -1,7 +1,7 @@
 /**
  * Runs real applications on a plain file and on three nodes of zlayer-sqlite: their first migration, one that rebuilds a
- * referenced table, concurrent work, a rolling restart, and `kill -9` of the leader. docs/reference/platforms.md has the
- * results, and the folder `fixtures` has each application's configuration.
+ * referenced table, concurrent work, a rolling restart, and `kill -9` of the leader. docs/reference/other-software.md
+ * has the results, and the folder `fixtures` has each application's configuration.
  */
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
