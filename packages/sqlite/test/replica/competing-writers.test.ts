@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { Random } from '../../../../test/support/random.ts';
+import { SOLE_WRITER_MS } from '../../src/replica/write-token.ts';
 import { type Sql, sql } from '../../src/sql/sql.ts';
 import { applyAll, applyUntil, openNodes, type SharedLogNode } from './shared-log.ts';
 
@@ -78,6 +79,26 @@ describe('statements on nodes that compete for the write token', () => {
       assert.deepEqual(valuesOf(nodes[0]).toSorted(), [...sent.keys()].toSorted());
     });
   }
+});
+
+test('a node requests a turn in advance only if another one has recently written', async (t) => {
+  const nodes = await openNodes(t, 2, 100);
+  const [own, other] = nodes;
+  assert.ok(other !== undefined);
+  const countEntriesOfTwoWrites = async (): Promise<number> => {
+    const { logLength } = own;
+    await applyUntil(nodes, own.send(insert(1)).done);
+    await applyUntil(nodes, own.send(insert(2)).done);
+    own.advance(1);
+    await applyAll(nodes);
+    return own.logLength - logLength;
+  };
+  own.advance(SOLE_WRITER_MS);
+  assert.equal(await countEntriesOfTwoWrites(), 2);
+  await applyUntil(nodes, other.send(insert(0)).done);
+  assert.equal(await countEntriesOfTwoWrites(), 3);
+  own.advance(SOLE_WRITER_MS);
+  assert.equal(await countEntriesOfTwoWrites(), 2);
 });
 
 test('a node that is 250 ms from the log gets its turns, although the other node is next to it', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Delays writing other nodes' batches to the file, because each appended commit empties SQLite's page caches.
- * While another node keeps writing, its batches are verified immediately but buffered. They are flushed when this
+ * They are verified immediately but buffered. They are flushed when this
  * process needs the file, or after a short delay for the benefit of other programs.
  *
  * The library considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
