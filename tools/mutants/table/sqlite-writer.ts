@@ -61,6 +61,19 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/sqlite/test/replica/write-token.test.ts',
   },
+  {
+    name: 'sqlite-handover-by-lost-batch',
+    bug: 'A batch that has lost still hands the lease over, and so takes it from the node that has won.',
+    origin: 'docs/internals/sqlite.md: only an accepted batch hands the lease over',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/write-token.ts',
+        search: "} else if (outcome === 'accepted') {",
+        replace: '} else {',
+      },
+    ],
+    test: 'packages/sqlite/test/replica/lease-handover.test.ts',
+  },
   simulated('sqlite-shared-failure-fails-others', ['crash']),
   simulated('sqlite-shared-rollback-does-not-wait'),
   simulated('sqlite-shared-reader-sees-pending'),

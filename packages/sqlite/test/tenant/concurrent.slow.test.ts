@@ -4,6 +4,8 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { ConsensusError } from 'zlayer-consensus';
 import { sql } from '../../src/index.ts';
+import { decodeEnvelope } from '../../src/replica/envelope.ts';
+import { TransactionQueue } from '../../src/replica/transaction-queue.ts';
 import { CONFIG, Shops } from './support.ts';
 
 const ROUNDS = Number(process.env['TENANT_ROUNDS'] ?? 4);
@@ -64,4 +66,14 @@ test('concurrent async transactions of several tenants are serial, on all hosts 
   }
   assert.ok(acknowledged.size > TENANTS.length * CALLERS * ROUNDS);
   t.diagnostic(`${acknowledged.size} acknowledged, ${notApplied.size} not applied`);
+});
+
+test('a tenant asks for no handover of the lease, because its host stops without withdrawing', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  const apply = t.mock.method(TransactionQueue.prototype, 'applyInSteps');
+  await database.transactionAsync(async (transaction) => transaction.run(sql`INSERT INTO item VALUES (1, 'a')`));
+  const flags = apply.mock.calls.map((call) => decodeEnvelope(call.arguments[0]).wantsLease);
+  assert.deepEqual(new Set(flags), new Set([false]));
 });
