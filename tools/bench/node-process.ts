@@ -1,13 +1,11 @@
 /** Runs one node, served over HTTP. The parent process controls it by RPC; the load is generated in this process. */
 
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { type ConsensusNode, ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
-import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
-import { MemStorage } from 'zlayer-consensus/storage/memory';
+import { type CreatedNode, createNode } from 'zlayer-consensus';
+import { FileLogStore } from 'zlayer-consensus/storage/files';
 import { serveRpc } from '../shared/rpc.ts';
 import { type Allocations, countAllocations } from './support/allocations.ts';
 import { slowDown } from './support/disk.ts';
+import { runSchedule } from './support/fixed-rate.ts';
 import {
   type KvRequest,
   type KvResponse,
@@ -27,42 +25,36 @@ import { startWatchers } from './support/watchers.ts';
 const CATCH_UP_TIMEOUT_MS = 60_000;
 
 let kv = kvInMemory();
-const server = createServer();
-let stopService = async (): Promise<void> => undefined;
 let endWatchers = async (): Promise<void> => undefined;
-let started: ConsensusNode<KvRequest, KvResponse> | null = null;
+let started: CreatedNode<KvRequest, KvResponse> | null = null;
 let memCluster: MemCluster | null = null;
 let stopCounting = (): Allocations => ({ heapBytes: 0, fullCollections: 0, cpuUs: 0 });
 
-/** The server listens first, because the node needs its address. */
-async function start({ nodeId, ...setup }: NodeMethods['start']['params']): Promise<NodeMethods['start']['result']> {
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject);
-    server.listen(0, '127.0.0.1', resolve);
-  });
-  // Safe: the server listens on a TCP port.
-  const { port } = server.address() as AddressInfo;
-  const address = `127.0.0.1:${port}`;
-  const startedMs = performance.now();
-  const { directory, config = {} } = setup;
-  const storage = directory === undefined ? new MemStorage() : await openDurableStorage({ directory });
+/** Starts the node as an application does. It does not wait for the other nodes. */
+async function start({
+  nodeId,
+  addresses,
+  ...setup
+}: NodeMethods['start']['params']): Promise<NodeMethods['start']['result']> {
+  const address = addresses[nodeId - 1] ?? '';
   kv = setup.objects === undefined ? kvInMemory(setup.applyMs) : kvOfObjects(setup.objects);
   if (setup.slowDiskOf === nodeId) {
-    slowDown(storage.logStore);
+    slowDown(FileLogStore.prototype);
   }
-  started = await new ConsensusNodeBuilder<KvRequest, KvResponse>(nodeId, address)
-    .withConfig(config)
-    .buildWith(storage, kv.stateMachine, new HttpNetwork());
-  const startMs = performance.now() - startedMs;
+  started = await createNode({
+    id: nodeId,
+    address,
+    peers: addresses,
+    directory: setup.directory,
+    config: setup.config,
+    stateMachine: kv.stateMachine,
+    logger: { debug() {}, info() {}, warn() {}, error: console.error },
+  });
   started.onQuery((_view, key: string) => kv.get(key));
-  const service = raftService(started.raft);
-  server.on('request', service);
-  service.attach(server);
-  stopService = () => service.close();
-  return { address, startMs };
+  return { address };
 }
 
-function node(): ConsensusNode<KvRequest, KvResponse> {
+function node(): CreatedNode<KvRequest, KvResponse> {
   if (started === null) {
     throw new Error('the node has not been started');
   }
@@ -93,21 +85,17 @@ function status(): NodeStatus {
 async function stop(): Promise<null> {
   await started?.shutdown();
   await memCluster?.close();
-  await stopService();
-  server.close();
-  server.closeAllConnections();
   return null;
 }
 
 serveRpc<NodeMethods>({
   start,
   stop,
-  async bootstrap() {
-    await node().bootstrap();
-    return null;
-  },
-  async 'add-voter'({ nodeId, address }) {
-    await node().addVoter(nodeId, address);
+  async lead() {
+    await node().ready;
+    if (!node().isLeader()) {
+      await node().transferLeadership(node().nodeId);
+    }
     return null;
   },
   async 'add-learner'({ nodeId, address }) {
@@ -139,6 +127,11 @@ serveRpc<NodeMethods>({
     return null;
   },
   read: ({ keys, load }) => runLoad(reader(keys), load),
+  'propose-on-schedule'({ bytes, keys, schedule }) {
+    const nextRequest = requestSource(bytes, keys);
+    return runSchedule(() => node().propose(nextRequest()), schedule);
+  },
+  'read-on-schedule': ({ keys, schedule }) => runSchedule(reader(keys), schedule),
   async 'propose-until-done'({ bytes }) {
     await proposeUntilDone(node(), requestSource(bytes));
     return null;

@@ -3,9 +3,23 @@ import { type Client, createClient } from '@libsql/client/http';
 import type { Pool } from 'pg';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { startPostgresql } from '../peers/postgresql.ts';
-import { loadFigure, plainFigure } from '../support/figure.ts';
+import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
+import {
+  CALLS_PER_SECOND,
+  compareAtFixedRate,
+  type FixedRateSystem,
+  runSchedule,
+  type Schedule,
+} from '../support/fixed-rate.ts';
 import { type LoadOptions, runLoad } from '../support/load.ts';
-import { alternate, chosenCases, chosenLevels, runLength, type Scenario } from '../support/scenario.ts';
+import {
+  alternate,
+  chosenCases,
+  chosenLevels,
+  runLength,
+  type Scenario,
+  type ScenarioSettings,
+} from '../support/scenario.ts';
 import { startCluster } from './sqlite.ts';
 import { FIRST_ROWS, type Operation, rowId, rowValues } from './sqlite-table.ts';
 
@@ -18,6 +32,15 @@ const CASES = [
   { name: 'insert', levels: [1, CALLERS_MAX] },
   { name: 'transaction', levels: [1, 16] },
 ] as const;
+
+const FIXED_RATE_CASES = CASES.map(({ name }) => ({ name: `${CALLS_PER_SECOND}/s ${name}`, operation: name }));
+
+const POSTGRESQL_SCHEMA = 'CREATE TABLE t (id BIGSERIAL PRIMARY KEY, v TEXT, n INT); CREATE INDEX tn ON t (n)';
+
+/** A single statement, so that it does not warm up the processes. */
+const INSERT_FIRST_ROWS = `INSERT INTO t (v, n) VALUES ${Array.from({ length: FIRST_ROWS }, (_, row) => rowValues(row))
+  .map(([v, n]) => `('${v}', ${n})`)
+  .join(', ')}`;
 
 function libsqlOperations(client: Client): Operations {
   const insert = (number: number) => ({ sql: 'INSERT INTO t (v, n) VALUES (?, ?)', args: rowValues(number) });
@@ -61,15 +84,46 @@ function postgresqlOperations(pool: Pool): Operations {
   };
 }
 
+/** Measures the first calls of new servers. PostgreSQL's standbys accept no writes, and their reads may be stale. */
+async function measureAtFixedRate(
+  settings: ScenarioSettings,
+  { name, operation }: (typeof FIXED_RATE_CASES)[number],
+): Promise<Figure[]> {
+  await using cleanup = new AsyncDisposableStack();
+  let count = 0;
+  const remote = (operations: Operations) => (schedule: Schedule) =>
+    runSchedule(() => operations[operation](++count), schedule);
+  const { pool } = cleanup.use(await startPostgresql(CALLERS_MAX));
+  await pool.query(`${POSTGRESQL_SCHEMA}; ${INSERT_FIRST_ROWS}`);
+  const systems: FixedRateSystem[] = [{ name: 'PostgreSQL', callers: [remote(postgresqlOperations(pool))] }];
+  for (const access of ['embedded', '@libsql/client']) {
+    for (const [place, nodeCount] of Object.entries({ leader: 1, 'all nodes': 3 })) {
+      const addresses = await freeAddresses(nodeCount);
+      const cluster = cleanup.use(await startCluster({}, addresses));
+      const clients = addresses.map((address) => createClient({ url: `http://${address}`, concurrency: CALLERS_MAX }));
+      await clients[0]?.execute(INSERT_FIRST_ROWS);
+      const callers =
+        access === 'embedded'
+          ? cluster.callers(operation).slice(0, nodeCount)
+          : clients.map(libsqlOperations).map(remote);
+      systems.push({ name: `${access}, ${place}`, callers });
+    }
+  }
+  return await compareAtFixedRate(settings, name, systems);
+}
+
 export const sqlitePostgresql: Scenario = {
   name: 'sqlite-postgresql',
   title: 'embedded and through @libsql/client, beside PostgreSQL with quorum commit; CPU time of the callers',
   async *measure(settings) {
+    for (const each of chosenCases(settings, FIXED_RATE_CASES)) {
+      yield* await measureAtFixedRate(settings, each);
+    }
     await using postgresql = await startPostgresql(CALLERS_MAX);
     const [address = ''] = await freeAddresses(1);
-    await using cluster = await startCluster({}, { remote: { address } });
+    await using cluster = await startCluster({}, [address]);
     const client = createClient({ url: `http://${address}`, concurrency: CALLERS_MAX });
-    await postgresql.pool.query('CREATE TABLE t (id BIGSERIAL PRIMARY KEY, v TEXT, n INT); CREATE INDEX tn ON t (n)');
+    await postgresql.pool.query(POSTGRESQL_SCHEMA);
 
     let count = 0;
     const remote = (operations: Operations) => (operation: Operation, load: LoadOptions) =>

@@ -2,12 +2,17 @@
 import { type Database, type DatabaseOptions, openDatabase, sql } from 'zlayer-sqlite';
 import { withStore } from '../../../packages/sqlite/test/backup/store-option.ts';
 import { serveRpc } from '../../shared/rpc.ts';
+import { runSchedule, type Schedule, type TimedCall } from '../support/fixed-rate.ts';
 import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 import { type Operation, rowId, rowValues } from './sqlite-table.ts';
 
 export type SqliteMethods = {
   /** Node 1 responds once it is the leader. */
   readonly open: { readonly params: DatabaseOptions; readonly result: null };
+  readonly schedule: {
+    readonly params: { readonly operation: Operation; readonly schedule: Schedule };
+    readonly result: readonly TimedCall[];
+  };
 } & Readonly<Record<Operation, { readonly params: LoadOptions; readonly result: LoadResult }>>;
 
 let database: Database;
@@ -41,6 +46,10 @@ serveRpc<SqliteMethods>({
       await database.node.transferLeadership(1);
     }
     return null;
+  },
+  schedule({ operation, schedule }) {
+    const call = { insert, read, transaction: transact }[operation];
+    return runSchedule(() => call(++count), schedule);
   },
   insert: (load) => runLoad(() => insert(++count), load),
   read: (load) => runLoad(() => read(++count), load),

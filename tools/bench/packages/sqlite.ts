@@ -12,6 +12,7 @@ import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
 import { makeScratch } from '../support/disk.ts';
 import type { Figure } from '../support/figure.ts';
+import type { FixedRateSystem } from '../support/fixed-rate.ts';
 import { type LoadOptions, type LoadResult, runLoad } from '../support/load.ts';
 import {
   chosenCases,
@@ -32,12 +33,14 @@ const CALLERS = { leader: [1], follower: [2], 'all nodes': [1, 2, 3] };
 interface Cluster extends AsyncDisposable {
   /** Divides the callers among the nodes `ids`. The latencies are those of the slowest node. */
   readonly load: (ids: readonly number[], operation: Operation, all: LoadOptions) => Promise<LoadResult>;
+  /** Returns a caller in each node's process, the leader's first. */
+  readonly callers: (operation: Operation) => FixedRateSystem['callers'];
 }
 
-/** Starts three nodes. Node 1 is the leader, and gets `leaderOptions` in addition to `options`. */
+/** Starts three nodes. Node 1 is the leader. The first nodes serve remote SQL at `sqlAddresses`. */
 export async function startCluster(
   options: Partial<DatabaseOptions> = {},
-  leaderOptions: Partial<DatabaseOptions> = {},
+  sqlAddresses: readonly string[] = [],
 ): Promise<Cluster> {
   const [peers, scratch] = [await freeAddresses(3), await makeScratch()];
   const nodes = peers.map((address, index) => {
@@ -54,14 +57,19 @@ export async function startCluster(
   });
   await Promise.all(
     nodes.map(({ id, address, rpc }) => {
-      const own = { id, address, peers, directory: join(scratch.directory, `${id}`), ...(id === 1 && leaderOptions) };
-      return rpc.call('open', { ...options, ...own }, CALL_TIMEOUT_MS);
+      const own = { id, address, peers, directory: join(scratch.directory, `${id}`) };
+      const sqlAddress = sqlAddresses[id - 1];
+      return rpc.call(
+        'open',
+        { ...options, ...own, ...(sqlAddress !== undefined && { remote: { address: sqlAddress } }) },
+        CALL_TIMEOUT_MS,
+      );
     }),
   );
   const load: Cluster['load'] = async (ids, operation, all) => {
     const share = { ...all, inFlight: Math.ceil(all.inFlight / ids.length) };
-    const callers = nodes.filter(({ id }) => ids.includes(id));
-    const results = await Promise.all(callers.map(({ rpc }) => rpc.call(operation, share, CALL_TIMEOUT_MS)));
+    const chosen = nodes.filter(({ id }) => ids.includes(id));
+    const results = await Promise.all(chosen.map(({ rpc }) => rpc.call(operation, share, CALL_TIMEOUT_MS)));
     return results.reduce((a, b) => ({
       ...(a.p99Ms > b.p99Ms ? a : b),
       operations: a.operations + b.operations,
@@ -69,7 +77,13 @@ export async function startCluster(
       cpuUs: a.cpuUs + b.cpuUs,
     }));
   };
-  return Object.assign(cleanup.move(), { load });
+  const callers: Cluster['callers'] = (operation) =>
+    nodes.map(
+      ({ rpc }) =>
+        (schedule) =>
+          rpc.call('schedule', { operation, schedule }, CALL_TIMEOUT_MS),
+    );
+  return Object.assign(cleanup.move(), { load, callers });
 }
 
 export const sqlite: Scenario = {
@@ -134,7 +148,7 @@ export const sqliteRemote: Scenario = {
   title: 'requests over Hrana to the leader of three processes; CPU time of the client',
   async *measure(settings) {
     const [address = ''] = await freeAddresses(1);
-    await using cluster = await startCluster({}, { remote: { address } });
+    await using cluster = await startCluster({}, [address]);
     await cluster.load(CALLERS.leader, 'insert', { inFlight: 64, length: { operations: FIRST_ROWS } });
     let count = 0;
     const integer = (value: number) => ({ type: 'integer', value: `${value}` });

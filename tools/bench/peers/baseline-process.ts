@@ -8,6 +8,7 @@ import { constants, openSync, write, writeFileSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { serveRpc } from '../../shared/rpc.ts';
+import { runSchedule } from '../support/fixed-rate.ts';
 import { runLoad } from '../support/load.ts';
 import type { MemberMethods } from './systems.ts';
 
@@ -117,7 +118,7 @@ serveRpc<Omit<MemberMethods, 'offer' | 'propose-until-done'>>({
     [isLeader, others] = [nodeId === 1, addresses.slice(1)];
     const address = addresses[nodeId - 1] ?? '';
     await once(createServer({ noDelay: true }, follow).listen(parseAddress(address)), 'listening');
-    return { address, startMs: 0 };
+    return { address };
   },
   async propose({ bytes, load }) {
     writeBatcher ??= writer(await connectAll(), bytes);
@@ -126,6 +127,14 @@ serveRpc<Omit<MemberMethods, 'offer' | 'propose-until-done'>>({
   async read({ load }) {
     readBatcher ??= reader(await connectAll());
     return await runLoad(readBatcher, load);
+  },
+  async 'propose-on-schedule'({ bytes, schedule }) {
+    writeBatcher ??= writer(await connectAll(), bytes);
+    return await runSchedule(writeBatcher, schedule);
+  },
+  async 'read-on-schedule'({ schedule }) {
+    readBatcher ??= reader(await connectAll());
+    return await runSchedule(readBatcher, schedule);
   },
   async status() {
     const { user, system } = process.cpuUsage();

@@ -6,6 +6,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BusyError } from 'zlayer-consensus';
 import { serveRpc } from '../../shared/rpc.ts';
+import { runSchedule } from '../support/fixed-rate.ts';
 import { keyOf } from '../support/key-value.ts';
 import { offer, runLoad } from '../support/load.ts';
 import type { MemberMethods } from './systems.ts';
@@ -77,10 +78,12 @@ serveRpc<MemberMethods>({
       createInterface({ input: child.stderr }).on('line', (line) => line.includes('ready to serve') && resolve());
     });
     session = connect(clientUrl, { maxSessionMemory: 1024 });
-    return { address, startMs: 0 };
+    return { address };
   },
   propose: (params) => runLoad(caller(params), params.load),
   read: ({ keys, load }) => runLoad(caller({ keys }), load),
+  'propose-on-schedule': (params) => runSchedule(caller(params), params.schedule),
+  'read-on-schedule': ({ keys, schedule }) => runSchedule(caller({ keys }), schedule),
   offer: (params) => offer(caller(params), params.load),
   async 'propose-until-done'({ bytes }) {
     const put = caller({ keys: 1, bytes }, '200m');

@@ -9,7 +9,10 @@ import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import type { NodeMethods, NodeStatus } from '../support/node-methods.ts';
 
 /** The RPC methods that the members of every system serve. */
-export type MemberMethods = Pick<NodeMethods, 'propose' | 'read' | 'offer' | 'propose-until-done'> & {
+export type MemberMethods = Pick<
+  NodeMethods,
+  'propose' | 'read' | 'offer' | 'propose-until-done' | 'propose-on-schedule' | 'read-on-schedule'
+> & {
   readonly start: {
     readonly params: { nodeId: number; directory: string; addresses: readonly string[]; clientAddress: string };
     readonly result: NodeMethods['start']['result'];
@@ -33,7 +36,7 @@ export const OURS: System = {
   open: (directory) => HttpCluster.open(3, { directory, config: ONE_SECOND }),
 };
 
-/** Replication without Raft, as an upper bound for Node.js. It supports only closed-loop loads. */
+/** Replication without Raft, as an upper bound for Node.js. It supports neither overload nor failover. */
 export const BASELINE: System = {
   ...peer('bare Node.js', () => fork(new URL('baseline-process.ts', import.meta.url))),
   isForwarding: false,

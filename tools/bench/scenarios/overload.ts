@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { findPeers, type System, withCluster } from '../peers/systems.ts';
 import { type Figure, plainFigure, type Target } from '../support/figure.ts';
 import { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
@@ -73,7 +74,8 @@ function withBothLoads(loadCase: Omit<Case, 'isFromLeader'>): Case[] {
 function withLearner(setup: NodeSetup): System['open'] {
   return async (directory) => {
     const { nodes, leader } = await HttpCluster.open(3, { ...setup, directory });
-    const learner = await NodeHandle.start(4, { ...setup, directory: join(directory, 'node-4') });
+    const addresses = [...nodes.map(({ address }) => address), ...(await freeAddresses(1))];
+    const learner = await NodeHandle.start(4, { ...setup, addresses, directory: join(directory, 'node-4') });
     await leader.call('add-learner', { nodeId: learner.nodeId, address: learner.address });
     return new HttpCluster([...nodes, learner]);
   };

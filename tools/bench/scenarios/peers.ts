@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BASELINE, findPeers, OURS, type System, withCluster } from '../peers/systems.ts';
 import { makeScratch, measureDisk } from '../support/disk.ts';
 import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
+import { CALLS_PER_SECOND, compareAtFixedRate, type FixedRateSystem, type Schedule } from '../support/fixed-rate.ts';
 import type { HttpCluster, NodeHandle } from '../support/http-cluster.ts';
 import { HOT_KEYS } from '../support/key-value.ts';
 import type { LoadOptions } from '../support/load.ts';
@@ -26,6 +27,13 @@ const CASES = [
   { name: 'read', method: 'read', on: 'leader', bytes: 256, levels: [1, 16, 256] },
 ] as const;
 
+const FIXED_RATE_CASES = [
+  { name: `${CALLS_PER_SECOND}/s write, leader`, method: 'propose-on-schedule', isSpread: false },
+  { name: `${CALLS_PER_SECOND}/s write, all nodes`, method: 'propose-on-schedule', isSpread: true },
+  { name: `${CALLS_PER_SECOND}/s read, leader`, method: 'read-on-schedule', isSpread: false },
+  { name: `${CALLS_PER_SECOND}/s read, all nodes`, method: 'read-on-schedule', isSpread: true },
+] as const;
+
 /**
  * V8 optimizes per-batch code only after tens of thousands of batches, for which a slow machine needs more than this
  * time. The Go systems need no warm-up.
@@ -43,7 +51,7 @@ const FAILURES = [
   { name: 'lost machine (SIGSTOP)', inject: (leader: NodeHandle) => leader.freeze() },
 ] as const;
 
-/** The time that a new cluster gets to open all its connections before its leader fails. */
+/** The time that a new cluster gets to open all its connections. */
 const SETTLE_MS = 1000;
 
 type Case = (typeof CASES)[number];
@@ -52,6 +60,9 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   const systems = [OURS, ...findPeers()];
   if (systems.length === 1) {
     throw new Error('no other Raft implementation was found; install etcd (Debian: etcd-server) or Go');
+  }
+  for (const each of chosenCases(settings, FIXED_RATE_CASES)) {
+    yield* await measureAtFixedRate(settings, [...systems, BASELINE], each);
   }
   for (const each of chosenCases(settings, CASES)) {
     const scratch = await makeScratch();
@@ -91,6 +102,29 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
   for (const { name, system, inject } of chosenCases(settings, failovers)) {
     yield plainFigure(name, 'ms', await repeat(settings.repeats, () => failover(system, inject)));
   }
+}
+
+/** Measures the first calls of a new cluster of each system. All calls use one key, which is written first. */
+async function measureAtFixedRate(
+  settings: ScenarioSettings,
+  systems: readonly System[],
+  { name, method, isSpread }: (typeof FIXED_RATE_CASES)[number],
+): Promise<Figure[]> {
+  await using cleanup = new AsyncDisposableStack();
+  const { directory } = cleanup.adopt(await makeScratch(), (scratch) => scratch.remove());
+  const measured: FixedRateSystem[] = [];
+  for (const system of systems.filter(({ isForwarding }) => isForwarding || !isSpread)) {
+    const cluster = cleanup.adopt(await system.open(join(directory, system.name)), (opened) => opened.kill());
+    const request = { bytes: 256, keys: 1 };
+    await cluster.leader.call('propose-on-schedule', { ...request, schedule: [Date.now()] });
+    const callers = (isSpread ? cluster.nodes : [cluster.leader]).map(
+      (node) => (schedule: Schedule) => node.call(method, { ...request, schedule }),
+    );
+    cleanup.defer(() => cluster.assertSameLeader());
+    measured.push({ name: system.name, callers });
+  }
+  await sleep(SETTLE_MS);
+  return await compareAtFixedRate(settings, name, measured);
 }
 
 async function measureAlternately(

@@ -37,15 +37,15 @@ export async function measureDisk(bytes: number, durationMs: number): Promise<Lo
 const SYNC_MS = 10;
 const BYTES_PER_MS = 4000;
 
-/** Simulates a slow disk: each append takes at least 10 ms, and throughput is limited to 4 MB/s. */
-export function slowDown(store: LogStore): void {
-  const append = store.append.bind(store);
+/** Simulates a slow disk for the stores of a class: each append takes at least 10 ms, and throughput is limited to 4 MB/s. */
+export function slowDown(prototype: LogStore): void {
+  const { append } = prototype;
   let busyUntilMs = 0;
-  store.append = async (entries) => {
+  prototype.append = async function (entries) {
     const nowMs = performance.now();
     const bytes = entries.reduce((sum, { payload }) => sum + payload.byteLength, 0);
     busyUntilMs = Math.max(busyUntilMs, nowMs) + bytes / BYTES_PER_MS;
-    await Promise.all([append(entries), sleep(busyUntilMs - nowMs + SYNC_MS)]);
+    await Promise.all([append.call(this, entries), sleep(busyUntilMs - nowMs + SYNC_MS)]);
   };
 }
 

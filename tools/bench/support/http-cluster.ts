@@ -3,6 +3,7 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { freeAddresses } from '../../../test/support/free-addresses.ts';
 import { RpcClient } from '../../shared/rpc.ts';
 import type { LoadResult } from './load.ts';
 import type { NodeMethods, NodeSetup, NodeStatus } from './node-methods.ts';
@@ -15,21 +16,18 @@ const CALL_TIMEOUT_MS = 3_600_000;
 interface StartedNode {
   readonly nodeId: number;
   readonly address: string;
-  readonly startMs: number;
 }
 
 export class NodeHandle {
   readonly nodeId: number;
   readonly address: string;
-  /** The startup time of the node, excluding that of its process. */
-  readonly startMs: number;
   readonly #child: ChildProcess;
   readonly #rpc: RpcClient<NodeMethods>;
 
-  /** Starts a node in a new process. The node is uninitialized unless its directory already contains data. */
+  /** Starts a node in a new process. It may not be a member yet. */
   static async start(
     nodeId: number,
-    setup: NodeSetup = {},
+    setup: Omit<NodeMethods['start']['params'], 'nodeId'>,
     child: ChildProcess = fork(NODE_PROCESS),
   ): Promise<NodeHandle> {
     const rpc = new RpcClient<NodeMethods>(child);
@@ -37,12 +35,11 @@ export class NodeHandle {
     return new NodeHandle(child, rpc, { nodeId, ...started });
   }
 
-  private constructor(child: ChildProcess, rpc: RpcClient<NodeMethods>, { nodeId, address, startMs }: StartedNode) {
+  private constructor(child: ChildProcess, rpc: RpcClient<NodeMethods>, { nodeId, address }: StartedNode) {
     this.#child = child;
     this.#rpc = rpc;
     this.nodeId = nodeId;
     this.address = address;
-    this.startMs = startMs;
   }
 
   /** @throws Error if the call failed or the process exited */
@@ -92,16 +89,13 @@ export class HttpCluster {
     { directory, ...setup }: NodeSetup = {},
     spawn?: () => ChildProcess,
   ): Promise<HttpCluster> {
-    const nodes: NodeHandle[] = [];
-    for (let nodeId = 1; nodeId <= size; nodeId += 1) {
-      const storage = directory === undefined ? {} : { directory: join(directory, `node-${nodeId}`) };
-      nodes.push(await NodeHandle.start(nodeId, { ...setup, ...storage }, spawn?.()));
-    }
-    const cluster = new HttpCluster(nodes);
-    await cluster.leader.call('bootstrap', null);
-    for (const { nodeId, address } of nodes.slice(1)) {
-      await cluster.leader.call('add-voter', { nodeId, address });
-    }
+    const addresses = await freeAddresses(size);
+    const starts = addresses.map((_, at) => {
+      const storage = directory === undefined ? {} : { directory: join(directory, `node-${at + 1}`) };
+      return NodeHandle.start(at + 1, { ...setup, ...storage, addresses }, spawn?.());
+    });
+    const cluster = new HttpCluster(await Promise.all(starts));
+    await cluster.leader.call('lead', null);
     return cluster;
   }
 
@@ -129,11 +123,16 @@ export class HttpCluster {
     const before = await this.#cpuUs();
     const result = await on.call(method, params);
     const cpuUs = (await this.#cpuUs()) - before;
+    await this.assertSameLeader();
+    return { ...result, cpuUs };
+  }
+
+  /** @throws Error if the first node is no longer the leader */
+  async assertSameLeader(): Promise<void> {
     const { isLeader } = await this.leader.call('status', null);
     if (!isLeader) {
       throw new Error('the leader changed under load');
     }
-    return { ...result, cpuUs };
   }
 
   async close(): Promise<void> {

@@ -2,6 +2,7 @@
 import type { ConsensusConfig } from 'zlayer-consensus';
 import type { LocalIdentity } from 'zlayer-consensus/ports';
 import type { Allocations } from './allocations.ts';
+import type { Schedule, TimedCall } from './fixed-rate.ts';
 import type { LoadOptions, LoadResult, OfferOptions, OfferResult } from './load.ts';
 
 export interface NodeSetup {
@@ -44,14 +45,20 @@ interface WriteLoad {
   readonly load: LoadOptions;
 }
 
+/** See `runSchedule`. */
+interface ScheduledMethod {
+  readonly params: { readonly bytes: number; readonly keys: number; readonly schedule: Schedule };
+  readonly result: readonly TimedCall[];
+}
+
 export type NodeMethods = {
-  /** `startMs` is the startup time of the node, excluding that of its process. */
+  /** `addresses` are those of all members, in the order of their IDs. */
   readonly start: {
-    readonly params: NodeSetup & { readonly nodeId: number };
-    readonly result: { readonly address: string; readonly startMs: number };
+    readonly params: NodeSetup & { readonly nodeId: number; readonly addresses: readonly string[] };
+    readonly result: { readonly address: string };
   };
-  readonly bootstrap: VoidMethod<null>;
-  readonly 'add-voter': VoidMethod<Member>;
+  /** Waits until the cluster has formed, and makes this node its leader. */
+  readonly lead: VoidMethod<null>;
   /** Waits until the learner has caught up. */
   readonly 'add-learner': VoidMethod<Member>;
   /** Runs a closed-loop load of proposals of `bytes` bytes that cycle through `keys` keys. */
@@ -79,6 +86,8 @@ export type NodeMethods = {
     readonly params: { readonly keys: number; readonly load: LoadOptions };
     readonly result: LoadResult;
   };
+  readonly 'propose-on-schedule': ScheduledMethod;
+  readonly 'read-on-schedule': ScheduledMethod;
   /** Retries one proposal until it is acknowledged. */
   readonly 'propose-until-done': VoidMethod<{ readonly bytes: number }>;
   readonly snapshot: { readonly params: null; readonly result: { readonly sizeBytes: number } };

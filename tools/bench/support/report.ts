@@ -9,7 +9,7 @@ import type { ScenarioOutcome } from './run-scenario.ts';
 import type { Scenario, ScenarioSettings } from './scenario.ts';
 
 const COLUMNS = ['figure', 'median', 'unit', 'min - max', 'CPU us/op', 'p50 ms', 'p99 ms', 'target'];
-const WIDTHS = [46, 9, 7, 19, 9, 8, 8, 17];
+const WIDTHS = [60, 9, 7, 19, 9, 8, 8, 17];
 
 /** Formats the title of a scenario and the column headings. */
 export function tableHeading(name: string, title: string): string {

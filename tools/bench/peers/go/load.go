@@ -89,3 +89,20 @@ func openLoop(operation func() error, l load) any {
 	defer counting.Unlock()
 	return map[string]any{"done": len(ms), "rejected": rejected, "failed": failed + waiting, "seconds": msSince(start) / 1000, "p99Ms": percentile(ms, .99)}
 }
+
+// The equivalent of runSchedule in ../../support/fixed-rate.ts.
+func runSchedule(operation func() error, schedule []int64) (any, error) {
+	calls, failures := make([]map[string]float64, len(schedule)), make([]error, len(schedule))
+	var callers sync.WaitGroup
+	for at, dueAtMs := range schedule {
+		callers.Go(func() {
+			due := time.UnixMilli(dueAtMs)
+			time.Sleep(time.Until(due))
+			startDelayMs := msSince(due)
+			failures[at] = operation()
+			calls[at] = map[string]float64{"startDelayMs": startDelayMs, "latencyMs": msSince(due)}
+		})
+	}
+	callers.Wait()
+	return calls, errors.Join(failures...)
+}

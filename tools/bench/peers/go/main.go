@@ -28,6 +28,7 @@ type params struct {
 	Bytes     int
 	Keys      uint64
 	Load      load
+	Schedule  []int64
 }
 
 // The same as the library's default `proposeTimeoutMs`.
@@ -43,15 +44,20 @@ func handle(method string, p params) (any, error) {
 	key := func() string { return fmt.Sprintf("key-%08d", count.Add(1)%max(1, p.Keys)) }
 	value := strings.Repeat("v", max(0, p.Bytes-len(key())))
 	put := func() error { return started.put(key(), value, callTimeout) }
+	get := func() error { return started.get(key()) }
 	var err error
 	switch method {
 	case "start":
 		started, err = map[string]func(params) (member, error){"hashicorp": startHashicorp, "etcd": startEtcd}[os.Args[1]](p)
-		return map[string]any{"address": p.Addresses[p.NodeID-1], "startMs": 0}, err
+		return map[string]any{"address": p.Addresses[p.NodeID-1]}, err
 	case "propose":
 		return closedLoop(put, p.Load)
 	case "read":
-		return closedLoop(func() error { return started.get(key()) }, p.Load)
+		return closedLoop(get, p.Load)
+	case "propose-on-schedule":
+		return runSchedule(put, p.Schedule)
+	case "read-on-schedule":
+		return runSchedule(get, p.Schedule)
 	case "offer":
 		return openLoop(put, p.Load), nil
 	case "propose-until-done":
