@@ -84,13 +84,21 @@ export class Forwarder {
       try {
         return await leader.request(encoded, { signal: call.signal });
       } catch (error) {
+        if (
+          method === 'transferLeadership' &&
+          options.signal?.aborted !== true &&
+          this.#hasTransferred(call, request)
+        ) {
+          return null;
+        }
         throw this.#onNoResponse(method, call, options, error);
       } finally {
         this.#inFlight.delete(call);
         peers.release(leaderId);
       }
     });
-    return unwrapResponse(method, response, leaderNode.addr).result;
+    // Safe: only a transfer can end without a response, and its result is empty.
+    return response === null ? ({} as ResponseOf<Name>) : unwrapResponse(method, response, leaderNode.addr).result;
   }
 
   /** Like `call`, for a client. An unreachable leader is reported as `NOT_LEADER`: another node may reach it. */
@@ -164,6 +172,16 @@ export class Forwarder {
         call.abort(new IndeterminateError(`node ${call.leaderId} is no longer the leader and did not respond`));
       }
     }
+  }
+
+  /**
+   * True if this node has seen the requested transfer succeed. The former leader responds only after it has heard from its
+   * successor, which may be later than `#abortCallsToOthers` allows.
+   */
+  #hasTransferred(call: LeaderCall, request: object): boolean {
+    const { leaderId } = this.#deps.group.leaderHint();
+    const wanted = 'id' in request ? request.id : undefined;
+    return leaderId !== null && leaderId !== call.leaderId && (wanted === undefined || wanted === leaderId);
   }
 
   /** Records a call that got no response, and returns the error for its caller. */

@@ -346,6 +346,16 @@ describe('removing members', () => {
     await cluster.node(3).wait().currentLeader(leader.nodeId);
     assert.deepEqual(cluster.node(3).leader(), { id: leader.nodeId, address: leader.address });
   });
+
+  for (const to of [2, 3, null]) {
+    test(`a follower's transfer to ${to ?? 'any voter'} succeeds before the former leader has heard of it`, async (t) => {
+      const cluster = await startCluster(t, { ids: [1, 2, 3] });
+      const { currentTerm } = cluster.node(1).metrics();
+      cluster.hub.filter((envelope, { term }) => (envelope.to === 1 && term > currentTerm ? 'drop' : 'deliver'));
+      await cluster.node(2).transferLeadership(to);
+      assert.ok((to === null ? [2, 3] : [to]).includes(cluster.node(2).leaderId() ?? 0));
+    });
+  }
 });
 
 describe('a lost store', () => {
