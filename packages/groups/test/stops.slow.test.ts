@@ -92,6 +92,22 @@ test('groups with two replicas and kinds without checksums are named, and block 
   assert.match(hosts.logLines.join('\n'), /fewer than three replicas.*shop.*without checksums are not compared: shop/s);
 });
 
+test('checksums of different methods prove nothing, so the drain fails and names the group', async () => {
+  const plain = release(1, 1).kinds.shop;
+  let instanceCount = 0;
+  const shop: typeof plain = {
+    async instantiate(host, replica) {
+      const instance = await plain.instantiate(host, replica);
+      const checksum = { method: `method-${++instanceCount}`, value: '0', sizeBytes: 1 };
+      Object.defineProperty(instance.stateMachine, 'checksum', { value: async () => checksum });
+      return instance;
+    },
+  };
+  const hosts = await TestHosts.start({ kinds: { shop } });
+  await hosts.run(hosts.host(1).group('shop', 'a').propose('x'));
+  await assert.rejects(drain({ hosts }, 1), { code: 'TIMEOUT', message: /have not been compared \(1, such as .*shop/ });
+});
+
 test('a write that differs stops the drain of a host without that group, but not that of the fenced host', async () => {
   const cluster = await startFilled(5);
   const placed = hostsOf(cluster, '0');
