@@ -4,7 +4,9 @@ import type { GroupId, SharedLog } from '../log/shared-log.ts';
 
 export class WakeTimes {
   readonly #atMs = new Map<GroupId, number>();
-  /** No time is earlier than this, so that most calls of `takeDue` need no scan. */
+  /** The groups that `collectDue` has moved out of `#atMs`, in that order. */
+  readonly #due = new Set<GroupId>();
+  /** No time is earlier than this, so that most calls of `collectDue` need no scan. */
   #earliestMs = Number.POSITIVE_INFINITY;
 
   constructor(log: SharedLog) {
@@ -15,6 +17,7 @@ export class WakeTimes {
   }
 
   set(group: GroupId, atMs: number | null): void {
+    this.#due.delete(group);
     if (atMs === null) {
       this.#atMs.delete(group);
     } else {
@@ -23,26 +26,32 @@ export class WakeTimes {
     }
   }
 
-  /** Directly after `takeDue` with the same time: true if that has left a group that is due. */
-  hasDue(wallMs: number): boolean {
-    return this.#earliestMs <= wallMs;
+  get hasDue(): boolean {
+    return this.#due.size > 0;
   }
 
-  /** Removes and returns up to `maxCount` groups whose time is `wallMs` or earlier. */
-  takeDue(wallMs: number, maxCount: number): readonly GroupId[] {
-    const due: GroupId[] = [];
+  /** Marks the groups as due whose time is `wallMs` or earlier. */
+  collectDue(wallMs: number): void {
     if (wallMs < this.#earliestMs) {
-      return due;
+      return;
     }
     this.#earliestMs = Number.POSITIVE_INFINITY;
     for (const [group, atMs] of this.#atMs) {
-      if (atMs <= wallMs && due.length < maxCount) {
-        due.push(group);
+      if (atMs <= wallMs) {
+        this.#due.add(group);
         this.#atMs.delete(group);
       } else {
         this.#earliestMs = Math.min(this.#earliestMs, atMs);
       }
     }
-    return due;
+  }
+
+  /** Removes and returns the first group that is due, or `null`. */
+  takeDue(): GroupId | null {
+    for (const group of this.#due) {
+      this.#due.delete(group);
+      return group;
+    }
+    return null;
   }
 }
