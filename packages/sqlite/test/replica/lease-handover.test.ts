@@ -158,7 +158,7 @@ describe('a handover of the write lease', () => {
 
 describe('a node that closes while it waits for the lease', () => {
   for (const order of ['before', 'after']) {
-    test(`delays nobody if its withdrawal reaches the log just ${order} a handover`, async (t) => {
+    test(`does not delay other writers if its withdrawal reaches the log just ${order} a handover`, async (t) => {
       const { holder, next, third, open, waiting } = await openContended(t);
       const closed = Promise.all([next.drain(), assert.rejects(waiting.done, /closing/)]);
       await setImmediate();
