@@ -40,6 +40,8 @@ const CONFIG: Partial<ConsensusConfig> = Object.freeze({
   snapshotLogsSinceLast: 40,
   maxInSnapshotLogToKeep: 5,
   snapshotChunkBytes: 4096,
+  // The workloads do not retry, so a slow machine must not cause `BUSY`.
+  maxQueueDelayMs: 60_000,
 });
 
 export async function startDurableNode(options: DurableNodeOptions): Promise<DurableNode> {
