@@ -35,16 +35,16 @@ export class MembershipState {
   }
 
   /**
-   * True if this store is a voter in the effective or the committed membership. A removal counts only once committed.
+   * True if this store is a voter in the committed membership or any later one. A removal counts only once committed.
+   * After a restart the commit index may be old, so any of them may be the last one that the cluster has committed.
    */
   isVoter(id: NodeId, instanceId: string): boolean {
-    const memberships = [this.effective.membership, this.#committed.membership];
-    return memberships.some((membership) => isVotingStore(membership, id, instanceId));
+    return [this.#committed, ...this.#uncommitted].some(({ membership }) => isVotingStore(membership, id, instanceId));
   }
 
   /** Like `isVoter`, but ignores the instance ID. */
   hasVoter(id: NodeId): boolean {
-    return isVoter(this.effective.membership, id) || isVoter(this.#committed.membership, id);
+    return [this.#committed, ...this.#uncommitted].some(({ membership }) => isVoter(membership, id));
   }
 
   /** Records the membership of an appended entry. Throws a `RangeError` unless it is newer than the effective one. */

@@ -16,6 +16,7 @@
 
 import { endOfTerm, withLossMark } from '../hard-state.ts';
 import { compareLogIds, isSameLogId, type LogId, type NodeId } from '../ids.ts';
+import { isJoint } from '../membership/membership.ts';
 import type { HeartbeatRequest } from '../message.ts';
 import { isMajority, isQuorum } from '../quorum.ts';
 import type { Core } from '../state.ts';
@@ -43,10 +44,20 @@ export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): b
 /**
  * True for the only voter of a cluster if it has certainly lost a write. No other voter would check its log, and the lost
  * entries may even have added voters. It must not campaign until a leader refills it or an operator accepts the loss.
+ *
+ * That includes the only new voter of a joint configuration, which may have completed the change and then committed alone.
  */
 export function isSoleVoterWithLoss({ state }: Core): boolean {
   const { configs } = state.membership.effective.membership;
-  return state.hardState.lostUpTo?.isConfirmed === true && isQuorum(configs, (id) => id === state.nodeId);
+  return state.hardState.lostUpTo?.isConfirmed === true && isQuorum(configs.slice(-1), (id) => id === state.nodeId);
+}
+
+/**
+ * True if this node must grant no vote, because an old voter of a joint configuration would win without the entries that
+ * this node has committed alone. Outside a joint configuration, a candidate can only be a voter that the lost entries added.
+ */
+export function withholdsVote(core: Core): boolean {
+  return isSoleVoterWithLoss(core) && isJoint(core.state.membership.effective.membership);
 }
 
 /** Compares a heartbeat of the current leader with this node's log, and sets or lowers the loss mark. */
