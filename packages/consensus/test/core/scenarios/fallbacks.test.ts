@@ -40,3 +40,26 @@ describe('§7 a node uses the configuration of an installed snapshot', () => {
     assert.deepEqual(node.core.state.membership.effective.membership, membership);
   });
 });
+
+test("a former candidate does not commit entries that it has verified only against an earlier term's leader", () => {
+  const node = new SoloCore({ voters: [1, 2, 3] });
+  node.receive(2, appendRequest(1, { entries: entriesOf([1, 1]) }));
+  node.receive(2, { type: 'timeout-now', term: 1 });
+  node.receive(3, appendRequest(2, { prevLogId: logId(1, 1), commitIndex: 2 }));
+  assert.equal(node.core.commitIndex, 1);
+});
+
+test('a write after a snapshot has replaced a longer log does not report the discarded entries as durable', () => {
+  const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1, 1, 1] });
+  node.receiveSnapshot(2, { term: 2, epoch: 1, meta: snapshotMeta(logId(2, 2), [1, 2, 3]) });
+  node.receive(3, heartbeatRequest(3));
+  assert.equal(node.core.durableIndex, 2);
+});
+
+test('§5.2 each message of the leader restarts the whole randomized election timeout', () => {
+  const node = new SoloCore({ voters: [1, 2, 3] }, { random: () => 0.5 });
+  const timeoutMs = node.core.deadlineMs;
+  node.nowMs = 900;
+  node.receive(2, heartbeatRequest(1));
+  assert.equal(node.core.deadlineMs, 900 + timeoutMs);
+});

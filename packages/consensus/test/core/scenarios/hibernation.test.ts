@@ -5,6 +5,7 @@ import { logId, type NodeId } from '../../../src/core/ids.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, heartbeatRequest } from '../../support/core-kit.ts';
 import type { TestNode } from '../../support/core-node.ts';
+import { SoloCore } from '../../support/solo-core.ts';
 
 function elected(voters: readonly NodeId[] = [1, 2, 3], canHibernate = true): CoreCluster {
   const cluster = new CoreCluster({ voters, options: { canHibernate, leaseReads: true } });
@@ -106,6 +107,13 @@ describe('a follower that receives `hibernate`', () => {
     cluster.node(2).receive(1, { type: 'hibernate', term, last: logId(term, last.index + 1) });
     assert.deepEqual(hibernatingIds(cluster), []);
     assert.ok(cluster.node(2).core.state.promisedUntilMs > cluster.clock.nowMs);
+  });
+
+  test("commits nothing if its log has the length of the leader's, but another last term", () => {
+    const node = new SoloCore({ voters: [1, 2, 3], logTerms: [1, 1] }, { canHibernate: true });
+    node.receive(2, heartbeatRequest(2));
+    node.receive(2, { type: 'hibernate', term: 2, last: logId(2, 2) });
+    assert.deepEqual([node.core.commitIndex, node.core.isHibernating], [0, false]);
   });
 
   test('ignores it unless it is a replica of a host', () => {

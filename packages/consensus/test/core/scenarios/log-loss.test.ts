@@ -90,6 +90,13 @@ describe('a vote with a loss mark', () => {
     assert.equal(roleOf(campaign(LOG, [[2, endOfTerm(3)]], node).core), 'leader');
   });
 
+  test('does not count for the leader of an earlier term', () => {
+    const node = new SoloCore(LOG);
+    node.becomeLeader();
+    node.receive(2, heartbeatRequest(4));
+    assert.equal(roleOf(campaign(LOG, [[2, endOfTerm(4)]], node).core), 'candidate');
+  });
+
   test('does not let a pre-vote succeed, so no term is wasted', () => {
     const node = new SoloCore(LOG);
     node.tickAt(5000);
@@ -183,6 +190,13 @@ describe('a leader whose follower reports a loss mark', () => {
     assert.equal(appendsTo(effects, 2).length, 1);
     assert.deepEqual(node.progressOf(2).recovery, { id: 7, upTo: logId(1, 1) });
     assert.deepEqual(effectsOf(report(node), 'peer-recovering'), []);
+  });
+
+  test('bounds the loss by its whole log, because it may not know yet which entries are committed', () => {
+    const node = new SoloCore(LOG);
+    node.becomeLeader();
+    node.receive(2, heartbeatResponse(3, { epoch: node.progressOf(2).epoch, recoveryId: 7 }));
+    assert.deepEqual(node.progressOf(2).recovery, { id: 7, upTo: logId(3, 4) });
   });
 
   test('does not count its earlier acknowledgements towards a commit', () => {

@@ -267,3 +267,14 @@ describe('the snapshot inbox', () => {
     );
   });
 });
+
+test('a chunk of an earlier term does not continue a transfer with the same epoch and snapshot ID', async () => {
+  const receiver = new Receiver();
+  const header = headerOf('s', 8);
+  await receiver.send({ header, offsetBytes: 0, bytes: bytesOf(4) });
+  receiver.refusal = { type: 'snapshot-response', term: 3, epoch: 0, matchIndex: 0 };
+  const earlier = { ...header, offer: { ...header.offer, term: 2 } };
+  const response = await receiver.send({ header: earlier, offsetBytes: 4, bytes: bytesOf(4) });
+  assert.deepEqual(response, { type: 'snapshot-settled', message: receiver.refusal });
+  assert.equal(receiver.stored.get('s')?.length, 4);
+});
