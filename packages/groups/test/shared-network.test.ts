@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
-import type { Message, PeerConnection } from 'zlayer-consensus/ports';
-import { heartbeatRequest, heartbeatResponse } from '../../consensus/test/support/core-kit.ts';
+import type { Message, PeerConnection, PeerRequest } from 'zlayer-consensus/ports';
+import { appendRequest, heartbeatRequest, heartbeatResponse } from '../../consensus/test/support/core-kit.ts';
 import { FakeTime } from '../../consensus/test/support/fake-time.ts';
 import { SeededRandom } from '../../testing/src/seeded-random.ts';
 import { SharedNetwork } from '../src/replicas/shared-network.ts';
@@ -12,12 +13,18 @@ const RPC_TIMEOUT_MS = 1000;
 class TwoHosts {
   readonly time = new FakeTime();
   readonly replies: ((message: Message) => void)[] = [];
+  /** The batches for which this returns true get no response. */
+  isStalled: (batch: PeerRequest) => boolean = () => false;
   readonly #random = new SeededRandom(1);
   sender: SharedNetwork = this.start(1);
   readonly receiver: SharedNetwork = this.start(2);
 
   start(id: number): SharedNetwork {
     const request: PeerConnection['request'] = async (batch, { signal }) => {
+      if (this.isStalled(batch)) {
+        await once(signal, 'abort');
+        throw signal.reason;
+      }
       return { type: 'ok', body: await (id === 1 ? this.receiver : this.sender).handle(id, batch, signal) };
     };
     return new SharedNetwork({
@@ -57,5 +64,18 @@ for (const earlier of ['replica', 'process']) {
     }
     await hosts.time.advance(RPC_TIMEOUT_MS);
     assert.deepEqual(current.events, [heartbeatResponse(1, { verifiedIndex: 1 })]);
+  });
+}
+
+for (const respondsToHeartbeats of [true, false]) {
+  test(`a batch that times out is ${respondsToHeartbeats ? 'no loss while its host responds' : 'a loss if its host is silent'}`, async () => {
+    const hosts = new TwoHosts();
+    const { connection, events } = hosts.connect();
+    hosts.isStalled = ({ isUrgent }) => !isUrgent || !respondsToHeartbeats;
+    connection.send(appendRequest(1));
+    await hosts.time.advance(0.8 * RPC_TIMEOUT_MS);
+    connection.send(heartbeatRequest(1));
+    await hosts.time.advance(0.4 * RPC_TIMEOUT_MS);
+    assert.equal(events.length, respondsToHeartbeats ? 0 : 1);
   });
 }

@@ -179,10 +179,10 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/heartbeat.ts',
-        search: '    if (verifiedIndex <= progress.matchIndex) {',
+        search: '    if (verifiedIndex > progress.matchIndex) {',
         replace:
           '    if (progress.inflights.isFull && progress.nextIndex <= core.state.log.purged.index) return;\n' +
-          '    if (verifiedIndex <= progress.matchIndex) {',
+          '    if (verifiedIndex > progress.matchIndex) {',
       },
       // The first patch alone changes nothing, because the step that purges the entry also starts the snapshot.
       {
