@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { NodeConfig } from '../../src/base/config.ts';
 import { withLossMark } from '../../src/core/hard-state.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { drive, FakeCluster } from '../support/fake-node.ts';
+import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 const ELECTION_TIMEOUT_MS = 600;
 
@@ -142,3 +142,52 @@ test('logs a transfer to the preferred voter that fails', async (t) => {
   assert.equal(cluster.leader.id, 1);
   await cluster.close();
 });
+
+test('doubles the wait between transfers to a preferred voter that keeps restarting, up to 200 election timeouts', async (t) => {
+  const cluster = await form({ 1: 2, 3: 3 });
+  t.after(() => cluster.close());
+  const { time } = cluster;
+  cluster.node(2).runtime.switches.set('elect', false);
+  await cluster.elected([3]);
+  for (const timeouts of [10, 20, 40, 80, 160, 200]) {
+    const startMs = time.nowMs();
+    await cluster.node(3).shutdown();
+    await cluster.elected([1]);
+    await cluster.restart(3);
+    await time.until(() => cluster.node(3).isLeader, 300 * ELECTION_TIMEOUT_MS);
+    assert.equal(Math.round((time.nowMs() - startMs) / ELECTION_TIMEOUT_MS), timeouts);
+  }
+});
+
+test('does not return to a preferred voter for 100 election timeouts if it has lost its quorum soon', async (t) => {
+  const cluster = await form({ 3: 2 });
+  t.after(() => cluster.close());
+  await cluster.elected([3]);
+  cluster.isolate(3);
+  await cluster.time.advance(4 * ELECTION_TIMEOUT_MS);
+  cluster.heal();
+  const { term } = cluster.leader.runtime.status;
+  await cluster.time.advance(90 * ELECTION_TIMEOUT_MS);
+  assert.equal(cluster.leader.runtime.status.term, term);
+  await cluster.elected([3]);
+});
+
+for (const [what, impair] of Object.entries({
+  draining: ({ leader }: FakeCluster) => leader.runtime.reporter.requestDrain(),
+  'far behind': ({ leader }: FakeCluster) => {
+    leader.stateMachine.gate.hold('apply');
+    watch(leader.propose('a'));
+  },
+})) {
+  test(`a leader that is ${what} transfers to its only successor despite a backoff`, async (t) => {
+    const cluster = await form({ 3: 2 });
+    t.after(() => cluster.close());
+    cluster.node(2).runtime.switches.set('elect', false);
+    const preferred = await cluster.elected([3]);
+    await drive(cluster.time, preferred.runtime.group.changes.transfer(1, { timeoutMs: 1000 }));
+    await cluster.time.advance(3 * ELECTION_TIMEOUT_MS);
+    assert.equal(cluster.leader.id, 1);
+    impair(cluster);
+    await cluster.time.until(() => preferred.isLeader, 3 * ELECTION_TIMEOUT_MS);
+  });
+}
