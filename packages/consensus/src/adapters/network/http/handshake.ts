@@ -157,6 +157,19 @@ export async function openStream({ config, peer, identity }: ConnectionDeps, sig
   }
 }
 
+/**
+ * Opens another stream to a peer that has one. It saves the round trips of the handshake, because the peer checks the
+ * identities in the upgrade too.
+ */
+export async function openSecondStream(
+  { config, peer, identity }: ConnectionDeps,
+  signal: AbortSignal,
+): Promise<Duplex> {
+  const own = identity();
+  const expected = { clusterName: own.clusterName, nodeId: peer.nodeId };
+  return (await upgrade({ config, addr: peer.addr, expected, signal }, envelopeTo(peer, own))).socket;
+}
+
 /** Requests the upgrade. The handshake has just succeeded, so a failure that is not a rejection points to a proxy. */
 export async function upgrade(attempt: Attempt, envelope: Envelope | null): Promise<Upgraded> {
   const explain = (reason: string): string =>

@@ -220,6 +220,16 @@ test('reports INDETERMINATE, not BUSY, if the error of an applied write is too l
   );
 });
 
+test('closes a half-open stream instead of an older one that the peer still uses', async (t) => {
+  const started = await start(t, { maxStreamsPerPeer: 2 });
+  const main = await openStream(started.addr, 3);
+  const closed = framesUntilClosed(await openStream(started.addr, 3));
+  await sendHeartbeat(main, started);
+  await openStream(started.addr, 3);
+  assert.match(await reasonOf(closed), /node 3 has opened a newer stream/);
+  await sendHeartbeat(main, started);
+});
+
 test('closes the oldest streams of a peer that keeps opening new ones, and still admits others', async (t) => {
   const started = await start(t, { maxStreams: 3, maxStreamsPerPeer: 2 });
   const first = await openStream(started.addr, 3);
