@@ -8,11 +8,16 @@
 
 import { ADDRCONFIG, type LookupAddress, lookup } from 'node:dns';
 import { isIP, type LookupFunction } from 'node:net';
-import type { Timers } from '../../../base/ports/clock.ts';
+import type { TimerHandle, Timers } from '../../../base/ports/clock.ts';
+import { withoutCaller } from '../../../base/system/async-context.ts';
+import { backgroundTimers } from '../../../base/system/system-ports.ts';
 import { parseAddress } from './peer-address.ts';
 
 /** A lookup is slow after this time. That is enough for a local resolver, and short compared with an election. */
 const SLOW_LOOKUP_MS = 50;
+
+/** Followers do not connect to each other, so without a refresh they would keep an old address until a failover. */
+const REFRESH_INTERVAL_MS = 15_000;
 
 /** Beyond this many names, the least recently used one without a listener is forgotten. */
 const HOSTS_MAX = 1000;
@@ -32,15 +37,20 @@ interface Host {
   addresses: LookupAddress[];
   inFlight: Lookup | null;
   readonly listeners: Set<() => void>;
+  /** Runs while there are listeners. */
+  refreshTimer: TimerHandle | null;
 }
 
 const hosts = new Map<string, Host>();
 
+/** The names that are due for a lookup in the background. Only the first is in flight, to leave the application a slot. */
+const refreshQueue = new Map<string, Host>();
+
 /**
- * Resolves the host of `address` in the background, unless it is already resolved. Calls `onChange` whenever a slow lookup
- * finds a new address, because connections may have tried the old one meanwhile. Returns a function that ends these calls.
+ * Keeps the host of `address` resolved in the background. Calls `onChange` whenever a refresh or a slow lookup finds a new
+ * address, because connections may have tried the old one meanwhile. Returns a function that ends both.
  */
-export function followHost(address: string, onChange: () => void): () => void {
+export function followHost(address: string, onChange: () => void, timers: Timers = backgroundTimers): () => void {
   const name = parseAddress(address)?.host;
   if (name === undefined || isIP(name) !== 0) {
     return () => undefined;
@@ -48,9 +58,43 @@ export function followHost(address: string, onChange: () => void): () => void {
   const host = hostNamed(name);
   host.listeners.add(onChange);
   if (host.addresses.length === 0 && host.inFlight === null) {
-    startLookup(name, host);
+    queueRefresh(name, host);
   }
-  return () => host.listeners.delete(onChange);
+  const schedule = (): TimerHandle =>
+    timers.setTimer(REFRESH_INTERVAL_MS, () => {
+      host.refreshTimer = schedule();
+      queueRefresh(name, host);
+    });
+  host.refreshTimer ??= withoutCaller(schedule);
+  return () => {
+    host.listeners.delete(onChange);
+    if (host.listeners.size === 0) {
+      host.refreshTimer?.cancel();
+      host.refreshTimer = null;
+    }
+  };
+}
+
+function queueRefresh(name: string, host: Host): void {
+  const isIdle = refreshQueue.size === 0;
+  refreshQueue.set(name, host);
+  if (isIdle) {
+    refreshNext();
+  }
+}
+
+/** A failed refresh keeps the last result. A connection that needs the name reports the error. */
+function refreshNext(): void {
+  for (const [name, host] of refreshQueue) {
+    if (host.listeners.size > 0 && host.inFlight === null) {
+      startLookup(name, host, { isRefresh: host.addresses.length > 0 }).waiters.add(() => {
+        refreshQueue.delete(name);
+        refreshNext();
+      });
+      return;
+    }
+    refreshQueue.delete(name);
+  }
 }
 
 /** Returns a `lookup` function for `net.connect`. */
@@ -74,7 +118,7 @@ export function lookupWith(timers: Timers): LookupFunction {
 }
 
 function hostNamed(name: string): Host {
-  const host = hosts.get(name) ?? { addresses: [], inFlight: null, listeners: new Set() };
+  const host = hosts.get(name) ?? { addresses: [], inFlight: null, listeners: new Set(), refreshTimer: null };
   hosts.delete(name);
   for (const [oldest, { listeners }] of hosts) {
     if (hosts.size < HOSTS_MAX) {
@@ -88,7 +132,7 @@ function hostNamed(name: string): Host {
   return host;
 }
 
-function startLookup(name: string, host: Host): Lookup {
+function startLookup(name: string, host: Host, { isRefresh = false } = {}): Lookup {
   const started: Lookup = { waiters: new Set(), isSlow: false };
   lookup(name, LOOKUP_OPTIONS, (error, found) => {
     const before = host.addresses;
@@ -100,7 +144,7 @@ function startLookup(name: string, host: Host): Lookup {
       waiter(failure, host.addresses);
     }
     const hasNewAddress = host.addresses.some(({ address }) => !before.some((old) => old.address === address));
-    for (const listener of started.isSlow && hasNewAddress ? [...host.listeners] : []) {
+    for (const listener of (started.isSlow || isRefresh) && hasNewAddress ? [...host.listeners] : []) {
       listener();
     }
   });

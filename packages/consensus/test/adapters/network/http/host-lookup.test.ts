@@ -1,0 +1,66 @@
+import assert from 'node:assert/strict';
+import dns from 'node:dns';
+import { syncBuiltinESMExports } from 'node:module';
+import type { LookupFunction } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import { followHost, lookupWith } from '../../../../src/adapters/network/http/host-lookup.ts';
+import { FakeTime } from '../../../support/fake-time.ts';
+
+const REFRESH_INTERVAL_MS = 15_000;
+
+/** Follows the names. Lookups stay in flight until `answer` completes the oldest one; `null` makes it fail. */
+function follow(t: TestContext, ...names: readonly string[]) {
+  const time = new FakeTime();
+  const lookups: Parameters<LookupFunction>[] = [];
+  const lookup = t.mock.method(dns, 'lookup', (...args: Parameters<LookupFunction>) => lookups.push(args));
+  syncBuiltinESMExports();
+  const changed: string[] = [];
+  const stops = names.map((name) => followHost(`${name}:1`, () => changed.push(name), time));
+  const answer = (address: string | null): void =>
+    lookups.shift()?.[2](address === null ? new Error('no response') : null, address === null ? [] : [{ address, family: 4 }]);
+  t.after(() => {
+    while (lookups.length > 0) {
+      answer(null);
+    }
+    lookup.mock.restore();
+    syncBuiltinESMExports();
+  });
+  return { time, changed, stops, answer, inFlight: () => lookups.map(([name]) => name) };
+}
+
+test('refreshes a followed name, so that a connection gets its new address while lookups hang', async (t) => {
+  const { time, changed, answer } = follow(t, 'moved.example');
+  for (const address of [null, '10.0.0.1', '10.0.0.2', null]) {
+    answer(address);
+    await time.advance(REFRESH_INTERVAL_MS);
+  }
+  const found = new Promise((resolve) => lookupWith(time)('moved.example', {}, (_, address) => resolve(address)));
+  assert.equal(await time.run(found), '10.0.0.2');
+  assert.deepEqual(changed, ['moved.example']);
+});
+
+test("runs one lookup at a time in the background, but a connection's lookup at once", async (t) => {
+  const { time, answer, inFlight } = follow(t, 'a.example', 'b.example', 'c.example');
+  await time.advance(4 * REFRESH_INTERVAL_MS);
+  assert.deepEqual(inFlight(), ['a.example']);
+  answer(null);
+  assert.deepEqual(inFlight(), ['b.example']);
+  lookupWith(time)('c.example', {}, () => undefined);
+  assert.deepEqual(inFlight(), ['b.example', 'c.example']);
+});
+
+test('does not refresh a name that is no longer followed', async (t) => {
+  const { time, stops, answer, inFlight } = follow(t, 'left.example');
+  answer('10.0.0.1');
+  stops[0]?.();
+  await time.advance(2 * REFRESH_INTERVAL_MS);
+  assert.deepEqual(inFlight(), []);
+});
+
+test('the timer of a refresh keeps no process alive', (t) => {
+  follow(t);
+  const before = process.getActiveResourcesInfo();
+  const stop = followHost('idle.example:1', () => undefined);
+  assert.deepEqual(process.getActiveResourcesInfo(), before);
+  stop();
+});
