@@ -63,8 +63,8 @@ export function* withDeferredResults(
     }
     return { ...response, responses };
   }
-  if ('isDeferred' in response) {
-    cursor.results.assertRoom();
+  if (operation.type !== 'transaction' && 'isDeferred' in response) {
+    cursor.results.assertRoom(spanOf(operation));
   }
   if (operation.type === 'range' && 'isDeferred' in response) {
     const isPlain = written.length === 0 || Boolean(operation.revision);

@@ -1,5 +1,6 @@
 /** Bounds the memory for the results of one request. A small request can otherwise ask for the whole store many times over. */
 import { PayloadTooLargeError } from 'zlayer-consensus';
+import type { Span } from './rows.ts';
 
 /** No larger response could be sent to a client. */
 export const RESULT_BYTES_MAX: number = 32 * 1024 * 1024;
@@ -10,6 +11,12 @@ export const KEY_OVERHEAD_BYTES = 512;
 export class ResultBudget {
   readonly #limitBytes: number;
   #usedBytes = 0;
+  /** The ranges of `assertRoom` that overlap no earlier one, in key order. Together they contain each key at most once. */
+  readonly #disjoint: Span[] = [];
+  /** The results of the other ranges, except for the current one. */
+  #overlappingBytes = 0;
+  /** `usedBytes` when the current range began, if it overlaps an earlier one. */
+  #overlapStartBytes: number | null = null;
 
   constructor(limitBytes: number) {
     this.#limitBytes = limitBytes;
@@ -40,12 +47,42 @@ export class ResultBudget {
   }
 
   /**
-   * For a read outside the log, which may return one range of any size. Call it before each range of a transaction.
-   * @throws PayloadTooLargeError if the earlier ranges exceed `RESULT_BYTES_MAX`
+   * For a read outside the log, which may return disjoint ranges of any size. Call it before each range of a transaction.
+   * @throws PayloadTooLargeError if this range overlaps an earlier one, and such ranges already exceed `RESULT_BYTES_MAX`
    */
-  assertRoom(): void {
-    if (this.#usedBytes > RESULT_BYTES_MAX) {
-      throw new PayloadTooLargeError(this.#usedBytes, RESULT_BYTES_MAX, 'the limit of a transaction', true);
+  assertRoom(span: Span): void {
+    this.#overlappingBytes += this.#usedBytes - (this.#overlapStartBytes ?? this.#usedBytes);
+    const overlaps = !insertIfDisjoint(this.#disjoint, span);
+    this.#overlapStartBytes = overlaps ? this.#usedBytes : null;
+    if (overlaps && this.#overlappingBytes > RESULT_BYTES_MAX) {
+      throw new PayloadTooLargeError(this.#overlappingBytes, RESULT_BYTES_MAX, 'the limit of a transaction', true);
     }
   }
+}
+
+/** Returns false if `span` overlaps one of `sorted`. Nested transactions can have thousands, so it uses a binary search. */
+function insertIfDisjoint(sorted: Span[], span: Span): boolean {
+  const isEmpty = endsBefore(span, span);
+  if (isEmpty) {
+    return true;
+  }
+  let low = 0;
+  for (let high = sorted.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    // Safe: `middle` is less than the length.
+    const other = sorted[middle] as Span;
+    if (endsBefore(other, span)) {
+      low = middle + 1;
+    } else if (endsBefore(span, other)) {
+      high = middle;
+    } else {
+      return false;
+    }
+  }
+  sorted.splice(low, 0, span);
+  return true;
+}
+
+function endsBefore({ to }: Span, { from }: Span): boolean {
+  return to !== null && to <= from;
 }

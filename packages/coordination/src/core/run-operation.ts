@@ -106,12 +106,12 @@ export function* readTransaction(
       const message = `a read-only transaction cannot contain a ${operation.type}; propose it instead`;
       throw new CoordinationError('MALFORMED', message);
     }
-    cursor.results.assertRoom();
-    responses.push(
-      operation.type === 'range'
-        ? yield* readRange(cursor, operation, revision)
-        : yield* readTransaction(cursor, operation, revision),
-    );
+    if (operation.type === 'range') {
+      cursor.results.assertRoom(spanOf(operation));
+      responses.push(yield* readRange(cursor, operation, revision));
+    } else {
+      responses.push(yield* readTransaction(cursor, operation, revision));
+    }
   }
   return { type: 'transaction', revision, succeeded, responses };
 }

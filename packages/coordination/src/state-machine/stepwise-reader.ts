@@ -35,7 +35,7 @@ const ROWS_PER_READ_MIN = 16;
 /**
  * Reads the local state without blocking the event loop, for a server whose clients choose the size of a read. Each
  * result shows one revision, which was current at some time during the call. Concurrent reads share the work of a
- * step, and then take turns.
+ * step, and then take turns. If the `signal` of a read aborts, it rejects with the reason before its next step.
  */
 export class StepwiseReader {
   readonly #deps: StepwiseDeps;
@@ -50,24 +50,27 @@ export class StepwiseReader {
   }
 
   /** Like `CoordinationStateMachine.range`. */
-  async range(request: RangeRequest): Promise<RangeResponse> {
+  async range(request: RangeRequest, signal?: AbortSignal): Promise<RangeResponse> {
     checkRequest(request);
-    return await this.#runAtNewest((cursor, revision) => readRange(cursor, request, revision));
+    return await this.#runAtNewest((cursor, revision) => readRange(cursor, request, revision), signal);
   }
 
   /** Like `CoordinationStateMachine.readTransaction`. */
-  async readTransaction(request: TransactionRequest): Promise<TransactionResponse> {
+  async readTransaction(request: TransactionRequest, signal?: AbortSignal): Promise<TransactionResponse> {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
-    return await this.#runAtNewest((cursor, revision) => readTransaction(cursor, request, revision));
+    return await this.#runAtNewest((cursor, revision) => readTransaction(cursor, request, revision), signal);
   }
 
   /**
    * Returns an equivalent write that takes about one step to apply. Pass its response to `complete`.
    * @throws CoordinationError with a code of `checkRequest`
    */
-  async prepare<Write extends DeleteRequest | TransactionRequest>(request: Write): Promise<Write> {
+  async prepare<Write extends DeleteRequest | TransactionRequest>(
+    request: Write,
+    signal?: AbortSignal,
+  ): Promise<Write> {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
-    const scanned = await this.#runAtNewest((cursor, revision) => withScannedParts(cursor, request, revision));
+    const scanned = await this.#runAtNewest((cursor, revision) => withScannedParts(cursor, request, revision), signal);
     // Safe: the operation keeps its type.
     return { ...scanned, keysPerStep: KEYS_PER_STEP } as Write;
   }
@@ -79,26 +82,27 @@ export class StepwiseReader {
   async complete<Response extends DeleteResponse | TransactionResponse>(
     request: DeleteRequest | TransactionRequest,
     response: Response,
+    signal?: AbortSignal,
   ): Promise<Response> {
     const read: Read<unknown> = (cursor) => withDeferredResults(cursor, request, response);
     // Safe: the response keeps its type.
-    return (await this.#run(read, KEYS_PER_STEP)) as Response;
+    return (await this.#run(read, KEYS_PER_STEP, signal)) as Response;
   }
 
-  async #runAtNewest<T>(read: Read<T>): Promise<T> {
+  async #runAtNewest<T>(read: Read<T>, signal?: AbortSignal): Promise<T> {
     for (let attempt = 1; attempt < ATTEMPTS_MAX; attempt += 1) {
       try {
-        return await this.#run(read, KEYS_PER_STEP);
+        return await this.#run(read, KEYS_PER_STEP, signal);
       } catch (error) {
         if (!(error instanceof RevisionCompactedError)) {
           throw error;
         }
       }
     }
-    return await this.#run(read, Number.POSITIVE_INFINITY);
+    return await this.#run(read, Number.POSITIVE_INFINITY, signal);
   }
 
-  async #run<T>(read: Read<T>, rowsPerStep: number): Promise<T> {
+  async #run<T>(read: Read<T>, rowsPerStep: number, signal?: AbortSignal): Promise<T> {
     let running: { readonly cursor: Cursor; readonly steps: Steps<T> } | undefined;
     for (;;) {
       const step = this.#deps.readState((state) => {
@@ -121,6 +125,7 @@ export class StepwiseReader {
         this.#paused.push({ resume, resultBytes: running?.cursor.results.usedBytes ?? 0 });
         this.#scheduleTurn();
       });
+      signal?.throwIfAborted();
     }
   }
 

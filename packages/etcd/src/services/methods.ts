@@ -15,7 +15,7 @@ export function unary<Request>(handle: Unary<Request>): Handler {
   });
 }
 
-/** Like `unary`, for writes and long waits. The caller has a signal. */
+/** Like `unary`, for writes, large reads and long waits. The caller has a signal. */
 export function cancellable<Request>(handle: (request: Request, caller: Required<Caller>) => Promise<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
     call.send(await handle(request, { signal, authorize: call.authorize }));

@@ -32,13 +32,15 @@ export class RangeReader {
    * Returns what `state.range` returns with `withCount` at the time of this call.
    * @throws CoordinationError as `state.range` does
    */
-  async read(request: RangeRequest): Promise<RangeResponse> {
+  async read(request: RangeRequest, signal?: AbortSignal): Promise<RangeResponse> {
     const { key, end } = request;
     if (end !== undefined && isPage(request)) {
-      const page = await this.#state.range({ ...request, withCount: false });
+      const page = await this.#state.range({ ...request, withCount: false }, signal);
       const read = { key, next: keyAfter(page.keyValues.at(-1)?.key ?? key), count: page.keyValues.length };
       try {
-        const count = page.hasMore ? await this.#countAll(read, end, request.revision || page.revision) : read.count;
+        const count = page.hasMore
+          ? await this.#countAll(read, end, request.revision || page.revision, signal)
+          : read.count;
         return { ...page, count };
       } catch (error) {
         // A read of the current revision must not fail because of a concurrent compaction, so it is retried.
@@ -47,7 +49,7 @@ export class RangeReader {
         }
       }
     }
-    return await this.#state.range({ ...request, withCount: true });
+    return await this.#state.range({ ...request, withCount: true }, signal);
   }
 
   /** Counts the keys in `[read.key, end)`, of which the `read.count` before `read.next` have been read. */
@@ -55,16 +57,17 @@ export class RangeReader {
     read: KnownCount & { readonly next: Uint8Array },
     end: Uint8Array,
     revision: number,
+    signal?: AbortSignal,
   ): Promise<number> {
     const name = `${revision} ${Buffer.from(end).toString('latin1')}`;
     const known = this.#counts.get(name);
     let count: number;
     if (known === undefined) {
-      count = read.count + (await this.#count(read.next, end, revision));
+      count = read.count + (await this.#count(read.next, end, revision, signal));
     } else if (Buffer.compare(known.key, read.key) <= 0) {
-      count = known.count - (await this.#count(known.key, read.key, revision));
+      count = known.count - (await this.#count(known.key, read.key, revision, signal));
     } else {
-      count = known.count + (await this.#count(read.key, known.key, revision));
+      count = known.count + (await this.#count(read.key, known.key, revision, signal));
     }
     this.#counts.delete(name);
     this.#counts.set(name, { key: read.next, count: count - read.count });
@@ -75,12 +78,12 @@ export class RangeReader {
     return count;
   }
 
-  async #count(key: Uint8Array, end: Uint8Array, revision: number): Promise<number> {
+  async #count(key: Uint8Array, end: Uint8Array, revision: number, signal?: AbortSignal): Promise<number> {
     // An end of one zero byte would mean no upper bound.
     if (Buffer.compare(key, end) === 0) {
       return 0;
     }
-    const { count } = await this.#state.range({ type: 'range', key, end, revision, isCountOnly: true });
+    const { count } = await this.#state.range({ type: 'range', key, end, revision, isCountOnly: true }, signal);
     return count ?? 0;
   }
 }

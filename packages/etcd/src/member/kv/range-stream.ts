@@ -19,12 +19,13 @@ export async function* rangeStream(
   member: Member,
   reader: RangeReader,
   message: RangeMessage,
+  signal?: AbortSignal,
 ): AsyncGenerator<object, void, undefined> {
   checkPlain(message);
   const request = rangeRequest(message);
   await member.read(message.serializable ? 'stale' : 'linearizable', () => null);
   const read = (key: Uint8Array, limit: number, atRevision: number): Promise<RangeResponse> =>
-    reader.read({ ...request, key, limit, limitBytes: PAGE_BYTES, revision: atRevision });
+    reader.read({ ...request, key, limit, limitBytes: PAGE_BYTES, revision: atRevision }, signal);
   const limit = request.limit || Number.POSITIVE_INFINITY;
   let pageKeys = Math.min(FIRST_KEYS, limit);
   let page = await read(request.key, pageKeys, request.revision ?? 0);
