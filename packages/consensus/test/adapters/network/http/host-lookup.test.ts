@@ -17,7 +17,10 @@ function follow(t: TestContext, ...names: readonly string[]) {
   const changed: string[] = [];
   const stops = names.map((name) => followHost(`${name}:1`, () => changed.push(name), time));
   const answer = (address: string | null): void =>
-    lookups.shift()?.[2](address === null ? new Error('no response') : null, address === null ? [] : [{ address, family: 4 }]);
+    lookups.shift()?.[2](
+      address === null ? new Error('no response') : null,
+      address === null ? [] : [{ address, family: 4 }],
+    );
   t.after(() => {
     while (lookups.length > 0) {
       answer(null);
