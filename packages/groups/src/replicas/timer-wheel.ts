@@ -109,7 +109,8 @@ interface Slot {
 
 class WheelTimer implements TimerHandle {
   readonly #slot: Slot;
-  readonly #callback: () => void;
+  /** `null` once the timer is cancelled, because its owner may keep the handle. */
+  #callback: (() => void) | null;
 
   constructor(slot: Slot, callback: () => void) {
     this.#slot = slot;
@@ -118,6 +119,7 @@ class WheelTimer implements TimerHandle {
 
   cancel(): void {
     const slot = this.#slot;
+    this.#callback = null;
     if (slot.timers.delete(this) && slot.timers.size === 0) {
       slot.onEmpty(slot);
     }
@@ -126,7 +128,7 @@ class WheelTimer implements TimerHandle {
   /** Does nothing if the timer was cancelled, which an earlier callback of the same slot may have done. */
   fire(): void {
     if (this.#slot.timers.delete(this)) {
-      this.#callback();
+      this.#callback?.();
     }
   }
 }

@@ -56,11 +56,19 @@ export abstract class VirtualClock implements Clock, Timers {
     if (!this.#isAlive) {
       return { cancel: () => undefined };
     }
-    const timer: VirtualTimer = { dueMs: this.nowMs() + Math.max(1, delayMs), callback };
-    const position = this.#timers.findLastIndex(({ dueMs }) => dueMs > timer.dueMs) + 1;
+    const dueMs = this.nowMs() + Math.max(1, delayMs);
+    let timer: VirtualTimer | null = { dueMs, callback };
+    const position = this.#timers.findLastIndex((other) => other.dueMs > dueMs) + 1;
     this.#timers.splice(position, 0, timer);
     this.onQueued();
-    return { cancel: () => this.#remove(timer) };
+    return {
+      cancel: () => {
+        if (timer !== null) {
+          this.#remove(timer);
+          timer = null;
+        }
+      },
+    };
   }
 
   scheduleImmediate(callback: Callback): void {
