@@ -74,6 +74,32 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/sqlite/test/replica/lease-handover.test.ts',
   },
+  {
+    name: 'sqlite-report-ends-renewed-lease',
+    bug: 'A false report of an ended process fails a long transaction.',
+    origin: 'docs/internals/sqlite.md: the rules for reports',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/write-token.ts',
+        search: 'name !== this.#renewedBy',
+        replace: '(name !== this.#renewedBy || true)',
+      },
+    ],
+    test: 'packages/sqlite/test/replica/gone-writer.test.ts',
+  },
+  {
+    name: 'sqlite-writer-id-repeats',
+    bug: 'A process takes the entries of its predecessor for its own.',
+    origin: 'docs/internals/sqlite.md: the rules for reports',
+    patches: [
+      {
+        file: 'packages/sqlite/src/replica/writer-id.ts',
+        search: ' + start;',
+        replace: ' + (start === ANY_START ? start : "11111111");',
+      },
+    ],
+    test: 'packages/sqlite/test/replica/gone-writer.test.ts',
+  },
   simulated('sqlite-shared-failure-fails-others', ['crash']),
   simulated('sqlite-shared-rollback-does-not-wait'),
   simulated('sqlite-shared-reader-sees-pending'),
