@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
+import { Deadline } from '../../src/base/deadline.ts';
 import { NoSpaceError } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/core/ids.ts';
+import { drain } from '../../src/node/handover.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 const MIN_FREE = 1000;
@@ -46,6 +48,21 @@ test('rejects writes but serves reads while no quorum has disk space, and then r
   for (const id of cluster.nodes.keys()) {
     assert.deepEqual(healthOf(cluster, id), [true]);
   }
+});
+
+test('drains the voter with a low disk, but not one whose stop would end the writes', async () => {
+  const { cluster, free } = await makeCluster();
+  const { time, leader } = cluster;
+  const [low, other] = cluster.followers;
+  assert.ok(low !== undefined && other !== undefined);
+  free.set(low.id, MIN_FREE - 1);
+  await time.advance(1000);
+  const refused = drain(other.runtime, new Deadline(time, {}, 5000));
+  await Promise.all([assert.rejects(refused, { code: 'TIMEOUT', message: /disk space/ }), time.advance(6000)]);
+  await Promise.all([drain(low.runtime, new Deadline(time, {}, 5000)), time.advance(6000)]);
+  await low.shutdown();
+  await time.advance(1000);
+  await drive(time, leader.propose('a'));
 });
 
 for (const lateMs of [100, 3000]) {
