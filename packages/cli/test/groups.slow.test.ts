@@ -141,7 +141,10 @@ describe('zlayer-consensus groups', () => {
   test('backup and restore need the role admin, and name the groups that fail', async () => {
     const backup = join(directory, 'backup');
     assert.match((await run('alice', `backup ${backup} counter alice`)).errors, /admin/);
-    assert.match((await run('operator', `backup ${backup}`)).output, /^backed up \d groups, /);
+    assert.match(
+      (await run('operator', `backup ${backup}`)).output,
+      /^backed up \d groups, .*within each group only.*no timer fell due/s,
+    );
     assert.match((await run('alice', `restore ${backup} counter alice --replace`)).errors, /admin/);
     assert.equal((await run('operator', `restore ${backup} counter alice --to-key copy`)).output, 'restored 1 group\n');
     assert.equal((await run('operator', 'delete counter copy --yes')).code, 0);
@@ -149,10 +152,44 @@ describe('zlayer-consensus groups', () => {
     const existing = await run('operator', `restore ${backup}`);
     assert.equal(existing.code, 1);
     assert.match(existing.output, /groups could not be restored:\n.*counter\/"alice" exists/s);
+    assert.match(existing.output, /None is missing.*--replace.*discards the writes that are newer/);
+    assert.equal(existing.errors, '');
     writeFileSync(join(backup, '0.snapshot'), 'corrupt');
     const corrupt = await run('operator', `restore ${backup} --replace`);
     assert.equal(corrupt.code, 2);
     assert.match(corrupt.output, /^1 of \d groups could not be restored:\n.*does not match its size and checksum/);
+    assert.match(
+      corrupt.errors,
+      /pauses the timers and effects of all groups.*counter, filed.*ends the rollback to 0.4.0/s,
+    );
+    assert.match(corrupt.output, /stay paused until you repeat the restore, or run .*abandon-restore/);
+    const paused = await run('operator', 'status --check');
+    assert.equal(paused.code, 1);
+    assert.match(paused.output, /a restore pauses .*repeat it with --replace, or run .* abandon-restore/s);
+    assert.match((await run('alice', 'abandon-restore')).errors, /admin/);
+    assert.equal((await run('operator', 'abandon-restore')).code, 0);
+    assert.equal((await fetchStatus('operator')).restore, null);
+  });
+
+  test('restore names the missing groups, and takes several keys', async () => {
+    const [backup, keys] = [join(directory, 'several'), ['carol', 'dave']];
+    const limit = { timeoutMs: 60_000 };
+    const deleteBoth = () => Promise.all(keys.map((key) => hosts[0]?.delete('counter', key, limit)));
+    for (const key of keys) {
+      await hosts[0]?.group('counter', key).propose(1, limit);
+    }
+    assert.equal((await run('operator', `backup ${backup} counter`)).code, 0);
+    await deleteBoth();
+    const { missing } = JSON.parse((await run('operator', `restore ${backup} --json`)).output);
+    assert.deepEqual(
+      missing,
+      keys.map((key) => ({ kind: 'counter', key })),
+    );
+    assert.equal((await run('operator', `restore ${backup} counter carol dave --to-key copy`)).code, 64);
+    const { output, errors } = await run('operator', `restore ${backup} counter carol dave`);
+    assert.equal(output, 'restored 2 groups\n');
+    assert.match(errors, /these kinds: counter\.\n.*has already ended/);
+    await deleteBoth();
   });
 
   test('inspect --state prints a backup of the groups, or of the replica on one host', async () => {

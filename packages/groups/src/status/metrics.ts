@@ -8,6 +8,7 @@ export interface GroupMetrics {
   /** `null` until they have been counted. */
   readonly underReplicatedCount: number | null;
   readonly moveCount: number;
+  readonly restorePause: 0 | 1;
   readonly replicaCount: number;
   readonly awakeCount: number;
   readonly leaderCount: number;
@@ -31,6 +32,7 @@ const GAUGES: readonly (readonly [name: string, unit: Unit, field: keyof GroupMe
     'The groups in the cluster that lack a working, up-to-date replica, counted after the previous scrape.',
   ],
   ['groups.moving', '{group}', 'moveCount', 'The groups in the cluster of which a replica is being moved.'],
+  ['groups.restore_paused', '', 'restorePause', '1 while a restore pauses the timers and effects of all groups.'],
   ['replicas', '{replica}', 'replicaCount', 'The replicas that are assigned to this host.'],
   ['replicas.awake', '{replica}', 'awakeCount', 'The replicas on this host that are awake.'],
   ['replicas.leading', '{replica}', 'leaderCount', 'The replicas on this host that lead their group.'],
