@@ -1,0 +1,135 @@
+/**
+ * Runs one seed of the workload `group-drains`: an operator drains and restarts hosts, while callers, timers and effects keep
+ * the groups busy. Other hosts may be down or low on disk space. A drain must be neither too strict nor too lenient.
+ */
+
+import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import type { SimOptions, SimResult, Verdict } from '../run/sim-options.ts';
+import { Tally } from '../tally.ts';
+import { Bank, MIN_FREE_BYTES, SETTLE_MS } from './bank.ts';
+
+const DRAIN_COUNT = 2;
+
+/** A safe stop must be granted within ten election timeouts. */
+const DRAIN_LIMIT = { timeoutMs: 2400 };
+
+/** A round trip is not much shorter than the interval of the timers, so the replicas never come to rest by themselves. */
+const HARDWARE = { latencyMaxMs: 12, syncMaxMs: 8 };
+const ORDER = { count: 1_000_000, afterMs: 0, everyMs: 40 };
+
+const SITUATIONS = ['drain granted', 'drain refused', 'host with a low disk stopped', 'stop beside a fault'] as const;
+
+/** The hosts that have a fault during one drain. */
+interface Faults {
+  readonly low: readonly NodeId[];
+  readonly down: readonly NodeId[];
+}
+
+export async function runDrainSeed(options: SimOptions): Promise<SimResult> {
+  const random = new SeededRandom(`drain-seed-${options.seed}`);
+  const hostCount = random.pick([3, 4, 5]);
+  const bank = await Bank.start(options, {
+    walletCount: 2,
+    hostCount,
+    replicationFactor: random.pick([3, 3, hostCount]),
+    effectMs: random.pick([0, 100]),
+    hardware: HARDWARE,
+  });
+  const run = new DrainRun(bank, random);
+  return bank.resultOf(await run.run(), run.situations.counts);
+}
+
+class DrainRun {
+  readonly situations = new Tally(SITUATIONS);
+  readonly #bank: Bank;
+  readonly #random: SeededRandom;
+
+  constructor(bank: Bank, random: SeededRandom) {
+    this.#bank = bank;
+    this.#random = random;
+  }
+
+  async run(): Promise<Verdict | null> {
+    const [bank, random, callers] = [this.#bank, this.#random, new AbortController()];
+    const { hosts, keys } = bank;
+    await bank.open(ORDER);
+    bank.keepWriting(50, callers.signal);
+    for (let count = 0; count < DRAIN_COUNT; count += 1) {
+      const id = random.pick(hosts.ids);
+      const low = random.shuffle(hosts.ids).slice(0, random.pick([0, 1, 1, 2]));
+      const down = random.chance(0.2) ? [random.pick(hosts.ids.filter((other) => other !== id))] : [];
+      await this.#impose({ low, down });
+      const failure = await this.#drain(id, { low, down });
+      if (failure !== null) {
+        return failure;
+      }
+      await hosts.run(bank.startHosts(hosts.ids.filter((each) => hosts.machine(each).running === null)));
+      await hosts.until(() => hosts.running.every(({ node }) => node.health().ready), 'all hosts to be ready');
+    }
+    callers.abort();
+    await this.#impose({ low: [], down: [] });
+    await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('wallet', key).commands.cancelOrder())));
+    return await bank.audit();
+  }
+
+  async #impose({ low, down }: Faults): Promise<void> {
+    const { hosts } = this.#bank;
+    for (const id of hosts.ids) {
+      // Below half of the minimum, a single host would stop the writes of its groups.
+      const value = low.includes(id) ? 0.8 * MIN_FREE_BYTES : Number.POSITIVE_INFINITY;
+      Object.defineProperty(hosts.machine(id).catalogueDisk.conditions, 'freeBytes', { value, configurable: true });
+    }
+    for (const id of down) {
+      hosts.crash(id, false);
+    }
+    await hosts.advance(SETTLE_MS);
+  }
+
+  /** Stops the host if its drain is granted. */
+  async #drain(id: NodeId, faults: Faults): Promise<Verdict | null> {
+    const { hosts, keys } = this.#bank;
+    const subject = `host ${id}, with low disks on [${faults.low}] and [${faults.down}] down`;
+    const [writable, isSafe] = [await this.#writableOf(keys), this.#isSafe(id, faults)];
+    const refusal = await hosts.run(
+      hosts
+        .host(id)
+        .node.drain(DRAIN_LIMIT)
+        .then(() => null, String),
+    );
+    this.#bank.log(`DRAIN ${subject}: ${refusal ?? 'granted'}`);
+    this.situations.count(refusal === null ? 'drain granted' : 'drain refused');
+    if (refusal !== null) {
+      return isSafe
+        ? { outcome: 'liveness', property: 'a safe stop is granted', message: `${subject}: ${refusal}` }
+        : null;
+    }
+    this.situations.count('host with a low disk stopped', faults.low.includes(id));
+    this.situations.count(
+      'stop beside a fault',
+      [...faults.low, ...faults.down].some((other) => other !== id),
+    );
+    await (this.#random.chance(0.5) ? hosts.stop(id) : hosts.crash(id, false));
+    await hosts.advance(SETTLE_MS);
+    const remaining = await this.#writableOf(writable);
+    const message = `of [${writable}], only [${remaining}] take writes after the stop of ${subject}`;
+    return remaining.length < writable.length
+      ? { outcome: 'safety', property: 'a granted stop ends no writes', message }
+      : null;
+  }
+
+  async #writableOf(keys: readonly string[]): Promise<string[]> {
+    const results = await this.#bank.hosts.run(Promise.all(keys.map((key) => this.#bank.write(key))));
+    return keys.filter((_, index) => results[index]);
+  }
+
+  /** True if the catalogue and each group keep a majority that is up and, unless the host lacks it too, has disk space. */
+  #isSafe(id: NodeId, { low, down }: Faults): boolean {
+    const { node, catalogue } = this.#bank.hosts.host(id).parts;
+    const groups = [...catalogue.state.groups.values()].map(({ replicas }) => replicas.map(({ host }) => host));
+    const absent = [id, ...down, ...(low.includes(id) ? [] : low)];
+    return [...node.raft.runtime.status.membership.membership.configs, ...groups]
+      .filter((voters) => voters.includes(id))
+      .every((voters) => 2 * voters.filter((voter) => !absent.includes(voter)).length > voters.length);
+  }
+}
