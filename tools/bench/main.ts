@@ -2,6 +2,8 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { runCommand } from '../shared/command.ts';
+import { IS_DELAYED, runDelayed } from './peers/delays.ts';
+import { findPeers } from './peers/systems.ts';
 import { DEFAULT_SCENARIOS, findScenario } from './scenarios.ts';
 import { type BenchArguments, PROGRAMS, parseArguments } from './support/arguments.ts';
 import { printProfiles } from './support/cpu-profile.ts';
@@ -16,6 +18,11 @@ const BUSY_SHARE = 0.1;
 const PROFILE_FOLDER = '.bench/profiles';
 
 async function runAll({ only, jsonPath, isProfiled, ...settings }: BenchArguments): Promise<number> {
+  if (settings.hasDelays && !IS_DELAYED) {
+    // The build may download modules, which is impossible in the new network namespace.
+    findPeers();
+    return runDelayed();
+  }
   const { repeats, isQuick } = settings;
   const chosen = only.length === 0 ? DEFAULT_SCENARIOS : only.map(findScenario);
   const machine = describeMachine();

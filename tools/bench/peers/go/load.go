@@ -4,12 +4,13 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 type load struct {
 	InFlight   int
-	Length     struct{ DurationMs float64 }
+	Length     struct{ DurationMs, Operations float64 }
 	PerSecond  float64
 	DurationMs float64
 }
@@ -32,9 +33,13 @@ func closedLoop(operation func() error, l load) (any, error) {
 	each, failures := make([][]float64, l.InFlight), make([]error, l.InFlight)
 	var callers sync.WaitGroup
 	start := time.Now()
+	var begun atomic.Int64
+	hasMore := func() bool {
+		return msSince(start) < l.Length.DurationMs || float64(begun.Add(1)) <= l.Length.Operations
+	}
 	for caller := range l.InFlight {
 		callers.Go(func() {
-			for failures[caller] == nil && msSince(start) < l.Length.DurationMs {
+			for failures[caller] == nil && hasMore() {
 				sent := time.Now()
 				failures[caller] = operation()
 				each[caller] = append(each[caller], msSince(sent))
