@@ -79,3 +79,13 @@ test('a call to an S3 server that does not respond times out', async (t) => {
   const client = await clientFor(`http://127.0.0.1:${Object(server.address()).port}`);
   await assert.rejects(s3Store(client, { bucket: BUCKET, timeoutMs: 50 }).get('a'), { code: 'TIMEOUT' });
 });
+
+test('s3Store ignores missing keys in a deletion, but no other error of the batch', async (t) => {
+  const client = await clientFor('http://127.0.0.1:1');
+  const errors = [{ Key: 'missing', Code: 'NoSuchKey' }];
+  t.mock.method(client, 'send', async () => ({ Errors: errors }));
+  const store = s3Store(client, { bucket: BUCKET });
+  await store.delete(['missing']);
+  errors.push({ Key: 'locked', Code: 'AccessDenied' });
+  await assert.rejects(store.delete(['missing', 'locked']), { message: /cannot delete locked/ });
+});
