@@ -5,7 +5,7 @@
 
 import { whenAborted } from '../../base/abort.ts';
 import type { TimeLimit } from '../../base/deadline.ts';
-import { Deadlines } from '../../base/deadlines.ts';
+import { ExpiryTimer } from '../../base/expiry-timer.ts';
 import type { Environment } from '../../base/environment.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../../base/errors.ts';
 import { IndexQueue } from '../../base/index-queue.ts';
@@ -84,7 +84,7 @@ const SWEPT_PER_MS = 500;
 export class Calls {
   readonly #env: Environment;
   readonly #deps: CallsDeps;
-  readonly #deadlines: Deadlines;
+  readonly #expiryTimer: ExpiryTimer;
   readonly #calls = new SerialMap<Call>();
   #peerRequests = new SerialMap<Reply>();
   /** The calls up to `#sortedId` that were pending when the timer fired, by deadline. Most calls end before that. */
@@ -98,7 +98,7 @@ export class Calls {
   constructor(env: Environment, deps: CallsDeps) {
     this.#env = env;
     this.#deps = deps;
-    this.#deadlines = new Deadlines(env.clock, env.timers, (nowMs) => this.#expire(nowMs));
+    this.#expiryTimer = new ExpiryTimer(env.clock, env.timers, (nowMs) => this.#expire(nowMs));
   }
 
   /** Registers a call and passes it to `start`, which begins the work. If `start` throws, the call is rejected. */
@@ -153,7 +153,7 @@ export class Calls {
     if (kind.countedAs !== undefined) {
       this.#counts[kind.countedAs] += count;
     }
-    this.#deadlines.note(deadlineMs);
+    this.#expiryTimer.note(deadlineMs);
     return true;
   }
 
@@ -279,7 +279,7 @@ export class Calls {
       this.#end(id, `the node stopped before ${kind.what} was decided`, error);
     }
     this.#peerRequests = new SerialMap();
-    this.#deadlines.stop();
+    this.#expiryTimer.stop();
   }
 
   /** Counts failed proposals and reads by error code. */

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Deadlines } from '../../src/base/deadlines.ts';
+import { ExpiryTimer } from '../../src/base/expiry-timer.ts';
 import { FakeTime } from '../support/fake-time.ts';
 
-function sweeper(time: FakeTime): { readonly deadlines: Deadlines; readonly swept: number[]; due: number[] } {
+function sweeper(time: FakeTime): { readonly deadlines: ExpiryTimer; readonly swept: number[]; due: number[] } {
   const state = { due: [] as number[], swept: [] as number[] };
-  const deadlines = new Deadlines(time, time, (nowMs) => {
+  const deadlines = new ExpiryTimer(time, time, (nowMs) => {
     state.swept.push(nowMs);
     state.due = state.due.filter((dueMs) => dueMs > nowMs);
     return Math.min(...state.due);

@@ -6,7 +6,7 @@ import type { Clock, TimerHandle, Timers } from './ports/clock.ts';
  * deadline added so far and is not cancelled when that call finishes. The pending calls are examined only when it
  * fires.
  */
-export class Deadlines {
+export class ExpiryTimer {
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #sweep: (nowMs: number) => number;
