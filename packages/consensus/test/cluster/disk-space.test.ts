@@ -3,7 +3,7 @@ import { mock, test } from 'node:test';
 import { Deadline } from '../../src/base/deadline.ts';
 import { NoSpaceError } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/core/ids.ts';
-import { drain } from '../../src/node/handover.ts';
+import { drain } from '../../src/node/methods/handover.ts';
 import { drive, FakeCluster, watch } from '../support/fake-node.ts';
 
 const MIN_FREE = 1000;

@@ -5,9 +5,9 @@
 
 import { whenAborted } from '../../base/abort.ts';
 import type { TimeLimit } from '../../base/deadline.ts';
-import { ExpiryTimer } from '../../base/expiry-timer.ts';
 import type { Environment } from '../../base/environment.ts';
 import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../../base/errors.ts';
+import { ExpiryTimer } from '../../base/expiry-timer.ts';
 import { IndexQueue } from '../../base/index-queue.ts';
 import { SerialMap } from '../../base/serial-map.ts';
 import type { LogId, LogIndex } from '../../core/ids.ts';
