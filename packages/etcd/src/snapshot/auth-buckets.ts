@@ -8,7 +8,8 @@ interface StoredUser extends AuthUser {
   readonly options?: { readonly noPassword: boolean } | null;
 }
 
-const [ENABLED, REVISION] = ['authEnabled', 'authRevision'];
+const ENABLED = 'authEnabled';
+const REVISION = 'authRevision';
 
 /** Returns the sorted rows of each bucket, with the buckets in the order of their names. */
 export function authBuckets({

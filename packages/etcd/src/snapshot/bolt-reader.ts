@@ -50,7 +50,8 @@ export class BoltReader {
       const offset = HEADER_BYTES + ELEMENT_BYTES * index;
       const element = slice(page, offset, ELEMENT_BYTES);
       if (flags === FLAGS.leaf) {
-        const [start, keyBytes] = [offset + element.readUInt32LE(4), element.readUInt32LE(8)];
+        const start = offset + element.readUInt32LE(4);
+        const keyBytes = element.readUInt32LE(8);
         yield [slice(page, start, keyBytes), slice(page, start + keyBytes, element.readUInt32LE(12))];
         continue;
       }

@@ -47,7 +47,8 @@ export class LeaseRows {
     const merged: Lease[] = [];
     const revoked = BigUint64Array.from(this.#revoked).sort();
     for (let [scannedCount, revokedCount] = [0, 0]; ; ) {
-      const [scanned, id] = [this.#scanned[scannedCount], revoked[revokedCount]];
+      const scanned = this.#scanned[scannedCount];
+      const id = revoked[revokedCount];
       if (id !== undefined && (scanned === undefined || id < unsigned(scanned.lease))) {
         merged.push({ lease: BigInt.asIntN(64, id), ttlMs: 1 });
         revokedCount += 1;

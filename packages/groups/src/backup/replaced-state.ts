@@ -43,7 +43,8 @@ export async function saveReplacedState(
   await files.create();
   try {
     const written = await files.writeSnapshot(1, meter, async (file) => {
-      let [sizeBytes, checksum] = [0, 0];
+      let sizeBytes = 0;
+      let checksum = 0;
       for await (const chunk of reader?.chunks(0) ?? []) {
         await file.write(sizeBytes, chunk);
         [sizeBytes, checksum] = [sizeBytes + chunk.byteLength, crcOf([chunk], checksum)];

@@ -75,7 +75,8 @@ async function wakeAll(
 ): Promise<unknown[]> {
   const errors: unknown[] = [];
   const remaining = ids.toReversed();
-  let [done, dueMs] = [0, clock.nowMs()];
+  let done = 0;
+  let dueMs = clock.nowMs();
   const work = async (): Promise<void> => {
     for (let id = remaining.pop(); id !== undefined; id = remaining.pop()) {
       const nowMs = clock.nowMs();

@@ -155,7 +155,8 @@ export class GroupSnapshotStore implements SnapshotStore {
   /** Removes the large store if the latest snapshot is not in it. */
   close(): Promise<void> {
     return this.#exclusive(async () => {
-      const [group, large] = [this.#group, this.#large];
+      const group = this.#group;
+      const large = this.#large;
       this.#group = null;
       this.#large = null;
       this.#writer = null;

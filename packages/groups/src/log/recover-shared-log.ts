@@ -83,7 +83,8 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
 }
 
 function checkPair(log: LogStoreState, archive: LogStoreState): void {
-  const [own, found] = [log.identity.instanceId, archive.identity.instanceId];
+  const own = log.identity.instanceId;
+  const found = archive.identity.instanceId;
   if (own !== found) {
     throw new IdentityError(
       `the archive belongs to store ${found}, but the shared log is store ${own}: put the right one back, or ${CORRUPTION_HINT}`,

@@ -46,7 +46,8 @@ export async function findUnhealthyGroups(
   timers: Timers,
   isVisible: (group: UnhealthyGroup) => boolean | Promise<boolean>,
 ): Promise<UnhealthyGroups> {
-  let [underReplicatedCount, unavailableCount] = [0, 0];
+  let underReplicatedCount = 0;
+  let unavailableCount = 0;
   let examples: UnhealthyGroup[] = [];
   for await (const records of inSteps(catalogue.state.groups.values(), timers)) {
     const found = records.flatMap((record) => examine(catalogue, findings, record) ?? []);

@@ -68,7 +68,8 @@ export async function storeMerged(
   { store, signal }: ClusterScope,
   { segments, level }: Run,
 ): Promise<{ readonly merged: Segment; readonly inputs: readonly Segment[] }> {
-  const [inputs, batches] = [[] as Segment[], [] as LoggedBatch[][]];
+  const inputs: Segment[] = [];
+  const batches: LoggedBatch[][] = [];
   let bytes = 0;
   while (inputs.length < segments.length && (bytes < SEGMENT_BYTES || inputs.length < 2)) {
     const group = segments.slice(inputs.length, inputs.length + DOWNLOADS_MAX);

@@ -42,7 +42,8 @@ export function momentIn({ snapshots }: Objects, span: Span, { index, timeMs }: 
 export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   const chain = new Chain(objects);
   const valueAt = (span: Span, point: Point): number => momentIn(objects, span, point)[target.unit];
-  const [startOf, endOf] = [(span: Span) => valueAt(span, span.from), (span: Span) => valueAt(span, span.to)];
+  const startOf = (span: Span) => valueAt(span, span.from);
+  const endOf = (span: Span) => valueAt(span, span.to);
   const [first, last] = [chain.periods[0]?.first, chain.spans.at(-1)];
   if (first === undefined || last === undefined) {
     throw new CorruptionError('the backup is incomplete: it has no complete snapshot');

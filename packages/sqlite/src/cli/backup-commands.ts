@@ -97,7 +97,8 @@ function progressPrinter(print: (line: string) => void): (progress: RecoveryProg
 }
 
 function parseTime(text: string): Date {
-  const [time, day] = [new Date(text), TIME.exec(text)?.[1]];
+  const time = new Date(text);
+  const day = TIME.exec(text)?.[1];
   // `Date` would move February 30 into March.
   if (day === undefined || Number.isNaN(time.getTime()) || !new Date(day).toISOString().startsWith(day)) {
     throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');

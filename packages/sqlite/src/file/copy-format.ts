@@ -51,7 +51,8 @@ export class CopyVerifier {
     if (this.#pageCount === 0 || this.#rest.byteLength !== CHECKSUM_BYTES) {
       throw new SnapshotError(`the database copy is incomplete: it ends after ${this.#pageCount} pages`);
     }
-    const [found, expected] = [this.#checksums.checksum, Buffer.from(this.#rest).toString('hex')];
+    const found = this.#checksums.checksum;
+    const expected = Buffer.from(this.#rest).toString('hex');
     if (found !== expected) {
       throw new SnapshotError(`the database copy is damaged: its checksum is ${found}, expected ${expected}`);
     }

@@ -51,7 +51,8 @@ export function findIgnored(text: string): IgnoredStatement | null {
   if (statement === undefined) {
     return null;
   }
-  const [name, { length }] = [spelled.toLowerCase(), statement];
+  const name = spelled.toLowerCase();
+  const { length } = statement;
   if (TUNING_PRAGMAS.has(name)) {
     return { length, substitute: `PRAGMA ${name}` };
   }

@@ -33,8 +33,10 @@ const OBJECTS = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_sch
 const PLAIN_INDEX = /^[^(]*\((?:\s*[\w"`[\]]+(?:\s+(?:asc|desc))?\s*[,)])+\s*$/i;
 /** A call, or an operator that converts its operands. A condition that only compares stored values has neither. */
 const COMPUTATION = /(?<!\b(?:in|and|or|not))(?<=[\w"`\]])\s*\(|[|+*/%]|->|\b(?:like|glob)\b/i;
-/** `cid` of an expression in PRAGMA index_xinfo, and `hidden` of a virtual column in PRAGMA table_xinfo. */
-const [EXPRESSION, VIRTUAL] = [-2, 2];
+/** `cid` of an expression in PRAGMA index_xinfo. */
+const EXPRESSION = -2;
+/** `hidden` of a virtual column in PRAGMA table_xinfo. */
+const VIRTUAL = 2;
 
 export function listComputedIndexes(database: DatabaseSync): readonly ComputedIndex[] {
   const all = (text: string) => database.prepare(text).all();

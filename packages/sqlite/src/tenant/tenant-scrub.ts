@@ -29,7 +29,8 @@ async function scrubHibernated(file: TenantFile, signal: AbortSignal): Promise<v
   if (saved === null) {
     return;
   }
-  const [stamp, steps] = [stampOf(path), hashInSteps(path)];
+  const stamp = stampOf(path);
+  const steps = hashInSteps(path);
   for (;;) {
     await nextTurn();
     signal.throwIfAborted();

@@ -26,7 +26,8 @@ export class AppliedRequests {
 
   /** Records the requests of a state machine, and compares its results. `by` names it in messages. */
   observe(machine: AnyStateMachine, by: string): void {
-    const [apply, activationRequest] = [machine.apply.bind(machine), machine.activationRequest?.bind(machine)];
+    const apply = machine.apply.bind(machine);
+    const activationRequest = machine.activationRequest?.bind(machine);
     let current: Commands<unknown, unknown> | null = null;
     machine.apply = (commands) => {
       current = commands;

@@ -62,7 +62,8 @@ export class ByteQueue {
       return first.subarray(0, length);
     }
     const bytes = new Uint8Array(length);
-    let [filled, used] = [0, 0];
+    let filled = 0;
+    let used = 0;
     for (const chunk of this.#chunks) {
       const part = chunk.subarray(0, length - filled);
       bytes.set(part, filled);

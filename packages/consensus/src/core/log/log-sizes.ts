@@ -189,7 +189,8 @@ export class LogSizes {
       this.#base += 1;
       return;
     }
-    const [sums, lastIndexes] = [this.#sums, this.#lastIndexes];
+    const sums = this.#sums;
+    const lastIndexes = this.#lastIndexes;
     this.#sums = new Float64Array(slots);
     this.#lastIndexes = new Float64Array(slots);
     for (let position = this.#base; position <= this.#last; position += 1) {

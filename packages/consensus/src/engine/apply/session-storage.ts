@@ -100,7 +100,9 @@ function sessionIn(id: number, bytes: Uint8Array): SessionState {
     (problem, cause) => new CorruptionError(`client session ${id} is corrupt: ${problem}`, cause),
   );
   const owner = reader.u32();
-  const [ttlMs, usedMs, acknowledgedUpTo] = [reader.counter(), reader.counter(), reader.counter()];
+  const ttlMs = reader.counter();
+  const usedMs = reader.counter();
+  const acknowledgedUpTo = reader.counter();
   reader.end();
   return newSession({ id, owner, ttlMs, usedMs, acknowledgedUpTo });
 }

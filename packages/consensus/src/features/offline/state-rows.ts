@@ -83,7 +83,8 @@ export function rowsOfStored({ table, key, bytes }: StoredRow): StateRow[] {
 }
 
 function close(open: OpenContainer[], listed: Map<unknown, unknown>): void {
-  const [closed, parent] = [open.pop(), open.at(-1)];
+  const closed = open.pop();
+  const parent = open.at(-1);
   if (closed?.reachesCycle !== true) {
     listed.delete(closed?.container);
   } else if (parent !== undefined) {

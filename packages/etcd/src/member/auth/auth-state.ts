@@ -69,7 +69,8 @@ export function authError(name: keyof typeof ERRORS): StatusError {
 
 /** True if the permissions of the user's roles together cover all of these keys. */
 export function isPermitted(auth: AuthState, user: AuthUser, type: 'read' | 'write', keys: Keys): boolean {
-  const [denied, end] = [firstDenied(auth, user, type, keys.key), endOf(keys)];
+  const denied = firstDenied(auth, user, type, keys.key);
+  const end = endOf(keys);
   // As in etcd, even an empty range needs a permission for its first key.
   return denied === null || (end !== null && Buffer.compare(denied, end) >= 0 && Buffer.compare(denied, keys.key) > 0);
 }

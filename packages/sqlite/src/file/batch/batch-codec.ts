@@ -54,14 +54,16 @@ export function* encodeBatch(
   arena: BufferArena = new BufferArena(),
 ): Generator<Uint8Array, void> {
   const byNumber = (left: Page, right: Page): number => left.number - right.number;
-  const [pages, pagesBefore] = [written.pages.toSorted(byNumber), replaced.pages.toSorted(byNumber)];
+  const pages = written.pages.toSorted(byNumber);
+  const pagesBefore = replaced.pages.toSorted(byNumber);
   const pageBytes = pages[0]?.bytes.byteLength ?? 0;
   const nothing = arena.allocate(pageBytes).fill(0);
   const writer = new VarintWriter(arena.allocate(Math.min(pages.length * pageBytes, 2 * ENTRY_BYTES_MAX)));
   for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
     writer.number(value);
   }
-  let [previous, at] = [0, 0];
+  let previous = 0;
+  let at = 0;
   for (const { number, bytes } of pages) {
     if (writer.byteLength > ENTRY_BYTES_MAX) {
       yield writer.take();
@@ -88,7 +90,8 @@ export function decodeBatch(bytes: Uint8Array, database: PageSource, more?: Iter
   const reader = new VarintReader(bytes, more);
   const { usedPages, pageCount, length } = decoding(() => readHead(reader, database));
   const { pageBytes } = database;
-  let [left, previous] = [length, 0];
+  let left = length;
+  let previous = 0;
   const read = (countMax: number, arena: BufferArena): readonly Page[] => {
     const pages: Page[] = [];
     for (; left > 0 && pages.length < countMax; left -= 1) {
@@ -125,10 +128,12 @@ function readHead(reader: VarintReader, database: PageSource): Record<'usedPages
   if (version !== FORMAT_VERSION) {
     throw new RangeError(`unknown format version ${version}`);
   }
-  const [pageBytes, countBefore] = [reader.number(PAGE_BYTES_MAX), reader.number(PAGES_MAX)];
+  const pageBytes = reader.number(PAGE_BYTES_MAX);
+  const countBefore = reader.number(PAGES_MAX);
   const usedPages = readUsedPages(database.readPage(1, firstPage.subarray(0, database.pageBytes)).bytes);
   if (pageBytes !== database.pageBytes || countBefore !== usedPages) {
-    const [here, there] = [`${usedPages} pages of ${database.pageBytes}`, `${countBefore} of ${pageBytes}`];
+    const here = `${usedPages} pages of ${database.pageBytes}`;
+    const there = `${countBefore} of ${pageBytes}`;
     throw new ReplicaFileError('DIVERGED', `the database has ${here} bytes, but the batch expects ${there}`);
   }
   const pageCount = reader.number(PAGES_MAX);
@@ -306,7 +311,9 @@ class VarintReader {
   /** Reads a varint. Throws if it exceeds `max`. */
   number(max: number): number {
     const at = this.#offset;
-    let [value, factor, byte] = [0, 1, 0x80];
+    let value = 0;
+    let factor = 1;
+    let byte = 0x80;
     for (; byte >= 0x80; factor *= 0x80) {
       byte = this.#byte();
       value += (byte % 0x80) * factor;

@@ -60,7 +60,8 @@ export class SplitBatch {
     const path = `${database.path}-parts`;
     this.#descriptor = openSync(path, 'w+', fileModeFor(path));
     this.#pageBytes = pageBytes;
-    let [byteCount, crc] = [0, 0];
+    let byteCount = 0;
+    let crc = 0;
     try {
       unlinkSync(path);
       for (const chunk of chunks) {
@@ -153,8 +154,10 @@ export function* decodeAnyBatch(
   if (!isReference(bytes)) {
     return decodeBatch(bytes, database);
   }
-  const [view, { pageBytes }] = [viewOf(bytes), database];
-  const [first, byteCount] = [view.getUint32(1), view.getUint32(5)];
+  const view = viewOf(bytes);
+  const { pageBytes } = database;
+  const first = view.getUint32(1);
+  const byteCount = view.getUint32(5);
   if (first + Math.ceil(byteCount / pageBytes) - 1 > database.pageCount) {
     return null;
   }

@@ -91,7 +91,8 @@ export class Fetcher {
 
   async *#read(donor: DonorConnection, copyId: string): AsyncGenerator<Uint8Array, void> {
     const { file, logger } = this.#deps;
-    let [pages, sentPages] = [0, 0];
+    let pages = 0;
+    let sentPages = 0;
     for (let number = 0; ; number += 1) {
       const own = await file.readPages(1 + number * CHUNK_PAGES, CHUNK_PAGES);
       const request = { type: 'chunk/1', copyId, number, digests: digestPages(own) } as const;

@@ -294,7 +294,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
       this.#fileIds = null;
     };
     try {
-      const [file, donors, { signal }] = [this.#file, connect(target.membership), this.#stopping];
+      const file = this.#file;
+      const donors = connect(target.membership);
+      const { signal } = this.#stopping;
       await new Fetcher({ config, donors, file, logger, requester, onBegin, signal }).fetch(target);
     } finally {
       this.#fileIds ??= await this.#readFileIds();

@@ -27,7 +27,8 @@ class RootFinder {
 
   find(pageNumber: number): number | null {
     const passed = new Set<number>();
-    let [page, root] = [pageNumber, this.#roots.get(pageNumber)];
+    let page = pageNumber;
+    let root = this.#roots.get(pageNumber);
     while (root === undefined) {
       passed.add(page);
       const { kind, parent } = this.#readPointer(page);

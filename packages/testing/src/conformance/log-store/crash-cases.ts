@@ -68,7 +68,8 @@ export const crashChecks: Checks<LogStoreContext> = {
 
   'never recovers an entry without the hard state saved before it': async (context) => {
     for (const [position, ticks] of CRASH_TICKS.entries()) {
-      const [term, { store, state }] = [position + 1, context];
+      const term = position + 1;
+      const { store, state } = context;
       const first = state.lastLogId.index + 1;
       abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }));
       abandon(store.append(sampleEntries(term, first, first + 3)));
@@ -84,7 +85,8 @@ export const crashChecks: Checks<LogStoreContext> = {
 
   'never recovers a vote without the entries appended before it': async (context) => {
     for (const [position, ticks] of CRASH_TICKS.entries()) {
-      const [term, { store, state }] = [position + 1, context];
+      const term = position + 1;
+      const { store, state } = context;
       const first = state.lastLogId.index + 1;
       abandon(store.append(sampleEntries(term, first, first + 3)));
       abandon(store.saveHardState({ term, votedFor: 7, promiseMs: 1500, lostUpTo: null }));

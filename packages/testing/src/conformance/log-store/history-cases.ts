@@ -146,7 +146,8 @@ class LogHistory {
 
   /** Crashes now. The reopened store must contain all acknowledged writes, followed by any prefix of the others. */
   async #endWith(issued: IssuedWrites): Promise<void> {
-    const [possible, { acknowledged, failure }] = [issued.possible(), issued];
+    const possible = issued.possible();
+    const { acknowledged, failure } = issued;
     this.#trace.push(`crash after ${acknowledged} of these writes were acknowledged`);
     await this.#context.crash(this.#random.integer(0, 2 ** 31));
     if (failure !== null) {

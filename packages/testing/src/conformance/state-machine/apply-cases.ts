@@ -47,7 +47,8 @@ export const applyChecks: Checks<Context> = {
   },
 
   'returns one undefined result for each blank or membership entry': async (context) => {
-    const [blank, membership] = [context.blank(1, 1), context.membership(2, 2, [1, 2])];
+    const blank = context.blank(1, 1);
+    const membership = context.membership(2, 2, [1, 2]);
     assert.deepEqual(await context.subject.apply([blank]), [undefined]);
     assert.deepEqual({ ...context.subject.machine.applied().lastApplied }, { ...blank.logId });
     assert.deepEqual(await context.subject.apply([membership]), [undefined]);

@@ -131,7 +131,8 @@ export const restoreChecks: Checks<Context> = {
   },
 
   'restores an empty snapshot as the initial state': async (context) => {
-    const [taken, empty] = [await takeSnapshot(context.subject.machine), await context.subject.readState()];
+    const taken = await takeSnapshot(context.subject.machine);
+    const empty = await context.subject.readState();
     const other = await context.anotherWith(context.history());
     await restore(other, taken);
     assert.deepEqual(await other.readState(), empty);

@@ -94,7 +94,8 @@ function relationOf(
   const redEnd = red.type === 'unknown' ? Number.POSITIVE_INFINITY : red.returnAt;
   const blueEnd = blue.operation.type === 'unknown' ? Number.POSITIVE_INFINITY : blue.operation.returnAt;
   const distance = (duration: number): string => escapeText(durationIn(timeUnit, duration));
-  const [one, other] = [`<span class="stuck">${code(label)}</span>`, `<span class="placed">${code(blue.label)}</span>`];
+  const one = `<span class="stuck">${code(label)}</span>`;
+  const other = `<span class="placed">${code(blue.label)}</span>`;
   if (blueEnd < red.callAt) {
     return `${one} was called ${distance(red.callAt - blueEnd)} after ${other} had returned.`;
   }

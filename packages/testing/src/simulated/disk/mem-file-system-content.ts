@@ -82,7 +82,8 @@ export class FileContent {
 
   /** Flips a bit both on disk and in the page cache. */
   flipBit(position: number): void {
-    const [at, mask] = [Math.floor(position / 8), 1 << (position % 8)];
+    const at = Math.floor(position / 8);
+    const mask = 1 << (position % 8);
     if (at >= this.sizeBytes) {
       throw new RangeError(`bit ${position} is beyond the ${this.sizeBytes} bytes of the file`);
     }

@@ -180,7 +180,8 @@ export class SimDisk<State = never> {
 
   /** Copies the disk. The returned function restores the copy; call it once, while no process is running. */
   snapshot(): () => void {
-    const [files, state] = [this.#fileSystem.copy(), this.stateDisk.saved];
+    const files = this.#fileSystem.copy();
+    const state = this.stateDisk.saved;
     return () => {
       this.#fileSystem = files;
       this.stateDisk.rollBack(state);

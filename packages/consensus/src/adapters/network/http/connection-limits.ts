@@ -64,7 +64,8 @@ export function limitConnections(
     }
   };
   server.prependListener('connection', (socket: Socket) => {
-    const [key, entry] = [keyOf(socket), { socket, waitedMs: 0 }];
+    const key = keyOf(socket);
+    const entry = { socket, waitedMs: 0 };
     const [oldest] = waiting.keys();
     if (oldest !== undefined && waiting.size >= UNAUTHENTICATED_CONNECTIONS_MAX) {
       close(oldest);

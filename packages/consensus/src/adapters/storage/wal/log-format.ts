@@ -131,7 +131,9 @@ export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): Pars
     throw makeError(`header checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
   reader.raw(3);
-  const [number, storeCrc, firstBatch] = [reader.counter(), reader.u32(), reader.counter()];
+  const number = reader.counter();
+  const storeCrc = reader.u32();
+  const firstBatch = reader.counter();
   return { number, storeCrc, firstBatch, crc, successor: readSuccessor(reader, number, makeError) };
 }
 
@@ -392,11 +394,13 @@ export function encodeChange(change: LogChange): Uint8Array {
 export function decodeChange(frame: Uint8Array, makeError: MakeError): LogChange {
   const reader = new ByteReader(frame, makeError);
   reader.u32();
-  const [version, kind] = [reader.u8(), reader.u8()];
+  const version = reader.u8();
+  const kind = reader.u8();
   if (version !== FRAME_VERSION) {
     throw makeError(`format version ${version}, but this release reads only version ${FRAME_VERSION}`);
   }
-  const [reserved, contentBytes] = [reader.u16(), reader.u32()];
+  const reserved = reader.u16();
+  const contentBytes = reader.u32();
   if (reserved !== 0 || contentBytes !== frame.byteLength - FRAME_HEADER_BYTES) {
     throw makeError(`frame of ${frame.byteLength} bytes has an invalid header (content length ${contentBytes})`);
   }
@@ -462,7 +466,8 @@ function writeBounds(writer: ByteWriter, { lastPurged, last, terms }: LogBounds)
 }
 
 function readBounds(reader: ByteReader): LogBounds {
-  const [lastPurged, last] = [reader.logId(), reader.logId()];
+  const lastPurged = reader.logId();
+  const last = reader.logId();
   const terms = Array.from({ length: reader.count(LOG_ID_BYTES) }, () => reader.logId());
   return new LogBounds(lastPurged, last, terms);
 }

@@ -95,7 +95,8 @@ export class LogReader {
   ): Promise<void> {
     const path = join(this.#directory, segmentName(position.segment));
     const file = await this.#open(position.segment, path);
-    let [{ offset, index }, length] = [position, chunkBytes];
+    let { offset, index } = position;
+    let length = chunkBytes;
     while (index < toIndex && !found.isFull) {
       const from = offset;
       const corrupt = (problem: string): CorruptionError =>

@@ -75,7 +75,8 @@ export class LogView {
 
   /** Scans the consecutive entries that start at one indexed position. */
   async *#run(position: EntryPosition, toIndex: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
-    let [{ offset, index }, length] = [position, CHUNK_BYTES];
+    let { offset, index } = position;
+    let length = CHUNK_BYTES;
     while (index < toIndex) {
       const bytes = await this.#read(position.segment, offset, length);
       const cursor = new FrameCursor(bytes, 0, (problem) => new CorruptionError(problem));
