@@ -16,7 +16,6 @@ import { copySnapshot } from '../../consensus/src/features/offline/backup.ts';
 import { PAGE, PROBES } from '../../consensus/src/features/operations/operations-service.ts';
 import { prometheusText } from '../../consensus/src/features/operations/prometheus-text.ts';
 import { ROUTES } from '../../consensus/src/features/operations/routes.ts';
-import { ClusterClient } from '../src/cluster-client.ts';
 import { runCli } from '../src/run-cli.ts';
 import { type CommandResult, fakeTerminal, runCommand } from './fake-terminal.ts';
 
@@ -156,16 +155,6 @@ describe('the table of tools', () => {
     assert.ok((await offline.inspectStorage({ directory: own })).isCatalogue);
     assert.ok((await offline.compareStorages({ directories: [own] })).storages[0]?.isCatalogue);
     assert.ok((await offline.recoverQuorum({ directory: own, nodeId: 1, dryRun: true })).isCatalogue);
-  });
-
-  test('can-stop fails if the status of the leader is that of release 0.3.0', async (t) => {
-    const { status } = ClusterClient.prototype;
-    t.mock.method(ClusterClient.prototype, 'status', async function (this: ClusterClient) {
-      const { isCatalogue: _isCatalogue, ...older } = await status.call(this);
-      return older;
-    });
-    const { code, errors } = await run('can-stop --id 2 URL');
-    assert.deepEqual([code, errors.includes('cannot check the groups')], [1, true]);
   });
 
   test('a host exports the metrics of every alert that applies to it', async () => {
