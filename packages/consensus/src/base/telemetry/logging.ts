@@ -1,7 +1,7 @@
 /** Logging and diagnostics: guards that isolate a node from failing user callbacks, and the built-in outputs. */
 
 import { channel } from 'node:diagnostics_channel';
-import { types } from 'node:util';
+import { inspect, types } from 'node:util';
 import { messageWithCauses } from '../error-text.ts';
 import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
 import { isError } from '../realm.ts';
@@ -85,11 +85,19 @@ function write(
 ): void {
   const ifMissing = (prefix: string, text: unknown): string =>
     typeof text === 'string' && !message.includes(text) ? prefix + text : '';
-  const text = message + ifMissing(': ', isError(error) ? messageWithCauses(error) : reason) + ifMissing(' at ', place);
+  const text = message + ifMissing(': ', textOf(error ?? reason)) + ifMissing(' at ', place);
   // An error may contain untrusted input. Replacing control characters keeps it from forging log lines.
   process.stderr.write(
     `${new Date(systemClock.wallMs()).toISOString()} ${level} ${text.replaceAll(/\p{Cc}/gu, ' ')}\n`,
   );
+}
+
+/** An application may throw any value. */
+function textOf(cause: unknown): string | undefined {
+  if (isError(cause)) {
+    return messageWithCauses(cause);
+  }
+  return cause === undefined || typeof cause === 'string' ? cause : inspect(cause, { depth: 0 });
 }
 
 /**

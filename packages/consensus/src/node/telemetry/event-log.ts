@@ -51,7 +51,13 @@ export class EventLog {
     if (nowMs >= this.#leaderless.dueMs) {
       this.#leaderless.dueMs = nowMs + LOG_INTERVAL_MS;
       const forMs = Math.round(nowMs - this.#leaderless.sinceMs);
-      this.#add({ level: 'warn', subject: null, message: reason.message, fields: { forMs } });
+      this.#add({
+        level: 'warn',
+        subject: null,
+        message: reason.message,
+        detail: `for ${forMs} ms`,
+        fields: { forMs },
+      });
     }
   }
 

@@ -56,7 +56,7 @@ export class LineLimiter {
       subject.writtenCount += 1;
     }
     this.writeSummaries();
-    logger[level]({ ...fields }, message);
+    logger[level]({ ...fields }, textOf(line));
   }
 
   /** Ends the intervals that are over at this time. Call it periodically. */
@@ -79,7 +79,11 @@ export class LineLimiter {
       this.#omitted.delete(name);
       const ago = `${((this.#clock.nowMs() - atMs) / 1000).toFixed(1)} s ago`;
       const prefix = count === 1 ? ago : `omitted ${count} similar lines; the last, ${ago}`;
-      logger[line.level]({ ...line.fields, omitted: count }, `${prefix}: ${line.message}`);
+      logger[line.level]({ ...line.fields, omitted: count }, `${prefix}: ${textOf(line)}`);
     }
   }
+}
+
+function textOf({ message, detail }: EventLine): string {
+  return detail === undefined ? message : `${message} (${detail})`;
 }

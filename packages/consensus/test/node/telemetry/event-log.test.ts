@@ -100,8 +100,8 @@ test('logs each change at once, and an omitted line before any later one', async
   assert.equal((await kit.after(2)).length, 2);
   fail('a', 3);
   assert.deepEqual(await kit.after(60), [
-    "warn 2.0 s ago: attempt 2 of the effect 'mail' failed; it will be retried",
-    "error attempt 3 of the effect 'mail' failed; it is now a dead letter",
+    "warn 2.0 s ago: attempt 2 of the effect 'mail' failed; it will be retried (key 'b')",
+    "error attempt 3 of the effect 'mail' failed; it is now a dead letter (key 'a')",
   ]);
 });
 
@@ -113,8 +113,8 @@ test('does not log an election, but repeatedly logs a longer time without a lead
   await kit.after(1);
   kit.reasons = [{ code: 'NO_LEADER', message: 'no leader: look for voters that do not run' }];
   const line = 'warn no leader: look for voters that do not run';
-  assert.deepEqual(await kit.after(8), [line]);
-  assert.deepEqual(await kit.after(20), [line, line]);
+  assert.deepEqual(await kit.after(8), [`${line} (for 7000 ms)`]);
+  assert.deepEqual(await kit.after(20), [`${line} (for 17000 ms)`, `${line} (for 27000 ms)`]);
 });
 
 test('summarizes the omitted lines before the node stops', async () => {
@@ -140,4 +140,12 @@ test('describes a joint configuration as a change', async () => {
   const stored = { logId: { term: 0, index: 1 }, membership: { ...membership, retainRemoved: false } };
   kit.events.emit({ type: 'membership-changed', isCommitted: true, membership: stored });
   assert.deepEqual(await kit.after(0), ['info the members are 1, 2, 3; the voters are changing from 1, 2, 3 to 1, 3']);
+});
+
+test('a message has the facts of its event, without the fields', async () => {
+  const kit = new Kit();
+  kit.events.emit({ type: 'slow', what: 'event-loop', ms: 39_000.2 });
+  kit.events.emit({ type: 'timer-delayed', key: 'order-7', error });
+  kit.events.emit({ type: 'states-differ', at: { term: 1, index: 2 }, checksums: new Map([[3, 'abc']]) });
+  assert.match((await kit.after(1)).join(), /39000 ms.*key 'order-7'.*node 3 has checksum abc/);
 });
