@@ -159,7 +159,7 @@ describe('bootstrapIfNeeded', () => {
     const late = await cluster.startNode(4);
     const waiting = waitsFor(
       late,
-      /belongs to a cluster already: add this node there with `zlayer-consensus add --url URL --id 4 --address n4:1`/,
+      /belongs to a cluster already: .* add this node with `zlayer-consensus add --url URL --token-file FILE --id 4 --address n4:1`/,
     );
     const call = begin(cluster, 4, [...PEERS, addressOf(4)]);
     await waiting;
