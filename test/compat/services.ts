@@ -157,16 +157,47 @@ export async function checkNext(project: Project): Promise<void> {
     await until(`${address}/visits`, 405, server);
     const count = String(position + 1);
     assert.deepEqual([await post(`${address}/visits`), await post(`${address}/rows`)], [count, count], server.output);
-    if (mode === 'dev') {
-      project.write('lib/consensus.js', `${project.read('lib/consensus.js')}export const edited = 'edited';\n`);
-      const getter =
-        "import { edited } from '../../lib/consensus.js';\nexport const GET = () => new Response(edited);\n";
-      project.write(route, project.read(route) + getter);
-      await until(`${address}/visits`, 'edited', server);
-      assert.equal(await post(`${address}/visits`), '4');
-    }
     await server.kill();
   }
+  await checkEdits(project, () => project.start('npx next dev --hostname 127.0.0.1', env), address, 3);
+}
+
+export async function checkVite(project: Project): Promise<void> {
+  addOptions(project);
+  project.addRecipes('lib/consensus.js', 'vite.config.mjs', 'routes.mjs');
+  const { env, address } = await singleNode();
+  await checkEdits(project, () => project.start(`npx vite --host 127.0.0.1 --port ${env['PORT']}`, env), address, 0);
+}
+
+/** Edits the amount that a visit adds twice, and restarts the server. Every write must succeed, and be kept. */
+async function checkEdits(
+  project: Project,
+  start: () => Command,
+  address: string,
+  initialCount: number,
+): Promise<void> {
+  const original = project.read('options.mjs');
+  let count = initialCount;
+  let server = start();
+  const visit = async (): Promise<number> => {
+    await server.printed(/ready in/i);
+    const amount = Number(await post(`${address}/visits`)) - count;
+    count += amount;
+    return amount;
+  };
+  assert.equal(await visit(), 1, server.output);
+  for (const edited of [10, 100]) {
+    project.write('options.mjs', original.replace('++state.visits', `(state.visits += ${edited})`));
+    const signal = AbortSignal.timeout(WAIT_MS_MAX);
+    // The previous code responds until the server has noticed the edit.
+    for (let amount = await visit(); amount !== edited; amount = await visit()) {
+      assert.equal(amount, edited / 10, server.output);
+      await setTimeout(POLL_INTERVAL_MS, undefined, { signal });
+    }
+  }
+  await server.kill();
+  server = start();
+  assert.equal(await visit(), 100, server.output);
 }
 
 const PRIMARY = `

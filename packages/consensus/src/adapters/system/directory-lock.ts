@@ -94,8 +94,11 @@ export async function lockDirectory(
     throw storageFailure('lock the directory', directory, error);
   }
   throw new StorageError(
-    `${directory} is in use by another process, or by another store of this one (lockTimeoutMs is ${lockTimeoutMs}): ` +
-      'stop that first; every node needs a directory of its own',
+    `${directory} is in use by another process, or by another store of this one (lockTimeoutMs is ${lockTimeoutMs}). ` +
+      'If that is another node, give each node a directory of its own. ' +
+      'If it is a previous process that is still stopping, raise lockTimeoutMs. ' +
+      'If a development server has evaluated the module again, shut the previous node down first (see docs/guide/frameworks.md). ' +
+      'Otherwise, as for an offline tool, stop that process first',
   );
 }
 

@@ -11,7 +11,10 @@ import { SOURCE_FLAGS } from '../../../../../test/support/source-flags.ts';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { isDirectoryInUse, lockDirectory } from '../../../src/adapters/system/directory-lock.ts';
 
-const IN_USE = { code: 'STORAGE', message: /is in use by another process/ };
+const IN_USE = {
+  code: 'STORAGE',
+  message: /is in use by another process.*of its own.*raise lockTimeoutMs.*shut the previous node down/,
+};
 const HOLDER = new URL('hold-lock.ts', import.meta.url);
 
 function newDirectory(name = ''): string {
