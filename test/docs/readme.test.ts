@@ -16,6 +16,11 @@ describe('the program of the README', () => {
 });
 
 describe('the README', () => {
+  test('has at most 1,000 words, and begins with the program', () => {
+    assert.ok(readme.trim().split(/\s+/).length <= 1000);
+    assert.equal(findCodeBlocks(readme)[0]?.code, program);
+  });
+
   test('names only commands that the package has', () => {
     const commands = [...readme.matchAll(/npm (?:run )?(test|demo|bench|check|fix)\b/g)].flatMap(
       ([, name]) => name ?? [],

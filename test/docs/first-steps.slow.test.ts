@@ -1,0 +1,71 @@
+/** Runs programs of the README and of docs/guide/frameworks.md from the sources, as a new user would change them. */
+import assert from 'node:assert/strict';
+import { symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { ROOT } from '../../tools/package/workspaces.ts';
+import { freeAddressPrefix } from '../compat/programs.ts';
+import { documentedCommand, Project } from '../compat/project.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
+
+const FROM_SOURCE = '--conditions=zlayer-source';
+const [quickStart = '', crateQuickStart = ''] = findCodeBlocks(readRepositoryFile('README.md'))
+  .filter(({ language }) => language === 'ts')
+  .map(({ code }) => code);
+
+function createProject(t: TestContext): Project {
+  const project = new Project(t, '');
+  symlinkSync(join(ROOT, 'node_modules'), join(project.folder, 'node_modules'));
+  return project;
+}
+
+test("the crate's Quick Start writes and exits", async (t) => {
+  const project = createProject(t);
+  project.write('crate.mts', crateQuickStart);
+  assert.match(await project.run(`node ${FROM_SOURCE} crate.mts`), /^1$/m);
+});
+
+test('the quick start grows from one node to three with the options that the log names', async (t) => {
+  const project = createProject(t);
+  // Node 1 keeps its directory when the size changes.
+  const program = quickStart.replaceAll('127.0.0.1:900', await freeAddressPrefix()).replace(/-of-\$\{size\}/, '');
+  const start = (id: number, size: number) => project.start(`node ${FROM_SOURCE} visits.mts ${id} ${size}`);
+  project.write('visits.mts', program);
+  const alone = start(1, 1);
+  await alone.printed(/value: 1/);
+  await alone.kill();
+
+  const member = start(1, 3);
+  const waiting = start(2, 3);
+  const options = await member.printed(/peers that are not members .* the options `(.+?)`/);
+  assert.equal(await waiting.printed(/the options `(.+?)`/), options);
+  await member.printed(/value: 2/);
+  await Promise.all([member.kill(), waiting.kill()]);
+
+  project.write('visits.mts', program.replace('startNode({', `startNode({ ${options},`));
+  const nodes = [1, 2, 3].map((id) => start(id, 3));
+  const counts = await Promise.all(nodes.map((node) => node.printed(/value: (\d)/)));
+  assert.deepEqual(counts.toSorted(), ['3', '4', '5']);
+  await Promise.any(nodes.map((node) => node.printed(/the voters are 1, 2, 3/)));
+});
+
+test('while a node runs, a bundle prints its refusal, and an edited program waits to take over', async (t) => {
+  const project = createProject(t);
+  const env = { NODE_ID: '1', PEERS: (await freeAddresses(1)).join(), CLUSTER_TOKEN: 'the-token-of-this-test' };
+  project.addRecipes('options.mjs', 'watched.mjs', 'app.mjs');
+  await project.run(`${documentedCommand('esbuild')} ${FROM_SOURCE}`);
+  const previous = project.start(`node ${FROM_SOURCE} watched.mjs`, env);
+  await previous.printed(/visits: 1/);
+
+  const edited = project.read('options.mjs').replace('++state.visits', '(state.visits += 10)');
+  project.write('options.mjs', `${edited}console.log('loaded');`);
+  const next = project.start(`node ${FROM_SOURCE} watched.mjs`, env);
+  await next.printed(/loaded/);
+  const bundle = project.start('node dist/app.mjs', env);
+  assert.equal(await bundle.exit, 1);
+  assert.match(bundle.output, /^cannot start: .* is in use .* raise lockTimeoutMs/);
+
+  process.kill(previous.pid, 'SIGTERM');
+  assert.equal(await next.printed(/visits: (\d+)\n/), '11');
+});
