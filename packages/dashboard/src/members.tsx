@@ -16,7 +16,7 @@ interface MembersProps {
   readonly token: string | null;
 }
 
-const COLUMNS = ['Node', 'State', 'Replication', 'Snapshot', 'Disk', 'Version'];
+const COLUMNS = ['Node', 'State', 'To receive', 'Snapshot', 'Disk', 'Version'];
 
 export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersProps) {
   const [asked, setAsked] = useState<Action | null>(null);
@@ -121,14 +121,14 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   );
 }
 
-/** The cells from Replication to Version. Each has a value and a note; `data-label` replaces the table's head on a phone. */
+/** The cells after State. Each has a value and a note; `data-label` replaces the table's head on a phone. */
 function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
   const bytes = (count: number | null | undefined, word: string): string | null =>
     typeof count === 'number' ? `${formatBytes(count)} ${word}` : null;
   const facts = [
     [
-      'Replication',
-      lag === null ? null : `${plural(lag, 'entry', 'entries')} to receive`,
+      'To receive',
+      lag === null ? null : plural(lag, 'entry', 'entries'),
       details && `applied ${formatCount(details.appliedIndex)} at last report`,
     ],
     ['Snapshot', details && (details.snapshotIndex === 0 ? 'None' : `at ${formatCount(details.snapshotIndex)}`), null],
