@@ -98,7 +98,7 @@ export async function lockDirectory(
       'If that is another node, give each node a directory of its own. ' +
       'If it is a previous process that is still stopping, raise lockTimeoutMs. ' +
       'If a development server has evaluated the module again, shut the previous node down first (see docs/guide/frameworks.md). ' +
-      'Otherwise, as for an offline tool, stop that process first',
+      'To run an offline tool, and in all other cases, stop that process first',
   );
 }
 
