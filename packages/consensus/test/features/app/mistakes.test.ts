@@ -59,7 +59,7 @@ test('a failure names its command, place and causes, and the place stays on the 
   await node.wait().metrics(({ app }) => app?.effects[0]?.dead === 1);
   const letters = await node.deadLetters.list();
   assert.equal(letters[0]?.error, 'fetch failed: connect ECONNREFUSED ::1:80');
-  assert.match(log, /dead letter: fetch failed: connect ECONNREFUSED ::1:80 at \S*callHook/);
+  assert.match(log, /dead letter \(key '.+'\): fetch failed: connect ECONNREFUSED ::1:80 at \S*callHook/);
   const shared = [remote, stored, letters, JSON.stringify(local), node.raft.runtime.registry.history];
   assert.doesNotMatch(inspect(shared, { depth: null }), /addToHistory|callHook/);
 });
