@@ -191,7 +191,7 @@ export class Served extends Deployment {
     await this.#restart(at, 'SIGKILL');
   }
 
-  /** A new process, because the others may have lost their connection for good. */
+  /** A new process, because the others may have lost their connection permanently. */
   override async list(): Promise<string[]> {
     await this.endWorkers('SIGKILL');
     await this.startWorker(0, this.#envFor(TOKENS.WRITE));
