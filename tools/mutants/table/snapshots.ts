@@ -25,7 +25,7 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     options: {
       nodes: 3,
       durationMs: 6000,
-      faults: ['delay', 'reorder', 'snapshot'],
+      faults: ['delay', 'duplicate', 'loss', 'reorder', 'snapshot'],
       intensity: 4,
       settings: { config: { snapshotLogsSinceLast: 0, maxInSnapshotLogToKeep: 0 } },
     },
