@@ -87,9 +87,10 @@ async function probeWatches(client: ApiClient): Promise<Outcomes> {
     const { header }: Reply = await client.call('KV.Put', { key: Buffer.from(name), value: Buffer.alloc(bytes) });
     return header?.revision ?? 0n;
   };
+  const range = { key: Buffer.from('w'), rangeEnd: Buffer.from('x') };
   const watch = async (fields: object, until: object) => {
     const watchCall = new WatchCall(client);
-    watchCall.send({ createRequest: { key: Buffer.from('w'), rangeEnd: Buffer.from('x'), ...fields } });
+    watchCall.send({ createRequest: { ...range, ...fields } });
     watchCall.closeSend();
     await watchCall.whenSeen({ watchId: 0n, ...until });
     watchCall.end();
@@ -98,11 +99,13 @@ async function probeWatches(client: ApiClient): Promise<Outcomes> {
   const [startRevision, , modRevision] = [await put('w1'), await put('w2'), await put('w3')];
   const replayed = await watch({ startRevision }, { modRevision });
   const [, , last] = [await put('w1', MIB), await put('w2', MIB), await put('w3', MIB)];
-  await client.call('KV.DeleteRange', { key: Buffer.from('w'), rangeEnd: Buffer.from('x') });
-  const large = await watch(
-    { startRevision: last + 1n, prevKv: true, fragment: true },
-    { modRevision: await put('w1') },
-  );
+  const large = new WatchCall(client);
+  large.send({ createRequest: { ...range, prevKv: true, fragment: true } });
+  // etcd does not fragment events that are ready before it has confirmed the watch.
+  await large.whenSeen({ watchId: 0n, created: true });
+  await client.call('KV.DeleteRange', range);
+  await large.whenSeen({ watchId: 0n, modRevision: await put('w1') });
+  large.end();
   await client.call('KV.Compact', { revision: last });
   const ended = (await watch({ startRevision }, { canceled: true })).seen.get(0n)?.at(-1);
   const overwritten = await put('w1');
