@@ -30,12 +30,17 @@ export function createCommand(script: string, description: string): Command {
 /** Runs `main` with the arguments of this process, and exits with the code that it resolves to. */
 export async function runCommand(main: (argv: readonly string[]) => Promise<number>): Promise<never> {
   try {
-    process.exit(await main(process.argv.slice(2)));
+    process.exitCode = await main(process.argv.slice(2));
   } catch (error) {
     const isUsage = error instanceof UsageError;
     console.error(isUsage ? `error: ${error.message} (--help lists all options)` : error);
-    process.exit(isUsage ? EXIT_CODES.usage : EXIT_CODES.crash);
+    process.exitCode = isUsage ? EXIT_CODES.usage : EXIT_CODES.crash;
   }
+  // `process.exit` discards the output that a full pipe has not accepted yet.
+  for (const stream of [process.stdout, process.stderr]) {
+    await new Promise((resolve) => stream.once('error', resolve).write('', resolve));
+  }
+  process.exit();
 }
 
 /** Returns an option parser that accepts integers in `range`. */
