@@ -44,6 +44,7 @@ const SITUATIONS = [
   'watch of a node continued under a new leader',
   'watch of a client continued under a new leader',
 ] as const;
+const RETRIED_READ = 'final read retried after BUSY';
 
 /** Under steady writes, each client adds this many slow queries, and each watch must get `RESULTS_MIN` results. */
 const SLOW_QUERIES = 8;
@@ -53,7 +54,7 @@ const PROGRESS_MS = 15_000;
 
 export class Watchers {
   readonly situations: Tally<(typeof SITUATIONS)[number]> = new Tally(SITUATIONS);
-  readonly exemptions: Tally<typeof LOST_CLIENT> = new Tally([LOST_CLIENT]);
+  readonly exemptions: Tally<typeof LOST_CLIENT | typeof RETRIED_READ> = new Tally([LOST_CLIENT, RETRIED_READ]);
   readonly #deps: WatchersDeps;
   readonly #watchers: Watcher[] = [];
   readonly #clients: RemoteClient[] = [];
@@ -82,6 +83,15 @@ export class Watchers {
     const { id, process, client } = remote;
     this.#clients.push(remote);
     this.#add(id, process, () => client.watchQuery(DIGEST_QUERY));
+  }
+
+  /** After a write, all watchers may read at once. Allows and counts a retry if they can reach `maxPendingReads`. */
+  allowRetryOfRead(error: string | null): boolean {
+    const { maxPendingReads = Number.POSITIVE_INFINITY } = this.#deps.cluster.settings.config;
+    const running = this.#watchers.filter(({ process }) => process.isAlive);
+    const isAllowed = error === 'BUSY' && running.length >= maxPendingReads;
+    this.exemptions.count(RETRIED_READ, isAllowed);
+    return isAllowed;
   }
 
   /** Call it after the last write. @throws LivenessFailure */

@@ -44,6 +44,8 @@ export interface HealedPhaseDeps {
   /** The call timeout of the overload clients, or 0 if there was no overload. */
   readonly overloadTimeoutMs: number;
   readonly repairOverlooked: () => void;
+  /** The watchers, which keep reading after the clients have stopped. */
+  readonly watchers: { allowRetryOfRead(error: string | null): boolean } | null;
 }
 
 export class HealedPhase {
@@ -179,7 +181,7 @@ export class HealedPhase {
   }
 
   async #serve(node: SimNode): Promise<void> {
-    const { calls, cluster } = this.#deps;
+    const { calls, cluster, watchers } = this.#deps;
     const plan = { client: 0, timeoutMs: HEALED_LIMITS.serve * this.#unitMs, abortAfterMs: null };
     const value = node.id;
     const request = { operation: 'set', key: 'rz', value, expected: null, padding: 0 } as const;
@@ -188,7 +190,11 @@ export class HealedPhase {
       throw new LivenessFailure('serves', `a write on node ${node.id} fails with ${written.error}`);
     }
     const query = { key: 'rz', level: 'linearizable', atLeast: 0 } as const;
-    const read = await this.#finished(calls.read(node, query, plan), cluster);
+    let read = await this.#finished(calls.read(node, query, plan), cluster);
+    if (watchers?.allowRetryOfRead(read.error)) {
+      await cluster.after(this.#unitMs);
+      read = await this.#finished(calls.read(node, query, plan), cluster);
+    }
     const found = read.output?.type === 'read' ? read.output.value : null;
     if (found !== value) {
       throw new LivenessFailure('serves', `a read on node ${node.id} returns ${String(found)}, ${read.error}`);

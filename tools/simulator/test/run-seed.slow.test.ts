@@ -126,6 +126,7 @@ test('fails and describes the nodes if the healed cluster elects no leader in ti
     downForever: new Set(),
     overloadTimeoutMs: 0,
     repairOverlooked: () => undefined,
+    watchers: null,
   });
   const failure = assert.rejects(phase.run(), (error) => {
     return error instanceof LivenessFailure && error.property === 'elects' && error.message.includes('n1 learner');
