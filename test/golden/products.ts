@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import {
   type CommonNodeOptions,
@@ -211,16 +211,42 @@ async function recoverSqlite(settings: Settings): Promise<void> {
   await restoreFile(to, settings.directory);
 }
 
-async function startGroups(settings: Settings): Promise<Running> {
+/** Every group has all items. */
+async function startGroups(settings: Settings, otherKeys: readonly string[] = []): Promise<Running> {
   const items = memoryKind({ initialState: (): string[] => [], apply: (state, item: string) => state.push(item) });
   const host = await startHost({ ...settings, kinds: { items }, replicationFactor: settings.peers.length });
   const group = host.group('items', 'first');
+  const others = otherKeys.map((key) => host.group('items', key));
   return {
-    add: (item) => group.propose(item),
-    list: (options) => group.read((state) => [...state], options),
+    add: (item) => Promise.all([group, ...others].map((each) => each.propose(item))),
+    async list(options) {
+      const listed = await group.read((state) => [...state], options);
+      for (const other of others) {
+        assert.deepEqual(await other.read((state) => [...state], options), listed);
+      }
+      return listed;
+    },
     backUp: () => callHost('backup', settings),
     stop: () => host.shutdown(),
   };
+}
+
+/** Restores two groups after each item. That raises the cluster version, and adds entries and state to the catalogue. */
+async function startRestoredGroups(settings: Settings): Promise<Running> {
+  const host = await startGroups(settings, ['second']);
+  const add = async (item: string): Promise<void> => {
+    await host.add(item);
+    const directory = `${settings.directory}-backup`;
+    const client = new GroupClient({ endpoints: [settings.address] });
+    try {
+      await client.backup({ directory });
+      await client.restore({ directory, replace: true });
+    } finally {
+      await client.close();
+    }
+    rmSync(directory, { recursive: true });
+  };
+  return { ...host, add };
 }
 
 async function startTenants(settings: Settings): Promise<Running> {
@@ -258,6 +284,7 @@ export const PRODUCTS: Readonly<Record<string, Product>> = {
   'sqlite-continuous': { start: startWithContinuousBackup, restore: recoverSqlite },
   'sqlite-tenants': hostProduct(startTenants),
   groups: hostProduct(startGroups),
+  'groups-restored': hostProduct(startRestoredGroups),
 };
 
 export function productNamed(name: string): Product {
