@@ -86,10 +86,10 @@ export class Watchers {
   }
 
   /** After a write, all watchers may read at once. Allows and counts a retry if they can reach `maxPendingReads`. */
-  allowRetryOfRead(error: string | null): boolean {
+  allowRetryOfRead({ limit }: SettledCall): boolean {
     const { maxPendingReads = Number.POSITIVE_INFINITY } = this.#deps.cluster.settings.config;
     const running = this.#watchers.filter(({ process }) => process.isAlive);
-    const isAllowed = error === 'BUSY' && running.length >= maxPendingReads;
+    const isAllowed = limit === 'maxPendingReads' && running.length >= maxPendingReads;
     this.exemptions.count(RETRIED_READ, isAllowed);
     return isAllowed;
   }

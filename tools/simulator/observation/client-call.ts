@@ -42,4 +42,6 @@ export interface SettledCall extends StartedCall {
   readonly output: CallOutput | null;
   /** The code of a `ConsensusError`, `ABORTED`, `CRASHED`, or the name and message of another error. */
   readonly error: string | null;
+  /** The limit that a `BusyError` names. */
+  readonly limit?: string;
 }

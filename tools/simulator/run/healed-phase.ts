@@ -9,6 +9,7 @@ import type { ClientCalls } from '../clients/client-calls.ts';
 import type { Operator } from '../cluster/operator.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { SimNode } from '../cluster/sim-node.ts';
+import type { SettledCall } from '../observation/client-call.ts';
 import { timeUnitMs } from '../settings.ts';
 
 /** Time limits in election timeouts (`electionTimeoutMaxMs`), each measured from the end of the previous step. */
@@ -45,7 +46,7 @@ export interface HealedPhaseDeps {
   readonly overloadTimeoutMs: number;
   readonly repairOverlooked: () => void;
   /** The watchers, which keep reading after the clients have stopped. */
-  readonly watchers: { allowRetryOfRead(error: string | null): boolean } | null;
+  readonly watchers: { allowRetryOfRead(read: SettledCall): boolean } | null;
 }
 
 export class HealedPhase {
@@ -191,7 +192,7 @@ export class HealedPhase {
     }
     const query = { key: 'rz', level: 'linearizable', atLeast: 0 } as const;
     let read = await this.#finished(calls.read(node, query, plan), cluster);
-    if (watchers?.allowRetryOfRead(read.error)) {
+    if (watchers?.allowRetryOfRead(read)) {
       await cluster.after(this.#unitMs);
       read = await this.#finished(calls.read(node, query, plan), cluster);
     }
