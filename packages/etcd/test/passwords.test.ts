@@ -25,3 +25,12 @@ test('hashes no password whose caller has gone', async (t) => {
   await assert.rejects(login, { name: 'AbortError' });
   assert.equal(mock.callCount(), 0);
 });
+
+test('hashes the correct password again after a wrong guess, even one that was cancelled', async (t) => {
+  const hash = bcrypt.hashSync('right', CHEAPEST_COST);
+  const { mock } = t.mock.method(bcrypt, 'compare');
+  const passwords = new Passwords();
+  await passwords.matches('right', hash, signal);
+  await assert.rejects(passwords.matches('wrong', hash, AbortSignal.abort()), { name: 'AbortError' });
+  assert.deepEqual([await passwords.matches('right', hash, signal), mock.callCount()], [true, 2]);
+});
