@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { get } from 'node:http';
-import { type ClientHttp2Session, connect } from 'node:http2';
+import { type ClientHttp2Session, connect, constants } from 'node:http2';
 import { connect as connectSocket } from 'node:net';
 import { platform } from 'node:process';
 import { buffer } from 'node:stream/consumers';
@@ -161,3 +161,27 @@ test('rejects HTTP requests with a foreign Host or Origin', async (t) => {
     assert.equal(response.resume().statusCode, status, JSON.stringify(headers));
   }
 });
+
+for (const [isAuthenticated, overHttp1, overHttp2] of [
+  [true, 12, 12],
+  [false, 1, 8],
+] as const) {
+  test(`serves ${isAuthenticated ? 'all concurrent requests with' : 'few concurrent requests without'} a credential`, async (t) => {
+    const listener = t.mock.fn(PAGES.listener);
+    const own = await openClientPort(LOOPBACK, { ...PAGES, listener, isAuthenticated: () => isAuthenticated });
+    t.after(() => own.close());
+    const socket = connectSocket(Number(own.address.split(':')[1]), '127.0.0.1');
+    const head = 'GET / HTTP/1.1\r\nhost: localhost\r\n';
+    socket.write(`${`${head}\r\n`.repeat(11)}${head}connection: close\r\n\r\n`);
+    const pages = `${await buffer(socket)}`.match(/a page/g);
+    assert.deepEqual([pages?.length, listener.mock.callCount()], [overHttp1, overHttp1]);
+
+    const session = connect(`http://${own.address}`);
+    t.after(() => session.destroy());
+    await once(session, 'connect');
+    const streams = Array.from({ length: 12 }, () => session.request());
+    await Promise.allSettled(streams.map((stream) => buffer(stream)));
+    const refused = streams.filter(({ rstCode }) => rstCode === constants.NGHTTP2_REFUSED_STREAM);
+    assert.deepEqual([listener.mock.callCount() - overHttp1, refused.length], [overHttp2, 12 - overHttp2]);
+  });
+}
