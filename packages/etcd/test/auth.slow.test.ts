@@ -4,6 +4,7 @@ import { readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { inspect } from 'node:util';
+import { gzipSync } from 'node:zlib';
 import { credentials, Metadata } from '@grpc/grpc-js';
 import { ChangeQueue, type SingleRequest } from 'zlayer-coordination/store';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
@@ -19,8 +20,9 @@ import { jsonWebTokens, OWN_TOKENS } from '../src/member/auth/tokens.ts';
 import { Member } from '../src/member/member.ts';
 import { ROUTES } from '../src/services/http/json-gateway.ts';
 import { readAuth } from '../src/snapshot/auth-buckets.ts';
+import { isPeerPortOpen } from '../src/start/resolve-options.ts';
 import { restoreSnapshot } from '../src/start/restore-snapshot.ts';
-import { encodeMessage } from '../src/wire/schema.ts';
+import { encodeMessage, methodsOf } from '../src/wire/schema.ts';
 import { ApiClient } from './support/api-client.ts';
 import { quickDirectory } from './support/quick-directory.ts';
 import { rawCall } from './support/raw-call.ts';
@@ -35,6 +37,8 @@ const grant = (permType: number, key: string, rangeEnd = ''): Step => [
   'Auth.RoleGrantPermission',
   { name: 'app', perm: { permType, ...keys(key, rangeEnd) } },
 ];
+/** Above the size that is decoded for an unauthenticated caller. */
+const LARGE = Buffer.alloc(10_000);
 const ENABLE: Step = [null, 'Auth.AuthEnable', {}];
 
 /** alice may read `[a, e)`, and write `[a, c)` and `w`. */
@@ -289,12 +293,71 @@ test('identifies a user by certificate only with clientCertAuth', async (t) => {
     const client = new ApiClient(clientAddresses[0] ?? '', channel);
     await run(client, [...SETUP, ENABLE]);
     for (const name of ['a', 'x']) {
-      const { code = status.OK }: { code?: number } = await client.call('KV.Put', keys(name));
+      const { code = status.OK }: { code?: number } = await client.call('KV.Put', { ...keys(name), value: LARGE });
       codes.push(code);
     }
     client.close();
   }
   assert.deepEqual(codes, [status.OK, status.PERMISSION_DENIED, status.INVALID_ARGUMENT, status.INVALID_ARGUMENT]);
+});
+
+test('decodes a large or highly compressed request only for a user, over gRPC and JSON', async (t) => {
+  const { client, address } = await startEnabled(t);
+  const valid = `${(await login(client, 'alice')).get('token')}`;
+  const put = (value: Buffer) => Buffer.from(encodeMessage('PutRequest', { ...keys('a'), value }));
+  const codesWith = async (headers: Record<string, string>): Promise<readonly number[]> => {
+    const grpc = { ...headers, ':path': '/etcdserverpb.KV/Put' };
+    const body = JSON.stringify({ key: btoa('a'), value: LARGE.toString('base64') });
+    const response = await fetch(`http://${address}/v3/kv/put`, { method: 'POST', headers, body });
+    return [
+      Object(await response.json()).code ?? status.OK,
+      await rawCall(address, grpc, put(LARGE)),
+      await rawCall(address, { ...grpc, 'grpc-encoding': 'gzip' }, gzipSync(put(Buffer.alloc(1000)))),
+    ];
+  };
+  const { request } = methodsOf('etcdserverpb.KV').get('Put') ?? assert.fail();
+  assert.deepEqual(await codesWith({ authorization: valid }), new Array(3).fill(status.OK));
+  const { mock } = t.mock.method(request.type, 'decode');
+  assert.deepEqual(await codesWith({}), new Array(3).fill(status.INVALID_ARGUMENT));
+  assert.deepEqual(await codesWith({ authorization: 'expired' }), new Array(3).fill(status.UNAUTHENTICATED));
+  assert.equal(mock.callCount(), 0);
+  await codesWith({ authorization: valid });
+  assert.equal(mock.callCount(), 3);
+});
+
+test('keeps only 128 KiB of unauthenticated requests while it catches up, and serves users meanwhile', async (t) => {
+  const { client } = await startEnabled(t);
+  const alice = await login(client, 'alice');
+  const put = (token?: Metadata) => client.call('KV.Put', { ...keys('a'), value: Buffer.alloc(8000) }, token);
+  const denial = { code: status.INVALID_ARGUMENT, details: 'etcdserver: user name is empty' };
+  await put(alice);
+  // The second round shows that the first has released its bytes.
+  for (let round = 0; round < 2; round += 1) {
+    const caughtUp = Promise.withResolvers<void>();
+    const { mock } = t.mock.method(Member.prototype, 'read', () => caughtUp.promise);
+    const waiting = Array.from({ length: 16 }, () => put());
+    await until(() => mock.callCount() >= 16);
+    assert.deepEqual(await put(), denial);
+    assert.ok('header' in (await put(alice)));
+    mock.restore();
+    caughtUp.resolve();
+    assert.deepEqual(await Promise.all(waiting), new Array(16).fill(denial));
+  }
+});
+
+test('warns when users are enabled and the peer port needs no credential', async (t) => {
+  const lines: string[] = [];
+  const log = (_fields: object, line: string): void => void lines.push(line);
+  const logger = { debug: log, info: log, warn: log, error: log };
+  const { client } = await startMember(t, { listenPeerUrls: ['http://127.0.0.1:0'], logger });
+  const hasWarned = (): boolean => lines.some((line) => line.includes('the peer port needs no credential'));
+  await run(client, SETUP);
+  assert.equal(hasWarned(), false);
+  await run(client, [ENABLE]);
+  await until(hasWarned);
+  const open = [{ peerAutoTls: true }, { trustedCaFile: 'ca.pem', allowUnauthenticated: true }];
+  const closed = [{ peerCertFile: 'peer.pem' }, { trustedCaFile: 'ca.pem' }];
+  assert.deepEqual([...open, ...closed].filter(isPeerPortOpen), open);
 });
 
 test('rejects a token after its expiry, or with another key', () => {

@@ -5,17 +5,37 @@ import type { Member } from './member.ts';
 
 const SAMPLE_INTERVAL_MS = 1000;
 
-/** Measures the database, and notes a missing leader and unreachable peers. Returns a function that stops it. */
-export function samplePeriodically(member: Member): () => void {
+const OPEN_PEER_PORT =
+  'authentication is enabled, but the peer port needs no credential, and gives access to all keys; ' +
+  'use https peer URLs with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file';
+
+/**
+ * Measures the database, and notes a missing leader, unreachable peers, and users that the peer port bypasses. Returns a
+ * function that stops it.
+ */
+export function samplePeriodically(
+  member: Member,
+  { isPeerPortOpen }: { readonly isPeerPortOpen: boolean },
+): () => void {
   const { node, space, logger, sendFailures } = member;
+  let hasWarned = false;
+  const checkPeerPort = (): void => {
+    if (isPeerPortOpen && !hasWarned && member.setting('auth').tokenKey !== null) {
+      hasWarned = true;
+      logger.warn({}, OPEN_PEER_PORT);
+    }
+  };
   let isMeasuring = false;
   const measure = async (): Promise<void> => {
     isMeasuring = true;
-    await space.measure().catch((error: unknown) => {
-      if (!node.signal.aborted) {
-        logger.warn({ error }, `failed to measure the size of the database, will retry: ${String(error)}`);
-      }
-    });
+    await space
+      .measure()
+      .then(checkPeerPort)
+      .catch((error: unknown) => {
+        if (!node.signal.aborted) {
+          logger.warn({ error }, `failed to measure the size of the database, will retry: ${String(error)}`);
+        }
+      });
     isMeasuring = false;
   };
   void measure();
