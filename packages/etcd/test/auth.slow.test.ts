@@ -97,6 +97,14 @@ test(`manages and enforces users and roles like etcd ${etcdVersion}`, { skip }, 
       { compare: [keys('x')] },
       { failure: [{ requestPut: keys('d') }] },
       { success: [{ requestRange: keys('x') }] },
+      // A swap is proposed without its read, which needs its permission whether or not the comparison holds.
+      ...['d', 'w'].flatMap((read) =>
+        [0, 1].map((version) => ({
+          compare: [{ ...keys('d'), version }],
+          success: [{ requestPut: keys('w') }],
+          failure: [{ requestRange: keys(read) }],
+        })),
+      ),
     ),
     ...root('Lease.LeaseGrant', { ID: 7, TTL: 600 }),
     ...root('KV.Put', { ...keys('x'), lease: 7 }),
