@@ -9,6 +9,8 @@ export interface Caller {
   get(number: number): Promise<unknown>;
   /** A transaction that compares the key's revision, and then puts it. */
   swap(number: number): Promise<unknown>;
+  /** Like `swap`, with the failure branch that Kubernetes sends, which reads the key. Every comparison succeeds. */
+  kubernetesSwap(number: number): Promise<unknown>;
   close(): unknown;
 }
 
@@ -35,13 +37,15 @@ export function grpcCaller(addresses: readonly string[]): Caller {
     return (number: number) =>
       call(sessions[number % sessions.length] as ClientHttp2Session, path, messages[number % KEYS] as Buffer);
   };
+  const swapOf = (key: Buffer) => ({
+    compare: [{ key, target: COMPARE_MOD, result: COMPARE_GREATER, modRevision: 0 }],
+    success: [{ requestPut: { key, value: VALUE } }],
+  });
   return {
     put: method('Put', (key) => ({ key, value: VALUE })),
     get: method('Range', (key) => ({ key })),
-    swap: method('Txn', (key) => ({
-      compare: [{ key, target: COMPARE_MOD, result: COMPARE_GREATER, modRevision: 0 }],
-      success: [{ requestPut: { key, value: VALUE } }],
-    })),
+    swap: method('Txn', swapOf),
+    kubernetesSwap: method('Txn', (key) => ({ ...swapOf(key), failure: [{ requestRange: { key } }] })),
     close: () => sessions.map((session) => session.destroy()),
   };
 }
@@ -49,17 +53,17 @@ export function grpcCaller(addresses: readonly string[]): Caller {
 /** Uses `KeysClient`, which members serve at their peer addresses. */
 export function keysCaller(endpoints: readonly string[]): Caller {
   const keys = new KeysClient({ endpoints, clusterName: 'etcd-cluster' });
+  const swapOf = (key: string) =>
+    ({
+      compare: [{ key, field: 'modRevision', is: '>', operand: 0 }],
+      success: [{ type: 'put', key, value: VALUE }],
+    }) as const;
   return {
     put: (number) => keys.put(keyOf(number), VALUE),
     get: (number) => keys.get(keyOf(number)),
-    swap(number) {
-      const key = keyOf(number);
-      return keys.txn({
-        compare: [{ key, field: 'modRevision', is: '>', operand: 0 }],
-        success: [{ type: 'put', key, value: VALUE }],
-        failure: [],
-      });
-    },
+    swap: (number) => keys.txn({ ...swapOf(keyOf(number)), failure: [] }),
+    kubernetesSwap: (number) =>
+      keys.txn({ ...swapOf(keyOf(number)), failure: [{ type: 'range', key: keyOf(number) }] }),
     close: () => keys.close(),
   };
 }

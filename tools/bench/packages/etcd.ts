@@ -37,6 +37,7 @@ async function* measure(settings: ScenarioSettings): AsyncGenerator<Figure, void
     { name: 'put' },
     { name: 'get' },
     { name: 'swap' },
+    { name: 'kubernetesSwap' },
   ] as const)) {
     const runners = contenders.map(({ name, cluster, caller }) => ({
       name,

@@ -1,7 +1,10 @@
 /** Compares zlayer-sqlite, embedded and through `@libsql/client`, with PostgreSQL through `pg`. Each has three servers. */
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
 import { type Client, createClient } from '@libsql/client/http';
 import type { Pool } from 'pg';
 import { freeAddresses } from '../../../test/support/free-addresses.ts';
+import { RpcClient } from '../../shared/rpc.ts';
 import { startPostgresql } from '../peers/postgresql.ts';
 import { type Figure, loadFigure, plainFigure } from '../support/figure.ts';
 import {
@@ -20,12 +23,14 @@ import {
   type Scenario,
   type ScenarioSettings,
 } from '../support/scenario.ts';
+import type { EmptySqlMethods } from './empty-sql-process.ts';
 import { startCluster } from './sqlite.ts';
 import { FIRST_ROWS, type Operation, rowId, rowValues } from './sqlite-table.ts';
 
 /** Each operation gets a new number, from which it derives its row. */
 type Operations = Readonly<Record<Operation, (number: number) => Promise<unknown>>>;
 
+const START_TIMEOUT_MS = 60_000;
 const CALLERS_MAX = 64;
 const CASES = [
   { name: 'read', levels: [1, CALLERS_MAX] },
@@ -41,6 +46,24 @@ const POSTGRESQL_SCHEMA = 'CREATE TABLE t (id BIGSERIAL PRIMARY KEY, v TEXT, n I
 const INSERT_FIRST_ROWS = `INSERT INTO t (v, n) VALUES ${Array.from({ length: FIRST_ROWS }, (_, row) => rowValues(row))
   .map(([v, n]) => `('${v}', ${n})`)
   .join(', ')}`;
+
+function connect(address: string): Client {
+  return createClient({ url: `http://${address}`, concurrency: CALLERS_MAX });
+}
+
+async function startEmptyServer(): Promise<AsyncDisposable & { readonly address: string }> {
+  const [address = ''] = await freeAddresses(1);
+  const child = fork(new URL('empty-sql-process.ts', import.meta.url));
+  const exit = once(child, 'exit');
+  await new RpcClient<EmptySqlMethods>(child).call('listen', address, START_TIMEOUT_MS);
+  return {
+    address,
+    async [Symbol.asyncDispose]() {
+      child.disconnect();
+      await exit;
+    },
+  };
+}
 
 function libsqlOperations(client: Client): Operations {
   const insert = (number: number) => ({ sql: 'INSERT INTO t (v, n) VALUES (?, ?)', args: rowValues(number) });
@@ -100,7 +123,7 @@ async function measureAtFixedRate(
     for (const [place, nodeCount] of Object.entries({ leader: 1, 'all nodes': 3 })) {
       const addresses = await freeAddresses(nodeCount);
       const cluster = cleanup.use(await startCluster({}, addresses));
-      const clients = addresses.map((address) => createClient({ url: `http://${address}`, concurrency: CALLERS_MAX }));
+      const clients = addresses.map(connect);
       await clients[0]?.execute(INSERT_FIRST_ROWS);
       const callers =
         access === 'embedded'
@@ -122,7 +145,7 @@ export const sqlitePostgresql: Scenario = {
     await using postgresql = await startPostgresql(CALLERS_MAX);
     const [address = ''] = await freeAddresses(1);
     await using cluster = await startCluster({}, [address]);
-    const client = createClient({ url: `http://${address}`, concurrency: CALLERS_MAX });
+    await using emptyServer = await startEmptyServer();
     await postgresql.pool.query(POSTGRESQL_SCHEMA);
 
     let count = 0;
@@ -130,7 +153,12 @@ export const sqlitePostgresql: Scenario = {
       runLoad(() => operations[operation](++count), load);
     const reference = { name: `PostgreSQL ${postgresql.version}`, run: remote(postgresqlOperations(postgresql.pool)) };
     const embedded = { name: 'embedded', run: cluster.load.bind(null, [1]) };
-    const systems = [reference, embedded, { name: '@libsql/client', run: remote(libsqlOperations(client)) }];
+    const systems = [
+      reference,
+      embedded,
+      { name: '@libsql/client', run: remote(libsqlOperations(connect(address))) },
+      { name: '@libsql/client, empty server', run: remote(libsqlOperations(connect(emptyServer.address))) },
+    ];
     for (const { run } of [reference, embedded]) {
       await run('insert', { inFlight: CALLERS_MAX, length: { operations: FIRST_ROWS } });
     }
