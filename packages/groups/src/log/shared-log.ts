@@ -1,4 +1,12 @@
-/** The storage that all groups on a host share. `docs/internals/groups.md` describes how it works. */
+/**
+ * The storage that all groups on a host share. `docs/internals/groups.md` describes how it works.
+ *
+ * - The *journal* is the log store to which every write of every group goes first.
+ * - The *archive* is a second log store. Entries and small snapshots move there in the background, in *blocks* that
+ *   each belong to one group.
+ * - A *large snapshot* is kept outside these two stores, in a separate snapshot store for its group.
+ * - A group *has a record* if the shared log holds any state for it: from when it is first opened until it is erased.
+ */
 
 import { join, resolve } from 'node:path';
 import type { LogId, LogIndex, Term } from 'zlayer-consensus';
@@ -53,10 +61,16 @@ export type GroupId = Id;
 const CHECKPOINT_BYTES = 4 * 1024 * 1024;
 const CHECKPOINT_BYTES_MIN = 1024;
 
-/** A start reads the last segment of both stores, so their segments are smaller than those of a single node. */
+/**
+ * The default size of a segment file. Opening a shared log reads the last segment of both the journal and the archive,
+ * so the segments are smaller than those of a standalone node.
+ */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 
-/** A store keeps several free segments for reuse. The archive is written in the background, and can use smaller ones. */
+/**
+ * The maximum size of a segment file in the archive. A store keeps several free segments for reuse, so smaller segments
+ * save disk space. The archive can afford small segments because it is written in the background.
+ */
 const ARCHIVE_SEGMENT_BYTES_MAX = 1024 * 1024;
 
 /** How long all groups get the same answer from `freeBytes`. */
@@ -66,7 +80,7 @@ const FREE_BYTES_CACHE_MS = 1000;
 export interface InitialGroup {
   readonly instanceId: string;
   readonly clusterId: string | null;
-  /** Index 1 in term 0, with the founders' membership; `null` for a replica that joins later. */
+  /** The entry at index 1 in term 0, with the group's initial membership; `null` for a replica that joins later. */
   readonly firstEntry: Entry | null;
   /** See `SavedState.version`. Default 1. */
   readonly version?: number;
@@ -87,7 +101,10 @@ export interface GroupSummary {
   /** The latest checksum of the state. */
   readonly checksum: StateChecksum | null;
   readonly verdict: Verdict;
-  /** True if the group has applied requests since it last saved its state, as far as its checksum shows. */
+  /**
+   * True if the latest checksum is of a later index than `SavedState.index`. The group may then have applied requests
+   * that its snapshot does not cover, which it must replay when it starts.
+   */
   readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
   readonly isSuspect: boolean;
@@ -111,9 +128,13 @@ export class SharedLog {
   readonly #compactor: Compactor;
   /** Groups in which a read found corruption since the start. */
   readonly #corrupt = new Set<GroupId>();
-  /** The scrub or removal that is using the large snapshots of a closed group. These promises never reject. */
+  /**
+   * For each group, the last operation that `scrub` or `erase` has queued on its large snapshots, until that operation
+   * ends. Opening the group waits for it. These promises never reject.
+   */
   readonly #busy = new Map<GroupId, Promise<unknown>>();
   #free: { readonly atMs: number; readonly bytes: Promise<number> } | null = null;
+  /** The journal's last index when `addStamp` last finished; `null` before that. */
   #stampedIndex: LogIndex | null = null;
   #closing: Promise<void> | null = null;
 
@@ -151,12 +172,18 @@ export class SharedLog {
     return !this.#parts.loss.last.isCleared;
   }
 
-  /** True if `mayHaveLostWrites`, and the cause is not just a write that a crash may have interrupted. */
+  /**
+   * True if `mayHaveLostWrites` is true and a crash in the middle of the last write cannot explain the loss. Such an
+   * interrupted write would not have been acknowledged.
+   */
   get isLossConfirmed(): boolean {
     return this.mayHaveLostWrites && this.#parts.loss.last.isConfirmed;
   }
 
-  /** A durable counter that no ordinary write changes. An older copy thus keeps its lower one, however much it grows. */
+  /**
+   * A durable counter that reveals whether this log was replaced by an older copy of itself. Only `addStamp` and
+   * `markRolledBack` change it, so an older copy keeps its lower stamp however much the groups write to that copy.
+   */
   get stamp(): number {
     return this.#parts.loss.stamp;
   }
@@ -169,8 +196,10 @@ export class SharedLog {
   /**
    * Returns the unopened stores of a replica. Only one log store of a group can be open at a time. Closing it closes the
    * snapshot store too. Opening it rejects with a `CorruptionError` if the group is corrupt.
-   * @param initial Used if the group has no record. It becomes durable with the next write, or at `close`.
-   * @param beforeAppend Called for each append. What it writes to this log precedes the entries.
+   * @param initial The state with which the group is created if it has no record. The new group becomes durable with
+   * the next write to the journal, or at `close`.
+   * @param beforeAppend Called before each append. Anything that the callback writes to the shared log is stored before
+   * the appended entries.
    * @param saveBackup See `SnapshotStore.saveBackup`. Only a caller that runs no replica may omit it.
    */
   storage(
@@ -189,7 +218,8 @@ export class SharedLog {
       closeSnapshots: () => snapshotStore.close(),
       freeBytes: freeBytes === undefined ? undefined : () => this.#cachedFreeBytes(),
     });
-    // A snapshot can fill the disk before a cached result expires.
+    // The snapshot store gets the free disk space uncached, because a snapshot can fill the disk within
+    // `FREE_BYTES_CACHE_MS`.
     const disk = { isDurable, ...(freeBytes !== undefined && { freeBytes: () => this.freeBytes() }) };
     const snapshotStore: GroupSnapshotStore = new GroupSnapshotStore(disk, () => logStore.group, saveBackup);
     return { logStore, snapshotStore };
@@ -224,12 +254,15 @@ export class SharedLog {
     return this.#parts.table.disputed;
   }
 
-  /** The groups that have stuck work, whether or not they are open. */
+  /** The groups, open or closed, that have stuck work: timers or effects of the application that need an operator. */
   get stuckWork(): ReadonlyMap<GroupId, StuckWork> {
     return this.#parts.table.stuckWork;
   }
 
-  /** Records a group's stuck work, or that it has none. It becomes durable with the next write, or at `close`. */
+  /**
+   * Sets a group's `StuckWork`, or clears it with `undefined`. The change becomes durable with the next write to the
+   * journal, or at `close`.
+   */
   setStuckWork(group: GroupId, stuckWork: StuckWork | undefined): void {
     const { table } = this.#parts;
     const head = table.get(group)?.head;
@@ -249,22 +282,22 @@ export class SharedLog {
   }
 
   /**
-   * True if the group may have lost acknowledged writes, and was neither opened nor confirmed since. It then opens with
-   * a loss mark, in a term that is at least any that it may have lost. While `mayHaveLostWrites`, this also applies to
-   * groups without a record.
+   * True if the group may have lost acknowledged writes, and has been neither opened nor passed to `confirm` since the
+   * loss. Opening a suspect group gives it a loss mark, and raises its term to an upper bound of the terms that it may
+   * have been in. While `mayHaveLostWrites` is true, groups without a record can be suspect too.
    */
   isSuspect(group: GroupId): boolean {
     return this.#parts.loss.isSuspect(group, this.#parts.table.get(group)?.head);
   }
 
-  /** Returns the group's loss mark, or the one that it gets when it is opened. */
+  /** Returns the group's loss mark. For a suspect group, returns the mark that opening the group would set. */
   lossMark(group: GroupId): HardState['lostUpTo'] {
     const { table, loss } = this.#parts;
     const hardState = table.get(group)?.head.hardState ?? INITIAL_HARD_STATE;
     return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
   }
 
-  /** Increments `stamp`, and resolves with it once it is durable together with all earlier writes. */
+  /** Increments `stamp`. Resolves with the new stamp once that stamp and all earlier writes are durable. */
   async addStamp(): Promise<number> {
     const { loss, journal } = this.#writable('addStamp');
     const stamp = loss.stamp + 1;
@@ -275,9 +308,10 @@ export class SharedLog {
   }
 
   /**
-   * Makes every group suspect, because the log is an older copy. An open group is marked when it is opened again.
-   * @param stamp The stamp that the log should have had. It gets that in the same write as the mark.
-   * @param bound At least every term and promise that a group may have lost.
+   * Records that this log was replaced by an older copy of itself, which makes every group suspect (see `isSuspect`). A
+   * group that is open gets its loss mark only when it is opened again.
+   * @param stamp The stamp that the log should have had. The write that records the loss also stores this stamp.
+   * @param bound Upper bounds of `term` and `promiseMs` in all hard states that the groups may have lost.
    */
   async markRolledBack(stamp: number, bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
     const { loss, journal } = this.#writable('markRolledBack');
@@ -308,8 +342,8 @@ export class SharedLog {
   }
 
   /**
-   * Records that no group without a record has lost anything. Call it once every group that should be on this host was
-   * opened or confirmed. A suspect group that has a record stays suspect.
+   * Resets `mayHaveLostWrites`, so that groups without a record are no longer suspect. Call it once every group that
+   * should be on this host was opened or confirmed. A suspect group that has a record stays suspect.
    */
   async clearLossMark(): Promise<void> {
     const { loss, journal } = this.#writable('clearLossMark');
@@ -334,7 +368,10 @@ export class SharedLog {
     await journal.acknowledge();
   }
 
-  /** Records that a group has saved its state. It becomes durable with the next write, or at `close`. */
+  /**
+   * Updates the given fields of a group's `SavedState`, which describes the requests that the group's snapshot covers.
+   * The change becomes durable with the next write to the journal, or at `close`.
+   */
   setSaved(group: GroupId, saved: Partial<SavedState>): void {
     const { table } = this.#parts;
     const head = table.get(group)?.head;
@@ -369,7 +406,8 @@ export class SharedLog {
 
   /**
    * Reads a group's archived entries and its snapshot, and verifies their checksums. Resolves with false, and sets
-   * `isCorrupt`, if any is missing or corrupt. A large snapshot is skipped if the group is or gets opened.
+   * `GroupSummary.isCorrupt`, if any is missing or corrupt. A large snapshot is verified only while the group is
+   * closed: opening the group cancels that part of the check.
    */
   async scrub(group: GroupId): Promise<boolean> {
     const { table, archive } = this.#writable('scrub');
@@ -391,7 +429,7 @@ export class SharedLog {
     return isIntact;
   }
 
-  /** Does now what otherwise happens in the background: archives all groups, and frees obsolete data. */
+  /** Moves the data of all groups to the archive and frees obsolete data, without waiting for background compaction. */
   async compact(): Promise<void> {
     const { journal } = this.#writable('compact');
     await this.#compactor.compact();
@@ -514,6 +552,7 @@ export class SharedLog {
     return { nodeId, instanceId, clusterId, clusterName };
   }
 
+  /** Calls `run` once the earlier operations on the group's large snapshots have ended (see `#busy`). */
   async #exclusive<T>(group: GroupId, run: () => Promise<T>): Promise<T> {
     const result = (this.#busy.get(group) ?? Promise.resolve()).then(run);
     const settled = Promise.allSettled([result]);
@@ -533,6 +572,7 @@ export class SharedLog {
     return this.#free.bytes;
   }
 
+  /** Returns the components of the shared log. Throws if the log is closed or its journal has failed. */
   #writable(action: string): RecoveredSharedLog {
     if (this.#closing !== null) {
       throw new StorageError(`${action}: the shared log is closed`);
@@ -543,7 +583,7 @@ export class SharedLog {
 
   async #close(): Promise<void> {
     await Promise.all([this.#compactor.stop(), ...this.#busy.values()]);
-    // A failure was reported to `onFailure`.
+    // If this sync fails, closing continues: the journal has already reported the error to `onFailure`.
     await Promise.allSettled([this.#parts.journal.sync()]);
     try {
       await this.#options.archive.close();
