@@ -8,9 +8,9 @@ import { skippedCases } from '../support/skipped-cases.ts';
 import { readRepositoryFile } from './markdown.ts';
 
 const create = () => new OwnStoreFixture();
-const page = readRepositoryFile('docs/guide/custom-log-store.md');
+const page = readRepositoryFile('docs/guide/custom-adapters.md');
 
-describe('docs/guide/custom-log-store.md', () => {
+describe('docs/guide/custom-adapters.md', () => {
   test('lists every capability', () => {
     const notCovered = skippedCases(logStoreSuite({ create, persistent: true }));
     const listed = [...page.matchAll(/^\| `([a-z-]+)` \|/gm)].flatMap(([, name]) => name ?? []);
