@@ -38,9 +38,10 @@ describe('the documents', () => {
     });
   }
 
-  test('are all linked from the README or the index of docs/', () => {
+  test('are all linked from the README or the index of docs/, and the internals from CONTRIBUTING', () => {
     const inIndex = findLinks(readRepositoryFile('docs/README.md')).map((link) => `docs/${link}`);
-    const links = [...findLinks(readRepositoryFile('README.md')), ...inIndex];
+    const internals = findLinks(readRepositoryFile('CONTRIBUTING.md')).filter((link) => link.includes('/internals/'));
+    const links = [...findLinks(readRepositoryFile('README.md')), ...inIndex, ...internals];
     const paths = readDocuments().map(({ path }) => path);
     assert.deepEqual(
       paths.filter((path) => !path.endsWith('README.md') && !links.includes(path)),
