@@ -17,10 +17,24 @@ export interface TransferInProgress {
   readonly to: NodeId;
 }
 
+/** The leader has no cluster clock, and half of the known wall clocks are far behind the others (see `log-time.ts`). */
+export interface ClockSplit {
+  readonly code: 'clock-split';
+  readonly earlier: readonly NodeId[];
+  readonly later: readonly NodeId[];
+  /** The voters that have not reported their clocks to this leader. */
+  readonly missing: readonly NodeId[];
+  /** The distance between the two halves, to within `CLOCK_TOLERANCE_MS`. */
+  readonly differenceMs: number;
+  /** The monotonic time at which the leader found the split. */
+  readonly sinceMs: number;
+}
+
 /** The reason why a proposal was not appended. */
 export type ProposalRejection =
   | NotLeader
   | TransferInProgress
+  | ClockSplit
   | { readonly code: 'too-many-uncommitted-bytes'; readonly limitBytes: number; readonly uncommittedBytes: number };
 
 /** The reason why a read was not granted. */

@@ -44,7 +44,7 @@ function checkAcceptsProposals(core: Core): ProposalRejection | null {
   if (transfer !== null) {
     return { code: 'transfer-in-progress', to: transfer.to };
   }
-  return null;
+  return role.leader.time.split;
 }
 
 /** Returns the uncommitted bytes that this leader appended, or the limit if some of the sizes are no longer known. */

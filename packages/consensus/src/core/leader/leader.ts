@@ -1,6 +1,8 @@
 /** The volatile state of a leader (figure 2). It is discarded when the leader steps down. */
+
 import type { LogIndex, NodeId, Term } from '../ids.ts';
 import type { Membership, MembershipChange } from '../membership/membership.ts';
+import type { ClockSplit } from '../rejection.ts';
 import type { Progress } from './progress.ts';
 
 /** A membership change that waits until the leader has committed its blank entry. */
@@ -19,6 +21,8 @@ export interface LogTime {
   aheadMs: number;
   /** How far the median has jumped away from the cluster clock; negative if backwards, 0 if no jump is held back. */
   heldJumpMs: number;
+  /** While this is set, the leader appends no request. It then has no cluster clock, and so holds back no jump. */
+  split: ClockSplit | null;
   /** The number of clocks from which the median was last computed. */
   clockCount: number;
   /** The log time, which never decreases, as of the monotonic time `atMs`. */

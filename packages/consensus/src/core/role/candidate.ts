@@ -131,7 +131,7 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     rounds: new Rounds(),
     reads: new ReadQueue(),
     nextEpoch: 1,
-    time: { aheadMs: 0, heldJumpMs: 0, clockCount: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
+    time: { aheadMs: 0, heldJumpMs: 0, split: null, clockCount: 0, timeMs: state.lastTimeMs, atMs: time.nowMs },
     wrongClocks: new Set(),
     nextHeartbeatMs: time.nowMs,
     deferredUntilMs: Number.POSITIVE_INFINITY,

@@ -14,7 +14,13 @@ import {
 import type { NodeId } from '../../core/ids.ts';
 import { assertNever } from '../../core/invariants.ts';
 import type { BasicNode } from '../../core/membership/membership.ts';
-import type { MembershipRejection, ProposalRejection, ReadRejection, TransferRejection } from '../../core/rejection.ts';
+import type {
+  ClockSplit,
+  MembershipRejection,
+  ProposalRejection,
+  ReadRejection,
+  TransferRejection,
+} from '../../core/rejection.ts';
 import type { Status } from '../../core/status.ts';
 
 /** This node's ID and the leader that it knows of. */
@@ -61,6 +67,25 @@ export function fencedError(nodeId: NodeId): NotLeaderError {
   return Object.assign(new NotLeaderError(nodeId, null, null), { message });
 }
 
+/** Names the clocks, their difference, and the remedies that are always safe. The nodes of a group are hosts. */
+export function describeClockSplit(
+  { earlier, later, missing, differenceMs }: ClockSplit,
+  noun: 'node' | 'host',
+): string {
+  const named = (ids: readonly NodeId[]): string => `${noun}${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
+  const start = missing.length === 0 ? '' : `, or start or reconnect ${named(missing)}`;
+  return (
+    `the wall clock of ${named(earlier)} is about ${describeDuration(differenceMs)} behind that of ${named(later)}, ` +
+    `and no other voter shows which is right: correct the wrong clock${start}`
+  );
+}
+
+function describeDuration(ms: number): string {
+  const units = Object.entries({ days: 86_400_000, hours: 3_600_000, minutes: 60_000 });
+  const [name, unitMs] = units.find(([, eachMs]) => ms >= 2.5 * eachMs) ?? ['seconds', 1000];
+  return `${Math.round(ms / unitMs)} ${name}`;
+}
+
 export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusError {
   switch (rejection.code) {
     case 'not-leader':
@@ -72,6 +97,12 @@ export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusE
         null,
         `leadership is being transferred to node ${rejection.to}; retry shortly`,
       );
+    case 'clock-split': {
+      // Followers and clients of all releases retry after this error, and report it at the caller's deadline.
+      const responded = [...rejection.earlier, ...rejection.later];
+      const message = `writes wait because ${describeClockSplit(rejection, 'node')}`;
+      return new QuorumNotEnoughError([...responded, ...rejection.missing], responded, message);
+    }
     case 'too-many-uncommitted-bytes':
       return new BusyError(
         'maxUncommittedBytes',

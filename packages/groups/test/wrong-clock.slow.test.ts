@@ -1,0 +1,92 @@
+/** A group that wakes has no cluster clock. One wrong wall clock may make its writes wait, but never repeats one. */
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { appBuilder } from 'zlayer-consensus/app';
+import { TestHosts } from './support/test-hosts.ts';
+
+const YEAR_MS = 365 * 86_400_000;
+const RETENTION_MS = 20_000;
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
+const ONCE = { idempotencyKey: 'order', timeoutMs: 8030 };
+
+const { command, define } = appBuilder(() => ({ payments: 0 }));
+const wallet = define({
+  commands: {
+    open: command({ run: (_state, _input: null) => null }),
+    pay: command({ run: (state, _input: null) => ++state.payments }),
+  },
+  keyRetentionMs: RETENTION_MS,
+});
+
+/** Returns hosts whose groups have hibernated for longer than the retention of keys. Host 2 has the clock error. */
+async function start(errorMs: number, hostCount = 3) {
+  const hosts = await TestHosts.start({ kinds: { wallet }, hibernateAfterMs: 500, hostCount });
+  const groups = () => KEYS.map((key, position) => hosts.host(1 + (position % 2)).group('wallet', key));
+  await hosts.run(Promise.all(groups().map(({ commands }) => commands.open(null))));
+  hosts.setClockOffset(2, errorMs);
+  await hosts.advance(RETENTION_MS + 5000);
+  assert.equal(hosts.awakeCount, 0);
+  return {
+    hosts,
+    payAll: async () =>
+      new Set(await Promise.all(groups().map(async ({ commands }) => (await commands.pay(null, ONCE)).value))),
+    warnings: () =>
+      hosts.running.flatMap(({ node }) => node.health().reasons).filter(({ code }) => code === 'GROUPS_CLOCK_SKEW'),
+  };
+}
+
+test('groups wake beside a slow clock without a warning if all hosts are up, and keep their keys', async () => {
+  const { hosts, payAll } = await start(-YEAR_MS);
+  const startMs = hosts.nowMs;
+  await hosts.run(payAll());
+  assert.ok(hosts.nowMs - startMs < 100, `waking took ${hosts.nowMs - startMs} ms`);
+  await hosts.advance(400);
+  assert.deepEqual(await hosts.run(payAll()), new Set([1]));
+  assert.doesNotMatch(hosts.logLines.join('\n'), /GROUPS_CLOCK_SKEW/);
+});
+
+test('groups with right clocks wake at once while a host is down', async () => {
+  const { hosts, payAll } = await start(0);
+  hosts.crash(3, false);
+  const startMs = hosts.nowMs;
+  await hosts.run(payAll());
+  assert.ok(hosts.nowMs - startMs < 100, `waking took ${hosts.nowMs - startMs} ms`);
+});
+
+test('a write that waits for split clocks fails with the reason, with or without a local replica', async () => {
+  const { hosts } = await start(0, 4);
+  const replicas = hosts.host(1).parts.catalogue.find({ kind: 'wallet', key: 'a' })?.replicas ?? [];
+  const [right = 0, slow = 0, down = 0] = replicas.map(({ host }) => host);
+  hosts.setClockOffset(slow, -YEAR_MS);
+  hosts.crash(down, false);
+  const message = new RegExp(`node ${slow} is about 365 days behind that of node ${right}`);
+  for (const host of hosts.running) {
+    const paying = host.group('wallet', 'a').commands.pay(null, ONCE);
+    await assert.rejects(hosts.run(paying), { code: 'QUORUM_NOT_ENOUGH', message });
+  }
+  const { client } = hosts.connect();
+  await assert.rejects(hosts.run(client.group('wallet', 'a').commands.pay(null)), { message });
+});
+
+for (const errorMs of [-YEAR_MS, YEAR_MS]) {
+  for (const remedy of ['correction', 'third host']) {
+    test(`hosts report groups that wait for a clock that is off by ${errorMs} ms, until the ${remedy}`, async () => {
+      const { hosts, payAll, warnings } = await start(errorMs);
+      hosts.crash(3, false);
+      const waiting = payAll();
+      await hosts.until(() => warnings().length === 2, 'the warnings');
+      for (const { message } of warnings()) {
+        const [earlier, later] = errorMs < 0 ? [2, 1] : [1, 2];
+        assert.ok(message.includes(`host ${earlier} is about 365 days behind that of host ${later}`), message);
+        assert.match(message, /correct the wrong clock, or start or reconnect host 3$/);
+        assert.ok(hosts.logLines.some((line) => line.includes(message)));
+      }
+      await (remedy === 'correction' ? hosts.setClockOffset(2, 0) : hosts.restart(3));
+      await hosts.run(waiting);
+      await hosts.until(() => warnings().length === 0, 'the end of the warnings');
+      assert.deepEqual(await hosts.run(payAll()), new Set([1]));
+      assert.doesNotMatch(hosts.logLines.join('\n'), /accept-clock-jump/);
+    });
+  }
+}
