@@ -1,6 +1,7 @@
 /**
- * The on-disk format of the write-ahead log: file names, segment headers, batches and frames. A segment is a header
- * followed by batches, and a batch is a header followed by frames. A frame is an entry record or a `LogChange`.
+ * The on-disk format of the write-ahead log. The log is a series of numbered files, called segments. A segment is a
+ * header followed by batches, and a batch is a header followed by frames. A frame, which is unrelated to the frames on
+ * the network, is either an entry record or a `LogChange`, such as a new hard state or a truncation.
  */
 
 import type { StoreIdentity } from '../../../base/ports/log-store.ts';
@@ -82,7 +83,10 @@ interface SegmentHeader {
 }
 
 export interface ParsedSegmentHeader extends SegmentHeader {
-  /** The header's checksum. It seeds the batch checksums, so stale batches in a recycled file never validate. */
+  /**
+   * The header's checksum, which is also the initial value (seed) of the batch checksums in this segment. If the file
+   * contains batches left over from another segment, their checksums therefore do not match.
+   */
   readonly crc: number;
   /** The number of the next segment, or `null` if this is the last segment. */
   readonly successor: number | null;
@@ -144,7 +148,8 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
     return null;
   }
   const next = Math.min(number + 1, Number.MAX_SAFE_INTEGER);
-  // Accept a torn write of the field: that write starts only after the next segment is durable.
+  // A crash may have left only the first bytes of the successor field. The next segment exists in that case too,
+  // because the field is written only after that segment is durable.
   if (Buffer.compare(bytes.subarray(0, writtenBytes), encodeSuccessor(next).subarray(0, writtenBytes)) === 0) {
     return next;
   }
@@ -159,11 +164,12 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
 
 /**
  * A batch is one atomic write: a header followed by frames. The checksums in its header and end marker are seeded with
- * the segment header's checksum, which the functions below take as `crc`. Those of the frames are not.
+ * the segment header's checksum, which the functions below take as `crc`. Each frame also has a checksum of its own,
+ * which does not depend on the segment.
  *
  * ```text
  *    0  CRC-32 of bytes 4 to 23 and of the checksum of each frame : u32
- *    4  format version : u8 | 16 : u8 | 5A 4C
+ *    4  format version : u8 | kind = 16 : u8 | 5A 4C
  *    8  total length of the frames : u32
  *   12  batch number : u64
  *   20  CRC-32 of bytes 4 to 19 : u32
@@ -175,8 +181,8 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
  *
  * ```text
  *    0  CRC-32 of the batch number (as a u64) and of bytes 4 to 23 : u32
- *    4  format version : u8 | 24 : u8 | 5A 4C
- *    8  the highest LogId in the log before or after the batch : u64 | u64
+ *    4  format version : u8 | kind = 24 : u8 | 5A 4C
+ *    8  the log's last LogId before the batch, or the highest that the batch adds if that is higher : u64 | u64
  * ```
  */
 export const BATCH_HEADER_BYTES = 24;
@@ -186,6 +192,7 @@ export const BATCH_KIND = 16;
 const MARK: Uint8Array = new Uint8Array([FRAME_VERSION, BATCH_KIND, 0x5a, 0x4c]);
 const END_MARK: Uint8Array = new Uint8Array([FRAME_VERSION, 24, 0x5a, 0x4c]);
 const MARK_AT = 4;
+/** The offset of the checksum that covers only the batch header, without the frames. */
 const HEAD_CRC_AT = 20;
 const TWO_TO_32 = 0x1_0000_0000;
 
@@ -215,8 +222,10 @@ export class BatchBuffer {
   #buffer: Uint8Array = new Uint8Array(64 * 1024);
 
   /**
-   * Returns the batch and its end marker, after `prefixBytes` of zeros; valid until the next call. `crc` is the
-   * segment header's checksum, or a function that fills in the prefix and returns it.
+   * Returns `prefixBytes` of space for a segment header, followed by the batch and its end marker. The result is valid
+   * until the next call. `upTo` is the LogId for the end marker.
+   * @param crc The segment header's checksum, or a function that writes the segment header into the zero-filled prefix
+   * and returns the header's checksum.
    */
   assemble(
     frames: readonly Uint8Array[],
@@ -281,7 +290,8 @@ export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, c
 
 /**
  * Parses the batch at `offset`. Returns `null` if there is no valid batch header of this segment there.
- * @throws StorageError if its format is newer, so that it is not discarded as a torn write
+ * @throws StorageError if the batch has a newer format. Returning `null` would let recovery discard the batch as a torn
+ * write.
  */
 export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedBatch | null {
   const start = offset + BATCH_HEADER_BYTES;
@@ -360,7 +370,7 @@ export function findBatch(bytes: Buffer, offset: number, crc: number, number: nu
  * ```
  */
 
-/** These numbers must never be reused, and must not overlap with the entry kinds. */
+/** The `kind` byte of each change frame. A number must never be reused, or equal the kind of an entry record. */
 const KIND_NUMBERS: Readonly<Record<LogChange['type'], number>> = {
   identity: 17,
   'hard-state': 18,
@@ -497,6 +507,7 @@ function readPositions(reader: ByteReader): readonly EntryPosition[] {
   return positions;
 }
 
+/** The largest value of the upper 32 bits of a u64 that is a safe integer in JavaScript. */
 const HIGH_MAX = 0x1f_ffff;
 
 /** Iterates over the batch headers, entry records and change frames in a buffer, without verifying checksums. */
