@@ -1,7 +1,7 @@
 /**
  * The storage that all groups on a host share. `docs/internals/groups.md` describes how it works.
  *
- * - The *journal* is the log store to which every write of every group goes first.
+ * - The *journal* is the log store to which the writes of all groups go first, except for the data of large snapshots.
  * - The *archive* is a second log store. Entries and small snapshots move there in the background, in *blocks* that
  *   each belong to one group.
  * - A *large snapshot* is kept outside these two stores, in a separate snapshot store for its group.
@@ -102,8 +102,8 @@ export interface GroupSummary {
   readonly checksum: StateChecksum | null;
   readonly verdict: Verdict;
   /**
-   * True if the latest checksum is of a later index than `SavedState.index`. The group may then have applied requests
-   * that its snapshot does not cover, which it must replay when it starts.
+   * True if the latest checksum was computed at an index after `SavedState.index`. The group may then have applied
+   * requests that its snapshot does not cover, which it must replay when it starts.
    */
   readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
@@ -126,7 +126,7 @@ export class SharedLog {
   readonly #options: SharedLogStores & SharedLogOptions;
   readonly #parts: RecoveredSharedLog;
   readonly #compactor: Compactor;
-  /** Groups in which a read found corruption since the start. */
+  /** Groups in which a read found corruption since the shared log was opened. */
   readonly #corrupt = new Set<GroupId>();
   /**
    * For each group, the last operation that `scrub` or `erase` has queued on its large snapshots, until that operation
@@ -173,8 +173,8 @@ export class SharedLog {
   }
 
   /**
-   * True if `mayHaveLostWrites` is true and a crash in the middle of the last write cannot explain the loss. Such an
-   * interrupted write would not have been acknowledged.
+   * True if `mayHaveLostWrites` is true and a completed write is known to be lost. False if the cause may be a write
+   * that a crash interrupted, which was never acknowledged.
    */
   get isLossConfirmed(): boolean {
     return this.mayHaveLostWrites && this.#parts.loss.last.isConfirmed;
@@ -352,7 +352,7 @@ export class SharedLog {
   }
 
   /**
-   * Durably records when a group must be woken, in milliseconds since 1970, or with `null` that it need not be.
+   * Durably records when a group must be woken, in milliseconds since 1970. `null` clears the wake time.
    * @throws StorageError (`STORAGE`) if the group has no record
    * @throws RangeError if the time is negative or not finite
    */
@@ -369,8 +369,9 @@ export class SharedLog {
   }
 
   /**
-   * Updates the given fields of a group's `SavedState`, which describes the requests that the group's snapshot covers.
-   * The change becomes durable with the next write to the journal, or at `close`.
+   * Updates the given fields of a group's `SavedState`: the oldest request version that its log may contain, and the
+   * index up to which its snapshot covers all requests. The change becomes durable with the next write to the journal,
+   * or at `close`.
    */
   setSaved(group: GroupId, saved: Partial<SavedState>): void {
     const { table } = this.#parts;
