@@ -57,12 +57,13 @@ export function segmentNumbers(names: readonly string[]): readonly number[] {
  *   16  segment number : u64
  *   24  CRC-32 of the store name : u32
  *   28  number of the first batch : u64
- *   36  successor, zero until the next segment exists: CRC-32 of bytes 40 to 47 : u32
- *   40  successor: number of the next segment : u64
+ *   36  CRC-32 of bytes 40 to 47 : u32
+ *   40  number of the next segment : u64
  *   48  0
  * ```
  *
- * The first 13 bytes have this layout and meaning in every format version.
+ * Bytes 36 to 47 are the successor field, which is zero until the next segment exists. The first 13 bytes of the header
+ * have this layout and meaning in every format version.
  */
 export const SEGMENT_HEADER_BYTES = 64;
 
@@ -182,7 +183,7 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
  * ```text
  *    0  CRC-32 of the batch number (as a u64) and of bytes 4 to 23 : u32
  *    4  format version : u8 | kind = 24 : u8 | 5A 4C
- *    8  the log's last LogId before the batch, or the highest that the batch adds if that is higher : u64 | u64
+ *    8  the maximum of the log's last LogId before the batch and all LogIds that the batch adds : u64 | u64
  * ```
  */
 export const BATCH_HEADER_BYTES = 24;
