@@ -37,6 +37,10 @@ export function addRow(name: string, text: string): readonly Sql[] {
   return statementsOf('Add a migration', { name, text });
 }
 
+export function replaceRow(tool: 'Prisma' | 'Drizzle', values: Readonly<Record<string, string>>): readonly Sql[] {
+  return statementsOf(`Replace ${tool}'s row`, values);
+}
+
 /** Step 2 of "Editing the history". */
 export function editHistory(database: BaseDatabase, statements: readonly Sql[]): Promise<void> {
   return database.transaction((transaction) => {
