@@ -94,6 +94,8 @@ export async function checkReadme(project: Project): Promise<void> {
   const strict = '--strict --exactOptionalPropertyTypes --noUncheckedIndexedAccess --erasableSyntaxOnly';
   await project.run(`node ${MODULES}typescript/bin/tsc --noEmit --skipDefaultLibCheck ${asReadmeSays} ${strict} *.mts`);
   assert.ok(existsSync(join(project.folder, 'node_modules', library.name, 'docs/operations/running.md')));
+  // The index of the documentation reaches the internals only through this file.
+  assert.ok(existsSync(join(project.folder, 'node_modules', library.name, 'CONTRIBUTING.md')));
   checkDocuments(project, library.name);
 }
 

@@ -15,7 +15,7 @@ const REQUIRED_FIELDS = ['description', 'license', 'engines', 'files'] as const;
 const SOURCE_ONLY_FIELDS = ['scripts', 'devDependencies', 'files'];
 const SHARED_FILES = ['LICENSE', 'CHANGELOG.md'];
 /** The library's package also holds these files of the repository root. */
-const LIBRARY_FILES = ['README.md', 'SECURITY.md', 'deploy', 'docs', 'examples'];
+const LIBRARY_FILES = ['README.md', 'CONTRIBUTING.md', 'SECURITY.md', 'deploy', 'docs', 'examples'];
 
 /** Writes one tarball per package to `destination`. The packages must include the library. */
 export function packWorkspaces(workspaces: readonly Workspace[], destination: string): void {
