@@ -1,6 +1,6 @@
 /** Runs `zlayer-consensus groups` against real hosts. */
 import assert from 'node:assert/strict';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
@@ -148,24 +148,32 @@ describe('zlayer-consensus groups', () => {
     assert.match((await run('alice', `restore ${backup} counter alice --replace`)).errors, /admin/);
     assert.equal((await run('operator', `restore ${backup} counter alice --to-key copy`)).output, 'restored 1 group\n');
     assert.equal((await run('operator', 'delete counter copy --yes')).code, 0);
-    assert.equal((await run('operator', `restore ${backup} --force`)).code, 64);
+    for (const words of ['--force', '--replace', 'counter --replace', 'counter alice copy --replace']) {
+      assert.equal((await run('operator', `restore ${backup} ${words}`)).code, 64);
+    }
     const existing = await run('operator', `restore ${backup}`);
     assert.equal(existing.code, 1);
     assert.match(existing.output, /groups could not be restored:\n.*counter\/"alice" exists/s);
-    assert.match(existing.output, /None is missing.*--replace.*discards the writes that are newer/);
+    assert.match(existing.output, /None is missing.*To restore all, use a new cluster/);
     assert.equal(existing.errors, '');
+    for (const name of ['filed bob', 'counter alice']) {
+      assert.equal((await run('operator', `delete ${name} --yes`)).code, 0);
+    }
+    const intact = readFileSync(join(backup, '0.snapshot'));
     writeFileSync(join(backup, '0.snapshot'), 'corrupt');
-    const corrupt = await run('operator', `restore ${backup} --replace`);
+    const corrupt = await run('operator', `restore ${backup}`);
     assert.equal(corrupt.code, 2);
     assert.match(corrupt.output, /^1 of \d groups could not be restored:\n.*does not match its size and checksum/);
     assert.match(
       corrupt.errors,
       /pauses the timers and effects of all groups.*counter, filed.*ends the rollback to 0.4.0/s,
     );
-    assert.match(corrupt.output, /stay paused until you repeat the restore, or run .*abandon-restore/);
+    assert.match(corrupt.output, /may stay paused.*repeat the restore. If it cannot succeed, run .*abandon-restore/);
     const paused = await run('operator', 'status --check');
     assert.equal(paused.code, 1);
-    assert.match(paused.output, /a restore pauses .*repeat it with --replace, or run .* abandon-restore/s);
+    assert.match(paused.output, /a restore pauses .*repeat it. If it cannot succeed, run .* abandon-restore/s);
+    writeFileSync(join(backup, '0.snapshot'), intact);
+    assert.equal((await run('operator', `restore ${backup} filed bob`)).code, 0);
     assert.match((await run('alice', 'abandon-restore')).errors, /admin/);
     assert.equal((await run('operator', 'abandon-restore')).code, 0);
     assert.equal((await fetchStatus('operator')).restore, null);

@@ -27,9 +27,11 @@ test("a tenant's backup is a SQLite file, from which every replica is restored",
   const replaced = await shops.open(1, 'a');
   await insert(replaced, 'mistake');
   const { position } = replaced;
-  assert.deepEqual(await client.restore({ directory, replace: true }), { restoredCount: 1, skippedCount: 0 });
+  const report = await client.restore({ directory, kind: 'shop', key: 'a', replace: true });
+  assert.deepEqual(report, { restoredCount: 1, skippedCount: 0 });
   const group = shops.groupOf('a');
   await until(() => shops.running.every(({ parts }) => parts.catalogue.state.groups.has(group)), 'the catalogue');
+  await assert.rejects(insert(replaced, 'through the old handle'), { code: 'NO_GROUP' });
   for (const id of [1, 2, 3]) {
     await insert(await shops.open(id, 'a'), String(id));
   }
