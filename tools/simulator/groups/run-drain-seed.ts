@@ -1,9 +1,11 @@
 /**
  * Runs one seed of the workload `group-drains`: an operator drains and restarts hosts, while callers, timers and effects keep
- * the groups busy. Other hosts may be down or low on disk space. A drain must be neither too strict nor too lenient.
+ * the groups busy. Other hosts may be down, be low on disk space or have lagging replicas. A drain must be neither
+ * too strict nor too lenient.
  */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import { withhold } from '../../../packages/groups/test/support/lag.ts';
 import { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { SimOptions, SimResult, Verdict } from '../run/sim-options.ts';
 import { Tally } from '../tally.ts';
@@ -18,26 +20,40 @@ const DRAIN_LIMIT = { timeoutMs: 2400 };
 const HARDWARE = { latencyMaxMs: 12, syncMaxMs: 8 };
 const ORDER = { count: 1_000_000, afterMs: 0, everyMs: 40 };
 
-const SITUATIONS = ['drain granted', 'drain refused', 'host with a low disk stopped', 'stop beside a fault'] as const;
+/** Without these, a replica gets no entries and cannot lead, but still votes and answers heartbeats. */
+const WITHHELD = ['append-request', 'snapshot', 'append-response', 'heartbeat-response', 'pre-vote-response'];
+
+const SITUATIONS = [
+  'drain granted',
+  'drain refused',
+  'host with a low disk stopped',
+  'stop beside a fault',
+  'drain refused for lag',
+  'stop despite lag',
+] as const;
 
 /** The hosts that have a fault during one drain. */
 interface Faults {
   readonly low: readonly NodeId[];
   readonly down: readonly NodeId[];
+  readonly lagging: readonly NodeId[];
 }
 
 export async function runDrainSeed(options: SimOptions): Promise<SimResult> {
   const random = new SeededRandom(`drain-seed-${options.seed}`);
   const hostCount = random.pick([3, 4, 5]);
+  // The comparison of states waits for every replica, and so would hide whether a drain checks for lag.
+  const hasLag = options.seed % 2 === 0;
   const bank = await Bank.start(options, {
     walletCount: 2,
     hostCount,
     replicationFactor: random.pick([3, 3, hostCount]),
     effectMs: random.pick([0, 100]),
+    hasChecksums: !hasLag,
     hardware: HARDWARE,
   });
   const run = new DrainRun(bank, random);
-  return bank.resultOf(await run.run(), run.situations.counts);
+  return bank.resultOf(await run.run(hasLag), run.situations.counts);
 }
 
 class DrainRun {
@@ -50,7 +66,7 @@ class DrainRun {
     this.#random = random;
   }
 
-  async run(): Promise<Verdict | null> {
+  async run(hasLag: boolean): Promise<Verdict | null> {
     const [bank, random, callers] = [this.#bank, this.#random, new AbortController()];
     const { hosts, keys } = bank;
     await bank.open(ORDER);
@@ -59,8 +75,11 @@ class DrainRun {
       const id = random.pick(hosts.ids);
       const low = random.shuffle(hosts.ids).slice(0, random.pick([0, 1, 1, 2]));
       const down = random.chance(0.2) ? [random.pick(hosts.ids.filter((other) => other !== id))] : [];
+      const lagging = hasLag ? [random.pick(hosts.ids)] : [];
+      const [catchUp] = lagging.map((each) => withhold(hosts.host(each), WITHHELD));
       await this.#impose({ low, down });
-      const failure = await this.#drain(id, { low, down });
+      const failure = await this.#drain(id, { low, down, lagging });
+      catchUp?.();
       if (failure !== null) {
         return failure;
       }
@@ -73,7 +92,7 @@ class DrainRun {
     return await bank.audit();
   }
 
-  async #impose({ low, down }: Faults): Promise<void> {
+  async #impose({ low, down }: Omit<Faults, 'lagging'>): Promise<void> {
     const { hosts } = this.#bank;
     for (const id of hosts.ids) {
       // Below half of the minimum, a single host would stop the writes of its groups.
@@ -89,7 +108,7 @@ class DrainRun {
   /** Stops the host if its drain is granted. */
   async #drain(id: NodeId, faults: Faults): Promise<Verdict | null> {
     const { hosts, keys } = this.#bank;
-    const subject = `host ${id}, with low disks on [${faults.low}] and [${faults.down}] down`;
+    const subject = `host ${id}, with low disks on [${faults.low}], lag on [${faults.lagging}] and [${faults.down}] down`;
     const [writable, isSafe] = [await this.#writableOf(keys), this.#isSafe(id, faults)];
     const refusal = await hosts.run(
       hosts
@@ -99,11 +118,13 @@ class DrainRun {
     );
     this.#bank.log(`DRAIN ${subject}: ${refusal ?? 'granted'}`);
     this.situations.count(refusal === null ? 'drain granted' : 'drain refused');
+    this.situations.count('drain refused for lag', refusal?.includes('catching up') === true);
     if (refusal !== null) {
       return isSafe
         ? { outcome: 'liveness', property: 'a safe stop is granted', message: `${subject}: ${refusal}` }
         : null;
     }
+    this.situations.count('stop despite lag', faults.lagging.length > 0);
     this.situations.count('host with a low disk stopped', faults.low.includes(id));
     this.situations.count(
       'stop beside a fault',
@@ -123,13 +144,16 @@ class DrainRun {
     return keys.filter((_, index) => results[index]);
   }
 
-  /** True if the catalogue and each group keep a majority that is up and, unless the host lacks it too, has disk space. */
-  #isSafe(id: NodeId, { low, down }: Faults): boolean {
+  /** True if the catalogue and each group keep a majority that is up, has caught up and, unless the host lacks it too, has disk space. */
+  #isSafe(id: NodeId, { low, down, lagging }: Faults): boolean {
     const { node, catalogue } = this.#bank.hosts.host(id).parts;
     const groups = [...catalogue.state.groups.values()].map(({ replicas }) => replicas.map(({ host }) => host));
     const absent = [id, ...down, ...(low.includes(id) ? [] : low)];
-    return [...node.raft.runtime.status.membership.membership.configs, ...groups]
-      .filter((voters) => voters.includes(id))
-      .every((voters) => 2 * voters.filter((voter) => !absent.includes(voter)).length > voters.length);
+    const keepsMajority = (voters: readonly NodeId[], missing: readonly NodeId[]): boolean =>
+      !voters.includes(id) || 2 * voters.filter((voter) => !missing.includes(voter)).length > voters.length;
+    return (
+      node.raft.runtime.status.membership.membership.configs.every((voters) => keepsMajority(voters, absent)) &&
+      groups.every((voters) => keepsMajority(voters, [...absent, ...lagging]))
+    );
   }
 }

@@ -11,7 +11,7 @@ import type { UnhealthyGroup, UnhealthyReason } from './status.ts';
 export interface Findings {
   /** For each host that is up, the error message of each of its failed replicas, by group ID. */
   readonly hosts: ReadonlyMap<NodeId, ReadonlyMap<number, string>>;
-  /** See `Repair.unrepaired`. */
+  /** The groups that have the reason `behind`, unless they have a more severe one. */
   readonly unrepaired: ReadonlySet<number>;
   /** See `HostReport.incomplete`. */
   readonly incomplete: ReadonlyMap<NodeId, ReadonlySet<number>>;

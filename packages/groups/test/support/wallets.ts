@@ -43,13 +43,15 @@ export interface WalletOptions {
   readonly maxAttempts: number;
   /** An effect waits for this long before its write, and ignores its signal. */
   readonly effectMs: number;
+  /** If false, a drain does not compare the states, as for tenants. Default true. */
+  readonly hasChecksums?: boolean;
   /** Called with the error of each write of an effect that fails. */
   readonly onFailure?: (error: unknown) => void;
 }
 
 export function walletKinds(
   hosts: () => TestHosts<WalletKinds>,
-  { maxAttempts, effectMs, onFailure }: WalletOptions,
+  { maxAttempts, effectMs, hasChecksums = true, onFailure }: WalletOptions,
 ): WalletKinds {
   const wallet: WalletKinds['wallet'] = {
     instantiate(host, { local }) {
@@ -65,7 +67,11 @@ export function walletKinds(
         }
       });
       // The guard of `apply` replaces global functions, which discards optimized code.
-      return app.instantiate({ ...host, guard: undefined });
+      const instance = app.instantiate({ ...host, guard: undefined });
+      if (!hasChecksums) {
+        Object.defineProperty(instance.stateMachine, 'checksum', { value: undefined });
+      }
+      return instance;
     },
   };
   return { wallet, payer: wallet };
