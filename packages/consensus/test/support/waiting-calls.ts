@@ -22,6 +22,6 @@ export function makeCalls(
 
 /** A log whose entries are all applied and durable. */
 export const SETTLED_LOG: Pick<AdmissionControlDeps, 'log' | 'settledIndex'> = {
-  log: { lastIndex: 0, logBytesBetween: () => 0 },
+  log: { isLeader: true, leaderId: 1, term: 1, lastIndex: 0, logBytesBetween: () => 0 },
   settledIndex: () => 0,
 };

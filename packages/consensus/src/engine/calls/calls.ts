@@ -10,7 +10,7 @@ import { BusyError, ConsensusError, IndeterminateError, TimeoutError } from '../
 import { ExpiryTimer } from '../../base/expiry-timer.ts';
 import { IndexQueue } from '../../base/index-queue.ts';
 import { SerialMap } from '../../base/serial-map.ts';
-import type { LogId, LogIndex } from '../../core/ids.ts';
+import type { LogIndex } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 import { type AdmissionControl, type CallerLocation, Ticket } from './admission.ts';
 import type { LeaderHint } from './rejection-error.ts';
@@ -48,8 +48,6 @@ export class Call extends Ticket {
   mayHaveEffect: boolean;
   /** False once the call has ended. */
   isWaiting = true;
-  /** The log ID of the call's entry, once it has been appended. */
-  logId: LogId | null = null;
   /** True if the leader has applied the request, while the call still waits for this node to apply it. */
   isApplied = false;
   /** The last error that delayed the call. At the deadline it is reported instead of a `TimeoutError`. */

@@ -13,7 +13,7 @@ function makeKit(maxUncommittedBytes = 1000) {
   const time = new FakeTime();
   const kit = { time, unappliedBytes: 0, settledIndex: 0 };
   const config = { maxUncommittedBytes, maxQueueDelayMs: 500 };
-  const log = { lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
+  const log = { isLeader: true, leaderId: 1, term: 1, lastIndex: 0, logBytesBetween: () => kit.unappliedBytes };
   const admission = new AdmissionControl(fakeEnvironment(time, { config }), {
     log,
     settledIndex: () => kit.settledIndex,

@@ -1,0 +1,123 @@
+/**
+ * Detects a backlog that is longer than the callers' timeouts, and that does not drain by itself. No call then gets a
+ * response, so the estimators of `load-estimators.ts` have no samples, and the callers' retries sustain the backlog.
+ */
+import type { ConsensusConfig } from '../../base/config.ts';
+import type { LogId, LogIndex, Term } from '../../core/ids.ts';
+
+type Config = Pick<ConsensusConfig, 'electionTimeoutMaxMs' | 'maxQueueDelayMs'>;
+
+/** A backlog drains by itself while fewer than this many entries arrive for each one that is applied. */
+const ARRIVAL_SHARE_MIN = 0.75;
+
+/** The work on the entries that were waiting at one time. The next pass covers those that have arrived meanwhile. */
+interface Pass {
+  readonly sinceMs: number;
+  /** The last entry that was applied, and the last one that was waiting, when the pass began. */
+  readonly appliedIndex: LogIndex;
+  readonly lastIndex: LogIndex;
+  /** The two longest times in which nothing was applied. One long request stalls the leader, and then its followers. */
+  stallMs: number;
+  secondStallMs: number;
+  /** For how long, without the stalls, entries have arrived about as fast as they were applied, or faster. */
+  delayMs: number;
+  /** `delayMs` of the previous pass. It still counts, so that the backlog drains completely. */
+  readonly earlierDelayMs: number;
+}
+
+/** A series of calls that have ended before the leader confirmed their arrival. */
+interface UnconfirmedCalls {
+  readonly firstEndMs: number;
+  readonly lastEndMs: number;
+  readonly lastWaitMs: number;
+}
+
+/** The measurements of one term. They ignore stalls, such as a long request or a snapshot's installation. */
+export class Backlog {
+  readonly term: Term;
+  readonly #config: Config;
+  #appliedMs = Number.NEGATIVE_INFINITY;
+  #lastStall: { readonly durationMs: number; readonly endMs: number } | null = null;
+  #pass: Pass | null = null;
+  #unconfirmed: UnconfirmedCalls | null = null;
+  /** The last entry whose caller has given up. It may still be on its way from the leader to this node. */
+  #abandonedIndex: LogIndex = 0;
+
+  constructor(term: Term, config: Config) {
+    this.term = term;
+    this.#config = config;
+  }
+
+  /** How long entries wait until this node applies them; 0 without a backlog. */
+  logDelayMs(nowMs: number): number {
+    const delayMs = this.#pass === null ? 0 : Math.max(this.#pass.delayMs, this.#pass.earlierDelayMs);
+    return this.#isBacklog(delayMs, nowMs - this.#appliedMs) ? delayMs : 0;
+  }
+
+  /** How long requests wait on their way to the leader, where no log shows them; 0 without a backlog. */
+  forwardDelayMs(nowMs: number): number {
+    if (this.#unconfirmed === null) {
+      return 0;
+    }
+    const { firstEndMs, lastEndMs, lastWaitMs } = this.#unconfirmed;
+    const durationMs = lastEndMs - firstEndMs;
+    return this.#isBacklog(durationMs, nowMs - lastEndMs) ? Math.min(lastWaitMs, durationMs) : 0;
+  }
+
+  /** `knownIndex` is the last entry that this node has, or knows to be committed. */
+  onApplied(nowMs: number, appliedIndex: LogIndex, knownIndex: LogIndex): void {
+    const lastIndex = Math.max(knownIndex, this.#abandonedIndex);
+    const gapMs = nowMs - this.#appliedMs;
+    if (gapMs > this.#config.maxQueueDelayMs) {
+      this.#lastStall = { durationMs: gapMs, endMs: nowMs };
+    }
+    const pass = this.#pass;
+    if (pass !== null) {
+      pass.secondStallMs = Math.max(pass.secondStallMs, Math.min(pass.stallMs, gapMs));
+      pass.stallMs = Math.max(pass.stallMs, gapMs);
+      if (lastIndex - pass.lastIndex >= ARRIVAL_SHARE_MIN * (appliedIndex - pass.appliedIndex)) {
+        pass.delayMs = nowMs - pass.sinceMs - pass.stallMs - pass.secondStallMs;
+      }
+    }
+    this.#appliedMs = nowMs;
+    if (appliedIndex >= lastIndex) {
+      this.#pass = null;
+    } else if (pass === null || appliedIndex >= pass.lastIndex || lastIndex < pass.lastIndex) {
+      const earlierDelayMs = pass?.delayMs ?? 0;
+      this.#pass = {
+        sinceMs: nowMs,
+        appliedIndex,
+        lastIndex,
+        stallMs: 0,
+        secondStallMs: 0,
+        delayMs: 0,
+        earlierDelayMs,
+      };
+    }
+  }
+
+  onResponse(latencyMs: number): void {
+    if (this.#unconfirmed !== null && latencyMs < this.#unconfirmed.lastWaitMs) {
+      this.#unconfirmed = null;
+    }
+  }
+
+  /** A call on a follower has ended without a result. `logId` is `null` unless the leader has confirmed the append. */
+  onUnanswered(nowMs: number, { sinceMs, logId }: { readonly sinceMs: number; readonly logId: LogId | null }): void {
+    if (logId?.term === this.term) {
+      this.#abandonedIndex = Math.max(this.#abandonedIndex, logId.index);
+    }
+    const stall = this.#lastStall;
+    const stallMs = Math.max(nowMs - this.#appliedMs, stall !== null && stall.endMs > sinceMs ? stall.durationMs : 0);
+    // A stall that is half as long as the wait explains the wait without a queue.
+    if (logId === null && stallMs < (nowMs - sinceMs) / 2) {
+      const firstEndMs = this.#unconfirmed?.firstEndMs ?? nowMs;
+      this.#unconfirmed = { firstEndMs, lastEndMs: nowMs, lastWaitMs: Math.ceil(nowMs - sinceMs) };
+    }
+  }
+
+  /** A burst may queue for `maxQueueDelayMs`. Entries that stand still for an election timeout are waiting for a leader. */
+  #isBacklog(durationMs: number, measuredAgoMs: number): boolean {
+    return durationMs >= this.#config.maxQueueDelayMs && measuredAgoMs <= this.#config.electionTimeoutMaxMs;
+  }
+}
