@@ -131,7 +131,16 @@ function mix(hash: number, value: number): number {
   return (low ^ (low >>> 15) ^ Math.floor(value / 4_294_967_296)) >>> 0;
 }
 
-/** Creates the in-memory state machine, whose state is lost when the process ends. */
-export function makeMemKv(process: SimProcess): MemStateMachine<KvState, KvRequest, KvResponse> {
-  return new MemStateMachine({ initialState: () => new Map(), apply: applyKv, clock: process, timers: process });
+const FILLER_KEY_BYTES = 8192;
+
+/** Creates the in-memory state machine, whose state is lost when the process ends. `stateHash` ignores the filler. */
+export function makeMemKv(
+  process: SimProcess,
+  fillerBytes: number = 0,
+): MemStateMachine<KvState, KvRequest, KvResponse> {
+  const filler = Array.from({ length: fillerBytes / FILLER_KEY_BYTES }, (_, at): [string, KvValue] => [
+    `${RECORD_KEY}${at}`.padEnd(FILLER_KEY_BYTES),
+    0,
+  ]);
+  return new MemStateMachine({ initialState: () => new Map(filler), apply: applyKv, clock: process, timers: process });
 }

@@ -139,4 +139,18 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     options: { faults: ['overload'], nodes: 3, intensity: 3 },
     outcomes: ['liveness'],
   },
+  {
+    name: 'retries-sustain-backlog',
+    bug: 'Requests are admitted behind a backlog that exceeds their timeouts, so their retries keep it from draining.',
+    origin: 'release 0.5.0 of this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/engine/calls/admission.ts',
+        search: 'delayMs > 0 && delayMs >= timeoutMs',
+        replace: 'delayMs < 0 && delayMs >= timeoutMs',
+      },
+    ],
+    options: { workload: 'progress' },
+    outcomes: ['liveness'],
+  },
 ];

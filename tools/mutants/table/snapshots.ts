@@ -207,4 +207,18 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     ],
     test: 'packages/consensus/test/core/scenarios/snapshots.test.ts',
   },
+  {
+    name: 'log-purged-for-gaining-follower',
+    bug: 'The limit of the log that is held for a follower includes what it has received, so it needs one snapshot after another.',
+    origin: 'release 0.5.0 of this library',
+    patches: [
+      {
+        file: 'packages/consensus/src/core/handler/append-entries.ts',
+        search: 'startBytes: core.state.sizes.totalBytes',
+        replace: 'startBytes: progress.pass.startBytes',
+      },
+    ],
+    options: { workload: 'progress' },
+    outcomes: ['liveness'],
+  },
 ];
