@@ -7,6 +7,8 @@ import { type ListHosts, leaderOf, startWithGroups } from './support/placement.t
 /** Longer than the interval at which a host records the end of its shared log. */
 const RECORDED_MS = 17_000;
 
+const YEAR_MS = 365 * 86_400_000;
+
 const ROLLBACK = /older copy/;
 
 function groupOn(hosts: ListHosts, id: number, key = '0') {
@@ -24,9 +26,11 @@ function copyDisks(hosts: ListHosts, id: number, disks: readonly ('groupsDisk' |
   };
 }
 
-for (const [part, disks] of [
-  ['shared log', ['groupsDisk']],
-  ['whole directory', ['groupsDisk', 'catalogueDisk']],
+for (const [part, disks, clockErrorMs] of [
+  ['shared log', ['groupsDisk'], 0],
+  ['whole directory', ['groupsDisk', 'catalogueDisk'], 0],
+  ['shared log and a slow clock', ['groupsDisk'], -YEAR_MS],
+  ['shared log, after another host had a fast clock,', ['groupsDisk'], YEAR_MS],
 ] as const) {
   test(`a host with an older copy of its ${part} elects no leader that lacks acknowledged writes`, async () => {
     const hosts = await startWithGroups(0, { hostCount: 5 });
@@ -41,10 +45,19 @@ for (const [part, disks] of [
     await hosts.advance(3000);
     const revert = copyDisks(hosts, reverted, disks);
     // This raises the terms above the bound that the copy has.
-    hosts.crash(behind);
-    assert.ok(hosts.machine(behind).groupsDisk.corruptTail('flip', '/groups/journal'));
+    if (clockErrorMs === 0) {
+      hosts.crash(behind);
+      assert.ok(hosts.machine(behind).groupsDisk.corruptTail('flip', '/groups/journal'));
+    } else {
+      const revertOther = copyDisks(hosts, behind, disks);
+      await hosts.run(groupOn(hosts, intact, 'new').query(null));
+      await hosts.advance(RECORDED_MS);
+      revertOther();
+    }
+    hosts.setClockOffset(behind, Math.max(0, clockErrorMs));
     await hosts.restart(behind);
     await hosts.run(Promise.all(keys.map((key) => groupOn(hosts, behind, key).propose('y'))));
+    hosts.setClockOffset(behind, 0);
     await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
     hosts.crash(behind);
     await hosts.run(Promise.all(keys.map((key) => groupOn(hosts, intact, key).propose('z'))));
@@ -52,6 +65,7 @@ for (const [part, disks] of [
     hosts.crash(intact);
     await hosts.restart(behind);
     revert();
+    hosts.setClockOffset(reverted, Math.min(0, clockErrorMs));
     // The host reaches the other replica before it reaches the catalogue's leader.
     const heal = hosts.isolate(behind, reverted);
     await hosts.restart(reverted);

@@ -39,6 +39,11 @@ export class HostLoss {
     return this.#last;
   }
 
+  /** At least the term of every group. */
+  get termBound(): number {
+    return this.#bound.term;
+  }
+
   /** See `SharedLog.stamp`. */
   get stamp(): number {
     return this.#stamp;

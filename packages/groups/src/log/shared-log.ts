@@ -297,10 +297,13 @@ export class SharedLog {
     return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
   }
 
-  /** Increments `stamp`. Resolves with the new stamp once that stamp and all earlier writes are durable. */
+  /**
+   * Raises `stamp`, to at least the term of every group. Resolves with the new stamp once that stamp and all earlier
+   * writes are durable.
+   */
   async addStamp(): Promise<number> {
     const { loss, journal } = this.#writable('addStamp');
-    const stamp = loss.stamp + 1;
+    const stamp = Math.max(loss.stamp + 1, loss.termBound);
     loss.setStamp(stamp);
     await journal.sync();
     this.#stampedIndex = journal.mark().index;

@@ -46,9 +46,10 @@ export class LogLoss {
     replicas.closing.throwIfAborted();
     const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
-    // The log's own bound of the terms was rolled back too. As in a restore, the time in ms exceeds every term.
+    // The log's own bound of the terms was rolled back too. The stamp covers the terms up to its record, whatever the
+    // clocks show. The time in ms covers later ones, as in a restore; this host's clock may have gone back with its disk.
     const marking = log.markRolledBack(recorded, {
-      term: Math.ceil(clock.wallMs()),
+      term: Math.ceil(Math.max(recorded, clock.wallMs(), node.logTimeMs())),
       promiseMs: config.electionTimeoutMinMs,
     });
     repair.restart();
