@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Member } from '../src/member/member.ts';
-import { compactByCount } from '../src/member/periodic-compaction.ts';
+import { compactByCount, compactPeriodically } from '../src/member/periodic-compaction.ts';
 import { bidiStream } from '../src/services/methods.ts';
 
 for (const [code, needsLeader, isEnded] of [
@@ -26,6 +26,20 @@ for (const [code, needsLeader, isEnded] of [
     assert.equal(fail.mock.callCount(), isEnded ? 1 : 0);
   });
 }
+
+test('a jump of the wall clock compacts no revision early', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const change = t.mock.fn(async () => undefined);
+  const member = { state: { revisions: { oldest: 1, newest: 100 } }, node: { isLeader: () => true }, change };
+  // Safe: compaction uses no other part of the member.
+  t.after(compactPeriodically(member as unknown as Member, 10_000));
+  t.mock.timers.tick(1000);
+  t.mock.method(Date, 'now', () => Date.UTC(2100, 0));
+  t.mock.timers.tick(9000);
+  assert.equal(change.mock.callCount(), 0);
+  t.mock.timers.tick(1000);
+  assert.equal(change.mock.callCount(), 1);
+});
 
 test('logs a failed periodic compaction', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });

@@ -146,3 +146,21 @@ describe('after an outage', () => {
     }
   }
 });
+
+for (const errorMs of [YEAR_MS, -YEAR_MS]) {
+  test(`a session outlives a ${errorMs > 0 ? 'fast' : 'slow'} clock on the leader, and its correction`, async () => {
+    const cluster = await startTestCluster({
+      initialState: () => ({}),
+      apply: (_state, _request: null, { logId }) => logId.index,
+    });
+    const leader = await cluster.leader();
+    const session = leader.session({ ttlMs: 10_000 });
+    const first = await cluster.run(session.propose(null));
+    for (const [position, offsetMs] of [errorMs, 0].entries()) {
+      cluster.setClockOffset(leader.nodeId, offsetMs);
+      await cluster.advance(1000);
+      // A new registration would take further indexes.
+      assert.equal(await cluster.run(session.propose(null)), first + position + 1);
+    }
+  });
+}
