@@ -87,13 +87,13 @@ export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): Rec
 
 /**
  * Returns the new membership entry, followed by the recovery entry that makes the node bump its index when it starts.
+ * `timeMs` is the time of the last entry. This machine's clock may be ahead, and the log's time could never return.
  */
 export function recoveryEntries(
   { lastLogId, bumpIndex }: RecoveredEnd,
   membership: Membership,
-  lastTimeMs: number,
+  timeMs: number,
 ): readonly Entry[] {
-  const timeMs = Math.max(lastTimeMs, systemClock.wallMs());
   if (bumpIndex === 0) {
     return [membershipEntry(lastLogId, timeMs, membership)];
   }

@@ -51,6 +51,17 @@ async function startIn(home: string, workspace: Workspace, id: number, directory
   return { node, valueAt: (key) => state().get(key) };
 }
 
+test('a restore under a fast clock does not move the time of the log', async (t) => {
+  const workspace = await prepareBackup(t);
+  const fastMs = systemClock.wallMs() + 365 * 86_400_000;
+  const now = t.mock.method(Date, 'now', () => fastMs);
+  const directory = await restore(workspace, 'restored');
+  now.mock.restore();
+  const { node } = await workspace.start(1, { directory });
+  await writeOne(node);
+  assert.ok(node.metrics().clockSkewMs < 86_400_000);
+});
+
 describe('a copy of a stopped directory', () => {
   for (const home of ['memory', 'disk']) {
     for (const peerIds of [[], [2, 3]]) {
