@@ -90,3 +90,21 @@ for (const errorMs of [-YEAR_MS, YEAR_MS]) {
     });
   }
 }
+
+test('a group that must first activate a request version also names the split clocks', async () => {
+  const versioned = define({
+    commands: { pay: command({ run: (state, _input: null) => ++state.payments }) },
+    versions: { min: 1, max: 2 },
+  });
+  const hosts = await TestHosts.start({ kinds: { wallet: versioned }, hostCount: 3 });
+  const pay = (id: number) => hosts.host(id).group('wallet', 'a').commands.pay(null, ONCE);
+  await hosts.advance(3000);
+  hosts.setClockOffset(2, -YEAR_MS);
+  hosts.crash(3, false);
+  const error = { code: 'QUORUM_NOT_ENOUGH', message: /node 2 is about 365 days behind/ };
+  await hosts.run(Promise.all([1, 2].map((id) => assert.rejects(pay(id), error))));
+  const waiting = Promise.all([pay(1), pay(2)]);
+  await hosts.advance(4000);
+  hosts.setClockOffset(2, 0);
+  assert.deepEqual((await hosts.run(waiting)).map(({ value }) => value), [1, 1]);
+});
