@@ -106,5 +106,8 @@ test('a group that must first activate a request version also names the split cl
   const waiting = Promise.all([pay(1), pay(2)]);
   await hosts.advance(4000);
   hosts.setClockOffset(2, 0);
-  assert.deepEqual((await hosts.run(waiting)).map(({ value }) => value), [1, 1]);
+  assert.deepEqual(
+    (await hosts.run(waiting)).map(({ value }) => value),
+    [1, 1],
+  );
 });

@@ -164,3 +164,14 @@ for (const errorMs of [YEAR_MS, -YEAR_MS]) {
     }
   });
 }
+
+test('a follower names split clocks even if its next retry is due just before the deadline', async () => {
+  const { cluster, outage } = await start();
+  await outage(0, -YEAR_MS);
+  const follower = cluster.node(3 - (await cluster.leader()).nodeId);
+  const failures: Promise<void>[] = [];
+  for (let timeoutMs = 2000; timeoutMs < 2500; timeoutMs++) {
+    failures.push(assert.rejects(follower.commands.pay(null, { timeoutMs }), { code: 'QUORUM_NOT_ENOUGH' }));
+  }
+  await cluster.run(Promise.all(failures));
+});
