@@ -10,44 +10,50 @@ const REFRESH_INTERVAL_MS = 1000;
 
 type Credentialed = Pick<CommonNodeOptions, 'credentials'>;
 
-/** The result or error of each function, by option name. */
-export type Outcomes = Readonly<Record<string, { readonly value: unknown } | { readonly failure: string }>>;
+/** The result or error of a function. For `credentials`, `tokens` has those of its token functions, by credential. */
+type Outcome = { readonly value: unknown; readonly tokens?: Outcomes } | { readonly failure: string };
 
-/** Calls every option that is a function. */
-export function callFunctions(options: Credentialed): Outcomes {
-  const all = Object.entries({ ...options, credentials: withoutNestedFunctions(options.credentials) });
-  const functions = all.filter((entry): entry is [string, () => unknown] => typeof entry[1] === 'function');
+/** By option name. */
+export type Outcomes = Readonly<Record<string, Outcome>>;
+
+/** Calls every option that is a function, and the tokens in `credentials` that are. */
+export function callFunctions({ credentials, ...others }: Credentialed): Outcomes {
+  const outcomes = callEach(Object.entries(others));
+  const hasFunctions = Object.values(credentials ?? {}).some((credential) => typeof credential?.token === 'function');
+  return typeof credentials === 'function' || hasFunctions
+    ? { ...outcomes, credentials: attempt(() => callCredentials(credentials)) }
+    : outcomes;
+}
+
+function callEach(entries: readonly (readonly [string, unknown])[]): Outcomes {
   return Object.fromEntries(
-    functions.map(([name, option]) => {
-      try {
-        return [name, { value: structuredClone(option()) }];
-      } catch (error) {
-        return [name, { failure: String(error) }];
-      }
-    }),
+    entries.flatMap(([name, each]) => (typeof each === 'function' ? [[name, attempt(() => ({ value: each() }))]] : [])),
   );
 }
 
-/** The token of a credential can be a function too. Such credentials become one function that returns plain data. */
-function withoutNestedFunctions(credentials: Credentialed['credentials']): unknown {
-  const hasFunctions = Object.values(credentials ?? {}).some((credential) => typeof credential?.token === 'function');
-  if (credentials === undefined || (typeof credentials !== 'function' && !hasFunctions)) {
-    return credentials;
+function attempt(call: () => Outcome): Outcome {
+  try {
+    return structuredClone(call());
+  } catch (error) {
+    return { failure: String(error) };
   }
-  return () => {
-    const current = typeof credentials === 'function' ? credentials() : credentials;
-    const entries = Object.entries(current ?? {});
-    // An invalid result is passed on as it is, for the library to reject.
-    if (!entries.some(([, credential]) => typeof credential?.token === 'function')) {
-      return current;
-    }
-    return Object.fromEntries(
-      entries.map(([name, credential]) => [
-        name,
-        typeof credential.token === 'function' ? { ...credential, token: credential.token() } : credential,
-      ]),
-    );
-  };
+}
+
+/** Each credential has its own outcome, so that one that fails does not lock out the holders of the others. */
+function callCredentials(credentials: Credentialed['credentials']): Outcome {
+  const current = typeof credentials === 'function' ? credentials() : credentials;
+  const entries = Object.entries(current ?? {});
+  // An invalid result is passed on as it is, for the library to reject.
+  if (entries.length === 0 || typeof current !== 'object' || Array.isArray(current)) {
+    return { value: current };
+  }
+  const tokens = callEach(entries.map(([name, credential]) => [name, credential?.token]));
+  const plain = entries.map(([name, credential]) => {
+    const copy = attempt(() => ({ value: Object.hasOwn(tokens, name) ? { ...credential, token: null } : credential }));
+    // A credential that cannot be copied, such as one with a promise for a token, is invalid.
+    return [name, 'value' in copy ? copy.value : { role: String(credential.role), token: null }];
+  });
+  return { value: Object.fromEntries(plain), tokens };
 }
 
 /** Passes new outcomes to `send` at intervals, until the returned function is called. */
@@ -62,12 +68,20 @@ export function refreshFunctions(options: Credentialed, send: (outcomes: Outcome
 
 /** Returns one function per option, which returns or throws as the original did according to `latest`. */
 export function standIns(latest: () => Outcomes): Record<string, () => unknown> {
-  const standIn = (name: string) => (): unknown => {
-    const outcome = latest()[name];
-    if (outcome === undefined || 'failure' in outcome) {
-      throw new Error(outcome?.failure);
-    }
-    return outcome.value;
-  };
-  return Object.fromEntries(Object.keys(latest()).map((name) => [name, standIn(name)]));
+  return Object.fromEntries(Object.keys(latest()).map((name) => [name, () => repeat(latest()[name])]));
+}
+
+function repeat(outcome: Outcome | undefined): unknown {
+  if (outcome === undefined || 'failure' in outcome) {
+    throw new Error(outcome?.failure);
+  }
+  const { value, tokens } = outcome;
+  if (tokens === undefined) {
+    return value;
+  }
+  const credentials = { ...Object(value) };
+  for (const [name, token] of Object.entries(tokens)) {
+    credentials[name] = { ...credentials[name], token: () => repeat(token) };
+  }
+  return credentials;
 }

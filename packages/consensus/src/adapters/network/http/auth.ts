@@ -65,7 +65,11 @@ export function identifyByAltName(certificate: PeerCertificate): CertifiedNode |
 export function authenticateServer(socket: Duplex, config: AuthConfig, expected: ExpectedNode): void {
   const certificate = verifiedCertificate(socket);
   const certified = certificate === null ? null : config.identifyCertificate(certificate);
-  requireMatch(certified, expected);
+  const problem = foreignClusterProblem(certified, expected.clusterName);
+  if (problem !== null) {
+    throw new PeerRefusedError('cluster', problem);
+  }
+  requireNode(certified, expected.nodeId);
   if (certified === null && needsCertificate(config) && !isLocal(socket)) {
     // A socket that was reset just after it connected has no address. That says nothing about the server's machine.
     throw addressOf(socket) === undefined
@@ -74,18 +78,22 @@ export function authenticateServer(socket: Duplex, config: AuthConfig, expected:
   }
 }
 
-/** Checks that a certificate, if there is one, was issued to the expected cluster and node. */
-export function requireMatch(certified: CertifiedNode | null, { clusterName, nodeId }: ExpectedNode): void {
-  if (certified === null) {
-    return;
+/** Returns the reason to reject a certificate that names a node of another cluster, or `null`. */
+export function foreignClusterProblem(certified: CertifiedNode | null, clusterName: string): string | null {
+  return certified === null || certified.clusterName === clusterName
+    ? null
+    : `${describeHolder(certified)}, but this cluster is "${clusterName}"`;
+}
+
+/** @throws PeerRefusedError if a certificate names a node other than the expected one */
+export function requireNode(certified: CertifiedNode | null, nodeId: NodeId | null): void {
+  if (certified !== null && nodeId !== null && certified.nodeId !== nodeId) {
+    throw new PeerRefusedError('node', `${describeHolder(certified)}, not to node ${nodeId}`);
   }
-  const issued = `the certificate was issued to node ${certified.nodeId} of the cluster "${certified.clusterName}"`;
-  if (certified.clusterName !== clusterName) {
-    throw new PeerRefusedError('cluster', `${issued}, but this cluster is "${clusterName}"`);
-  }
-  if (nodeId !== null && certified.nodeId !== nodeId) {
-    throw new PeerRefusedError('node', `${issued}, not to node ${nodeId}`);
-  }
+}
+
+function describeHolder({ nodeId, clusterName }: CertifiedNode): string {
+  return `the certificate was issued to node ${nodeId} of the cluster "${clusterName}"`;
 }
 
 export function unauthenticated(what: string, socket: Duplex): UnauthenticatedError {

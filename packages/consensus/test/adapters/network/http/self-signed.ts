@@ -18,6 +18,8 @@ const OID_CLIENT_AUTH = '2b06010505070302';
 interface CertificateOptions {
   /** Limits the certificate to client authentication. */
   readonly isClientOnly?: boolean;
+  /** Ends its validity in 2020. */
+  readonly hasExpired?: boolean;
   /** Signs the certificate, which is otherwise self-signed. */
   readonly issuer?: Certificate;
 }
@@ -26,12 +28,15 @@ interface CertificateOptions {
 export function makeCertificate(
   commonName: string,
   uri?: string,
-  { isClientOnly = false, issuer }: CertificateOptions = {},
+  { isClientOnly = false, hasExpired = false, issuer }: CertificateOptions = {},
 ): Certificate {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = sequence(tlv(0x06, hex(OID_ECDSA_SHA256)));
   const issuerName = issuer === undefined ? commonName : new X509Certificate(issuer.cert).subject.slice('CN='.length);
-  const validity = sequence(tlv(0x17, Buffer.from('200101000000Z')), tlv(0x17, Buffer.from('491231235959Z')));
+  const validity = sequence(
+    tlv(0x17, Buffer.from('200101000000Z')),
+    tlv(0x17, Buffer.from(hasExpired ? '201231235959Z' : '491231235959Z')),
+  );
   const uris = uri === undefined ? [] : [tlv(0x86, Buffer.from(uri))];
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
   const usage = sequence(tlv(0x06, hex(OID_EXTENDED_KEY_USAGE)), tlv(0x04, sequence(tlv(0x06, hex(OID_CLIENT_AUTH)))));
