@@ -16,6 +16,7 @@ import { identifyByAltName } from '../../../../src/adapters/network/http/auth.ts
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type { HttpNetworkOptions, RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';
 import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import { PING_METHOD } from '../../../../src/adapters/network/http/wire.ts';
 import { ConfigError } from '../../../../src/base/errors.ts';
 import { clientId } from '../../../../src/base/ports/network.ts';
 import type { Logger } from '../../../../src/base/ports/telemetry.ts';
@@ -216,9 +217,9 @@ describe('a token', () => {
     const credentials = { orders: { role: 'write', token: () => read() } } as const;
     const { addr, raft } = await start(t, { credentials, clock: time, timers: time });
     const network = await openNetwork(t, { authToken }, clientId(0.5));
-    const events = new RecordingEvents();
-    network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events).send(heartbeat(1));
-    await events.messages.first();
+    const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, new RecordingEvents());
+    const ping = { method: PING_METHOD, body: new Uint8Array(0), timeoutMs: 60_000, isUrgent: false };
+    await connection.request(ping, { signal: t.signal });
     time.tick(1000);
     assert.equal(raft.stats().openStreams, 1);
     read = () => assert.fail('the file was deleted');
