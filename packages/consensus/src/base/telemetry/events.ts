@@ -24,6 +24,8 @@ export type NodeEvent =
       readonly type: 'action-requested';
       readonly action: string;
       readonly identity: Identity | null;
+      /** Set if the event may name a group, and so is left out of the history that the role `monitor` can read. */
+      readonly isLogOnly?: true;
       readonly message: string;
     }
   /** That change ended. `result` is `OK`, the code of a `ConsensusError`, or `FAILED`. */
@@ -31,6 +33,7 @@ export type NodeEvent =
       readonly type: 'action-completed';
       readonly action: string;
       readonly identity: Identity;
+      readonly isLogOnly?: true;
       readonly result: string;
       readonly message: string;
     }

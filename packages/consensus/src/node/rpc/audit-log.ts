@@ -4,16 +4,20 @@ import type { Identity } from '../../base/ports/access.ts';
 import type { Events } from '../../base/telemetry/events.ts';
 import type { NodeId } from '../../core/ids.ts';
 
-interface Action {
+export interface Action {
   readonly identity: Identity;
   /** The member that forwarded the call, or `null`. */
   readonly via: NodeId | null;
   readonly action: string;
   readonly args: object;
+  /** See the event `action-requested`. Default false. */
+  readonly isLogOnly?: boolean;
 }
 
 /** The arguments in an event are truncated to this many characters. */
 const ARGUMENTS_LENGTH_MAX = 200;
+/** The limit for an event that is not kept in the history. It has room for any key of a group, even if escaped. */
+const LOG_ONLY_LENGTH_MAX = 2000;
 
 export class AuditLog {
   readonly #events: Pick<Events, 'emit'>;
@@ -23,11 +27,13 @@ export class AuditLog {
   }
 
   /** Emits `action-requested`, runs the action, and emits `action-completed`. */
-  async run<T>({ identity, via, action, args }: Action, work: () => Promise<T>): Promise<T> {
+  async run<T>({ identity, via, action, args, isLogOnly = false }: Action, work: () => Promise<T>): Promise<T> {
     const caller = `${identity.name} at ${identity.address}${via === null ? '' : ` through node ${via}`}`;
+    const lengthMax = isLogOnly ? LOG_ONLY_LENGTH_MAX : ARGUMENTS_LENGTH_MAX;
+    const fields = { action, identity, ...(isLogOnly && { isLogOnly }) };
     // A member's metadata belongs to the application, and may contain secrets.
-    const call = `${action} ${JSON.stringify({ ...args, metadata: undefined }).slice(0, ARGUMENTS_LENGTH_MAX)}`;
-    this.#events.emit({ type: 'action-requested', action, identity, message: `${caller} requested ${call}` });
+    const call = `${action} ${JSON.stringify({ ...args, metadata: undefined }).slice(0, lengthMax)}`;
+    this.#events.emit({ type: 'action-requested', ...fields, message: `${caller} requested ${call}` });
     let result = 'OK';
     try {
       return await work();
@@ -36,7 +42,7 @@ export class AuditLog {
       throw error;
     } finally {
       const message = `${call}, requested by ${caller}, ended with ${result}`;
-      this.#events.emit({ type: 'action-completed', action, identity, result, message });
+      this.#events.emit({ type: 'action-completed', ...fields, result, message });
     }
   }
 }

@@ -117,7 +117,7 @@ export class MetricsRegistry implements Observer {
       }
       // Failed requests can be numerous, and say nothing about the health of the cluster. Their lines also name
       // local files, which must not reach a remote reader.
-      const line = event.type === 'request-failed' ? null : lineOf(event, node);
+      const line = event.type === 'request-failed' || 'isLogOnly' in event ? null : lineOf(event, node);
       if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
         this.#lines += 1;
         this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });

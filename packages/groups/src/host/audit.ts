@@ -1,0 +1,62 @@
+/** Decides what the audit events say about the administrative operations of a host. */
+
+import type { Operations } from '../backup/client-protocol.ts';
+
+/**
+ * The arguments that are logged. This is an allowlist, so that the contents of a group never are. The group's name
+ * comes first, so that other arguments cannot push it out of a truncated line.
+ */
+const LOGGED_FIELDS = [
+  'kind',
+  'key',
+  'id',
+  'force',
+  'replace',
+  'isDraining',
+  'hasFailed',
+  'host',
+  'from',
+  'to',
+  'kinds',
+];
+
+/** These name no group, and their number does not grow with the groups. Only they appear in the node's history. */
+const IN_HISTORY: ReadonlySet<keyof Operations> = new Set(['drain', 'read-names', 'begin-pause', 'end-pause']);
+
+/** No valid key is longer. */
+const LOGGED_LENGTH_MAX = 256;
+
+interface AuditedOperation {
+  readonly action: string;
+  readonly args: object;
+  readonly isLogOnly: boolean;
+}
+
+/**
+ * Returns `null` for a poll, and for a part of a transfer whose first part was audited.
+ * @param argument Names a known operation. Its other fields may have any shape.
+ */
+export function auditedOperationOf(argument: unknown): AuditedOperation | null {
+  const fields: Record<string, unknown> & { readonly operation: keyof Operations } = Object(argument);
+  const { operation, snapshotId, offset } = fields;
+  const isPoll = operation === 'drain-progress' || operation === 'list-upgrades';
+  const isLaterPart =
+    (operation === 'read-snapshot' && typeof snapshotId === 'string') ||
+    (operation === 'write-restore' && typeof offset === 'number' && offset > 0);
+  if (isPoll || isLaterPart) {
+    return null;
+  }
+  const args = LOGGED_FIELDS.map((name) => {
+    const value = fields[name];
+    const isList = (name === 'to' || name === 'kinds') && Array.isArray(value);
+    return [name, isList ? value.slice(0, LOGGED_LENGTH_MAX).map(scalarOf) : scalarOf(value)];
+  });
+  return { action: operation, args: Object.fromEntries(args), isLogOnly: !IN_HISTORY.has(operation) };
+}
+
+function scalarOf(value: unknown): unknown {
+  if (typeof value === 'string') {
+    return value.slice(0, LOGGED_LENGTH_MAX);
+  }
+  return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
+}
