@@ -25,6 +25,26 @@ test('an unknown kind, a bad key or a bad request is rejected, and creates no gr
   await assert.rejects(hosts.run(host.group('list', 'a').query(null)), { code: 'NO_GROUP' });
 });
 
+test('a host refuses a value that expands from a client, but not from its application', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 4 });
+  const group = hosts.connect().client.group('list', 'a');
+  // Safe: the kind accepts any value.
+  const sparse = new Array(5000) as never;
+  const firstOf = (query: null) => group.watchQuery(query)[Symbol.asyncIterator]().next();
+  await hosts.run(group.propose('x'));
+  const refused = [group.propose(sparse), group.query(sparse), firstOf(sparse)];
+  const watched = firstOf(null);
+  const refusal = { code: 'SERIALIZATION', message: /was not applied/ };
+  await hosts.run(Promise.all(refused.map((call) => assert.rejects(call, refusal))));
+  assert.deepEqual((await hosts.run(watched)).value, ['x']);
+  assert.equal(await hosts.run(group.propose('y')), 2);
+  // One of the hosts has no replica, and relays its calls.
+  for (const host of hosts.running) {
+    const length = await hosts.run(host.group('list', 'a').propose(sparse));
+    assert.equal((await hosts.run(host.group('list', 'a').query(sparse))).length, length);
+  }
+});
+
 test('a first write near maxRequestBytes creates its group only if it fits', async () => {
   const hosts = await TestHosts.start({ kinds: { list }, hostCount: 1, config: { maxRequestBytes: 1000 } });
   const { client } = hosts.connect();

@@ -13,6 +13,7 @@ import { recordCluster } from '../recording/record-cluster.ts';
 import type { FormatName, Recording } from '../recording/recording.ts';
 import { repairFrames } from '../repair.ts';
 import { Finding, type FrameOutcome, type FuzzTarget } from '../run/target.ts';
+import { tryExpansion } from './expansion.ts';
 import { FORMATS, tryFormat } from './formats.ts';
 
 const MAX_FRAME_BYTES = 64 * 1024;
@@ -64,6 +65,9 @@ function readStream(bytes: Uint8Array, random: SeededRandom): FrameOutcome {
 /** The fraction of inputs that are streams of several frames, as on a connection. */
 const STREAM_SHARE = 0.1;
 
+/** The fraction of inputs that are generated requests of a client. Each takes far longer than another input. */
+const EXPANSION_SHARE = 0.01;
+
 /** The fraction of inputs whose checksums are not repaired. */
 const UNREPAIRED_SHARE = 0.05;
 
@@ -75,6 +79,9 @@ export const target: FuzzTarget = {
     return (random) => {
       if (random.chance(STREAM_SHARE)) {
         return tryStream(recording, random);
+      }
+      if (random.chance(EXPANSION_SHARE)) {
+        return tryExpansion(random);
       }
       const name = random.pick(names);
       const samples = recording.of(name);

@@ -185,3 +185,10 @@ test('both hooks must allow a call, and only true does', async (t) => {
   await assert.rejects(orders.put('a', ''), DENIED);
   await assert.rejects(payroll.get('a'), DENIED);
 });
+
+test('denies a wait for a lock whose key is not a string, without converting it for the hook', async (t) => {
+  const authorizeKeys = t.mock.fn(() => true);
+  const { orders } = await start(t, { authorizeKeys });
+  await assert.rejects(orders.client.call({ type: 'when-first', prefix: 'orders/', key: { length: 5 } }), DENIED);
+  assert.equal(authorizeKeys.mock.callCount(), 0);
+});

@@ -43,8 +43,7 @@ test('a node refuses oversized and internal requests of a client before it propo
   const doubled = Array.from({ length: 50 }).reduce<Operation>((inner) => txn([inner, inner]), ALL);
   const refused: readonly (readonly [Request, string])[] = [
     [txn(Array(129).fill(ALL)), 'TOO_MANY_OPERATIONS'],
-    [doubled, 'TOO_MANY_OPERATIONS'],
-    [txn(Array(100).fill(put('a', shared))), 'TOO_MANY_OPERATIONS'],
+    [{ type: 'renew', leases: Array(65_536).fill(1n) }, 'TOO_MANY_OPERATIONS'],
     [{ type: 'batch', requests: Array(129).fill(put('a')) }, 'TOO_MANY_OPERATIONS'],
     [{ type: 'batch', requests: [txn([])] }, 'MALFORMED'],
     [{ type: 'batch', requests: [{ type: 'sweep' }] }, 'MALFORMED'],
@@ -61,7 +60,33 @@ test('a node refuses oversized and internal requests of a client before it propo
     await assert.rejects(remote.client.propose(request), isRefusal);
     await assert.rejects(remote.client.query(request), isRefusal);
   }
+  for (const request of [doubled, txn(Array(100).fill(put('a', shared)))]) {
+    await assert.rejects(remote.client.propose(request), { code: 'SERIALIZATION' });
+    await assert.rejects(remote.client.query(request), { code: 'SERIALIZATION' });
+  }
   assert.equal(local.node.metrics().lastLogIndex, lastLogIndex);
+});
+
+test('a node checks the fields of a call before it converts them', async (t) => {
+  const { remote } = await start(t);
+  const sized = { length: 5 };
+  for (const [call, message] of [
+    [{ type: 'when-first', prefix: 'k/', key: sized }, /must be strings/],
+    [{ type: 'when-first', prefix: sized, key: 'k/a' }, /must be strings/],
+    [{ type: 'other', prefix: 'k/', key: sized }, /is unknown/],
+    [{ type: 'lease-left', lease: sized }, /'lease' must be/],
+    [{ type: 'watch', request: { key: sized, fromRevision: 1 } }, /'key' must be/],
+    [{ type: 'watch', request: { ...ALL, fromRevision: 1 }, skippedEvents: -1 }, /'skippedEvents' must be/],
+  ] as const) {
+    await assert.rejects(remote.client.call(call), { code: 'INVALID_REQUEST', message });
+  }
+});
+
+test('a client may write one shared value to many keys at once', async (t) => {
+  const { remote } = await start(t);
+  const shared = new Uint8Array(4000);
+  const revisions = await Promise.all(Array.from({ length: 600 }, (_, key) => remote.put(`k/${key}`, shared)));
+  assert.equal(new Set(revisions).size, 600);
 });
 
 test('a transaction whose results are too large is applied, and its caller is told so', async (t) => {

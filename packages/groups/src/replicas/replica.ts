@@ -200,13 +200,13 @@ export class Replica implements ReplicaId {
     await handle.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, deadline.rest);
   }
 
-  /** Handles the `propose` or `query` call of a client that the host has authorized, and returns the response. */
+  /** Handles the `propose` or `query` call of a client that a host has checked and authorized, and returns the response. */
   async handleCall(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
     const { handle } = this;
     const deadline = this.#deadline(limit);
     const options = { signal: limit.signal ?? handle.env.stopSignal, caller: { identity, isAnonymous: false } };
     const attempt = (): Promise<Uint8Array> =>
-      handle.handleCall(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, options);
+      handle.handleCall(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, { ...options, isChecked: true });
     if (request.method === 'propose') {
       return await handle.retryOnLeader(
         deadline,
