@@ -14,6 +14,8 @@ export async function checkTutorial(project: Project): Promise<void> {
   assert.equal(creation?.code, 'npm ci\nnpm run create -- ../seats\ncd ../seats\n');
   await project.run(`npm --prefix ${ROOT} run create -- seats --tarballs ${project.tarballs}`);
   assert.equal(project.read('seats/app.ts'), listing?.code);
+  assert.match(project.read('seats/.gitignore'), /^\*\.key$/m);
+  assert.match(project.read('seats/.dockerignore'), /^\*\*\/\*\.key$/m);
   // The last step needs Kubernetes.
   const [, chart] = /^helm install seats (\S+)/m.exec(steps.pop()?.code ?? '') ?? [];
   assert.match(project.read(`seats/${chart}/Chart.yaml`), /name: zlayer/);

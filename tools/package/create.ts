@@ -12,7 +12,7 @@ const TEMPLATES = {
 };
 const DEV_SCRIPT = 'node --watch --watch-preserve-output dev.ts dev';
 const TARBALL_FOLDER = 'vendor';
-const IGNORED = 'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n';
+const IGNORED = 'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n*.key\n*.pem\n';
 const COMPILER_OPTIONS = {
   module: 'nodenext',
   types: ['node'],
@@ -85,5 +85,6 @@ function writeProject(folder: string, workspaces: readonly Workspace[], scripts:
   writeFileSync(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   writeFileSync(join(folder, 'tsconfig.json'), `${JSON.stringify({ compilerOptions: COMPILER_OPTIONS }, null, 2)}\n`);
   writeFileSync(join(folder, '.gitignore'), IGNORED);
-  writeFileSync(join(folder, '.dockerignore'), `.git/\n${IGNORED}`);
+  // Unlike git, Docker matches a pattern only in the root folder.
+  writeFileSync(join(folder, '.dockerignore'), `.git/\n${IGNORED.replaceAll(/^\*/gm, '**/*')}`);
 }
