@@ -1,9 +1,12 @@
 /** Runs the test suites of etcd, Kubernetes and OpenStack, and kubeadm, against one server. */
 import { spawnSync } from 'node:child_process';
-import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { makeCertificate } from '../../packages/consensus/test/adapters/network/http/self-signed.ts';
 import { Cluster } from '../../packages/etcd/test/support/cluster.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type GoModule, installKubernetes, installPython, ownProgram, run } from './tools.ts';
 
 export interface SuiteOptions {
@@ -41,6 +44,21 @@ export async function robustness(options: SuiteOptions): Promise<void> {
   await runGoTests(await options.module.tests('./adapters/robustness'), options, { server: await serverOf(options) });
 }
 
+/** Go's client with a certificate, with expired tokens and on a lagging member. It always tests zlayer-etcd. */
+export async function auth(options: SuiteOptions): Promise<void> {
+  const tests = await options.module.tests('./adapters/auth');
+  const folder = temporaryDirectory();
+  const { cert, key } = makeCertificate('carol');
+  const env = {
+    CERT_FILE: join(folder, 'cert.pem'),
+    KEY_FILE: join(folder, 'key.pem'),
+    FREE_ADDRESSES: (await freeAddresses(9)).join(),
+  };
+  writeFileSync(env.CERT_FILE, cert);
+  writeFileSync(env.KEY_FILE, key);
+  await runGoTests(tests, options, { server: ownProgram(['--allow-unauthenticated']), env });
+}
+
 export async function openstack(options: SuiteOptions): Promise<void> {
   const python = await installPython();
   const cluster = await Cluster.start([await serverOf(options)], { count: 1 });
@@ -65,6 +83,7 @@ async function serverOf({ module, against }: SuiteOptions, ownFlags: readonly st
 
 interface GoRun {
   readonly server: string;
+  readonly env?: NodeJS.ProcessEnv;
   readonly flags?: readonly string[];
   readonly knownFailures?: readonly string[];
 }
@@ -76,11 +95,11 @@ interface GoRun {
 async function runGoTests(
   { command, cwd }: Awaited<ReturnType<GoModule['tests']>>,
   { tests }: SuiteOptions,
-  { server, flags = [], knownFailures = [] }: GoRun,
+  { server, env, flags = [], knownFailures = [] }: GoRun,
 ): Promise<void> {
   const options = {
     cwd,
-    env: { ...process.env, SERVER_PROGRAM: server },
+    env: { ...process.env, ...env, SERVER_PROGRAM: server },
     encoding: 'utf8',
   } as const;
   const [pattern = '', ...subtests] = tests.split('/');
