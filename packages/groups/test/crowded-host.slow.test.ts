@@ -65,6 +65,7 @@ test('calls that hold one slot and need another succeed again after a burst', as
     await host.group('list', key).propose('begin');
     const replica = host.parts.replicas.awake.get(host.parts.catalogue.find({ kind: 'list', key })?.id ?? 0);
     replica?.retain();
+    await new Promise<void>((resolve) => hosts.machine(1).running?.process.setTimer(200, resolve));
     await host
       .group('list', `${key}-other`)
       .propose('nested')
@@ -104,11 +105,11 @@ test('after a call has waited for a slot in vain, others fail early for a while,
     replica.retain();
   }
   await refusalMs(1000);
-  assert.ok((await refusalMs(5000)) > 4900, 'a short call must not end the waiting of others');
+  assert.ok((await refusalMs(5000)) > 4000, 'a short call must not end the waiting of others');
   assert.ok((await refusalMs(5000)) < 500);
   await write('held');
   await hosts.advance(3000);
-  assert.ok((await refusalMs(5000)) > 4900);
+  assert.ok((await refusalMs(5000)) > 4000);
 });
 
 test('an effect whose last attempt lacks a slot is repeated, and becomes no dead letter', async () => {
@@ -127,4 +128,19 @@ test('an effect whose last attempt lacks a slot is repeated, and becomes no dead
   const { credits, unsettled, dead } = await hosts.run(wallet('sender').queries.get());
   assert.deepEqual([credits, unsettled, dead], [OPENING_CREDITS - 1, 0, 0]);
   assert.equal((await hosts.run(wallet('receiver').queries.get())).credits, 1);
+});
+
+test('a write that waits for a slot in vain is not relayed so late that its outcome becomes unknown', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, maxAwakeGroups: 1 });
+  const group = (key: string) => hosts.host(1).group('list', key);
+  await hosts.run(group('held').propose('x'));
+  await hosts.until(() => hosts.awakeCount === 3, 'all replicas');
+  for (const replica of hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()])) {
+    replica.retain();
+  }
+  hosts.network.add({ applies: () => true, condition: { delayMinMs: 40, delayMaxMs: 40 } });
+  for (let timeoutMs = 5000; timeoutMs < 5300; timeoutMs += 60) {
+    await assert.rejects(hosts.run(group('waiting').propose('x', { timeoutMs })), { limit: 'maxAwakeGroups' });
+    await hosts.advance(3000);
+  }
 });
