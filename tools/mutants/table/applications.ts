@@ -2,6 +2,9 @@
 import type { AnyMutant } from '../mutant.ts';
 
 const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
+const LOG_TIME = 'packages/consensus/src/core/role/log-time.ts';
+
+const IGNORES_SPLIT = { file: LOG_TIME, search: 'CLOCK_SPLIT_MS = 60_000', replace: 'CLOCK_SPLIT_MS = Infinity' };
 
 const options = { workload: 'app', durationMs: 6000 } as const;
 
@@ -15,6 +18,37 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
       { file: EXECUTOR, search: 'context.timeMs < timer.dueMs', replace: 'timer.dueMs < 0' },
     ],
     options,
+  },
+  {
+    name: 'slow-clock-beats-cluster-clock',
+    bug: 'A leader that knows two clocks follows the earlier one, although its cluster clock agrees with the later one.',
+    origin: 'formerly in this library',
+    patches: [{ file: LOG_TIME, search: 'medianOf(clocks, previousMs)', replace: 'medianOf(clocks, null)' }],
+    options: { workload: 'app', nodes: 3 },
+  },
+  {
+    name: 'restart-ignores-split-clocks',
+    bug: 'After a restart, a leader that knows two clocks dates requests by the earlier one, however far apart they are.',
+    origin: 'formerly in this library',
+    patches: [IGNORES_SPLIT],
+    options: { ...options, nodes: 3 },
+  },
+  {
+    name: 'wake-ignores-split-clocks',
+    bug: 'A group that wakes dates requests by the earlier of the first two clocks, however far apart they are.',
+    origin: 'formerly in this library',
+    patches: [IGNORES_SPLIT],
+    options: { workload: 'groups' },
+  },
+  {
+    name: 'timers-follow-second-formula',
+    bug: 'A leader estimates the log time like a follower, so its timers stand still while the log is ahead of the clocks.',
+    origin: 'formerly in this library',
+    patches: [
+      { file: LOG_TIME, search: 'timeAt(role.leader, nowMs) : estimateMs', replace: 'estimateMs : estimateMs' },
+    ],
+    test: 'packages/consensus/test/faults/wrong-clock.slow.test.ts',
+    titles: 'a tenth slower',
   },
   {
     name: 'timers-not-indexed-after-restore',

@@ -9,6 +9,7 @@ import type { CommandTaking } from '../../../packages/consensus/src/features/app
 import type { ConsensusNode } from '../../../packages/consensus/src/node/consensus-node.ts';
 import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
+import { KEY_RETENTION_MS, type Order, RequestTimes } from '../oracles/log-time.ts';
 import type { Tally } from '../tally.ts';
 
 export interface Model {
@@ -26,7 +27,11 @@ export interface Alarm {
 }
 
 export interface WorkloadCalls {
-  readonly commands: { set(alarm: Alarm): Promise<unknown>; clear(key: string): Promise<unknown> };
+  readonly commands: {
+    set(alarm: Alarm): Promise<unknown>;
+    clear(key: string): Promise<unknown>;
+    pay(order: Order, options: { readonly idempotencyKey: string }): Promise<unknown>;
+  };
 }
 
 /** Those of timers are counted by every node that applies the entry. */
@@ -44,6 +49,8 @@ export interface WorkloadDeps {
   readonly random: SeededRandom;
   /** The longest time that an effect takes. */
   readonly effectMaxMs: number;
+  /** Returns the time that a right wall clock shows. */
+  readonly trueMs: () => number;
   readonly onViolation: (property: string, message: string) => void;
 }
 
@@ -55,6 +62,10 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
   const startedIn = new Map<number, Term>();
   /** The term of the entry that completed each effect, once any node has applied it. */
   const completedIn = new Map<number, Term>();
+  const times = new RequestTimes(deps.trueMs, onViolation);
+  const pay = command({
+    run: (_model, order: Order, { logId: { index }, timeMs }) => times.applied(order, { index, timeMs }),
+  });
   return {
     instantiate(host) {
       let own: ConsensusNode<unknown, unknown> | null = null;
@@ -79,7 +90,7 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
           host?.timers?.setTimer(random.between(0, effectMaxMs), () => outcome());
         });
       };
-      const { stateMachine, attach } = definition(deps, work, completedIn).instantiate(host);
+      const { stateMachine, attach } = definition(deps, work, completedIn, pay).instantiate(host);
       return {
         stateMachine,
         attach(node) {
@@ -98,6 +109,7 @@ function definition(
   { effectMaxMs, situations, onViolation }: WorkloadDeps,
   work: (token: number) => Promise<void>,
   completedIn: Map<number, Term>,
+  pay: CommandTaking<Order, Model>,
 ): NodeApp<Model, WorkloadCalls> {
   const done = command({
     run({ open }, { input: token, result: key }: { input: number; result: string }, { logId }) {
@@ -152,5 +164,10 @@ function definition(
       armed.delete(key);
     },
   });
-  return define({ commands: { set, clear }, internalCommands: { ring, done }, effects: { notify } });
+  return define({
+    commands: { set, clear, pay },
+    internalCommands: { ring, done },
+    effects: { notify },
+    keyRetentionMs: KEY_RETENTION_MS,
+  });
 }

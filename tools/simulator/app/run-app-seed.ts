@@ -18,12 +18,19 @@ import { drawSettings, type SimSettings } from '../settings.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from './app-workload.ts';
+import { CLOCK_SITUATIONS, QUIET_MS, WrongClock } from './wrong-clock.ts';
 
 const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
 const KEYS = Array.from({ length: 12 }, (_, number) => `timer-${number}`);
 
 /** The mean time between two calls. */
 const CALL_MS = 25;
+
+/** The fraction of the runs with three or more nodes in which one wall clock is wrong. */
+const WRONG_CLOCK_SHARE = 0.6;
+
+/** How long all nodes are down in an outage. */
+const OUTAGE_MS = 600_000;
 
 export async function runAppSeed(options: SimOptions): Promise<SimResult> {
   return await new AppRun(options).run();
@@ -36,7 +43,11 @@ class AppRun {
   readonly #unitMs: number;
   readonly #trace: Trace;
   readonly #counts = { ok: 0, failed: 0, unknown: 0, committed: 0, starts: 0, terms: 0, memberships: 1 };
-  /** The virtual time that was spent under load. */
+  readonly #situations = new Tally([...APP_SITUATIONS, ...CLOCK_SITUATIONS]);
+  #wrongClock: WrongClock | null = null;
+  /** The total duration of the outages, which is added to the wall clocks instead of being simulated. */
+  #skippedMs = 0;
+  /** The virtual time that was spent under load or in quiet periods. */
   #nowMs = 0;
   #verdict: Verdict | null = null;
 
@@ -51,22 +62,41 @@ class AppRun {
 
   async run(): Promise<SimResult> {
     const { seed, durationMs = DEFAULT_DURATION_MS } = this.#options;
-    const situations = new Tally(APP_SITUATIONS);
+    const situations = this.#situations;
+    const trueMs = (): number => cluster.wallMs + this.#skippedMs;
+    const onViolation = (property: string, message: string): void =>
+      this.#end({ outcome: 'safety', property, message });
     const app = workload({
       situations,
       random: this.#random.fork('effects'),
       effectMaxMs: 40,
-      onViolation: (property, message) => this.#end({ outcome: 'safety', property, message }),
+      trueMs,
+      onViolation,
     });
-    const cluster = await startTestCluster({
+    const cluster: Cluster = await startTestCluster({
       app,
       seed,
       nodes: this.#settings.nodes,
       config: withTuning(this.#settings.config),
     });
+    const random = this.#random.fork('clock');
+    if (cluster.ids.length >= 3 && random.chance(WRONG_CLOCK_SHARE)) {
+      const setError = (id: number, errorMs: number): void => cluster.setClockOffset(id, this.#skippedMs + errorMs);
+      this.#wrongClock = new WrongClock({
+        ids: cluster.ids,
+        random,
+        trace: this.#trace,
+        situations,
+        trueMs,
+        setError,
+        onViolation,
+      });
+      this.#wrongClock.setWrong();
+    }
     try {
       while (this.#nowMs < durationMs && this.#verdict === null) {
         await this.#load(cluster, this.#random.between(0.2, 1.5) * this.#unitMs);
+        await (this.#wrongClock && this.#clockFault(cluster, this.#wrongClock));
         await this.#fault(cluster);
       }
       await this.#finish(cluster);
@@ -91,11 +121,52 @@ class AppRun {
       if (ids.length > 0) {
         const { commands } = cluster.node(random.pick(ids));
         this.#watch(random.chance(0.15) ? commands.clear(key) : commands.set(alarm));
+        if (this.#wrongClock !== null && random.chance(0.2)) {
+          const order = this.#wrongClock.drawOrder();
+          this.#watch(commands.pay(order, { idempotencyKey: order.key }));
+        }
       }
       const pauseMs = random.between(0, 2 * CALL_MS);
       await cluster.advance(pauseMs);
       this.#nowMs += pauseMs;
     }
+    for (const id of ids) {
+      this.#wrongClock?.checkSplit(cluster.node(id).raft.runtime.group.core.clockSplit);
+    }
+  }
+
+  async #clockFault(cluster: Cluster, clock: WrongClock): Promise<void> {
+    const fault = this.#random.weighted({ none: 3, change: 3, quiet: 2, outage: 2 });
+    this.#trace.line(null, `clock fault: ${fault}`);
+    if (fault === 'change') {
+      clock.change();
+    } else if (fault === 'outage') {
+      await this.#outage(cluster, clock);
+    } else if (fault === 'quiet') {
+      await this.#finish(cluster);
+      await cluster.advance(QUIET_MS);
+      this.#nowMs += QUIET_MS;
+      this.#situations.count('quiet for longer than keys are retained');
+    }
+  }
+
+  /** Stops all nodes, so that the cluster clock is lost. One of them returns later than the others. */
+  async #outage(cluster: Cluster, clock: WrongClock): Promise<void> {
+    const late = this.#random.pick(cluster.ids);
+    this.#checkRunning(cluster);
+    this.#skippedMs += OUTAGE_MS;
+    for (const id of cluster.ids) {
+      cluster.crash(id);
+      cluster.setClockOffset(id, this.#skippedMs + (id === clock.id ? clock.errorMs : 0));
+    }
+    await Promise.all(cluster.ids.filter((id) => id !== late).map((id) => cluster.restart(id)));
+    await this.#load(cluster, 2 * this.#unitMs, late);
+    if (this.#random.chance(0.3)) {
+      clock.change();
+      await this.#load(cluster, this.#unitMs, late);
+    }
+    await cluster.restart(late);
+    this.#counts.starts += cluster.ids.length;
   }
 
   async #fault(cluster: Cluster): Promise<void> {

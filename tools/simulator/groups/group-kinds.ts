@@ -50,10 +50,12 @@ export class GroupKinds {
   readonly #appliedEntries = new Set<string>();
   readonly #alarms = new Map<number, NodeApp<Model, WorkloadCalls>>();
   readonly #random: SeededRandom;
+  readonly #trueMs: () => number;
   readonly #onViolation: (property: string, message: string) => void;
 
-  constructor(random: SeededRandom, onViolation: (property: string, message: string) => void) {
+  constructor(random: SeededRandom, trueMs: () => number, onViolation: (property: string, message: string) => void) {
     this.#random = random;
+    this.#trueMs = trueMs;
     this.#startFailures = random.fork('start failures');
     this.startFailureRate = this.#startFailures.pick([0, 0, 0, 0, 0, 0, 0, 0.05]);
     this.#onViolation = onViolation;
@@ -61,7 +63,7 @@ export class GroupKinds {
 
   /** Returns the kinds of a release whose lists have these versions. If `isFaulty`, the migration of some throws. */
   release(versions: RequestVersions, isFaulty: boolean): SimKinds {
-    const [alarms, random, onViolation] = [this.#alarms, this.#random, this.#onViolation];
+    const [alarms, random, trueMs, onViolation] = [this.#alarms, this.#random, this.#trueMs, this.#onViolation];
     const { situations } = this;
     // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
     return {
@@ -86,7 +88,8 @@ export class GroupKinds {
       },
       alarm: {
         instantiate(host, { id }) {
-          const app = alarms.get(id) ?? workload({ random: random.fork(id), effectMaxMs: 20, situations, onViolation });
+          const app =
+            alarms.get(id) ?? workload({ random: random.fork(id), effectMaxMs: 20, trueMs, situations, onViolation });
           alarms.set(id, app);
           return app.instantiate({ ...host, guard: undefined });
         },

@@ -3,6 +3,7 @@
  * members to the same state, and serve writes and linearizable reads on every member.
  */
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
+import type { ClockSplit } from '../../../packages/consensus/src/core/rejection.ts';
 import type { KvState } from '../../../test/support/kv.ts';
 import { stateHash } from '../../../test/support/kv.ts';
 import type { ClientCalls } from '../clients/client-calls.ts';
@@ -45,6 +46,7 @@ export interface HealedPhaseDeps {
   /** The call timeout of the overload clients, or 0 if there was no overload. */
   readonly overloadTimeoutMs: number;
   readonly repairOverlooked: () => void;
+  readonly onClocksCorrected: () => void;
   /** The watchers, which keep reading after the clients have stopped. */
   readonly watchers: { allowRetryOfRead(read: SettledCall): boolean } | null;
 }
@@ -102,6 +104,7 @@ export class HealedPhase {
 
   #hasConverged(): boolean {
     this.#deps.repairOverlooked();
+    this.#correctSplitClocks();
     if (this.#deps.operator.isBusy || this.#members().some(({ isDisputed }) => isDisputed)) {
       return false;
     }
@@ -122,6 +125,18 @@ export class HealedPhase {
       const appliedIndex = node.stateMachine?.lastApplied.index;
       return other !== null && appliedIndex === lastIndex && other.hardState.term === core.hardState.term;
     });
+  }
+
+  /** Wall clocks stay wrong after the faults, unless writes wait for an operator to correct them. */
+  #correctSplitClocks(): void {
+    const split = this.#leader()?.node?.raft.runtime.group.core.clockSplit ?? null;
+    const members = this.#members();
+    if (split !== null && needsCorrection(split, new Map(members.map(({ id, clock }) => [id, clock.aheadMs])))) {
+      this.#deps.onClocksCorrected();
+      for (const node of members) {
+        node.jumpWallClock(-node.clock.aheadMs);
+      }
+    }
   }
 
   #compareStates(): void {
@@ -224,6 +239,18 @@ export class HealedPhase {
       await cluster.after(this.#unitMs / 20);
     }
   }
+}
+
+/**
+ * True if the clocks are really over a minute apart, and no further voter will respond.
+ * @param errorsMs - The error of the clock of each member that is not down forever.
+ */
+export function needsCorrection(
+  { earlier, later, missing }: Pick<ClockSplit, 'earlier' | 'later' | 'missing'>,
+  errorsMs: ReadonlyMap<NodeId, number>,
+): boolean {
+  const errorsOf = (ids: readonly NodeId[]): number[] => ids.flatMap((id) => errorsMs.get(id) ?? []);
+  return errorsOf(missing).length === 0 && Math.min(...errorsOf(later)) - Math.max(...errorsOf(earlier)) > 60_000;
 }
 
 /** The members agree on the log, but not on the state. */

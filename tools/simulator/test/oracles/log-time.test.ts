@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { blankEntry } from '../../../../packages/consensus/src/core/entry.ts';
 import { logId } from '../../../../packages/consensus/src/core/ids.ts';
-import { LogTime } from '../../oracles/log-time.ts';
+import { LogTime, RequestTimes } from '../../oracles/log-time.ts';
 import { viewOf } from './node-views.ts';
 import { assertViolates } from './violates.ts';
 
@@ -27,5 +27,32 @@ describe('log time', () => {
     assert.doesNotThrow(writes(0, YEAR_MS, 0, 0));
     assert.doesNotThrow(writes(YEAR_MS, YEAR_MS, YEAR_MS, 0));
     assert.doesNotThrow(writes(YEAR_MS, YEAR_MS));
+  });
+});
+
+describe('the time of a request', () => {
+  /** Applies an order that was called at time 0, at these entries. Returns the violated properties. */
+  function violations(trueMs: number, ...entries: (readonly [index: number, timeMs: number])[]): string[] {
+    const found: string[] = [];
+    const oracle = new RequestTimes(
+      () => trueMs,
+      (property) => found.push(property),
+    );
+    for (const [index, timeMs] of entries) {
+      oracle.applied({ key: 'a', calledMs: 0 }, { index, timeMs });
+    }
+    return found;
+  }
+
+  test('must lie between its call and its application', () => {
+    assert.deepEqual(violations(0, [1, -2001]), ['no single clock holds the log back']);
+    assert.deepEqual(violations(0, [1, 2001]), ['no single clock moves the log']);
+    assert.deepEqual(violations(60_000, [1, 0]), []);
+  });
+
+  test('lets an order run at a second entry only after its key has expired', () => {
+    assert.deepEqual(violations(1000, [1, 0], [2, 1000]), ['keys are retained']);
+    assert.deepEqual(violations(1000, [1, 0], [1, 0]), []);
+    assert.deepEqual(violations(4000, [1, 0], [2, 4000]), []);
   });
 });
