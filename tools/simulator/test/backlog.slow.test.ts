@@ -269,6 +269,18 @@ describe('no caller gets BUSY for a backlog', () => {
     });
   }
 
+  test('once a large request has reached the leader through the same follower', async () => {
+    const { time, leader, follower } = await startNodes();
+    startLoad(time, () => leader.node.propose(''));
+    const count = startLoad(time, () => follower.node.propose('', { timeoutMs: 1000 }));
+    await count(1000);
+    const large = follower.node.propose(requestFor(2200), LONG);
+    // The request is transferred twice, so no call of this period can succeed.
+    assert.ok('INDETERMINATE' in (await count(3400)));
+    assert.ok(!('BUSY' in (await count(4000))));
+    await time.run(large);
+  });
+
   test('if commits take 700 ms, its timeout is 1 s, and another caller aborts after 510 ms', async () => {
     const { time, links, leader } = await startNodes();
     for (const id of IDS) {

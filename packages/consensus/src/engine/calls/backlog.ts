@@ -56,7 +56,7 @@ export class Backlog {
 
   /** How long requests wait on their way to the leader, where no log shows them; 0 without a backlog. */
   forwardDelayMs(nowMs: number): number {
-    if (this.#unconfirmed === null) {
+    if (this.#unconfirmed === null || this.#explainsUnconfirmed(nowMs - this.#appliedMs)) {
       return 0;
     }
     const { firstEndMs, lastEndMs, lastWaitMs } = this.#unconfirmed;
@@ -70,6 +70,9 @@ export class Backlog {
     const gapMs = nowMs - this.#appliedMs;
     if (gapMs > this.#config.maxQueueDelayMs) {
       this.#lastStall = { durationMs: gapMs, endMs: nowMs };
+    }
+    if (this.#explainsUnconfirmed(gapMs)) {
+      this.#unconfirmed = null;
     }
     const pass = this.#pass;
     if (pass !== null) {
@@ -96,8 +99,12 @@ export class Backlog {
     }
   }
 
+  /** A timely response shows that requests reach the leader. It may still be slower than a rejection or an abort. */
   onResponse(latencyMs: number): void {
-    if (this.#unconfirmed !== null && latencyMs < this.#unconfirmed.lastWaitMs) {
+    if (
+      this.#unconfirmed !== null &&
+      latencyMs < Math.max(this.#unconfirmed.lastWaitMs, this.#config.maxQueueDelayMs)
+    ) {
       this.#unconfirmed = null;
     }
   }
@@ -114,6 +121,11 @@ export class Backlog {
       const firstEndMs = this.#unconfirmed?.firstEndMs ?? nowMs;
       this.#unconfirmed = { firstEndMs, lastEndMs: nowMs, lastWaitMs: Math.ceil(nowMs - sinceMs) };
     }
+  }
+
+  /** A large request first delays the calls behind it on the way to the leader, and stalls the log only afterwards. */
+  #explainsUnconfirmed(stallMs: number): boolean {
+    return stallMs > Math.max(this.#config.maxQueueDelayMs, (this.#unconfirmed?.lastWaitMs ?? 0) / 2);
   }
 
   /** A burst may queue for `maxQueueDelayMs`. Entries that stand still for an election timeout are waiting for a leader. */

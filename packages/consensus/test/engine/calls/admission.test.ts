@@ -281,3 +281,25 @@ test('does not raise the baseline latency for the few proposals admitted while t
   enter(15);
   assert.throws(() => enter(2), busy('maxQueueDelayMs'));
 });
+
+test('a follower takes a series of timeouts for a backlog, but not one timeout long after a quick failure', async () => {
+  const { time, admission, log } = makeKit();
+  log.isLeader = false;
+  const call = async (waitMs: number, outcome: 'response' | 'failure'): Promise<void> => {
+    const ticket = admission.enter(new Ticket(SMALL_BYTES), 1000);
+    // The writes of other nodes are applied all the time.
+    for (let step = 0; step < 4; step += 1) {
+      await time.advance(waitMs / 4);
+      log.lastIndex += 1;
+      admission.onApplied(log.lastIndex, log.lastIndex);
+    }
+    admission.leave(ticket, outcome === 'response' ? time.nowMs() : null);
+  };
+  await call(20, 'response');
+  // The leader rejects a request faster than it commits one.
+  await call(4, 'failure');
+  await call(20, 'response');
+  await call(1000, 'failure');
+  await call(1000, 'failure');
+  await assert.rejects(call(20, 'response'), busy('delayed-entries'));
+});
