@@ -45,7 +45,7 @@ export const APP_SITUATIONS = [
 ] as const;
 
 export interface WorkloadDeps {
-  readonly situations: Tally<(typeof APP_SITUATIONS)[number]>;
+  readonly situations: Pick<Tally<(typeof APP_SITUATIONS)[number]>, 'count'>;
   readonly random: SeededRandom;
   /** The longest time that an effect takes. */
   readonly effectMaxMs: number;

@@ -24,7 +24,7 @@ export interface WrongClockDeps {
   readonly ids: readonly NodeId[];
   readonly random: SeededRandom;
   readonly trace: Trace;
-  readonly situations: Tally<(typeof CLOCK_SITUATIONS)[number]>;
+  readonly situations: Pick<Tally<(typeof CLOCK_SITUATIONS)[number]>, 'count'>;
   readonly trueMs: () => number;
   readonly setError: (id: NodeId, errorMs: number) => void;
   readonly onViolation: (property: string, message: string) => void;
