@@ -52,6 +52,7 @@ describe('the service', () => {
     const open = async (): Promise<string> =>
       await sendBytes(served.addr, `GET /raft/stream HTTP/1.1\r\n${headerLines(upgrade)}\r\n`);
     handler.identity = fail;
+    handler.handshakeResponse = fail;
     assert.equal((await call(served.addr)).status, 500);
     handler.admit = fail;
     assert.equal((await call(served.addr)).status, 500);
