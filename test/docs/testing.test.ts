@@ -26,7 +26,9 @@ describe('docs/guide/testing.md', () => {
 
   test('lists every call of a test cluster', () => {
     const listed = [...page.matchAll(/^\| (`.+?`) \| /gm)].flatMap(([, calls = '']) => calls.match(/\w+(?=\()/g) ?? []);
-    const known = Object.getOwnPropertyNames(TestCluster.prototype).filter((name) => !/^(constructor|ids)$/.test(name));
+    // `setClockOffset` and `wallMs` are for the simulator. They are marked as internal, and the published types omit them.
+    const unlisted = ['constructor', 'ids', 'setClockOffset', 'wallMs'];
+    const known = Object.getOwnPropertyNames(TestCluster.prototype).filter((name) => !unlisted.includes(name));
     assert.deepEqual([...new Set(listed)].toSorted(), known.toSorted());
   });
 });
