@@ -104,7 +104,8 @@ for (const [name, mount] of Object.entries(MOUNTS)) {
     test("carries votes, appends above 2 MB and snapshots next to the application's routes", async (t) => {
       const handler = new RecordingHandler(2);
       handler.onMessage = ({ message, reply }) => reply(message);
-      const raft = raftService({ inbound: handler });
+      // The clock is stopped, because the sender opens a second stream if a large frame takes over 100 ms to arrive.
+      const raft = raftService({ inbound: handler, clock: { nowMs: () => 0 } });
       const { addr, close } = await mount(raft);
       const network = new HttpNetwork();
       t.after(async () => {
