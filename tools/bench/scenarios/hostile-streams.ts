@@ -55,7 +55,7 @@ async function openHostileStream(address: string, to: LocalIdentity, from: numbe
     headers: {
       connection: 'Upgrade',
       upgrade: 'zlayer-consensus',
-      'x-zlayer-protocol': '3-4',
+      'x-zlayer-protocol': '4-5',
       'x-zlayer-cluster': encodeURIComponent(to.clusterId ?? ''),
       'x-zlayer-from': String(from),
       'x-zlayer-from-instance': `hostile-${from}`,

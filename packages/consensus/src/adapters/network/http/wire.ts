@@ -92,5 +92,5 @@ export function stringIn(headers: IncomingHttpHeaders, field: Field): string {
   throw new ProtocolError(`the header ${HEADERS[field]} is ${value === undefined ? 'missing' : 'malformed'}`);
 }
 
-/** A request that measures the delay of a stream, and does not reach the node. Release 0.4.0 responds with an error. */
+/** A request that measures the delay of a stream, and does not reach the node. */
 export const PING_METHOD = 'stream-ping';
