@@ -42,7 +42,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
   },
   {
     name: 'timers-follow-second-formula',
-    bug: 'A leader estimates the log time like a follower, so its timers stand still while the log is ahead of the clocks.',
+    bug: 'A leader estimates the log time like a follower, so its timers do not fire while the log is ahead of the clocks.',
     origin: 'formerly in this library',
     patches: [
       { file: LOG_TIME, search: 'timeAt(role.leader, nowMs) : estimateMs', replace: 'estimateMs : estimateMs' },

@@ -128,7 +128,7 @@ export class Backlog {
     return stallMs > Math.max(this.#config.maxQueueDelayMs, (this.#unconfirmed?.lastWaitMs ?? 0) / 2);
   }
 
-  /** A burst may queue for `maxQueueDelayMs`. Entries that stand still for an election timeout are waiting for a leader. */
+  /** A burst may queue for `maxQueueDelayMs`. If nothing is applied for an election timeout, the cause is a missing leader. */
   #isBacklog(durationMs: number, measuredAgoMs: number): boolean {
     return durationMs >= this.#config.maxQueueDelayMs && measuredAgoMs <= this.#config.electionTimeoutMaxMs;
   }
