@@ -10,6 +10,8 @@ import { startVirtualCluster } from './virtual-cluster.ts';
 const REFUSED = { code: 'SERIALIZATION', message: /^the request was not applied/ };
 const { encodeRequest: encode } = msgpackCodec();
 
+const numbers = (length: number): number[] => Array.from({ length }, (_, index) => index);
+
 const cyclic: unknown[] = [];
 cyclic.push(cyclic);
 const EXPANDING = {
@@ -17,6 +19,7 @@ const EXPANDING = {
   references: Array.from({ length: 16 }).reduce((inner) => [inner, inner], []),
   'references to holes': new Array(100).fill(new Array(100).fill(new Array(100))),
   'a cycle': cyclic,
+  'comparisons of keys': new Set(numbers(2030).map(BigInt)),
 };
 
 /** Safe: the state machine stores any value. */
@@ -54,6 +57,47 @@ test('accepts holes and references up to their limits', () => {
   const shared = new Uint8Array(100_000);
   checkExpansion(encode(new Array(256).fill(shared)));
   assert.throws(() => checkExpansion(encode(new Array(270).fill(shared))), REFUSED);
+});
+
+const TOO_MANY_KEYS = { ...REFUSED, message: /not applied: .* too many keys .* send an array/ };
+const longName = (index: number): string => String(index).padEnd(8200, 'x');
+
+const COUNTED_KEYS: readonly (readonly [string, number, (index: number) => unknown])[] = [
+  ['integers', 10_000, Number],
+  ['fractions', 10_000, (index) => index + 0.5],
+  ['strings of digits', 5000, String],
+  ['strings with a lone surrogate', 5000, (index) => `${index}\ud800`],
+  ['bigints', 2000, BigInt],
+  ['long strings', 500, longName],
+];
+
+for (const [name, limit, keyOf] of COUNTED_KEYS) {
+  test(`limits a Set or Map to about ${limit} ${name} as keys, but not as values or in an array`, () => {
+    const keys = numbers(1.4 * limit).map(keyOf);
+    const entries = keys.map((key) => [key, 0] as const);
+    checkExpansion(encode(new Set(keys.slice(0, limit))));
+    checkExpansion(encode(new Map(entries.slice(0, limit))));
+    assert.throws(() => checkExpansion(encode(new Set(keys))), TOO_MANY_KEYS);
+    assert.throws(() => checkExpansion(encode(new Map(entries))), TOO_MANY_KEYS);
+    checkExpansion(encode(entries));
+    checkExpansion(encode(new Map(keys.map((value, index) => [`key${index}`, value]))));
+  });
+}
+
+test('shares the limit on keys among the collections and objects of a request', () => {
+  assert.throws(() => checkExpansion(encode([new Set(numbers(8000)), new Set(numbers(8000))])), TOO_MANY_KEYS);
+  for (const prototype of [Object.prototype, null]) {
+    const objects = numbers(700).map((index) => Object.setPrototypeOf({ [longName(index)]: 0 }, prototype));
+    assert.throws(() => checkExpansion(encode(objects)), TOO_MANY_KEYS);
+  }
+});
+
+test('accepts large collections of names and objects, and many small ones of numbers', () => {
+  const many = numbers(15_000);
+  checkExpansion(encode(new Set(many.flatMap((id) => [`${id}a`, `${id}`.padStart(40, '0'), { id }, new Date(id)]))));
+  checkExpansion(encode({ ...many }));
+  const small = many.slice(-300);
+  checkExpansion(encode([new Set(numbers(10_000)), ...numbers(100).map(() => new Set(small))]));
 });
 
 test('a node limits the size of the requests of monitors, and of watched queries', async (t) => {
