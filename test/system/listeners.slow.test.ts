@@ -35,7 +35,7 @@ interface Presented {
 const WRONG: Readonly<Record<string, Presented>> = {
   nothing: {},
   'a certificate without a credential': { certificate: UNNAMED },
-  'an unknown token': { certificate: UNNAMED, token: tokenOf('nobody') },
+  'an unknown token': { certificate: UNNAMED, token: tokenOf('unknown') },
   'a node of another authority': { certificate: makeCertificate('node', 'zlayer-consensus:/ledger/1') },
   'an expired certificate of a node': {
     certificate: makeCertificate('node', 'zlayer-consensus:/ledger/1', { issuer, hasExpired: true }),
@@ -48,6 +48,9 @@ const WRONG: Readonly<Record<string, Presented>> = {
   'a token whose certificate became undefined': { certificate: UNNAMED, token: tokenOf('noCertificate') },
   'a certificate whose token became misspelled': { certificate: issue('misspelled') },
   'a token whose role became unknown': { certificate: UNNAMED, token: tokenOf('noRole') },
+  'a node whose restricting credential became invalid': {
+    certificate: issue('restricted', 'zlayer-consensus:/ledger/2'),
+  },
   'a token that became too short': { certificate: UNNAMED, token: 'short' },
 };
 
@@ -61,6 +64,7 @@ const INVALID = {
   misspelled: { role: 'admin', certificate: 'misspelled', tokn: tokenOf('misspelled') },
   noRole: { role: 'root', token: tokenOf('noRole') },
   short: { role: 'admin', token: () => 'short' },
+  restricted: { role: 'read', certificate: undefined },
   empty: null,
 };
 
@@ -137,7 +141,11 @@ for (const [name, start] of Object.entries(PACKAGES)) {
   test(`the listeners of ${name} reject every wrong credential, and log an invalid one once`, async (t) => {
     const [address = '', clientAddress = '', operationsAddress = '', sqlAddress = ''] = await freeAddresses(4);
     const warnings: string[] = [];
-    let credentials: object = { ...VALID, withdrawn: { role: 'admin', token: tokenOf('withdrawn') } };
+    let credentials: object = {
+      ...VALID,
+      restricted: { role: 'read', certificate: 'restricted' },
+      withdrawn: { role: 'admin', token: tokenOf('withdrawn') },
+    };
     const options = {
       ...{ id: 1, address, clientAddress, operationsAddress, peers: [address], directory: temporaryDirectory() },
       tls: { ...OWN, ca: issuer.cert },
@@ -168,12 +176,26 @@ for (const [name, start] of Object.entries(PACKAGES)) {
     // A token that cannot be read leaves the others working.
     await reload({ ...INVALID, unreadable: { role: 'read', token: () => assert.fail() } }, 'third');
     for (const invalid of Object.keys(INVALID)) {
-      // The port for SQL is on another thread, which logs for itself.
-      assert.equal(warnings.filter((line) => line.includes(`credentials.${invalid}`)).length, 1 + sql.length, invalid);
+      assert.equal(warnings.filter((line) => line.includes(`credentials.${invalid}`)).length, 1, invalid);
     }
     assert.doesNotMatch(warnings.join(), /the-secret-token/);
   });
 }
+
+test('a database logs an invalid credential even if its own port receives no request', async (t) => {
+  const [address = ''] = await freeAddresses(1);
+  const warnings: string[] = [];
+  let credentials: object = VALID;
+  const database = await openDatabase({
+    ...{ id: 1, address, peers: [address], directory: temporaryDirectory() },
+    authToken: tokenOf('nodes'),
+    logger: { ...SILENT, warn: (_fields: object, line: string) => void warnings.push(line) },
+    credentials: () => Object(credentials),
+  });
+  t.after(() => database[Symbol.asyncDispose]());
+  credentials = INVALID;
+  await until(() => warnings.some((line) => line.includes('credentials.noToken')));
+});
 
 /** Starts a member with the user root, and resolves with its token. */
 async function startMember(t: TestContext, peer: string, client: string): Promise<string> {
