@@ -122,7 +122,7 @@ export class GroupWatchers {
     const firstRead = calls.history.invoke(id, { type: 'read', key });
     let last = { group: 0, index: 0 };
     for await (const text of host.group('list', key).watchQuery(null)) {
-      // What a dead process still computes has reached nobody.
+      // No caller receives the results of a process that has crashed.
       if (!process.isAlive) {
         return;
       }

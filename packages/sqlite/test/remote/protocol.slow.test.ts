@@ -103,7 +103,7 @@ describe('SQL means what it means in SQLite', () => {
     assert.deepEqual((await client.execute('SELECT ?3', { 3: 'a' })).toJSON().rows, [['a']]);
   });
 
-  test('a plain BEGIN blocks nobody until it writes, and cannot write once what it read is outdated', async (t) => {
+  test('a plain BEGIN blocks no writer until it writes, and cannot write once what it read is outdated', async (t) => {
     const { url, database } = await serveAlone(t);
     const READ = 'SELECT count(*) FROM item';
     const [unused, outdated] = [await pipeline(url, ['BEGIN']), await pipeline(url, ['BEGIN', READ])];
