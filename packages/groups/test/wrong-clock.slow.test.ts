@@ -8,6 +8,7 @@ import { TestHosts } from './support/test-hosts.ts';
 const YEAR_MS = 365 * 86_400_000;
 const RETENTION_MS = 20_000;
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];
+const SPLIT = /node \d is about 365 days behind that of node \d.* correct the wrong clock, or start .* node 3/;
 const ONCE = { idempotencyKey: 'order', timeoutMs: 8030 };
 
 const { command, define } = appBuilder(() => ({ payments: 0 }));
@@ -111,3 +112,36 @@ test('a group that must first activate a request version also names the split cl
     [1, 1],
   );
 });
+
+/** Restarts hosts 1 and 2 after a payment. Host 3 stays down, so that the clocks of the catalogue are split too. */
+async function restartWithSplitClocks(errorMs: number) {
+  const started = await start(0);
+  const { hosts, payAll } = started;
+  await hosts.run(payAll());
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  for (const id of hosts.ids) {
+    hosts.crash(id, false);
+  }
+  hosts.setClockOffset(2, errorMs);
+  await Promise.all([hosts.restart(1), hosts.restart(2)]);
+  const reasons = () => hosts.running.flatMap(({ node }) => node.health().reasons);
+  const explained = () => reasons().filter(({ code, message }) => code === 'STARTING' && SPLIT.test(message));
+  await hosts.until(() => explained().length === 2, 'the cause on both hosts', 15_000);
+  const whenReady = () => hosts.until(() => hosts.running.every(({ node }) => node.health().ready), 'readiness');
+  return { ...started, reasons, whenReady };
+}
+
+for (const remedy of ['correction', 'third host']) {
+  test(`hosts that start with split clocks serve reads, and become ready after the ${remedy}`, async () => {
+    const { hosts, whenReady } = await restartWithSplitClocks(-YEAR_MS);
+    for (const host of hosts.running) {
+      assert.equal(await hosts.run(host.group('wallet', 'a').read(({ payments }) => payments)), 1);
+      assert.match(hosts.logLines.find((line) => line.includes(`host ${host.id} cannot register`)) ?? '', SPLIT);
+    }
+    const pay = () => hosts.run(hosts.host(1).group('wallet', 'a').commands.pay(null));
+    await assert.rejects(pay(), { code: 'QUORUM_NOT_ENOUGH', message: SPLIT });
+    await (remedy === 'correction' ? hosts.setClockOffset(2, 0) : hosts.restart(3));
+    await whenReady();
+    assert.equal((await pay()).value, 2);
+  });
+}
