@@ -145,3 +145,19 @@ for (const remedy of ['correction', 'third host']) {
     assert.equal((await pay()).value, 2);
   });
 }
+
+test('accept-clock-jump is offered only for the catalogue, and ends only its wait', async () => {
+  const { hosts, reasons, warnings, whenReady } = await restartWithSplitClocks(YEAR_MS);
+  const offer = reasons().find(({ message }) => message.includes('accept-clock-jump'));
+  assert.match(offer?.message ?? '', /only the catalogue, and does not help any group$/);
+  await hosts.run(hosts.host(2).node.acceptClockJump());
+  await whenReady();
+  const paying = hosts.host(1).group('wallet', 'a').commands.pay(null);
+  await assert.rejects(hosts.run(paying), { code: 'QUORUM_NOT_ENOUGH', message: SPLIT });
+  assert.notDeepEqual(warnings(), []);
+  // A kind can show the health of a replica to the application, as `sqliteKind` does.
+  const replicas = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()]);
+  const messages = replicas.flatMap(({ node }) => node.health().reasons.map(({ message }) => message)).join('\n');
+  assert.match(messages, SPLIT);
+  assert.doesNotMatch(messages, /accept-clock-jump/);
+});
