@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type ListHosts, leaderOf, startWithGroups } from './support/placement.ts';
+import { addHost, type ListHosts, leaderOf, startWithGroups } from './support/placement.ts';
 
 /** Longer than the interval at which a host records the end of its shared log. */
 const RECORDED_MS = 17_000;
@@ -82,6 +82,32 @@ for (const [part, disks, clockErrorMs] of [
     assert.deepEqual((await hosts.run(Promise.all(read()))).map(String), ['x,y,z', 'y,z']);
   });
 }
+
+test('a host that cannot register because clocks are split detects its rollback before a replica votes', async () => {
+  const hosts = await startWithGroups(0);
+  const [intact, behind, other, reverted] = [1, 2, 3, 4];
+  await addHost(hosts, reverted);
+  const ids = [intact, behind, reverted];
+  await hosts.run(
+    leaderOf(hosts).parts.catalogue.write({ type: 'create', kind: 'list', key: '0', hosts: ids, maxGroups: 1 }),
+  );
+  await hosts.run(groupOn(hosts, intact).propose('x'));
+  await hosts.advance(3000);
+  const revert = copyDisks(hosts, reverted, ['groupsDisk', 'catalogueDisk']);
+  hosts.crash(behind, false);
+  await hosts.run(groupOn(hosts, intact).propose('y'));
+  await hosts.advance(RECORDED_MS);
+  revert();
+  hosts.crash(intact, false);
+  hosts.crash(other, false);
+  hosts.setClockOffset(other, YEAR_MS);
+  await Promise.all([behind, other, reverted].map((id) => hosts.restart(id)));
+  await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.clockProblem !== null), 'the checks');
+  await assert.rejects(hosts.run(groupOn(hosts, behind).query(null)));
+  assert.match(hosts.logLines.join('\n'), ROLLBACK);
+  await hosts.restart(intact);
+  assert.deepEqual(await hosts.run(groupOn(hosts, behind).query(null)), ['x', 'y']);
+});
 
 test('a host that restarts without a quorum of the catalogue serves its replicas, and reports no rollback', async () => {
   const hosts = await startWithGroups(1);
