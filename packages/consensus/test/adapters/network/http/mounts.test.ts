@@ -105,7 +105,7 @@ for (const [name, mount] of Object.entries(MOUNTS)) {
       const handler = new RecordingHandler(2);
       handler.onMessage = ({ message, reply }) => reply(message);
       // The clock is stopped, because the sender opens a second stream if a large frame takes over 100 ms to arrive.
-      const raft = raftService({ inbound: handler, clock: { nowMs: () => 0 } });
+      const raft = raftService({ inbound: handler }, { clock: { nowMs: () => 0 } });
       const { addr, close } = await mount(raft);
       const network = new HttpNetwork();
       t.after(async () => {
