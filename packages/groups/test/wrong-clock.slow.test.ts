@@ -55,6 +55,31 @@ test('groups with right clocks wake at once while a host is down', async () => {
   assert.ok(hosts.nowMs - startMs < 100, `waking took ${hosts.nowMs - startMs} ms`);
 });
 
+for (const followers of ['have had no call', 'were used for maintenance']) {
+  test(`a group in use stays awake and keeps its time after a failover, if its followers ${followers}`, async () => {
+    const hosts = await TestHosts.start({ kinds: { wallet } });
+    const pay = (id: number) => hosts.run(hosts.host(id).group('wallet', 'a').commands.pay(null));
+    await pay(1);
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+    await pay(3);
+    await hosts.advance(500);
+    const replicas = hosts.running.flatMap(({ parts }) => [...parts.replicas.awake.values()]);
+    assert.ok(replicas[2]?.handle.isLeader);
+    for (const replica of followers === 'have had no call' ? [] : replicas) {
+      replica.onCall(true);
+    }
+    hosts.setClockOffset(2, -YEAR_MS);
+    for (let count = 0; count < 6; count += 1) {
+      await hosts.advance(2000);
+      await pay(3);
+    }
+    hosts.crash(3, false);
+    await hosts.advance(8000);
+    assert.equal((await pay(1)).value, 9);
+    await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 15_000);
+  });
+}
+
 test('a write that waits for split clocks fails with the reason, with or without a local replica', async () => {
   const { hosts } = await start(0, 4);
   const replicas = hosts.host(1).parts.catalogue.find({ kind: 'wallet', key: 'a' })?.replicas ?? [];

@@ -126,6 +126,15 @@ export class Replica implements ReplicaId {
     this.#countedMs = this.lastUsedMs;
   }
 
+  /** Records a heartbeat or an append. A leader that stays awake long after any maintenance probably has callers. */
+  onLeaderMessage(): void {
+    const { clock, config } = this.handle.env;
+    this.lastContactMs = clock.nowMs();
+    if (this.lastContactMs - this.lastUsedMs > config.electionTimeoutMaxMs) {
+      this.#use = 'calls';
+    }
+  }
+
   /** Starts an election at once if the group has just woken. Call it for every call that needs a leader. */
   campaign(): void {
     this.lastContactMs ??= this.lastUsedMs;
