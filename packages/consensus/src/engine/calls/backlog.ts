@@ -74,12 +74,16 @@ export class Backlog {
     if (this.#explainsUnconfirmed(gapMs)) {
       this.#unconfirmed = null;
     }
-    const pass = this.#pass;
+    let pass = this.#pass;
     if (pass !== null) {
       pass.secondStallMs = Math.max(pass.secondStallMs, Math.min(pass.stallMs, gapMs));
       pass.stallMs = Math.max(pass.stallMs, gapMs);
       if (lastIndex - pass.lastIndex >= ARRIVAL_SHARE_MIN * (appliedIndex - pass.appliedIndex)) {
         pass.delayMs = nowMs - pass.sinceMs - pass.stallMs - pass.secondStallMs;
+      } else if (Math.max(pass.delayMs, pass.earlierDelayMs) < this.#config.maxQueueDelayMs) {
+        // There is no backlog so far, so begin a new pass. Otherwise a quick start, such as the first commit of a new
+        // leader, would hide that the queue grows afterwards.
+        pass = null;
       }
     }
     this.#appliedMs = nowMs;

@@ -303,3 +303,25 @@ test('a follower takes a series of timeouts for a backlog, but not one timeout l
   await call(1000, 'failure');
   await assert.rejects(call(20, 'response'), busy('delayed-entries'));
 });
+
+for (const [arrivalsPerStep, outcome] of [
+  [15, 'rejects calls behind a growing queue'],
+  [5, 'admits calls behind a draining queue'],
+] as const) {
+  test(`a leader that has just committed many entries at once ${outcome}`, async () => {
+    const { time, admission, log } = makeKit();
+    log.lastIndex = 500;
+    admission.onApplied(1, 300);
+    for (let appliedIndex = 300; appliedIndex < 400; appliedIndex += 10) {
+      admission.onApplied(appliedIndex, appliedIndex);
+      await time.advance(250);
+      log.lastIndex += arrivalsPerStep;
+    }
+    const call = (): Ticket => admission.enter(new Ticket(SMALL_BYTES), 1000);
+    if (arrivalsPerStep > 10) {
+      assert.throws(call, /recent requests have waited/);
+    } else {
+      assert.doesNotThrow(call);
+    }
+  });
+}
