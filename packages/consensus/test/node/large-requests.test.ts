@@ -56,4 +56,20 @@ describe('a request that the network cannot carry', () => {
     await cluster.stop(1);
     await proposal;
   });
+
+  test('makes a new leader name the follower that has only the first of its uncommitted entries', async (t) => {
+    const cluster = await startCluster(t, {
+      ids: [1, 2],
+      config: { rpcTimeoutMs: 300, maxPayloadBytes: LIMIT_BYTES / 2 },
+      adapt: (parts) => ({ ...parts, network: withLimit(parts.network, [2]) }),
+    });
+    const leader = cluster.node(1);
+    cluster.isolate(2);
+    await Promise.allSettled(['small', LARGE].map((value) => leader.propose({ key: 'k', value })));
+    await leader.wait().metrics(({ state }) => state !== 'leader', 'the leader to step down');
+    cluster.heal();
+    await leader.wait().metrics(() => codesOf(leader).includes('LOG_STALLED'), 'the new leader to report the stall');
+    const stall = leader.health().reasons.find(({ code }) => code === 'LOG_STALLED');
+    assert.match(stall?.message ?? '', /nodes 2 do not acknowledge entry \d+; .* larger than the limit/);
+  });
 });
