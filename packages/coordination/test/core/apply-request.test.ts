@@ -293,6 +293,17 @@ test('rejects each kind of invalid request with its own code', () => {
   }
 });
 
+test('limits the total of nested operations before a proposal, but still applies a larger entry', () => {
+  const nest = (count: number, operation: Operation) => transaction(new Array(count).fill(operation));
+  // 32 + 32 * 31 + 32 * 31 * 32 = 32,768
+  const largest = nest(32, nest(31, nest(32, remove('a'))));
+  checkRequest(transaction([], [largest]));
+  const larger = transaction([nest(1, remove('a'))], [largest]);
+  assert.throws(() => checkRequest(larger), { code: 'TOO_MANY_OPERATIONS', message: /more than 32768/ });
+  assert.equal(applyRequest(new MemoryTables(), larger).type, 'transaction');
+  checkRequest(nest(32_769, range('a')), { operationsMax: 32_769 });
+});
+
 function keyValues(response: SingleResponse) {
   assert.ok(response.type === 'range');
   return response.keyValues;
