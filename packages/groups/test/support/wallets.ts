@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { appBuilder } from 'zlayer-consensus/app';
+import { handleOf } from 'zlayer-consensus/extension';
 import type { Kind } from '../../src/index.ts';
 import type { TestHosts } from './test-hosts.ts';
 
@@ -46,7 +47,7 @@ export interface WalletOptions {
   /** If false, a drain does not compare the states, as for tenants. Default true. */
   readonly hasChecksums?: boolean;
   /** Called with the error of each write of an effect that fails. */
-  readonly onFailure?: (error: unknown) => void;
+  readonly onFailure?: (error: unknown, hasReplicaStopped: boolean) => void;
 }
 
 export function walletKinds(
@@ -56,13 +57,14 @@ export function walletKinds(
   const wallet: WalletKinds['wallet'] = {
     instantiate(host, { local }) {
       const running = hosts().machine(local.hostId).running ?? assert.fail('the host is down');
+      let isStopped = (): boolean => false;
       const app = walletApp(maxAttempts, async (to, idempotencyKey) => {
         await new Promise<void>((resolve) => running.process.setTimer(effectMs, resolve));
         const started = running.host ?? assert.fail('the host is starting');
         try {
           await started.group('wallet', to).commands.credit(undefined, { idempotencyKey });
         } catch (error) {
-          onFailure?.(error);
+          onFailure?.(error, isStopped());
           throw error;
         }
       });
@@ -71,7 +73,13 @@ export function walletKinds(
       if (!hasChecksums) {
         Object.defineProperty(instance.stateMachine, 'checksum', { value: undefined });
       }
-      return instance;
+      return {
+        ...instance,
+        attach(node) {
+          isStopped = () => handleOf(node).stopped !== null;
+          return instance.attach(node);
+        },
+      };
     },
   };
   return { wallet, payer: wallet };
