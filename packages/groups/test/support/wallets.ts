@@ -77,7 +77,8 @@ export function walletKinds(
         ...instance,
         attach(node) {
           isStopped = () => handleOf(node).stopped !== null;
-          return instance.attach(node);
+          instance.attach(node);
+          return node;
         },
       };
     },
