@@ -89,12 +89,14 @@ class Rollout {
     await this.#write(KEYS);
     for (let step = 0; step < STEPS_MAX; step += 1) {
       const mustStop = this.#wrongWrites.length > 0;
+      const oldCount = this.#old.size;
       const failure = await this.#step(step < STEPS_MAX / 2 && this.#random.chance(this.#faultRate));
       if (failure !== null) {
         return failure;
       }
       if (mustStop || this.#old.size === 0) {
-        this.situations.count(mustStop ? 'bad release stopped' : 'rollout completed');
+        this.situations.count('bad release stopped', mustStop && this.#old.size === oldCount);
+        this.situations.count('rollout completed', !mustStop);
         return null;
       }
       await this.#write(this.#random.subset(KEYS, 0.5));
@@ -139,8 +141,9 @@ class Rollout {
     return this.#wrongWrites.map(({ host, key }) => {
       const { catalogue, replicas } = this.#hosts.host(host).parts;
       const record = catalogue.find({ kind: 'counter', key });
+      const cause = record && replicas.failures.get(record.id)?.error.cause;
       return {
-        hasFailed: record !== undefined && replicas.failures.has(record.id),
+        hasFailed: ConsensusError.is(cause) && cause.code === 'REPLAY_DIFFERS',
         hosts: record?.replicas.map((replica) => replica.host) ?? [],
       };
     });
