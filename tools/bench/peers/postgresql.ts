@@ -1,7 +1,7 @@
 /** Runs the installed PostgreSQL on loopback: a primary and two standbys, one of which must flush every commit. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chownSync, existsSync, globSync } from 'node:fs';
+import { chownSync, existsSync, globSync, realpathSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -64,7 +64,8 @@ function findPrograms(): string {
       'the PostgreSQL server is not installed: install the package `postgresql` of Debian or conda-forge',
     );
   }
-  return dirname(server);
+  // `PATH` may have a link to the server, but none to the other programs.
+  return dirname(realpathSync(server));
 }
 
 /** Resolves when the server accepts connections, with the function that stops it. */
