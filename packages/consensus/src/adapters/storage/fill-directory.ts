@@ -1,4 +1,4 @@
-/** How every restore command writes a data directory. */
+/** Fills an empty data directory so that no node can start on partial contents. Every restore command uses it. */
 
 import { rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,10 +11,10 @@ import { systemFileSystem } from '../system/system-file-system.ts';
 import { UNFINISHED_RESTORE } from './data-directory.ts';
 
 /**
- * Creates the contents of a data directory in a staging subdirectory, and then moves them up. The directory itself is
- * not replaced, because it may be a mount point or a link, and has its own owner and mode. No node starts while the
- * staging directory exists, so its removal completes the restore.
- * @param names - The files and directories to move up. `build` must create and sync them.
+ * Creates the contents of a data directory in a staging subdirectory, and then moves them into the data directory. The
+ * directory itself is not replaced, because it may be a mount point or a link, and has its own owner and mode. No node
+ * starts while the staging directory exists, so its removal completes the restore.
+ * @param names - The files and directories to move. `build` must create and sync them.
  * @throws StorageError if the directory is not empty, is in use, or cannot be written; the errors of `build`
  */
 export async function fillDirectory<Result>(
@@ -72,7 +72,10 @@ export async function fillDirectory<Result>(
   return result;
 }
 
-/** No node starts on the remains of a restore, and the next restore removes them or fails. */
+/**
+ * Creates the error for a failed restore whose cleanup has failed too. No node starts on the remaining files, and the
+ * next restore either removes them or fails.
+ */
 function remainsError(directory: string, failure: unknown, cleanupError: unknown): StorageError {
   const [first, second] = [failure, cleanupError].map((error) => (isError(error) ? error.message : String(error)));
   const message = `the restore failed (${first}), and its files in ${directory} cannot be removed (${second})`;
@@ -80,7 +83,8 @@ function remainsError(directory: string, failure: unknown, cleanupError: unknown
 }
 
 /**
- * Ignores `lost+found`, lock files and the remains of a killed restore of `names`.
+ * Checks that a directory is empty or absent. Ignores `lost+found` and lock files. If an earlier restore was killed,
+ * its staging directory and the entries in `names` are ignored too.
  * @throws StorageError if the directory contains anything else
  */
 export async function checkEmpty(directory: string, names: readonly string[]): Promise<void> {

@@ -30,7 +30,10 @@ const RETRY_MS = 100;
 /** The longest socket path on macOS and the BSDs; Linux allows 107 bytes. Node.js may silently truncate longer ones. */
 const SOCKET_PATH_BYTES_MAX = 103;
 
-/** Errors of `listen` that do not mean that the file system lacks sockets, so `allowUnlocked` does not apply. */
+/**
+ * The errors of `listen` that mean that the directory cannot be written. They are thrown even with `allowUnlocked`,
+ * which is only for file systems that do not support sockets.
+ */
 const UNWRITABLE: readonly unknown[] = ['EACCES', 'EROFS', 'ENOSPC', 'EDQUOT'];
 
 /** How a data directory is locked against other processes, `node:cluster` workers, worker threads and containers. */
@@ -69,7 +72,8 @@ export async function lockDirectory(
   options: LockOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<DirectoryLock> {
   const { lockTimeoutMs = 0, allowUnlocked = false, signal } = options;
-  // `join` removes `..` lexically, whereas the kernel would follow symbolic links first.
+  // Normalize the path first, so that all later calls agree on it: `join` removes `..` lexically, whereas the kernel
+  // would follow symbolic links first.
   const directory = resolve(path);
   const deadlineMs = systemClock.nowMs() + lockTimeoutMs;
   try {
@@ -140,7 +144,8 @@ async function tryLock(directory: string, allowUnlocked: boolean): Promise<Direc
   let lock: DirectoryLock | null = null;
   try {
     const path = join(directory, name);
-    // A contender that connected between our bind and listen calls has removed our socket as stale.
+    // Check that our own socket still exists. A contender that connected between our bind and listen calls would have
+    // removed it as stale.
     const id = (await removeOtherSockets(directory, name)) ? await fileId(path) : null;
     lock = id === null ? null : { check: () => checkSocket(path, id), release };
     return lock;
@@ -151,7 +156,7 @@ async function tryLock(directory: string, allowUnlocked: boolean): Promise<Direc
   }
 }
 
-/** Removes the sockets of processes that have ended. Resolves with `false` if one of them is still listening. */
+/** Removes the sockets of processes that have ended. Resolves with `false` if another socket is still listening. */
 async function removeOtherSockets(directory: string, ownName: string): Promise<boolean> {
   for (const name of await socketNames(directory)) {
     if (name !== ownName) {
@@ -249,12 +254,13 @@ async function listen(directory: string, name: string): Promise<() => Promise<vo
     // Without `exclusive`, a `node:cluster` worker asks the primary process to bind the socket.
     await once(server.listen({ path: address.path, exclusive: true }), 'listening');
   } finally {
-    // Closing it now leaves no temporary link behind if the process is killed.
+    // Close the address now, so that its temporary link is not left behind if the process is killed.
     await address.close();
   }
   // A failed `accept` does not affect the lock.
   server.on('error', () => undefined);
-  // The server cannot remove its socket through a closed address. If this fails too, the next owner removes it.
+  // Remove the socket by its real path, because the address that the server used may no longer be valid. If the removal
+  // fails, the next owner removes the socket.
   const removeSocket = (): Promise<void> => rm(join(directory, name), { force: true }).catch(() => undefined);
   let released: Promise<void> | null = null;
   return () => {

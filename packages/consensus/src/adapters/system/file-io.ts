@@ -67,7 +67,7 @@ async function attempt<T>(action: string, path: string, call: () => Promise<T>):
   }
 }
 
-/** Begins the name of the socket that locks a directory. */
+/** The prefix of the names of the sockets that lock a directory. */
 export const LOCK_PREFIX = 'lock.';
 
 /** The total size of the files in a directory. Its lock, and files that are removed during the scan, are ignored. */

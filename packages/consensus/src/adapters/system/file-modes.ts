@@ -22,7 +22,10 @@ function modesIn(directoryMode: number): Modes {
   return (directoryMode & SETGID_AND_GROUP_READ) === SETGID_AND_GROUP_READ ? SHARED : PRIVATE;
 }
 
-/** Returns the modes for a new file or directory at `path`. If its parent cannot be read, creating it reports why. */
+/**
+ * Returns the modes for a new file or directory at `path`. If the parent cannot be read, returns the private modes, and
+ * leaves the error to the call that creates `path`.
+ */
 export async function modesFor(path: string): Promise<Modes> {
   return modesIn((await stat(dirname(path)).catch(() => null))?.mode ?? 0);
 }
@@ -33,8 +36,8 @@ export function fileModeFor(path: string): number {
 }
 
 /**
- * Makes a data directory private, or shares it and its content with its group. A directory of another user, such as a
- * mounted volume, and one for all users, such as `/tmp`, are left as they are.
+ * Makes a data directory private, or shares it and its content with its group. Does nothing if the directory belongs to
+ * another user, as a mounted volume may, or has the sticky bit, as `/tmp` does.
  */
 export async function setDirectoryAccess(directory: string, isShared: boolean): Promise<void> {
   const { mode, uid } = await stat(directory);
@@ -44,7 +47,7 @@ export async function setDirectoryAccess(directory: string, isShared: boolean): 
   if (isShared && modesIn(mode) !== SHARED) {
     await shareContent(directory);
   }
-  // Last, so that the next start continues if sharing is interrupted.
+  // Change the directory's own mode last, so that the next start shares the remaining content after an interruption.
   await chmod(directory, (isShared ? SHARED : PRIVATE).directory);
 }
 

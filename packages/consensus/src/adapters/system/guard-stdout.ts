@@ -1,8 +1,8 @@
 import { fstatSync, writeFileSync } from 'node:fs';
 
 /**
- * For the entry point of a command: if any output is lost, reports that and turns exit code 0 into 1. A pipe whose reader
- * has exited, as `head` does, is not a failure. The process keeps running in both cases.
+ * Makes a command-line program report a failed write to standard output, and exit with code 1 instead of 0. A pipe
+ * whose reader has exited, as `head` does, is not a failure. The process keeps running in both cases.
  */
 export function guardStdout(command: string): void {
   const { stdout, stderr } = process;

@@ -15,12 +15,15 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
 /** The exit codes that a shell reports for a process that one of these signals has ended. */
 const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 
-/** How long the client of a kept-alive connection gets to send a further request, whose response ends the connection. */
+/**
+ * How long a shutdown waits for keep-alive connections to close. A client that sends a request in this time gets a
+ * response with `connection: close`.
+ */
 const KEEP_ALIVE_DRAIN_MS = 1000;
 
 /**
- * A signal within this time of the first one is a copy of it. The terminal sends Ctrl-C to all processes of a job, and
- * `node --watch`, `tsx watch` and npm also forward it to their child.
+ * A signal within this time of the first one is ignored as a duplicate. The terminal sends Ctrl-C to all processes of a
+ * job, and `node --watch`, `tsx watch` and npm also forward it to their child.
  */
 const FORWARDED_SIGNAL_MS = 500;
 
@@ -35,8 +38,9 @@ export interface Service {
 /** The options of `stopOnSignals`. */
 export interface StopOnSignalsOptions {
   /**
-   * The application's HTTP or HTTPS server, whose requests finish first. The node may be mounted in it. The type is wider,
-   * because Hono's `serve` declares that it may return a server of `node:http2`, which is refused.
+   * The application's HTTP or HTTPS server, whose requests finish first. The node may be mounted in it. A server of
+   * `node:http2` is refused at run time. The type allows it only because Hono's `serve` declares that it may return
+   * one.
    */
   readonly server?: NetServer | undefined;
   /** How long to keep serving after the signal, so that a load balancer notices the failing probe. Default 0. */
@@ -56,10 +60,10 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
 
 /**
  * On SIGINT or SIGTERM, waits for `delayMs`, closes `server`, waits for its requests in flight, shuts `target` down,
- * and ends the process as the signal normally would. A second signal ends it immediately, except in
- * the first 500 ms, in which watchers forward the first; after SIGINT, the shutdown waits that long. If the application has its own
- * listener for the signal, the application decides when the process exits. Process 1 of a container, which no such
- * signal can end, exits with code 130 or 143.
+ * and ends the process as the signal normally would. A second signal ends the process immediately. Signals in the first
+ * 500 ms are ignored, because tools such as `node --watch` forward a copy of the first signal. After SIGINT, the
+ * shutdown waits at least those 500 ms. If the application has its own listener for the signal, the application decides
+ * when the process exits. Process 1 of a container, which no such signal can end, exits with code 130 or 143.
  *
  * If the node of `target` stops with a fatal error, the same happens without `delayMs`, and the process exits with code 1
  * so that its supervisor restarts it.
@@ -77,9 +81,10 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * const isReady = () => !stopping.aborted && node.health().ready;
  * ```
  *
- * @param target - A service, or the promise of one: a signal does not wait for a start that is still in progress, as the
- * first start waits for all peers. Or a function that stops whatever the process runs; fatal errors are then the
- * application's concern. If the shutdown fails, the error is written to standard error and the process still ends.
+ * @param target - A service, the promise of a service, or a function that stops whatever the process runs. With a
+ *   promise, the shutdown does not wait for an unfinished start, because a first start waits for all peers. With a
+ *   function, the application must handle fatal errors itself. If the shutdown fails, the error is written to standard
+ *   error and the process still ends.
  * @returns A signal that aborts when the shutdown begins. Use it for the readiness probe, and to end event streams.
  * @throws TypeError for an unknown option or an argument of the wrong type
  */
@@ -91,7 +96,7 @@ export function stopOnSignals(
     throw new TypeError(`stopOnSignals takes a service, its promise or a function, not ${describeValue(target)}`);
   }
   checkOptions('stopOnSignals', options, RULES);
-  // Safe: the rule has checked it.
+  // Safe: `checkOptions` has verified that this is an HTTP or HTTPS server.
   const server = options.server as Server | undefined;
   const { delayMs = 0, requestTimeoutMs = 10_000 } = options;
   const stopping = new AbortController();
@@ -106,12 +111,13 @@ export function stopOnSignals(
     try {
       await stop?.();
     } catch (error) {
-      // Written directly: the process ends before a warning would be printed.
+      // Write directly to standard error, because the process would end before `process.emitWarning` printed anything.
       process.stderr.write(`the graceful shutdown failed: ${error}\n`);
     }
     server?.close().closeAllConnections();
   };
-  // A stop may block the event loop. It waits until signals are no longer ignored, so that a second Ctrl-C ends it.
+  // After Ctrl-C, delay the shutdown until signals are no longer ignored. A second Ctrl-C can then end the process even
+  // if the shutdown blocks the event loop.
   onFirstSignal((signal) => shutDown(signal === 'SIGINT' ? Math.max(delayMs, FORWARDED_SIGNAL_MS) : delayMs));
   const onStarted = (service: Service): void => {
     stop = () => service.shutdown();
@@ -147,7 +153,7 @@ function finishProcess(shutdown: Promise<void>, end: () => void): void {
   });
 }
 
-/** Runs `handle`, and then ends the process. */
+/** On the first SIGINT or SIGTERM, runs `handle` and then ends the process. */
 function onFirstSignal(handle: (signal: (typeof SIGNALS)[number]) => Promise<void>): void {
   const removers = SIGNALS.map((signal) => {
     const onSignal = (): void => {
@@ -176,7 +182,7 @@ function ignoreForwardedSignals(): void {
 function stopIgnoringSignals(): void {
   for (const signal of SIGNALS) {
     if (process.pid === 1) {
-      // Handles a second signal.
+      // Process 1 needs a listener for a second signal, because the kernel drops signals that it does not handle.
       process.on(signal, endProcess);
     }
     process.off(signal, ignoreSignal);
@@ -229,8 +235,8 @@ async function drainConnections(): Promise<void> {
 }
 
 /**
- * Responds with 503 to requests that may write, except those of peers. The others are still served: probes need them, and
- * an `EventSource` never reconnects after an error status.
+ * Responds with 503 to requests that may write, except those of peers. GET and HEAD requests are still served: probes
+ * need them, and an `EventSource` never reconnects after an error status.
  */
 function rejectWrites(server: Server): void {
   const listeners = server.listeners('request');

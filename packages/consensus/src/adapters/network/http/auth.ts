@@ -1,6 +1,7 @@
 /**
- * Certificates that name a node, and the authentication of servers. Without a token or such a certificate, only
- * loopback connections are allowed, unless `allowUnauthenticated` is set. `callers.ts` authenticates the other end.
+ * Reads the node's identity from a certificate, and authenticates the server to which a node connects. Without a token
+ * or a certificate that names a node, only loopback connections are allowed, unless `allowUnauthenticated` is set.
+ * `callers.ts` authenticates incoming connections.
  */
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
@@ -71,7 +72,8 @@ export function authenticateServer(socket: Duplex, config: AuthConfig, expected:
   }
   requireNode(certified, expected.nodeId);
   if (certified === null && needsCertificate(config) && !isLocal(socket)) {
-    // A socket that was reset just after it connected has no address. That says nothing about the server's machine.
+    // A socket that was reset just after it connected has no address. Report the reset in that case, because the server
+    // may well be on this machine.
     throw addressOf(socket) === undefined
       ? Object.assign(new Error('the connection was reset'), { code: 'ECONNRESET' })
       : unauthenticated('a server on another machine', socket);

@@ -1,14 +1,17 @@
-/** Limits what the connections to a server can hold before their callers are authenticated. */
+/** Limits the number, the duration and the input of a server's connections whose callers are not yet authenticated. */
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Timers } from '../../../base/ports/clock.ts';
 import type { Observer } from '../../../base/ports/telemetry.ts';
 import { backgroundTimers } from '../../../base/system/system-ports.ts';
 
-/** The time from accepting a connection until its caller is authenticated, including the TLS handshake. */
+/** The maximum time from accepting a connection until its caller is authenticated, including the TLS handshake. */
 export const UNAUTHENTICATED_TIMEOUT_MS = 10_000;
 
-/** Above this number the oldest connection is closed, and not the newest, so that a node can still get through. */
+/**
+ * The maximum number of unauthenticated connections. When another arrives, the oldest is closed, so that a node can
+ * still get through.
+ */
 export const UNAUTHENTICATED_CONNECTIONS_MAX = 512;
 
 /** The bytes that a connection may send before its caller is authenticated. Checked once per second. */
@@ -17,9 +20,12 @@ export const UNAUTHENTICATED_BYTES_MAX: number = 64 * 1024;
 const CHECK_INTERVAL_MS = 1000;
 
 interface Waiting {
-  /** The TLS socket, once the handshake is complete. */
+  /** The TCP socket at first, and the TLS socket once a TLS handshake is complete. */
   socket: Socket;
-  /** Counted in checks, so that time in which the process was suspended is excluded. */
+  /**
+   * How long the connection has been unauthenticated. Each check adds its interval, so that time in which the process
+   * was suspended is excluded.
+   */
   waitedMs: number;
 }
 
@@ -37,7 +43,8 @@ export function limitConnections(
   server: Server,
   { timers = backgroundTimers, observer }: { readonly timers?: Timers; readonly observer?: Observer } = {},
 ): void {
-  // Oldest first. The key is all that links a TLS socket to the TCP socket below it.
+  // The unauthenticated connections, oldest first. They are keyed by addresses and port, which a TLS socket shares with
+  // the TCP socket below it.
   const waiting = new Map<string, Waiting>();
   const keyOf = (socket: Socket): string => `${socket.localAddress} ${socket.remoteAddress} ${socket.remotePort}`;
   const release = (key: string, entry: Waiting) => (): void => void (waiting.get(key) === entry && waiting.delete(key));

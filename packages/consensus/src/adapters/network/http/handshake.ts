@@ -40,7 +40,10 @@ import {
   toHeaders,
 } from './wire.ts';
 
-/** Requests the identity of the node at an address. With a `caller`, that node first checks that it can reach it. */
+/**
+ * Requests the identity of the node at an address. With a `caller`, that node first checks that it can reach the
+ * caller.
+ */
 export async function requestHandshake(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
   const { config, addr } = attempt;
   const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
@@ -48,7 +51,7 @@ export async function requestHandshake(attempt: Attempt, caller: Peer | null): P
     method: 'POST',
     route: ROUTES.handshake,
     headers: { ...callBack, 'content-length': '0' },
-    // The callback needs a connection of its own.
+    // Allow twice the time if the peer must first open a connection back to the caller.
     timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
   });
   if ('socket' in response) {
@@ -158,8 +161,8 @@ export async function openStream({ config, peer, identity }: ConnectionDeps, sig
 }
 
 /**
- * Opens another stream to a peer that has one. It saves the round trips of the handshake, because the peer checks the
- * identities in the upgrade too.
+ * Opens an additional stream to a peer that is already connected. The handshake is skipped to save round trips, which
+ * is safe because the peer also checks the identities in the upgrade request.
  */
 export async function openSecondStream(
   { config, peer, identity }: ConnectionDeps,

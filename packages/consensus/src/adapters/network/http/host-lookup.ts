@@ -16,10 +16,13 @@ import { parseAddress } from './peer-address.ts';
 /** A lookup is slow after this time. That is enough for a local resolver, and short compared with an election. */
 const SLOW_LOOKUP_MS = 50;
 
-/** Followers do not connect to each other, so without a refresh they would keep an old address until a failover. */
+/**
+ * How often a followed host name is resolved again. Followers do not connect to each other, so without a refresh they
+ * would keep an old address until a failover.
+ */
 const REFRESH_INTERVAL_MS = 15_000;
 
-/** Beyond this many names, the least recently used one without a listener is forgotten. */
+/** The maximum number of cached host names. Beyond it, the least recently used name without a listener is forgotten. */
 const HOSTS_MAX = 1000;
 
 /** The options that `net.connect` uses. */
@@ -33,22 +36,26 @@ interface Lookup {
 }
 
 interface Host {
-  /** The last result; empty before the first. */
+  /** The addresses from the last successful lookup. Empty until a lookup has succeeded. */
   addresses: LookupAddress[];
   inFlight: Lookup | null;
   readonly listeners: Set<() => void>;
-  /** Runs while there are listeners. */
+  /** The timer of the next background lookup. It is set only while the host has listeners. */
   refreshTimer: TimerHandle | null;
 }
 
 const hosts = new Map<string, Host>();
 
-/** The names that are due for a lookup in the background. Only the first is in flight, to leave the application a slot. */
+/**
+ * The names that are due for a lookup in the background. They are resolved one at a time, so that the application can
+ * use the other of the two concurrent lookups that Node.js allows.
+ */
 const refreshQueue = new Map<string, Host>();
 
 /**
- * Keeps the host of `address` resolved in the background. Calls `onChange` whenever a refresh or a slow lookup finds a new
- * address, because connections may have tried the old one meanwhile. Returns a function that ends both.
+ * Keeps the host of `address` resolved in the background. Calls `onChange` whenever a refresh or a slow lookup finds a
+ * new address, because connections may have tried the old one meanwhile. Returns a function that stops following the
+ * host.
  */
 export function followHost(address: string, onChange: () => void, timers: Timers = backgroundTimers): () => void {
   const name = parseAddress(address)?.host;
@@ -83,7 +90,10 @@ function queueRefresh(name: string, host: Host): void {
   }
 }
 
-/** A failed refresh keeps the last result. A connection that needs the name reports the error. */
+/**
+ * Starts the next queued lookup. If it fails, the last result is kept, and the error is left for a connection that
+ * needs the name to report.
+ */
 function refreshNext(): void {
   for (const [name, host] of refreshQueue) {
     if (host.listeners.size > 0 && host.inFlight === null) {

@@ -17,7 +17,10 @@ export const NO_STREAM = 501;
 /** The ID of frames that do not belong to a request. */
 export const NO_REQUEST = 0;
 
-/** TCP keep-alive detects connections that the network dropped silently. */
+/**
+ * The idle time before TCP keep-alive probes start. TCP keep-alive detects connections that the network dropped
+ * silently.
+ */
 export const KEEP_ALIVE_DELAY_MS = 30_000;
 
 export const HEADERS = {

@@ -6,18 +6,25 @@ import { hasHoles } from '../../../codec/value/value-format.ts';
 import { ObjectMap } from '../../../codec/value/value-writer.ts';
 import { isObject } from './state-containers.ts';
 
-/** An object or an array without members, a string without characters, and a reference with its share of a hash table. */
+/**
+ * The estimated overheads in bytes: of an empty object or array, of an empty string, and of each member (a reference
+ * plus its share of a hash table).
+ */
 const BYTES = Object.freeze({ object: 48, string: 16, member: 16 });
 
-/** Objects of one shape share their property names. An object with more names is a dictionary, whose names are data. */
+/**
+ * Property names count toward the size only if an object has more than this many. Smaller objects are assumed to share
+ * their names with other objects of the same shape.
+ */
 const SHARED_NAMES_MAX = 32;
 
 /** The number of values between two readings of the clock. */
 const VALUES_PER_CHECK = 1000;
 
 /**
- * Visits the state in time slices, and stops once it has counted more than `limitBytes`. The state may change meanwhile. A
- * character counts as one byte, and a string counts wherever it occurs, as it does after a snapshot was restored.
+ * Visits the state in time slices, and stops once it has counted more than `limitBytes`. The state may change
+ * meanwhile. A character counts as one byte, and each occurrence of a string counts separately, because restoring a
+ * snapshot creates separate copies.
  */
 export async function estimateBytes(state: unknown, limitBytes: number, slices: Slices): Promise<number> {
   const visited = new ObjectMap<number>();

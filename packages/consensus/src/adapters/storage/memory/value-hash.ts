@@ -1,14 +1,15 @@
 /**
  * Hashes plain data by value, so that nodes can compare their states. The hash of a container is computed from the
- * hashes of its members, as in a Merkle tree. It therefore does not depend on which objects are shared, which differs
- * between a node that has restored a snapshot and one that has not: only the latter's state shares objects with the
- * constants of the program.
+ * hashes of its members, as in a Merkle tree. It therefore does not depend on which objects are shared. That matters
+ * because sharing differs between nodes: a state may share objects with the program's constants, but no longer does
+ * once it has been restored from a snapshot.
  *
- * Also ignored are the order of an object's properties, whether an object is frozen, and the class of binary data. The
- * order of a `Map` or `Set` counts. A reference to an enclosing container is hashed as its distance.
+ * The hash also ignores the order of an object's properties, whether an object is frozen, and the class of binary data.
+ * The order of a `Map` or `Set` counts. A circular reference is hashed as the number of levels up to the container that
+ * it refers to.
  *
- * The value of a property named `$packed` is skipped. The library's own rows keep encoded data there, whose bytes do
- * depend on all of the above (see `features/app/tables.ts`).
+ * The value of a property named `$packed` is skipped. The library's own rows keep encoded data there, whose bytes
+ * depend on the details that the hash must ignore (see `features/app/tables.ts`).
  *
  * The mixing function is that of MurmurHash3. It detects accidents, not attacks.
  */
@@ -43,7 +44,10 @@ const SEED = {
   set: 11,
 };
 
-/** Longer strings are hashed by native code, which is faster once the cost of the call is amortized. */
+/**
+ * The length up to which a string is hashed in JavaScript. Longer strings are hashed by native code, which is faster
+ * once the cost of the call is amortized.
+ */
 const SHORT_STRING_LENGTH_MAX = 128;
 
 /** Hashing this many bytes of a string or of binary data counts as one step. */
@@ -56,10 +60,10 @@ const FLAT_MEMBERS_MAX = 16;
 
 const float = new DataView(new ArrayBuffer(8));
 
-/** An object that has been reached. */
+/** The progress of hashing one object. */
 interface Visit {
   readonly value: object | null;
-  /** Its position in the stack while its members are hashed; -1 once `hash` is final. */
+  /** The object's position in the stack while its members are hashed; -1 once `hash` is final. */
   depth: number;
   hash: number;
   members: readonly unknown[];
@@ -75,7 +79,10 @@ const NO_MEMBERS: readonly unknown[] = [];
 export class ValueHasher {
   /** A lower bound for the encoded size of what has been hashed. */
   sizeBytes = 0;
-  /** Preserves the value while it is modified. It may be set between two calls of `run`, before any modification. */
+  /**
+   * The copy-on-write copy that is read if the value changes during hashing. It may be set between two calls of `run`,
+   * but must be set before the first change.
+   */
   copy: StateCopy | null = null;
   readonly #root: Visit;
   readonly #stack: Visit[];
@@ -132,7 +139,10 @@ export class ValueHasher {
     }
   }
 
-  /** Named members are summed, so that their order does not matter. */
+  /**
+   * Adds a member's hash to its container's hash. The hashes of named members are summed, so that their order does not
+   * matter.
+   */
   #add(visit: Visit, hash: number): void {
     const name = visit.names?.[visit.count];
     visit.hash = name === undefined ? mix(visit.hash, hash) : (visit.hash + mix(this.#string(name), hash)) | 0;
@@ -141,7 +151,9 @@ export class ValueHasher {
     this.#stepsLeft -= 1;
   }
 
-  /** Returns `null` if the object was pushed onto the stack instead. */
+  /**
+   * Returns the hash of an object, or `null` after pushing it onto the stack because its members must be hashed first.
+   */
   #object(value: object): number | null {
     const known = this.#visits.get(value);
     if (known !== undefined) {
@@ -158,7 +170,10 @@ export class ValueHasher {
     return null;
   }
 
-  /** Lists the members at once, because `apply` may modify the object before they have all been hashed. */
+  /**
+   * Starts the visit of an object. Its members are listed immediately, because `apply` may modify the object before
+   * they have all been hashed.
+   */
   #open(value: object): Visit {
     const copied = this.copy?.get(value);
     if (copied !== undefined && copied.fault !== null) {
@@ -174,7 +189,8 @@ export class ValueHasher {
     if (type === 'object' || type === 'dictionary' || isSparse) {
       const hash = isSparse ? mix(SEED.array, content.length) : SEED.object;
       const names = Object.keys(content);
-      // `Object.values` would sort the properties of a large object once more.
+      // Avoid `Object.values` for a large object, because it would sort the properties again, as `Object.keys` just
+      // did.
       const members =
         names.length > FLAT_MEMBERS_MAX ? names.map((name) => Reflect.get(content, name)) : Object.values(content);
       return { value, depth, hash, members, names, count: 0 };
@@ -244,13 +260,13 @@ export function hashOfEntry(name: string, bytes: Uint8Array): number {
   }
 }
 
-/** The result for a value that must be decoded first. */
+/** The result of `EncodedHasher` for a value that it cannot hash without decoding. */
 const UNSUPPORTED = Number.NaN;
 
 const [NULL_HASH, FALSE_HASH, TRUE_HASH] = [hashOfName(null), hashOfName(false), hashOfName(true)];
 const PACKED_BYTES = Buffer.from('\xa7$packed', 'latin1');
 
-/** Computes what `ValueHasher` does, from the encoding in `value-format.ts`. */
+/** Computes the same hash as `ValueHasher`, directly from bytes in the encoding of `value-format.ts`. */
 class EncodedHasher {
   readonly #bytes: Uint8Array;
   #at = 1;
@@ -346,7 +362,7 @@ class EncodedHasher {
     if (end > bytes.length) {
       return UNSUPPORTED;
     }
-    // A UTF-16 code unit takes at most three bytes.
+    // A UTF-16 code unit takes at most three bytes, so a string of this size is certainly a long string.
     if (length > 3 * SHORT_STRING_LENGTH_MAX) {
       return mix(SEED.string, crcIn(bytes, start, end));
     }
@@ -357,7 +373,7 @@ class EncodedHasher {
       bits |= word;
       hash = mix(hash, word);
     }
-    // Only in ASCII is each byte one code unit.
+    // The loop took each byte for one UTF-16 code unit, which holds only for ASCII. Decode any other string.
     if ((bits & 0x80_0080) !== 0) {
       return hashOfString(Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString());
     }
@@ -394,7 +410,7 @@ function hashOfNumber(value: number): number {
   if ((value | 0) === value) {
     return mix(SEED.integer, value);
   }
-  // NaN has many bit patterns.
+  // NaN has many bit patterns, so hash its name instead of its bits.
   if (Number.isNaN(value)) {
     return hashOfName(value);
   }

@@ -23,11 +23,11 @@ const corrupt = corruptionErrorIn(NAME);
 export interface ChecksumFile {
   readonly fileSystem: FileSystem;
   readonly directory: string;
-  /** The name of the log store. A checksum that was saved for another one is ignored. */
+  /** The name of the log store. A checksum that was saved for another log store is ignored. */
   readonly owner: string;
 }
 
-/** With `null`, removes the file durably. */
+/** Overwrites the checksum file. If `checksum` is `null`, removes the file durably. */
 export async function writeChecksum(target: ChecksumFile, checksum: StateChecksum | null): Promise<void> {
   const { fileSystem, directory, owner } = target;
   if (checksum === null) {

@@ -1,6 +1,7 @@
 /**
- * Release 0.3.0 kept a second, earlier snapshot and the log since it. A node removes both once its state has loaded.
- * Until then, the file shows that the log reaches back to requests that the deployed code may apply differently.
+ * The file in which release 0.3.0 kept a second, earlier snapshot. That release also kept the log from that snapshot
+ * on, so the log may hold old requests that the deployed code would apply differently. A node removes the file and
+ * those log entries once its state has loaded.
  */
 
 import { CORRUPTION_HINT } from '../../../base/errors.ts';
@@ -8,7 +9,7 @@ import type { RecoveryProblem } from '../../../base/storage/recovery-plan.ts';
 
 export const EARLIER_SNAPSHOT_FILE = 'earlier-snapshot';
 
-/** Why a node does not start with that file but without an intact snapshot. */
+/** The problem that prevents a node from starting if it has `EARLIER_SNAPSHOT_FILE` but no intact current snapshot. */
 export const ONLY_EARLIER_SNAPSHOT: RecoveryProblem = {
   type: 'gap',
   index: null,

@@ -28,7 +28,10 @@ import { readVerdict, writeVerdict } from './verdict-file.ts';
 
 /** Options for `FileSnapshotStore`. */
 export interface FileSnapshotStoreOptions {
-  /** Created if it does not exist. The store takes no lock, so the caller must ensure exclusive access. */
+  /**
+   * The directory of the snapshot files, which is created if it does not exist. The store takes no lock, so the caller
+   * must ensure exclusive access.
+   */
   readonly directory: string;
   /**
    * The size of a checksummed block, 512 B to 16 MiB. Snapshots are buffered and read a block at a time. Default 256
@@ -64,7 +67,7 @@ export class FileSnapshotStore implements SnapshotStore {
   #lastSequence = 0;
   /** The name of the log store that new snapshots belong to. */
   #owner = '';
-  /** The snapshot that can be resumed until the store is closed. */
+  /** The partly written snapshot, if any. It can be resumed until the store is closed. */
   #unfinished: UnfinishedSnapshot | null = null;
   /** The only writer that may still write. */
   #writer: SnapshotWriter | null = null;
@@ -200,7 +203,7 @@ export class FileSnapshotStore implements SnapshotStore {
     const { meta, codecId } = snapshot;
     const header = encodeHeader({ meta, codecId, owner: this.#owner, source, blockBytes: this.#blockBytes });
     const { sequence, path } = await this.#exclusive(() => this.#nameBackup(meta));
-    // The next start removes an unfinished file.
+    // Write under the name of an unfinished snapshot, so that the next start removes the file after a crash.
     const partial = join(this.#directory, fileName('unfinished', sequence));
     const copy = await UnfinishedSnapshot.create(fileSystem, { path: partial, sequence, header });
     try {
@@ -255,14 +258,18 @@ export class FileSnapshotStore implements SnapshotStore {
     });
   }
 
-  /** @throws CorruptionError if there is no other snapshot */
+  /**
+   * Schedules the removal of `EARLIER_SNAPSHOT_FILE`.
+   * @throws CorruptionError if the directory has no other intact snapshot
+   */
   #deferRemovalOfEarlier({ snapshots, corrupt }: DirectoryState): void {
     if (snapshots.length === 0) {
       const { message, remedy } = ONLY_EARLIER_SNAPSHOT;
       const details = corrupt.map(({ location, problem }) => `; ${location} is corrupt (${problem})`).join('');
       throw new CorruptionError(`${message}${details}: ${remedy}`);
     }
-    // `onCleanupFailure` reports a failure. The next start repeats a removal that has failed or was not durable.
+    // A failure can be ignored here, because `remove` has reported it to `onCleanupFailure`. The next start repeats a
+    // removal that has failed or was not durable.
     const path = join(this.#directory, EARLIER_SNAPSHOT_FILE);
     this.#options.deferCleanup?.(() => this.#fileSystem.remove(path).catch(() => {}));
   }
@@ -274,7 +281,10 @@ export class FileSnapshotStore implements SnapshotStore {
     return await UnfinishedSnapshot.create(this.#fileSystem, { path, sequence: this.#lastSequence, header });
   }
 
-  /** Reserves a sequence number. After a restart it may be that of an earlier backup, which must not be overwritten. */
+  /**
+   * Reserves a sequence number and a path for a backup. Sequence numbers can repeat after a restart, so those that
+   * would overwrite an earlier backup are skipped.
+   */
   async #nameBackup({ lastLogId }: SnapshotMeta): Promise<{ sequence: number; path: string }> {
     this.#checkOpen('saveBackup');
     const names = await this.#fileSystem.list(this.#directory);
@@ -299,7 +309,8 @@ export class FileSnapshotStore implements SnapshotStore {
     try {
       await this.#fileSystem.syncDirectory(this.#directory);
     } catch (error) {
-      // The file may or may not survive a crash. Either is safe: it was never reported, and older ones remain.
+      // The file may or may not survive a crash. Either is safe: the snapshot was never reported as published, and the
+      // previous snapshot remains.
       await this.#fileSystem.remove(path).catch(() => {});
       throw error;
     }
@@ -328,7 +339,10 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 }
 
-/** Returns false if the file was deleted, for example to free up disk space. A new snapshot must then be built. */
+/**
+ * Opens and pins a snapshot's file. Returns false if the file was deleted, for example to free up disk space. A new
+ * snapshot must then be built.
+ */
 async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
   try {
     await retained.pin();

@@ -28,7 +28,10 @@ export interface WriterStore {
 export class FileSnapshotWriter implements SnapshotWriter {
   readonly #unfinished: UnfinishedSnapshot;
   readonly #store: WriterStore;
-  /** Set on publication. It pins the file, so that `chunks` can still read it. */
+  /**
+   * The reader of the published snapshot, or `null` before `publish`. It pins the file, so that `chunks` can still read
+   * it.
+   */
   #reader: SnapshotReader | null = null;
   #isDone = false;
   #failure: { readonly error: unknown } | null = null;
@@ -80,7 +83,10 @@ export class FileSnapshotWriter implements SnapshotWriter {
     });
   }
 
-  /** Flushes the file for a later resume if `keep` is set. Discarding it on failure is safe: resuming is optional. */
+  /**
+   * With `keep`, flushes the file so that a later writer can resume it. Without `keep`, or if the flush fails, discards
+   * the file, which is safe because resuming is optional.
+   */
   async #flushOrDiscard(keep: boolean): Promise<void> {
     if (!keep) {
       await this.#store.discard();
@@ -118,7 +124,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
   }
 }
 
-/** Bounds unsynced data, so that a log on the same disk never waits behind gigabytes. */
+/** The file is synced after this many bytes, so that a log write on the same disk never waits behind gigabytes. */
 const SYNC_EVERY_BYTES: number = 32 * 1024 * 1024;
 
 export interface UnfinishedFileInfo {

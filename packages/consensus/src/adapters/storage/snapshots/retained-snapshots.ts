@@ -47,12 +47,15 @@ export class RetainedSnapshots {
     return [...this.#corrupt];
   }
 
-  /** `null` if there is none, or it is corrupt. */
+  /** Returns the newest snapshot, or `null` if there is none or it is corrupt. */
   newest(): RetainedSnapshot | null {
     return this.#newest?.corruption === null ? this.#newest : null;
   }
 
-  /** Removes the newest snapshot unless it is corrupt. The name of the one that replaces it must be durable. */
+  /**
+   * Makes `retained` the newest snapshot, and removes the previous one unless it is corrupt. The file name of
+   * `retained` must already be durable.
+   */
   async replaceWith(retained: RetainedSnapshot | null): Promise<void> {
     const previous = this.newest();
     this.#newest = retained;
@@ -230,7 +233,7 @@ export class RetainedSnapshot {
     await (await file)?.close().catch(() => {});
   }
 
-  /** A failure is harmless: the next open removes the file. */
+  /** Removes the file. A failure is ignored, because the store removes obsolete files when it is next opened. */
   async #remove(): Promise<void> {
     await this.#fileSystem.remove(this.#path).catch(() => {});
   }

@@ -45,7 +45,10 @@ import type { SnapshotMeta } from '../../../core/message.ts';
 
 const FILE_FORMAT_VERSION = 1;
 export const HEADER_FIXED_BYTES = 24;
-/** Even a membership of thousands of nodes needs less, so a larger header length indicates corruption. */
+/**
+ * The maximum header length. Even a membership of thousands of nodes needs less, so a larger header length indicates
+ * corruption.
+ */
 const HEADER_BYTES_MAX = 16 * 1024 * 1024;
 export const BLOCK_HEADER_BYTES = 16;
 export const BLOCK_BYTES_MIN = 512;
@@ -62,7 +65,10 @@ export interface FileHeader {
   readonly codecId: string;
   /** The name of the log store that the snapshot belongs to, or an empty string if unknown. */
   readonly owner: string;
-  /** The node and the cluster that a backup was taken from. Absent in a node's own snapshots, whose log has both. */
+  /**
+   * The node and the cluster that a backup was taken from. A node's own snapshots omit this field, because the log
+   * records the identity.
+   */
   readonly source?: StoreIdentity | undefined;
   /** Payload bytes of a full block. */
   readonly blockBytes: number;

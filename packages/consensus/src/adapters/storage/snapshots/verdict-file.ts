@@ -1,5 +1,6 @@
 /**
- * The file in a snapshot directory that holds the `StateVerdict`, if there is one:
+ * The file in a snapshot directory that holds the `StateVerdict`, if there is one. A verdict is what the node has
+ * concluded from comparing its state with those of the other nodes. The format is:
  *
  * ```text
  *   checksummed: owner : string | the verdict as JSON : string
@@ -38,7 +39,10 @@ export async function writeVerdict(target: ChecksumFile, verdict: StateVerdict |
   await fileSystem.syncDirectory(directory);
 }
 
-/** @throws CorruptionError */
+/**
+ * Returns the stored verdict, or `null` if there is none or it belongs to another log store.
+ * @throws CorruptionError if the file is corrupt
+ */
 export async function readVerdict({ fileSystem, directory, owner }: ChecksumFile): Promise<StateVerdict | null> {
   if (!(await fileSystem.list(directory)).includes(NAME)) {
     return null;

@@ -2,8 +2,8 @@
  * A small file next to the segments that records the number of the last batch and a second copy of the hard state.
  *
  * The log alone cannot reveal a write that the disk acknowledged and then dropped: the previous end marker is still
- * there. It also cannot restore a term and vote that were in a corrupt last batch. The batch number is written lazily,
- * so appends do not wait for it. A new hard state is written here before it is acknowledged.
+ * there. The log also cannot restore a term and vote that were in a corrupt last batch. The batch number is written
+ * lazily, so appends do not wait for it. A new hard state is written here before it is acknowledged.
  *
  * ```text
  *    0  CRC-32 of bytes 4 to 63, seeded with the CRC-32 of the store name : u32
@@ -26,7 +26,7 @@ export const HIGH_WATER_BYTES = 64;
 
 export interface HighWaterMark {
   readonly batchNumber: number;
-  /** The hard state after that batch. */
+  /** The hard state after the batch with `batchNumber`. */
   readonly hardState: HardState;
 }
 

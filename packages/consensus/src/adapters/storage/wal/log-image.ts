@@ -189,7 +189,10 @@ const SPACING_BYTES = 128 * 1024;
  */
 export class LogPositions {
   readonly #positions: EntryPosition[];
-  /** True if the next entry must be indexed because it does not directly follow the last live entry in the file. */
+  /**
+   * True if the next entry must be indexed because it does not directly follow the last remaining entry in the file, as
+   * after a truncation.
+   */
   #needsPosition = true;
 
   constructor(positions: readonly EntryPosition[] = []) {
@@ -200,7 +203,10 @@ export class LogPositions {
     return this.#positions;
   }
 
-  /** Records an appended entry, and indexes it if it starts a new run or is far enough from the last position. */
+  /**
+   * Records an appended entry, and indexes it if it is the first in a segment or after a truncation, or is far enough
+   * from the last position.
+   */
   add(index: LogIndex, segment: number, offset: number): void {
     const last = this.#positions.at(-1);
     if (this.#needsPosition || last?.segment !== segment || offset - last.offset >= SPACING_BYTES) {

@@ -24,7 +24,7 @@ interface Range {
 export class LogReader {
   readonly #fileSystem: FileSystem;
   readonly #directory: string;
-  /** Keyed by segment number, most recently used last. */
+  /** The open segment files, keyed by segment number, most recently used last. */
   readonly #files = new Map<number, Promise<OpenFile>>();
   /** The segment of each read in progress. Its file stays open, even if that exceeds `OPEN_FILES_MAX`. */
   readonly #reading: number[] = [];
@@ -134,7 +134,7 @@ export class LogReader {
     const file = this.#files.get(number) ?? this.#fileSystem.openForReading(path);
     this.#files.delete(number);
     this.#files.set(number, file);
-    // The caller gets the error. A cached failure would make the segment unreadable until the next restart.
+    // Remove a failed open from the cache, where it would make the segment unreadable until the next restart.
     file.catch(() => this.#files.get(number) === file && this.#files.delete(number));
     return file;
   }
@@ -173,7 +173,10 @@ class RecordCollector {
     this.#maxBytes = maxBytes;
   }
 
-  /** True if the entry that occupies these indexes is the next one. Only the first may begin before `nextIndex`. */
+  /**
+   * True if the entry that occupies these indexes is the next to collect. Only the first collected entry may begin
+   * before `nextIndex`.
+   */
   wants(index: LogIndex, count: number): boolean {
     return index === this.nextIndex || (this.count === 0 && index < this.nextIndex && this.nextIndex < index + count);
   }

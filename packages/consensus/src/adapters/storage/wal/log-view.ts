@@ -9,7 +9,7 @@ import { FrameCursor, SEGMENT_HEADER_BYTES, SUCCESSOR_AT, segmentName } from './
 import type { EntryPosition } from './log-image.ts';
 import { LogRecovery, type RecoveredLog } from './recover-log.ts';
 
-/** A running node may change the files during a read, so an inconsistency is retried. */
+/** The maximum number of attempts to read the log. An attempt can fail because a running node changes the files. */
 const ATTEMPTS_MAX = 10;
 
 const CHUNK_BYTES: number = 1024 * 1024;
@@ -157,7 +157,7 @@ async function recover(directory: string, isInUse: boolean): Promise<RecoveredLo
   }
 }
 
-/** Omits the successor field, which is written later. */
+/** Reads a segment's header without the successor field, which changes when the next segment is started. */
 async function headerOf(file: OpenFile): Promise<Uint8Array> {
   return (await file.read(0, SEGMENT_HEADER_BYTES)).subarray(0, SUCCESSOR_AT);
 }

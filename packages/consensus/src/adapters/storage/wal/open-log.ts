@@ -66,7 +66,8 @@ export class OpenedLog {
     maxBytes: number,
   ): Promise<readonly Entry[]> {
     if (this.writer.isChanging(toIndex)) {
-      // The write's caller gets the failure; earlier data is still readable.
+      // Wait for the queued writes. A failure is ignored: the write's caller gets it, and earlier data is still
+      // readable.
       await this.writer.write(null).catch(() => undefined);
     }
     const { image } = this;
@@ -89,12 +90,13 @@ export class OpenedLog {
         throw error;
       }
     }
-    // The entries may have been removed and overwritten during the read.
+    // Read again, because a purge or truncation during the read may have overwritten the entries.
     return await this.read({ fromIndex, toIndex }, maxBytes);
   }
 
   /**
-   * The index of the log is sparse, so this reads the entry. No write may be in progress.
+   * Checks that the log can be truncated at `index` without splitting an entry that occupies several indexes. This
+   * reads the entry from disk, because not every entry's position is in memory. No write may be in progress.
    * @throws StorageError if `index` lies within a durable entry, and is not the first index of the log
    */
   async requireEntryStart(index: LogIndex): Promise<void> {
@@ -201,8 +203,9 @@ function warningOf({ directory }: SegmentWriterDeps, recovered: RecoveredLog | n
 }
 
 /**
- * Prepares a recovered log for new writes. That overwrites the evidence of a loss, so the loss mark is saved in the
- * high-water file first, and in the log afterwards. After a crash in between, the next start finds it in that file.
+ * Prepares a recovered log for new writes. Doing so overwrites the evidence of lost writes. The hard state, whose loss
+ * mark records that entries may be lost, is therefore saved in the high-water file first, and in the log afterwards.
+ * After a crash in between, the next start finds the loss mark in the high-water file.
  */
 async function repair(files: LogFiles, deps: SegmentWriterDeps, recovered: RecoveredLog): Promise<void> {
   const { segments, highWater } = files;

@@ -32,7 +32,10 @@ import { LogImage } from './log-image.ts';
 import type { LogEnd } from './segment-writer.ts';
 
 export interface RecoveredLog {
-  /** The hard state includes a loss mark if entries may have been lost. */
+  /**
+   * The metadata of the log. If acknowledged entries may have been lost, its hard state records that in a *loss mark*,
+   * which restricts the node's vote.
+   */
   readonly image: LogImage;
   /** The node and cluster that own the log. */
   readonly identity: StoreIdentity;
@@ -43,9 +46,9 @@ export interface RecoveredLog {
   readonly sizes: readonly RangeSize[];
   /** The last intact batch, or `null` if that is the first batch of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
-  /** Why writes after the end may have been lost; `null` if none were. */
+  /** A description of the evidence that writes after `end` may have been lost, or `null` if there is none. */
   readonly loss: string | null;
-  /** `null` if its file is missing or corrupt. */
+  /** The last batch number and hard state from the high-water file, or `null` if that file is missing or corrupt. */
   readonly highWater: HighWaterMark | null;
   /** True if the segment before the last one still exists. */
   readonly hasPredecessor: boolean;
@@ -77,7 +80,8 @@ export class LogRecovery {
     if (last === undefined) {
       return null;
     }
-    // Read first: on a running node, the mark must not be newer than the segment.
+    // Read the high-water mark before the segment. On a running node, the mark could otherwise be newer than the
+    // segment's content, which would look like a lost write.
     const mark = names.includes(HIGH_WATER_NAME) ? await this.#read(HIGH_WATER_NAME, HIGH_WATER_BYTES) : null;
     const { bytes } = await this.#read(segmentName(last), Number.POSITIVE_INFINITY);
     const header = this.#header(last, bytes);
@@ -111,7 +115,8 @@ export class LogRecovery {
 
   /**
    * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a higher high-water
-   * mark. If there is any, adds a loss mark to the image's hard state and returns a description; otherwise `null`.
+   * mark. Returns a description of the evidence, or `null`. Also adds a loss mark to the image's hard state, unless the
+   * lost batch is known not to have extended the log.
    */
   #markLoss(
     image: LogImage,
@@ -293,12 +298,15 @@ export class LogRecovery {
   }
 }
 
-/** Measures the distances between the indexed positions. `endOf` returns the offset at which a segment's entries end. */
+/**
+ * Estimates the sizes of ranges of entries from the distances between the indexed positions. `endOf` returns the offset
+ * at which a segment's entries end.
+ */
 function rangeSizes({ positions: { all }, bounds }: LogImage, endOf: (segment: number) => number): RangeSize[] {
   return all.map(({ index, segment, offset }, slot) => {
     const next = all[slot + 1];
     const lastIndex = next === undefined ? bounds.last.index : next.index - 1;
-    // An older segment that is truncated is reported only when it is read.
+    // The distance can be negative if an older segment's file was cut short. That is reported when the segment is read.
     const bytes = Math.max(0, (next?.segment === segment ? next.offset : endOf(segment)) - offset);
     // The first range may begin with entries that are purged.
     const liveShare = Math.min(1, (lastIndex - bounds.lastPurged.index) / (lastIndex - index + 1));
