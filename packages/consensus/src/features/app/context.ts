@@ -158,6 +158,6 @@ function storedInput(input: unknown): StoredInput {
       `the input has ${packed.length} bytes, more than ${INPUT_BYTES_MAX}: keep the data in the state`,
     );
   }
-  // A signed integer is stored in the row itself, without an allocation.
+  // `| 0` makes the hash a signed 32-bit integer, which V8 stores in the row without a separate allocation.
   return { $packed: packed, inputHash: hashOfValue(input) | 0 };
 }

@@ -5,7 +5,10 @@ import { types } from 'node:util';
 import { prototypeOf } from '../../base/realm.ts';
 import { bytesOf, containerTypeOf } from '../../codec/value/value-format.ts';
 
-/** The text of an object is replaced by its hash above this length, so that shared references cannot multiply it. */
+/**
+ * The text of an object is replaced by its hash above this length, so that the text stays small even if the object is
+ * referenced many times.
+ */
 const TEXT_LENGTH_MAX = 256;
 
 /** The classes in which web frameworks pass input. Their content is a list of names and values. */
@@ -40,11 +43,11 @@ export function fingerprintOf(value: unknown): string | null {
   return isComplete ? hashOf(text) : null;
 }
 
-/** Returns the kind of an object, followed by its parts. */
+/** Returns the kind of an object, followed by its parts. Returns `null` if its content cannot be read. */
 function contentOf(object: object): unknown[] | null {
   const type = containerTypeOf(object);
   const tag: unknown = Reflect.get(object, Symbol.toStringTag);
-  // Safe: it is used only for the kinds that are iterable.
+  // Safe: `members` is used only for the kinds that are iterable.
   const members = object as Iterable<[string, unknown]>;
   if (type === 'map' || type === 'set') {
     return [type, ...members];
@@ -66,7 +69,10 @@ function contentOf(object: object): unknown[] | null {
   return [type === 'array' ? type : 'object', ...names.flatMap((name) => [name, Reflect.get(object, name)])];
 }
 
-/** An instance of a class without methods, such as Fastify's parameters, shows all of its content as properties. */
+/**
+ * True if the object's class or a base class has methods, which suggests private content. An instance without methods,
+ * such as Fastify's parameters, is assumed to show all of its content as properties.
+ */
 function hasMethods(object: object): boolean {
   const prototype: object | null = prototypeOf(object);
   if (prototype === null || prototype === Object.prototype) {

@@ -1,9 +1,10 @@
 /**
  * Applies the requests that change pending effects and dead letters.
  *
- * The log does not record which effects a command emitted: a replay emits them again, possibly with a newer release. An
- * outcome therefore checks that its effect was emitted by the same entry, at the same position and under the same name.
- * The key contains the first two.
+ * The log does not record which effects a command emitted: a replay emits them again, possibly with a newer release.
+ * When the success or failure of an effect is applied, the outbox therefore checks that this replica has emitted the
+ * same effect: with the same name, from the same entry, and at the same position among that entry's effects. The
+ * effect's key contains the entry's index and the position.
  */
 
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
@@ -26,14 +27,19 @@ interface Found {
   readonly row: EffectRow;
 }
 
-/** At least this many removals are remembered. An outcome that took longer to arrive is assumed to be a duplicate. */
+/**
+ * The minimum number of recently removed effects whose keys are remembered. An outcome that is older than all of these
+ * removals, and matches no effect, is assumed to be a duplicate.
+ */
 const REMOVALS_MIN = 10_000;
 
 export class Outbox {
   readonly #reportDifference: (description: string) => void;
   /**
-   * The keys that were removed after the entry `sinceIndex`, in two generations. They tell a duplicate outcome from one
-   * whose effect this replica never emitted. They are not replicated: equal replicas ignore both kinds in any case.
+   * The keys of the effects that were removed after the entry `sinceIndex`. When the set is full, it replaces
+   * `#removedEarlier`. The keys distinguish a duplicate outcome from an outcome whose effect this replica never
+   * emitted. They need not be replicated, because on replicas with equal states an unmatched outcome is always a
+   * duplicate.
    */
   #removed = { sinceIndex: Number.POSITIVE_INFINITY, keys: new Set<string>() };
   #removedEarlier = this.#removed;
@@ -42,13 +48,16 @@ export class Outbox {
     this.#reportDifference = reportDifference;
   }
 
-  /** Call when the state was opened or restored, with its position. */
+  /** Forgets the removed keys. Call it with the applied index after the state was opened or restored. */
   startAt(index: LogIndex): void {
     this.#removed = { sinceIndex: index, keys: new Set() };
     this.#removedEarlier = this.#removed;
   }
 
-  /** Counts an attempt before it runs, or withdraws that. Returns false if the effect no longer awaits the attempt. */
+  /**
+   * Sets an effect's count of unfinished attempts. A leader raises it before an attempt, and resets it to withdraw the
+   * attempt. Returns false if the effect no longer awaits the attempt.
+   */
   attempt(tables: Tables, request: System<'attempt'>, { timeMs }: ApplyContext): boolean {
     const { effect, key, id, unfinished, retryAfterMs } = request;
     const found = find(tables, key, [effect]);
@@ -63,7 +72,10 @@ export class Outbox {
     return true;
   }
 
-  /** Any attempt may report the success, even one that a former leader started. Returns the row for the first report. */
+  /**
+   * Removes an effect that has succeeded, and returns its row, or `undefined` for a duplicate report. Any attempt may
+   * report the success, even one that a former leader started.
+   */
   succeed(tables: Tables, request: System<'succeed'>, { logId }: ApplyContext): EffectRow | undefined {
     const found = this.#match(tables, request);
     if (found !== undefined) {
@@ -72,7 +84,10 @@ export class Outbox {
     return found?.row;
   }
 
-  /** Returns the row, unless the failure belongs to an attempt that has been superseded. */
+  /**
+   * Records a failed attempt: schedules a retry, or makes the effect a dead letter. Returns the previous row, or
+   * `undefined` if the report is outdated.
+   */
   fail(tables: Tables, request: System<'fail'>, { logId, timeMs }: ApplyContext): EffectRow | undefined {
     const { id, error, retryAfterMs } = request;
     const found = this.#match(tables, request);
@@ -80,7 +95,8 @@ export class Outbox {
       return undefined;
     }
     const { failures, unfinished } = found.row;
-    // A failure shows that the process survives this effect, so the attempts that were lost before it do not count.
+    // A failure that is retried shows that the effect does not crash the process, so the unfinished attempts before it
+    // are not counted as failures.
     const counted = retryAfterMs === null ? Math.max(1, unfinished) : 1;
     move(tables, found, retryAfterMs === null ? 'dead' : 'failing', {
       dueMs: timeMs + (retryAfterMs ?? 0),
@@ -108,8 +124,9 @@ export class Outbox {
   }
 
   /**
-   * Returns the effect to which an outcome belongs; none for a duplicate. If this release emitted it differently, that is
-   * reported, and the closest match is returned, so that it does not run again where the node continues.
+   * Returns the effect to which an outcome belongs, or `undefined` for a duplicate outcome. If this replica emitted the
+   * effect under another name or position, reports the difference and returns the closest match. A node that keeps
+   * running then does not run the effect again.
    */
   #match(tables: ReadTables, { effect, key, seenAt }: EffectOutcome): Found | undefined {
     const exact = find(tables, key, [effect]);

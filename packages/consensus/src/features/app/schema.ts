@@ -33,7 +33,8 @@ export const SCHEMA: Rule<Schema<unknown, unknown>> = rule(
 const ISSUES_MAX = 10;
 
 /**
- * Parses a copy of `given` and passes the value to `next`. It is synchronous unless the schema is asynchronous or zod's.
+ * Parses a copy of `given` and passes the value to `next`. Parsing is synchronous, except with an asynchronous schema
+ * or any zod schema.
  * @param name - The command or query, for the error.
  * @throws InvalidRequestError with `thrown.fields.issues`, a list of `{ path, message }`
  */
@@ -45,7 +46,8 @@ export function parseThen<T>(
 ): T | Promise<T> {
   let result: SchemaResult<unknown> | Promise<SchemaResult<unknown>>;
   try {
-    // A schema may read its input later, or return parts of it. The caller may reuse it as soon as the call returns.
+    // Copy the input, which the caller may reuse as soon as the call returns. A schema may read it later, or return
+    // parts of it.
     const copy = copyOfData(given);
     result = isZod(schema) ? parseWithZod(schema, copy) : schema['~standard'].validate(copy);
   } catch (error) {
@@ -65,8 +67,9 @@ function isZod(schema: Schema<unknown, unknown>): schema is Schema<unknown, unkn
 }
 
 /**
- * The `validate` of zod 4.6.7 parses synchronously, and starts over when it meets a promise. Checks and transforms then run
- * twice, and a rejection in the first run is unhandled.
+ * Parses with `safeParseAsync` instead of the standard `validate`. In zod 4.6.7, `validate` parses synchronously, and
+ * starts over when it meets a promise. Checks and transforms then run twice, and a rejection in the first run is
+ * unhandled.
  */
 async function parseWithZod(schema: ZodSchema, given: unknown): Promise<SchemaResult<unknown>> {
   const { data, error } = await schema.safeParseAsync(given);

@@ -1,6 +1,7 @@
 /**
- * Chooses the node that a client calls next: the leader if known, since others only relay to it, or else each in turn.
- * An address that the client has learned may drop its packets, so it gets calls only after it has responded to a probe.
+ * Chooses the node that a client calls next. It prefers the leader, because other nodes only forward calls to it, and
+ * otherwise tries each node in turn. An address that was learned from the cluster may not be reachable from the client,
+ * so it gets calls only after it has responded to a probe.
  */
 import type { Clock } from '../../base/ports/clock.ts';
 
@@ -13,7 +14,10 @@ const PROBE_INTERVAL_MS = 2000;
 /** For this long after a node was unreachable or isolated, the client prefers the others, which may be electing a leader. */
 const ELECTION_MS = 3000;
 
-/** `silent`: the address has never responded, or not since its last failure at `sinceMs`. */
+/**
+ * Whether an address is known to respond. `silent` means that the address has never responded, or not since its last
+ * failure at `sinceMs`.
+ */
 type Contact = { readonly type: 'responded' | 'probing' } | { readonly type: 'silent'; readonly sinceMs: number };
 
 const RESPONDED: Contact = { type: 'responded' };
@@ -21,10 +25,13 @@ const RESPONDED: Contact = { type: 'responded' };
 export class NodeSelector {
   readonly #clock: Clock;
   readonly #endpoints: readonly string[];
-  /** Ordered with the most recent failure last. */
+  /** The endpoints and the members' addresses. The address that failed most recently is last. */
   #addresses: string[];
   #preferred: string | null = null;
-  /** True if the nodes withhold their addresses, as at a `clientAddress`. The leader's is then not for this client. */
+  /**
+   * True if the nodes do not reveal the members' addresses, as on a `clientAddress` listener. The client then calls
+   * only its configured endpoints, and ignores the leader's address.
+   */
   #keepsToEndpoints = false;
   readonly #backoffUntilMs = new Map<string, number>();
   readonly #contacts = new Map<string, Contact>();
@@ -61,7 +68,7 @@ export class NodeSelector {
     const pauseMs = areCallsFailing ? BACKOFF_MS : PROBE_INTERVAL_MS;
     const due: string[] = [];
     for (const [address, contact] of this.#contacts) {
-      // While calls fail, they try the endpoints themselves.
+      // While calls are failing, their retries already try the configured endpoints, so those need no probe.
       if (
         contact.type === 'silent' &&
         this.#clock.nowMs() - contact.sinceMs >= pauseMs &&
@@ -120,16 +127,18 @@ export class NodeSelector {
   }
 
   /**
-   * Records that a node could not learn the outcome of a call. It may be an isolated leader, which would hold the next
-   * call for another election timeout while the others elect its successor. A response that names it as the leader
-   * ends the avoidance.
+   * Records that a node could not learn the outcome of a call, and avoids that node for a while. It may be an isolated
+   * leader, which would block the next call for another election timeout. The node is no longer avoided once a response
+   * names it as the leader.
    */
   onIndeterminate(address: string): void {
     this.#avoidedUntilMs.set(address, this.#clock.nowMs() + ELECTION_MS);
     this.demote(address);
   }
 
-  /** Tries the other nodes first. If this one is merely a slow leader, the next response leads back to it. */
+  /**
+   * Moves an address to the end of the list. If its node is merely a slow leader, the next response leads back to it.
+   */
   demote(address: string): void {
     this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
     this.#preferred = this.#preferred === address ? null : this.#preferred;

@@ -58,7 +58,10 @@ export const CLIENT_OPTIONS: OptionRules<ClientOptions> = {
   random: true,
 };
 
-/** @throws TypeError, ConfigError */
+/**
+ * Validates the options and applies the defaults.
+ * @throws TypeError, ConfigError
+ */
 export function resolveClientOptions<Request, Response>(
   owner: string,
   options: ClientOptions<Request, Response>,
@@ -87,7 +90,7 @@ export function resolveClientOptions<Request, Response>(
     timeoutMs,
     network,
     clock: options.clock ?? systemClock,
-    // A pending call keeps the process alive, even while no node is reachable.
+    // These timers keep the process alive during a pending call, even while no node is reachable.
     timers: options.timers ?? systemTimers,
     random: options.random ?? systemRandom,
   };

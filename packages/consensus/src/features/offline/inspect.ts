@@ -40,7 +40,7 @@ import {
 export interface InspectOptions extends OfflineOptions {
   /** The node's data directory. */
   readonly directory: string;
-  /** The first entry to return. Default: such that the range ends at `toIndex`. */
+  /** The first entry to return. Default: `limit` entries before `toIndex`. */
   readonly fromIndex?: LogIndex | undefined;
   /** The end of the range of entries, exclusive. Default: the end of the log. */
   readonly toIndex?: LogIndex | undefined;
@@ -80,7 +80,10 @@ export interface LogStatus {
 /** The result of `inspectStorage`. */
 export interface StorageReport {
   readonly directory: string;
-  /** Set for a host of groups. The report then describes only its catalogue. */
+  /**
+   * Set for a host of groups. The report then describes only the host's catalogue (its list of groups), not the groups'
+   * data.
+   */
   readonly isCatalogue?: true;
   /** True if a node is running on the directory, so that the report may already be out of date. */
   readonly isInUse: boolean;
@@ -128,7 +131,7 @@ export interface VerifyReport {
   readonly stateRowCount: number | null;
 }
 
-/** The steps of a start, including the restore that precedes the recovery plan. */
+/** The steps with which a node starts: it restores a snapshot if necessary, and then follows the `RecoveryPlan`. */
 export interface StartPlan extends RecoveryPlan {
   /** The path of the snapshot that is restored first; `null` if none is needed. */
   readonly snapshotToRestore: string | null;
@@ -209,7 +212,7 @@ function inspectEntry({ logId, kind, count, timeMs, payload, membership }: Entry
   if (kind !== 'normal') {
     return [{ logId, kind, timeMs, sizeBytes, payload, membership }];
   }
-  // The first request also accounts for the headers that all share.
+  // The headers that the requests of an entry share are counted in the size of the first request.
   const headerBytes = sizeBytes - payload.byteLength + BATCH_HEADER_BYTES;
   return requestsOf(payload, count).map((request, position) => ({
     logId: { term: logId.term, index: logId.index + position },
@@ -250,12 +253,13 @@ export async function verifyStorage(options: VerifyOptions): Promise<VerifyRepor
   }
   const progress = new ProgressTracker(options);
   const snapshots = await verifySnapshots(content.snapshots, progress, onIssue);
-  // `readStorage` has already checked the pages, and `isInUse` skips a second check.
+  // `readStorage` has already checked the pages of the LMDB file. Passing `isInUse: true` skips a second check.
   const stateOptions = { isInUse: true, openStateReader: options.openStateReader, onIssue };
   const stateRowCount = content.state === null ? null : await verifyState(content.state.path, progress, stateOptions);
   const scan = analyze({ ...content, snapshots, fileIssues: [...content.fileIssues, ...found] });
   const issues = listIssues(scan);
-  // A start sets corrupt snapshots aside, as the plan does. The plan does not cover other corrupt files.
+  // Report the next start only if all corrupt files are snapshots. The plan allows for those, because a start sets them
+  // aside, but it cannot predict the effect of other corrupt files.
   const snapshotPaths = [...content.corruptSnapshotPaths, ...content.snapshots.map(({ path }) => path)];
   const isCovered = scan.fileIssues.filter(isCorruption).every(({ file }) => snapshotPaths.includes(file));
   return {

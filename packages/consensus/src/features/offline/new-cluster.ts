@@ -31,7 +31,10 @@ export function checkNode(nodeId: NodeId, address: string): void {
   }
 }
 
-/** Elections cannot reach higher terms. A new cluster drops them, so that it does not run out of terms itself. */
+/**
+ * The highest term that is carried over into a new cluster. Ordinary elections never reach a higher term, and a cluster
+ * that kept one could run out of terms.
+ */
 const TERM_MAX = COUNTER_MAX / 2;
 
 /** The option that `restoreBackup` and `recoverQuorum` share. */
@@ -74,8 +77,9 @@ export interface RecoveredEnd {
 }
 
 /**
- * Plans the entries after `last`. They get an unused term, unless the range of terms is exhausted. The term is bumped
- * along with the index, by default to the time in milliseconds, since applications use terms as fencing tokens, too.
+ * Computes the position of the entries that a recovery appends after `last`. Their term is higher than that of `last`,
+ * and higher than `term` unless that exceeds `TERM_MAX`. The term is raised along with the index, by default to the
+ * time in milliseconds, since applications use terms as fencing tokens, too.
  * @throws RangeError if `bumpIndex` is out of range
  */
 export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): RecoveredEnd {
@@ -86,8 +90,9 @@ export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): Rec
 }
 
 /**
- * Returns the new membership entry, followed by the recovery entry that makes the node bump its index when it starts.
- * `timeMs` is the time of the last entry. This machine's clock may be ahead, and the log's time could never return.
+ * Returns the new membership entry and, unless `bumpIndex` is 0, a recovery entry that makes the node continue its log
+ * after `bumpIndex` when it starts. Pass the time of the last existing entry as `timeMs`. This machine's clock is not
+ * used because it may be ahead, and time in the log can never go back.
  */
 export function recoveryEntries(
   { lastLogId, bumpIndex }: RecoveredEnd,
@@ -122,7 +127,10 @@ export interface RecoveryNote {
 
 const NOTE_FILE = 'recovered.json';
 
-/** Must be called before the log is changed. If that change never happens, `readRecoveryNote` ignores the note. */
+/**
+ * Writes `recovered.json`. Call it before the log is changed. If that change never happens, `readRecoveryNote` ignores
+ * the note.
+ */
 export async function writeRecoveryNote(directory: string, note: RecoveryNote): Promise<void> {
   await writeJsonFile(directory, NOTE_FILE, note);
 }

@@ -11,8 +11,8 @@ export interface OfflineOptions {
   /** Called after about every MiB that is read, and at the end of each step. */
   readonly onProgress?: ((progress: OfflineProgress) => void) | undefined;
   /**
-   * Reads the state of an `LmdbStateMachine`: pass `openStateReader` from `zlayer-consensus-lmdb`. If the data directory
-   * has such a state, every function except those for backups rejects with `STORAGE` without it.
+   * Reads the state of an `LmdbStateMachine`: pass `openStateReader` from `zlayer-consensus-lmdb`. It is required if
+   * the data directory has such a state: without it, all functions except those for backups reject with `STORAGE`.
    */
   readonly openStateReader?: OpenStateReader | undefined;
 }
@@ -48,7 +48,7 @@ export interface StateReader {
 
 /** A row of an on-disk state. */
 export interface StoredRow {
-  /** `null` for a record of the library, whose name is the key. */
+  /** The name of the table, or `null` for one of the library's own records. `key` is then the record's name. */
   readonly table: string | null;
   readonly key: string | number | readonly (string | number)[];
   /** The value, as `msgpackCodec` encodes it; or the bytes of the record. */

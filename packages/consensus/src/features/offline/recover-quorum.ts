@@ -67,7 +67,7 @@ export interface CompareOptions extends OfflineOptions {
 /** One data directory in a comparison. */
 export interface ComparedStorage {
   readonly directory: string;
-  /** Set for a host of groups. The comparison then covers only its catalogue. */
+  /** Set for a host of groups. The comparison then covers only the host's catalogue (its list of groups). */
   readonly isCatalogue?: true;
   /** True if a node is running on the directory, so that it may have more entries by now. */
   readonly isInUse: boolean;
@@ -103,9 +103,10 @@ export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
   /** The `host:port` at which other nodes will reach the survivor. Default: its address in the membership. */
   readonly address?: string | undefined;
   /**
-   * Discards the request at this index, and its retries. It is only for a request that stops every node that applies it, and
-   * is refused if the newest snapshot, `state/` or the saved checksum reaches the entry. Passing that check is no proof: first
-   * see a restart fail, and link a state that is stored elsewhere as `state/`.
+   * Discards the request at this index, and its retries. It is only for a request that stops every node that applies
+   * it, and is refused if the newest snapshot, `state/` or the saved checksum reaches the entry. A request may have
+   * been applied even if that check passes, so first confirm that a restart fails at the request. If the state is
+   * stored outside the data directory, link it as `state/` so that the check sees it.
    */
   readonly skipEntry?: LogIndex | undefined;
   /** Called with the plan while the directory is locked. Nothing is changed if it returns false. Default: proceed. */
@@ -131,11 +132,16 @@ export interface RecoverQuorumPlan {
   /** The request at `skipEntry`; `null` without that option, or if it is already discarded. */
   readonly skipped: SkippedEntry | null;
   /**
-   * The verdict on the survivor's state, which the recovery clears. Unless it is `trusted`, the state has differed from that
-   * of other members and may be wrong. The recovered node serves it, and runs its pending effects and timers.
+   * The result of comparing the survivor's state with those of the other members. `split` means that the states
+   * differed without a majority. `fenced` means that the node had stopped serving, because a majority disagreed with
+   * its state or that state was being replaced. In both cases the state may be wrong. The recovery clears the verdict,
+   * so the node serves its state, and runs its pending effects and timers.
    */
   readonly verdict: 'trusted' | 'split' | 'fenced';
-  /** If a leader's snapshot has replaced a state that differed: the backup of that state, which is not recovered. */
+  /**
+   * The location of the backup that was saved when a leader's snapshot replaced this node's divergent state, or `null`.
+   * The recovery does not use that backup.
+   */
   readonly originalBackup: string | null;
 }
 
@@ -153,7 +159,7 @@ export interface RecoverQuorumReport {
   readonly plan: RecoverQuorumPlan;
   /** False after a dry run, or if `confirm` returned false. */
   readonly isDone: boolean;
-  /** Set for a host of groups. The recovery then covers only its catalogue. */
+  /** Set for a host of groups. The recovery then covers only the host's catalogue (its list of groups). */
   readonly isCatalogue?: true;
 }
 
@@ -223,11 +229,11 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
 }
 
 /**
- * Makes a stopped node the only voter of a new cluster, like etcd's `--force-new-cluster`. In one atomic write, it appends a
- * membership entry in a new term and assigns a new cluster ID, so that this node and the members of the old cluster reject
- * each other. Every entry in the log becomes committed, and none is changed except by `skipEntry`, which
- * first copies the original data. At its first start the node moves its log to `bumpIndex`, so that no log index or fencing
- * token of the old cluster is used again.
+ * Makes a stopped node the only voter of a new cluster, like etcd's `--force-new-cluster`. In one atomic write, it
+ * appends a membership entry in a new term and assigns a new cluster ID, so that this node and the members of the old
+ * cluster reject each other. Every entry in the log becomes committed, and none is changed except by `skipEntry`, which
+ * first copies the original data. At its first start the node continues its log after `bumpIndex`, so that no log index
+ * or fencing token of the old cluster is used again.
  *
  * A fenced node serves its state again, which may be wrong: see `RecoverQuorumPlan.verdict`.
  *
@@ -265,7 +271,8 @@ export async function recoverQuorum(options: RecoverQuorumOptions): Promise<Reco
         lastLogId,
       });
       await amendLog(paths.log, identity, writes);
-      // This comes last: without its verdict, a node that is still a member of the old cluster would serve there.
+      // Clear the verdict last. If it were cleared first and the recovery were interrupted, the node could serve a
+      // wrong state as a member of the old cluster.
       if (await systemFileSystem.exists(paths.snapshots)) {
         await writeVerdict(verdictFile(paths, identity), null);
       }
@@ -313,7 +320,10 @@ async function storedVerdict(paths: StoragePaths, identity: StoreIdentity): Prom
   });
 }
 
-/** Also reads the whole of the newest snapshot and of a state on disk, because the recovered node will depend on them. */
+/**
+ * Scans a data directory. Also verifies every byte of the newest snapshot and of a state on disk, because the recovered
+ * node will depend on them.
+ */
 async function scanSurvivor(paths: StoragePaths, view: LogView, options: OfflineOptions): Promise<StorageScan> {
   const progress = new ProgressTracker(options);
   const selectSnapshots = async (
@@ -333,7 +343,7 @@ async function scanSurvivor(paths: StoragePaths, view: LogView, options: Offline
   }
   const fileIssues = [...scan.fileIssues];
   const onIssue: OnIssue = (issue) => void fileIssues.push(issue);
-  // `scanStorage` has already checked the pages, and `isInUse` skips a second check.
+  // `scanStorage` has already checked the pages of the LMDB file. Passing `isInUse: true` skips a second check.
   await verifyState(scan.state.path, progress, { isInUse: true, openStateReader: options.openStateReader, onIssue });
   return { ...scan, fileIssues };
 }
@@ -358,7 +368,7 @@ function checkRecoverable(
   if (identity.nodeId !== nodeId) {
     throw new IdentityError(`${paths.directory} belongs to node ${identity.nodeId}, not to node ${nodeId}`);
   }
-  // This comes first, because the membership may be in the corrupt part.
+  // Check for corruption first, because the membership may be in the corrupt part.
   const corruption = describeCorruption(scan);
   if (corruption !== null) {
     throw new CorruptionError(corruption);
@@ -372,8 +382,9 @@ function checkRecoverable(
     hardState.lostUpTo?.isConfirmed !== true &&
     skipEntry === undefined &&
     standingOf(verdict) === 'trusted';
-  // The directory may be an old copy, whose counters must be bumped even if its membership needs no change. A pending
-  // bump is not enough, because the original has continued from the same index.
+  // Refuse only if `bumpIndex` is 0. Even the only voter may need a recovery: its directory may be an old copy, which
+  // must skip the indexes that the original has used since. A bump that is still pending in the copy does not help,
+  // because the original made the same bump.
   if (canRun && bumpIndex === 0 && configs.flat().every((id) => id === nodeId)) {
     throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
   }
@@ -393,7 +404,7 @@ function createPlan(
   }
   checkNode(nodeId, address);
   const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
-  // Throws unless the index is also above that of a pending bump.
+  // Throws unless `bumpIndex` also exceeds that of an earlier recovery after which the node has not started yet.
   recoveryIndex({ lastIndex: scan.plan.bumpTo?.index ?? 0, bumpIndex: options.bumpIndex });
   if (lastLogId.term >= COUNTER_MAX) {
     throw new CorruptionError(
@@ -401,7 +412,8 @@ function createPlan(
     );
   }
   const { instanceId, clusterId } = identity;
-  // An ID lists few predecessors, so a series of skips must not displace the one that clients and old members know.
+  // A cluster ID records only a few of its predecessors. When `skipEntry` is used repeatedly, leave out the IDs of the
+  // clusters that never started, so that the ID that clients and old members know stays on record.
   const formerId =
     options.skipEntry !== undefined && clusterId !== null && endsWithRecovery(scan)
       ? predecessorOf(clusterId)
@@ -424,7 +436,10 @@ function createPlan(
   };
 }
 
-/** True if no start has succeeded since a recovery. A leader begins its term with a blank entry, not with a membership. */
+/**
+ * True if the log ends with the entries of a recovery, so that no start has succeeded since. Only a recovery begins a
+ * term with a membership entry; a leader begins it with a blank entry.
+ */
 function endsWithRecovery({ plan, membership, log, end }: StorageScan): boolean {
   return (
     plan.bumpTo !== null ||

@@ -81,8 +81,8 @@ function findOtherMember(member: NodeId, own: NodeId, nodes: ReadonlyMap<NodeId,
 
 /**
  * Lets a stopped node vote normally although it may have lost entries. **This can lose acknowledged writes**; see
- * `ConsensusNode.acceptLogLoss`, which does the same on a running node. On a host of groups, this function covers only the
- * catalogue.
+ * `ConsensusNode.acceptLogLoss`, which does the same on a running node. On a host of groups, this function covers only
+ * the catalogue (the list of groups), and not the groups themselves.
  * @throws StorageError if the directory is in use, or cannot be read or written
  * @throws ProtocolError if the node has lost no entries
  */

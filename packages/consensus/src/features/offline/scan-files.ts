@@ -47,7 +47,9 @@ export interface StateStatus {
   readonly applied: AppliedState;
 }
 
-/** A running node can remove a snapshot file between the directory listing and the read, which is then retried. */
+/**
+ * The maximum number of attempts to list the snapshots. An attempt fails if a running node removes a file meanwhile.
+ */
 const LIST_ATTEMPTS_MAX = 10;
 
 /** `LmdbStateMachine` stores its current state in the subdirectory with the highest number. */

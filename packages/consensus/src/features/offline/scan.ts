@@ -63,7 +63,7 @@ export interface StorageContent {
   readonly corruptSnapshotPaths: readonly string[];
   readonly hasEarlierSnapshot: boolean;
   readonly state: StateStatus | null;
-  /** The issues with individual files. Contradictions between them are in the plan. */
+  /** The issues with individual files. Contradictions between files are listed in `StorageScan.plan`. */
   readonly fileIssues: readonly StorageIssue[];
 }
 
@@ -125,8 +125,8 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
 }
 
 /**
- * Recognizes the directories whose data these tools cannot read: that of replicated SQLite, and that of a host of groups,
- * whose own log and snapshots are those of the catalogue.
+ * Recognizes the directories whose data these tools cannot read: those of replicated SQLite, and those of a host of
+ * groups. A host's `log` and `snapshots` hold only its catalogue, which is the list of its groups.
  */
 export async function findOwningPackage({ directory }: StoragePaths): Promise<'sqlite' | 'groups' | null> {
   if ((await listDirectory(join(directory, 'groups', 'journal'))) !== null) {
@@ -135,7 +135,7 @@ export async function findOwningPackage({ directory }: StoragePaths): Promise<'s
   return (await listDirectory(directory))?.includes('db-node') === true ? 'sqlite' : null;
 }
 
-/** Returns the field that marks a report on the directory of a host. */
+/** Returns `{ isCatalogue: true }` for the directory of a host of groups, to be included in a report. */
 export async function catalogueMark(paths: StoragePaths): Promise<{ readonly isCatalogue?: true }> {
   return (await findOwningPackage(paths)) === 'groups' ? { isCatalogue: true } : {};
 }
@@ -163,7 +163,8 @@ export async function readStorage(scan: ScanOptions, options: OfflineOptions): P
   const { lastPurged, last } = image.bounds;
   const fileIssues: StorageIssue[] = [];
   const onIssue: OnIssue = (issue) => void fileIssues.push(issue);
-  // The view was opened first, so on a running node these snapshots cover everything that it shows as purged.
+  // The view of the log was opened before this listing. Even on a running node, the snapshots therefore cover every
+  // entry that the view shows as purged.
   const listing = await listSnapshots(paths.snapshots, identity, onIssue);
   const snapshots = (await selectSnapshots?.(listing.snapshots, onIssue)) ?? listing.snapshots;
   const { openStateReader } = options;
@@ -310,13 +311,16 @@ class LogSummary {
   lastTimeMs = 0;
   /** The number of indexes after the purge position that the entries occupy. */
   entryCount = 0;
-  /** The index in the last entry, if that is a recovery entry. */
+  /** The index after which the log will continue if the last entry is a recovery entry; otherwise `null`. */
   bumpIndex: LogIndex | null = null;
   readonly memberships: StoredMembership[] = [];
   /** The first entry of each term. */
   readonly #boundaries: LogId[] = [];
   readonly #purgedIndex: LogIndex;
-  /** For each position of a snapshot or the state, the last index of the entry that contains it. */
+  /**
+   * Maps the index of each snapshot, and of the state, to the last index of the entry that contains it. An entry with
+   * several requests occupies several indexes.
+   */
   readonly #entryEnds: Map<LogIndex, LogIndex>;
 
   constructor(lastPurged: LogId, baseIndexes: readonly LogIndex[]) {
@@ -345,7 +349,9 @@ class LogSummary {
     }
   }
 
-  /** Like `logIdAt`, for the last index of the entry that contains the position of a snapshot or the state. */
+  /**
+   * Returns the last LogId of the entry that contains `baseIndex`, which is the index of a snapshot or of the state.
+   */
   entryEndAt(baseIndex: LogIndex): LogId | null {
     return this.logIdAt(this.#entryEnds.get(baseIndex) ?? baseIndex);
   }

@@ -1,7 +1,7 @@
 /**
- * The part of `recoverQuorum` that discards a request that stops every node that applies it. It is replaced by one without
- * effect, so that all entries keep their indexes. A request that was applied must stay, because later entries refer to its
- * results: sessions, timers and the outcomes of effects.
+ * Implements the option `skipEntry` of `recoverQuorum`, for a request that stops every node that applies it. The
+ * request is replaced by a no-op, so that all entries keep their indexes. A request that was applied must stay, because
+ * later entries refer to its results: sessions, timers and the outcomes of effects.
  */
 
 import { createReadStream } from 'node:fs';
@@ -52,15 +52,19 @@ const BACKUP_ADVICE = {
   groups: 'Restore the group from a backup with `zlayer-consensus groups restore`',
 } as const;
 
-/** These are the library's own. Without its registration, for example, all requests of a session would be lost. */
+/**
+ * The types of the library's own requests, which must not be skipped. For example, skipping the registration of a
+ * session would lose all requests of that session.
+ */
 const UNSKIPPABLE_TYPES: readonly WrappedRequest['type'][] = ['registration', 'close', 'upgrade', 'recovery'];
 
 const files = checkedFileSystem(systemFileSystem);
 const requestCodec = new ValueCodec('request');
 
 /**
- * The log is append-only, so the writes truncate it at the request, and append the rest again. Returns `null` if the
- * request is already discarded, so that an interrupted recovery can be repeated.
+ * Plans the log writes that discard the request at `index`. The log is append-only, so they truncate it at the request,
+ * and append the rest again. Returns `null` if the request is already discarded, so that an interrupted recovery can be
+ * repeated.
  * @throws RangeError if the entry is not a request, or the node is known to have applied it
  * @throws CorruptionError if the log, the newest snapshot or the state is corrupt
  */
@@ -110,7 +114,10 @@ export async function planSkip(
   };
 }
 
-/** The commit index is no evidence, because a request is committed before it stops a node. */
+/**
+ * Throws if a snapshot, the state or the saved checksum shows that the entry was applied. The commit index is no
+ * evidence, because a request is committed before it stops a node.
+ */
 async function checkNotApplied(
   { paths, identity, snapshots, state, fileIssues }: StorageScan,
   index: LogIndex,
@@ -209,7 +216,10 @@ function tryDecode(request: Uint8Array | null): unknown {
   }
 }
 
-/** An existing directory is never reused, because an operator may have moved its files back. */
+/**
+ * Chooses the directory for the copy of the original data. An existing directory is never reused, because an operator
+ * may have moved its files back.
+ */
 async function nameOriginal({ paths, end }: StorageScan): Promise<string> {
   const names = await files.list(paths.directory);
   const first = `before-recovery-${end.term}-${end.index}`;
@@ -238,7 +248,9 @@ export async function keepOriginal(scan: StorageScan, target: string): Promise<v
   await files.syncDirectory(directory);
 }
 
-/** Backups of replaced states stay where they are. */
+/**
+ * Copies the log into `partial`, and also the snapshots unless the state is on disk. `*.backup` files are not copied.
+ */
 async function copyStores(scan: StorageScan, partial: string): Promise<void> {
   const { directory } = scan.paths;
   const folders = scan.state === null ? ['log', 'snapshots'] : ['log'];

@@ -14,9 +14,12 @@ import type { StoredRow } from './progress.ts';
 /** One part of a state, as JSON data. docs/reference/cli.md lists the tags for the types that JSON lacks. */
 export interface StateRow {
   /**
-   * The path from the root of the state. A step is the name of a field or of an LMDB table, the index in an array, or an
-   * object with one field: `key` in a `Map` or a table, `member` of a `Set`, `name` in an object without a prototype, or
-   * `record` of the library. If a key or member is itself a container, its position is the step: `entry` or `item`.
+   * The path from the root of the state. Each step is one of these:
+   *
+   * - the name of a field or of an LMDB table, or an index in an array;
+   * - `{ key }` in a `Map` or a table, `{ member }` in a `Set`, or `{ name }` in an object without a prototype;
+   * - `{ entry }` in a `Map` or `{ item }` in a `Set`: the position of a key or member that is itself a container;
+   * - `{ record }`: the name of one of the library's own records.
    */
   readonly path: readonly JsonValue[];
   readonly value: JsonValue;
@@ -35,8 +38,9 @@ interface OpenContainer {
 const values = new ValueCodec('value');
 
 /**
- * Yields a row for each value that has no members, and for each record in a collection. It uses no recursion, because a
- * state may be nested to any depth. An object from which a cycle is reachable is listed once, and then referred to.
+ * Yields a row for each value that has no members. An object in an array, `Map` or `Set` is also a single row if it
+ * contains no containers. An object that leads to a cycle is listed once, and later occurrences become `{ $ref }`. The
+ * function does not recurse, because a state may be nested to any depth.
  */
 export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
   const listed = new Map<unknown, readonly JsonValue[]>();
@@ -71,7 +75,10 @@ export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
   }
 }
 
-/** Returns no row for the cached response of a session, which may differ between equal states. */
+/**
+ * Returns the row for one of the library's own records. Returns no row for the cached response of a session, which may
+ * differ between equal states.
+ */
 export function rowsOfRecord([name, bytes]: StateRecord): StateRow[] {
   return name.includes('/') ? [] : [{ path: [{ record: name }], value: Buffer.from(bytes ?? []).toString('hex') }];
 }
@@ -100,7 +107,10 @@ function isRecord(container: object): boolean {
   return !Array.isArray(container) && !types.isMap(container) && !types.isSet(container);
 }
 
-/** A sparse array is one row, because the rows of its items would not show its length. */
+/**
+ * True if a value is split into rows for its members. A sparse array is one row, because the rows of its items would
+ * not show its length.
+ */
 function hasMembers(value: unknown): value is object {
   return isContainer(value) && !(Array.isArray(value) && hasHoles(value)) && membersOf(value).next().done !== true;
 }

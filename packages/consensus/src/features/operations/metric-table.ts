@@ -20,9 +20,9 @@ export interface NodeSample {
   readonly health: NodeHealth;
   readonly config: ConsensusConfig;
   readonly registry: MetricsRegistry;
-  /** `null` on a node that is not the leader. */
+  /** The leader's view of the members, or `null` on a node that is not the leader. */
   readonly view: ClusterView | null;
-  /** The library's codes, and those of the node's extensions. */
+  /** The codes of all possible health reasons, including those of the node's extensions. */
   readonly healthCodes: readonly string[];
 }
 

@@ -58,9 +58,12 @@ export function registerMetrics(target: ClusterNode, registry: PromClientRegistr
   };
 }
 
-/** A metric as a registry reads it. prom-client's own `Histogram` cannot be set from counts that already exist. */
+/**
+ * A metric in the shape that a prom-client registry reads. prom-client's own classes are not used, because its
+ * `Histogram` cannot be filled from existing counts.
+ */
 class RegisteredMetric {
-  /** Not readonly: a registry in the OpenMetrics format removes the suffix `_total`. */
+  /** The metric's name. It is writable because a registry in the OpenMetrics format removes the suffix `_total`. */
   name: string;
   readonly help: string;
   readonly type: NodeMetric['type'];
