@@ -1,9 +1,10 @@
 /**
  * Deletes groups, in three steps that can each be repeated:
  *
- * 1. The catalogue records the intent, so that its leader can finish a deletion whose caller has failed.
- * 2. The group commits a seal, after which it rejects every call. Without it, a host with an old copy of the catalogue
- *    could still acknowledge writes after the deletion had been acknowledged.
+ * 1. The catalogue (the replicated list of hosts and groups) records that the deletion has begun, so that the
+ *    catalogue's leader can finish a deletion whose caller has failed.
+ * 2. The group commits a *seal*: a membership entry after which the group rejects every call. Without the seal, a host
+ *    with an old copy of the catalogue could still acknowledge writes after the deletion had been acknowledged.
  * 3. The catalogue removes the group. Each host then erases its replica.
  */
 
@@ -39,9 +40,9 @@ export const seal: Maintenance = serve(SEAL, async (_request, { replica, limit }
 
 export class Deletion {
   readonly #deps: DeletionDeps;
-  /** The deletions that had begun at the previous call of `finishAbandoned`. */
+  /** The IDs of the groups that were being deleted at the previous call of `finishAbandoned`. */
   #seen: ReadonlySet<number> = new Set();
-  /** The catalogue's index at the last complete `eraseRemoved`. */
+  /** The index of the catalogue up to which `eraseRemoved` has erased all removed replicas. */
   #erasedIndex = -1;
 
   constructor(deps: DeletionDeps) {
@@ -49,6 +50,7 @@ export class Deletion {
   }
 
   /**
+   * Runs the steps that the top of this file describes.
    * @param isForced - Skips the seal, for a group that has lost its quorum.
    * @throws IndeterminateError if the deletion may have begun; it then continues in the background
    */
@@ -84,9 +86,10 @@ export class Deletion {
       return;
     }
     const erasures: Promise<void>[] = [];
-    // A replica that is starting, or has failed to, may not be in the log.
+    // A replica that is starting, or has failed to start, may not be in the shared log, so these groups are added.
     for (const group of [...log.groups(), ...replicas.starting, ...replicas.failures.keys()]) {
-      // Most groups have never moved, and so have no removed replica.
+      // Skips the groups that have never moved, which have no removed replica. Their `settledIndex` still equals their
+      // ID.
       if (state.groups.get(group)?.settledIndex === group) {
         continue;
       }

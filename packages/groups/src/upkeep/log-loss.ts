@@ -1,7 +1,10 @@
 /**
- * Detects that the shared log is an older copy, as after a virtual machine was reverted. A single node learns that from
- * its leader, but a hibernating group has none. Each host therefore stamps its log, and records the stamp in the
- * catalogue. Also lets an operator accept a loss that cannot be repaired.
+ * Detects that a host's shared log was rolled back to an older copy, as when a virtual machine is reverted. Also lets
+ * an operator accept a loss that cannot be repaired.
+ *
+ * A standalone node learns of a rollback from its leader, but a hibernating group has no leader. Each host therefore
+ * periodically writes an increasing number, the *stamp*, to its log, and then records the stamp in the replicated
+ * catalogue. A log whose stamp is lower than the recorded stamp has lost writes.
  */
 
 import { type CallOptions, TimeoutError } from 'zlayer-consensus';
@@ -22,7 +25,7 @@ export interface LogLossDeps {
   readonly repair: Repair;
 }
 
-/** The least time between two records of a host, in units of `electionTimeoutMinMs`. */
+/** The minimum time between two stamps that `recordEnd` records, in units of `electionTimeoutMinMs`. */
 const RECORD_TIMEOUTS = 10;
 
 export class LogLoss {
@@ -34,7 +37,10 @@ export class LogLoss {
     deps.node.extend({ acceptLogLoss: (options) => this.#acceptAll(options) });
   }
 
-  /** Makes all replicas suspect if the local copy of the catalogue shows that the log has lost writes. */
+  /**
+   * Compares the log's stamp with the stamp in the local copy of the catalogue. If the log's is lower, marks all
+   * replicas on this host as possibly having lost writes, and stops those that are running.
+   */
   async check(): Promise<void> {
     const { node, log, replicas, repair } = this.#deps;
     const { nodeId, clock, config, logger } = node.env;
@@ -42,12 +48,15 @@ export class LogLoss {
     if (recorded <= log.stamp) {
       return;
     }
-    // During a shutdown the log may be closed. No further replica starts, and a restart repeats this check.
+    // Gives up during a shutdown, when the log may already be closed. This is safe because no further replica starts,
+    // and a restart repeats this check.
     replicas.closing.throwIfAborted();
     const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
-    // The log's own bound of the terms was rolled back too. The stamp covers the terms up to its record, whatever the
-    // clocks show. The time in ms covers later ones, as in a restore; this host's clock may have gone back with its disk.
+    // `term` must be at least every term that a replica may have lost. The log stores such a bound, but that value was
+    // rolled back too. The recorded stamp is at least every term that was used before it was written. For later terms,
+    // the current time in ms serves as the bound. The time of the catalogue's log is included because this host's clock
+    // may have been reverted together with its disk.
     const marking = log.markRolledBack(recorded, {
       term: Math.ceil(Math.max(recorded, clock.wallMs(), node.logTimeMs())),
       promiseMs: config.electionTimeoutMinMs,
@@ -57,7 +66,7 @@ export class LogLoss {
     await Promise.all([marking, ...running.map((group) => replicas.whileStopped(group))]);
   }
 
-  /** Calls `recordEndNow` if the log has changed and the previous record is old enough. */
+  /** Calls `recordEndNow` if the log has changed since the last recorded stamp, at most once per `RECORD_TIMEOUTS`. */
   async recordEnd(): Promise<void> {
     const { node, log, catalogue } = this.#deps;
     const { nodeId, clock } = node.env;
@@ -71,7 +80,8 @@ export class LogLoss {
   async recordEndNow(): Promise<void> {
     const { node, log, catalogue, replicas } = this.#deps;
     const { nodeId, clock, config } = node.env;
-    // A new stamp could hide a rollback, and a process that was reverted with its memory does not register again.
+    // Checks for a rollback first, because a new stamp could hide it. The check at startup is not enough: a virtual
+    // machine that is reverted together with its memory does not restart the process.
     await catalogue.sync(catalogue.newDeadline());
     await this.check();
     replicas.closing.throwIfAborted();
@@ -109,7 +119,7 @@ export class LogLoss {
     const { node, handle } = await replicas.wake(id);
     if (handle.status.lostUpTo !== null) {
       await node.acceptLogLoss(deadline.rest);
-      // Otherwise a host with many replicas would reach `maxAwakeGroups`.
+      // Stops the replica again, so that a host with many replicas does not reach `maxAwakeGroups`.
       await replicas.whileStopped(id.group);
     }
   }

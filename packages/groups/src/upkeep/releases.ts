@@ -1,4 +1,7 @@
-/** Finds the replicas that depend on an earlier release. It reads only memory, and wakes none of them. */
+/**
+ * Finds the replicas that still need code of an earlier release of the application, such as an old request version. The
+ * search reads only memory, and wakes no replica.
+ */
 
 import { MembershipError, type NodeId, StorageError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -36,11 +39,14 @@ export const PENDING_UPGRADES: RemoteMethod<number, readonly number[]> = {
 /** The replicas of one host that need an older version than the active one. */
 export interface Outdated {
   readonly replicaCount: number;
-  /** Each replica counts as its share of its group, so that the sum over all hosts counts no group twice. */
+  /**
+   * The sum of `1 / replicas.length` over the groups of these replicas. Adding it up over all hosts counts each group
+   * at most once.
+   */
   readonly groupShare: number;
 }
 
-/** Keeps a response below 100 kB. */
+/** The maximum number of group IDs in one response, which keeps the response below 100 kB. */
 const PAGE_IDS_MAX = 10_000;
 
 interface Stored {
@@ -111,9 +117,10 @@ export class Releases {
   }
 
   /**
-   * Returns the next IDs above `after` of the groups that an upgrade must wake, in order. They have a replica that is
-   * outdated, or that a crash has left with requests to replay.
-   * @throws MembershipError unless all hosts respond, and support the same versions
+   * Returns a sorted page of the IDs, above `after`, of the groups that an upgrade must wake. Each such group has a
+   * replica that is on an old request version, or a replica that a crash has left with requests to replay.
+   * @throws MembershipError if a host does not respond, or if no group is pending and the hosts support different
+   * versions
    */
   async listPending(after: number, deadline: Deadline): Promise<number[]> {
     const { catalogue } = this.#deps;
@@ -121,7 +128,8 @@ export class Releases {
     const isHeldBack = rolloutProblem(catalogue.state) !== null;
     const hosts = [...catalogue.state.replicaCounts.keys()].filter((host) => catalogue.isMember(host));
     const pages = await Promise.all(hosts.map((host) => this.#ask(host, after, deadline)));
-    // Pending replicas come first, because an operator also saves those with the previous release during a rollout.
+    // An incomplete rollout is an error only if no group is pending. During a rollout, an operator may run an upgrade
+    // just to make the replicas with requests to replay save their states under the previous release.
     if (isHeldBack && after === 0 && pages.flat().length === 0) {
       await this.#waitForRollout(deadline);
       return await this.listPending(after, deadline);
@@ -132,7 +140,7 @@ export class Releases {
   /** Returns this host's part of `listPending`. */
   async ownPending(after: number): Promise<readonly number[]> {
     const { catalogue, replicas } = this.#deps;
-    // With an older copy of the catalogue, the replicas would seem to be up to date.
+    // Updates the local copy of the catalogue first. With an old active version, outdated replicas would seem current.
     await catalogue.sync(catalogue.newDeadline());
     const isPending = (stored: Stored): boolean =>
       this.#isOutdated(stored) || (stored.summary.needsReplay && !replicas.awake.has(stored.record.id));
@@ -140,8 +148,9 @@ export class Releases {
   }
 
   /**
-   * While a host holds a version back, no replica is outdated, so an upgrade would succeed without doing anything. Waits for
-   * half of the remaining time, because that host may just have been restarted or removed.
+   * Waits until all hosts support the same highest version of each kind, and throws after half of the remaining time.
+   * Until then the new version is not active, so an upgrade would report success without upgrading anything. Waiting
+   * helps if the last host with the old release has just been restarted or removed.
    */
   async #waitForRollout({ signal, remainingMs }: Deadline): Promise<void> {
     const { catalogue, node } = this.#deps;
@@ -157,7 +166,10 @@ export class Releases {
     }
   }
 
-  /** Retries for half of the remaining time, because the host may still be starting after the deployment. */
+  /**
+   * Fetches a page of pending group IDs from a host. Retries for half of the remaining time, because the host may still
+   * be starting after the deployment.
+   */
   async #ask(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
     const { nodeId, clock, timers, config } = this.#deps.node.env;
     const deadline = new Deadline(clock, { signal }, Math.max(1, Math.floor(remainingMs / 2)));
@@ -176,7 +188,10 @@ export class Releases {
     return summary.version < this.#deps.catalogue.activeVersion(record.kind);
   }
 
-  /** Leaves out the replicas that are corrupt or removed, which no release will start. */
+  /**
+   * Returns the groups whose local replica matches. Corrupt and removed replicas are skipped, as no release needs to
+   * run them.
+   */
   #find(matches: (stored: Stored) => boolean, after = 0): Promise<GroupRecord[]> {
     const { node, log, catalogue } = this.#deps;
     const own = { id: node.env.nodeId, instanceId: node.identity.instanceId, storeId: log.instanceId };

@@ -1,4 +1,7 @@
-/** Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. It wakes none. */
+/**
+ * Slowly verifies all replicas on a host, so that corruption is found while other copies are intact. No replica is
+ * woken.
+ */
 
 import { ConsensusError } from 'zlayer-consensus';
 import { handleOf } from 'zlayer-consensus/extension';
@@ -24,11 +27,12 @@ export class Scrub {
 
   constructor(deps: ScrubDeps) {
     this.#deps = deps;
-    // An alert on the increase of a counter needs a sample from before the first failure.
+    // Creates the counter with the value 0, because an alert on its increase needs a sample from before the first
+    // failure.
     handleOf(deps.node).env.observer.count('scrub.failed', 0);
   }
 
-  /** Verifies the replicas that are due. One that throws is verified again in the next pass. */
+  /** Verifies the replicas that are due. If a verification throws, that replica is verified again in the next pass. */
   async run(): Promise<void> {
     const { clock, observer } = handleOf(this.#deps.node).env;
     const nowMs = clock.nowMs();
@@ -54,7 +58,8 @@ export class Scrub {
     const { node, log, intervalMs } = this.#deps;
     const groups = [...log.groups()];
     if (groups.length > 0) {
-      // A host that restarts more often than a pass takes must not verify the same groups each time.
+      // The pass begins at a random group, so that a host that restarts often does not verify the same groups each
+      // time.
       const start = Math.floor(handleOf(node).env.random.next() * groups.length);
       this.#remaining = groups.slice(start).concat(groups.slice(0, start));
       this.#pauseMs = intervalMs / groups.length;
@@ -62,7 +67,10 @@ export class Scrub {
     }
   }
 
-  /** Has a corrupt replica replaced, and returns false for it. */
+  /**
+   * Verifies the local replica of a group. If it is corrupt, records that in the catalogue, which causes its
+   * replacement, and returns false.
+   */
   async #verify(group: number): Promise<boolean> {
     const { node, log, catalogue } = this.#deps;
     const { nodeId, logger } = handleOf(node).env;
@@ -71,7 +79,7 @@ export class Scrub {
       ? await this.#verifyFiles({ group, generation })
       : 'its log or snapshot is missing, or does not match its checksum';
     const record = catalogue.state.groups.get(group);
-    // A replica that is not listed may have been erased meanwhile.
+    // A problem is ignored if the catalogue no longer lists the replica, which may have been erased during the check.
     if (problem === null || record === undefined || catalogue.ownReplica(record)?.generation !== generation) {
       return true;
     }
@@ -82,8 +90,9 @@ export class Scrub {
   }
 
   /**
-   * Verifies the files that a kind keeps outside the shared log, such as a SQLite database. Returns why they are corrupt,
-   * once it has made sure that they are no longer used; otherwise `null`.
+   * Verifies the files that a kind keeps outside the shared log, such as a SQLite database. Returns `null` if they are
+   * intact. If the files of a stopped replica are corrupt, marks them so that they are never used again, and returns a
+   * description of the problem.
    */
   async #verifyFiles(id: ReplicaId): Promise<string | null> {
     const { catalogue, replicas, kinds } = this.#deps;
