@@ -12,9 +12,9 @@ import type { GroupName } from '../catalogue/names.ts';
 import { PART_BYTES, type SnapshotInfo, snapshotInfo, type WritePart } from './protocol.ts';
 
 export interface ManifestEntry extends GroupName {
-  /** The number in the name of the file. */
+  /** The number that names the group's file: `<number>.snapshot`. */
   readonly number: number;
-  /** `null` if the group could not be backed up. */
+  /** Describes the contents of the file; `null` if the group could not be backed up. */
   readonly snapshot: SnapshotInfo | null;
 }
 
@@ -48,7 +48,10 @@ export class BackupFiles {
     }
   }
 
-  /** Returns one meter for all groups, whose files may each be small. The directory may share its disk with a host. */
+  /**
+   * Returns a meter that stops the backup before it fills the disk, which a host may be using too. Use one meter for
+   * all groups, so that many small files are counted together.
+   */
   createMeter(): CopyMeter {
     return new CopyMeter({
       reserveBytes: DEFAULT_CONFIG.minFreeDiskBytes,
@@ -102,7 +105,7 @@ export class BackupFiles {
   /** @throws CorruptionError if the manifest is corrupt, or the backup was not completed */
   async readManifest(): Promise<ManifestEntry[]> {
     const path = join(this.#directory, MANIFEST);
-    // A wrong path is not a corrupt backup.
+    // Listing the directory fails if it does not exist, so that a wrong path is not reported as a corrupt backup.
     await this.#fileSystem.list(this.#directory);
     const file = await this.#open(path);
     const bytes = await file

@@ -8,14 +8,20 @@ import type { SnapshotInfo } from './protocol.ts';
 
 /** The state of one group in a backup. */
 export interface BackupState extends GroupName {
-  /** `null` if the group could not be backed up. Pass it to `readSnapshotRows` of `zlayer-consensus/offline`. */
+  /**
+   * The group's snapshot; `null` if the group could not be backed up. Pass it to `readSnapshotRows` of
+   * `zlayer-consensus/offline`.
+   */
   readonly snapshot: {
     /** The last entry that the state includes. Index 0 means the initial state, which has no bytes. */
     readonly position: LogId;
     /** True if log entries follow the state, as they may in a forced backup. */
     readonly hasLaterEntries: boolean;
     readonly codecId: string;
-    /** Reads the file. It throws a `CorruptionError` if that does not match its checksum. */
+    /**
+     * The bytes of the state. Iterating reads the file, and throws a `CorruptionError` if it does not match its
+     * checksum.
+     */
     readonly chunks: AsyncIterable<Uint8Array>;
   } | null;
 }
@@ -40,7 +46,10 @@ export async function readBackupStates(directory: string): Promise<BackupState[]
   }));
 }
 
-/** It also reads the entries after the state, because the checksum covers them. */
+/**
+ * Yields the bytes of the state. The log entries that follow the state in the file are not yielded, but are still read,
+ * because the checksum covers them.
+ */
 async function* stateChunks(files: BackupFiles, number: number, snapshot: SnapshotInfo): AsyncGenerator<Uint8Array> {
   for await (const { offset, bytes } of files.readSnapshot(number, snapshot)) {
     yield bytes.subarray(0, Math.max(0, snapshot.sizeBytes - snapshot.tailBytes - offset));

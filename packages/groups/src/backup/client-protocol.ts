@@ -14,7 +14,10 @@ import type { BackupOperations } from './protocol.ts';
 export const GROUP_REQUEST = 'group-request';
 
 export interface GroupRequest extends GroupName {
-  /** Required for `propose`: a client session means nothing to a later group with the same name. */
+  /**
+   * The ID of the group, or `null` for whichever group has the name. `propose` requires an ID, because its client
+   * session is not valid in a later group with the same name.
+   */
   readonly id: number | null;
   readonly request: PeerRequest;
 }
@@ -37,7 +40,10 @@ export interface Location {
  * argument of the call is `{ operation, ...arguments }`.
  */
 export interface Operations extends BackupOperations {
-  /** Returns the ID of the group, which is created if it does not exist, for a write of `requestBytes`. */
+  /**
+   * Creates the group if it does not exist, and returns its ID. `requestBytes` is the size of the write that will
+   * follow. If that write is too large, no group is created.
+   */
   create: [GroupName & { readonly requestBytes: number }, number];
   locate: [GroupName, Location | null];
   list: [ListQuery, GroupPage];
@@ -50,6 +56,6 @@ export interface Operations extends BackupOperations {
   upgrade: [{ readonly id: number }, null];
   'list-diverged': [{ readonly after: number }, readonly DivergedGroup[]];
   'replace-state': [ReplaceRequest, ReplacedGroup];
-  /** Names the ID, so that a repeated call cannot delete a later group. */
+  /** Deletes a group. The ID keeps a repeated call from deleting a later group with the same name. */
   delete: [GroupName & { readonly id: number; readonly force: boolean }, null];
 }

@@ -15,7 +15,7 @@ export class Upload {
   readonly #replicas: Replicas;
   readonly #filled = Promise.withResolvers<void>();
   readonly #restored: Promise<void>;
-  /** Resolves when the parts so far are written. After a failure, it stays rejected. */
+  /** Resolves when all parts received so far are written. After a failed write, it stays rejected. */
   #written: Promise<Writer>;
   #callCount = 0;
   #usedMs = 0;
@@ -31,9 +31,10 @@ export class Upload {
     this.#replicas = replicas;
     this.#written = opened.promise;
     this.#restored = replicas.restore({ group: id, generation: id }, { ...snapshot, voters, fill });
-    // A failure goes to the caller of `write`. After `abort`, no caller is left.
+    // Passes a failure of the restore on to the callers of `write`. This also prevents an unhandled rejection after
+    // `abort`, when no caller is left.
     this.#restored.catch(opened.reject);
-    // Only `abort` rejects this, possibly before `fill` has passed it on to `#restored`.
+    // Prevents an unhandled rejection if `abort` is called before `fill` has returned this promise.
     this.#filled.promise.catch(() => undefined);
   }
 
@@ -41,7 +42,10 @@ export class Upload {
     return this.#callCount > 0 ? 0 : this.#node.env.clock.nowMs() - this.#usedMs;
   }
 
-  /** Ignores a part that has already been written. For the last one, it returns true once the replica is complete. */
+  /**
+   * Writes a part, unless it has already been written. For the last part, waits until the replica is restored and
+   * returns true.
+   */
   async write({ offset, bytes }: WritePart): Promise<boolean> {
     const { nodeId, clock, config } = this.#node.env;
     if (!this.#replicas.shared.diskSpace.hasSpace) {
@@ -71,7 +75,7 @@ export class Upload {
     }
   }
 
-  /** Does nothing after the last part. */
+  /** Makes the restore fail, unless the last part has already been written. */
   abort(): void {
     this.#filled.reject(new SnapshotError('the restore was abandoned'));
   }
