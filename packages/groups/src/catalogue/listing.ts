@@ -32,7 +32,7 @@ export interface ListOptions extends ListQuery, CallOptions {}
 
 /** A group in the result of `list`. */
 export interface ListedGroup extends GroupName {
-  /** Differs from that of any earlier group with the same name. */
+  /** The ID of the group, which differs from the ID of any earlier group with the same name. */
   readonly id: number;
   /** The hosts to which its replicas are assigned. */
   readonly hosts: readonly NodeId[];
@@ -40,13 +40,13 @@ export interface ListedGroup extends GroupName {
 
 /** The result of `list`. */
 export interface GroupPage {
-  /** In the order of their creation. It may be short, or empty, even if more pages follow. */
+  /** The groups, in the order of their creation. The list may be short, or empty, even if more pages follow. */
   readonly groups: readonly ListedGroup[];
   /** The value of `after` for the next page; `null` if this is the last one. */
   readonly next: number | null;
 }
 
-/** Also bounds the calls of the `authorize` hook for one page. */
+/** The maximum number of groups that are examined for one page, and thus of calls to the `authorize` hook. */
 const PAGE_GROUPS_MAX = 1000;
 
 const QUERY_RULES: OptionRules<ListQuery> = {
@@ -64,9 +64,9 @@ export const LIST_OPTIONS: OptionRules<ListOptions> = { ...CALL_OPTIONS, ...QUER
 /** The options of `delete`. */
 export interface DeleteOptions extends CallOptions {
   /**
-   * Deletes the group without its own agreement, if it has lost its quorum. Replicas that still work may then
-   * acknowledge calls until their hosts learn of the deletion. To keep their data, first make a backup with `force`. A
-   * client needs the role `admin`. Default false.
+   * Deletes the group without waiting for its replicas to commit the deletion. Use it for a group that has lost its
+   * quorum. Replicas that still work may then acknowledge calls until their hosts learn of the deletion. To keep their
+   * data, first make a backup with `force`. A client needs the role `admin`. Default false.
    */
   readonly force?: boolean | undefined;
 }
@@ -76,7 +76,7 @@ export const DELETE_OPTIONS: OptionRules<DeleteOptions> = { ...CALL_OPTIONS, for
 
 /**
  * Returns one page, linearizably.
- * @param caller - Omitted for the application on this host.
+ * @param caller - The client whose permissions filter the page. Omitted for the application on this host.
  * @throws TypeError or RangeError for an invalid query, and the errors of a linearizable read
  * @internal
  */
@@ -89,7 +89,7 @@ export async function listGroups(
   const { kind, after = 0, limit = PAGE_GROUPS_MAX } = query;
   checkOptions('list', { kind, after, limit }, QUERY_RULES);
   await catalogue.sync(deadline);
-  // Collected first, because the catalogue may change while the hook is asked.
+  // The records are collected first, because the catalogue may change while the `authorize` hook is awaited below.
   const records: GroupRecord[] = [];
   for (const record of catalogue.state.groups.values()) {
     if (
@@ -120,8 +120,8 @@ export async function listGroups(
 }
 
 /**
- * Asks the `authorize` hook about one group in a result. A hook that confines each caller to its own groups thereby
- * hides the keys of all others.
+ * True if the `authorize` hook lets the caller see this group in a list or status. A hook that confines each caller to
+ * its own groups thereby hides the keys of all other groups.
  * @internal
  */
 export async function mayView(

@@ -3,18 +3,20 @@
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import type { Timers } from 'zlayer-consensus/ports';
 
-/** The length of each list of groups in a status. */
+/** The maximum length of each list of groups in a status. */
 export const NOTABLE_MAX = 10;
 
 /** The number of groups that a scan visits before it lets the event loop run. */
 const STEP_GROUPS = 2000;
 
-/** Limits the share of its time that a host spends on scans, however often it is asked. */
+/**
+ * How long the result of a scan is reused. This limits the time that a host spends on scans, however often it is asked.
+ */
 const RESULT_MAX_AGE_MS = 10_000;
 
 /** The latest result of a scan that runs only on demand. */
 export class CachedScan<T> {
-  /** `null` before the first scan has ended, and after one has failed. */
+  /** The result; `null` before the first scan has ended, and after a scan has failed. */
   value: T | null = null;
   readonly #node: NodeHandle;
   readonly #action: string;
