@@ -1,4 +1,4 @@
-/** `GroupClient.replaceState`: ends the differences between the replicas of one group, or of all. */
+/** `GroupClient.replaceState`: ends the differences between the replicas of one group, or of all groups. */
 
 import type { CallOptions, NodeId } from 'zlayer-consensus';
 import {
@@ -16,13 +16,16 @@ import type { BatchDeps } from './batch.ts';
 
 /** The options of `GroupClient.replaceState`. `timeoutMs` applies to each group, and defaults to 600,000. */
 export interface ReplaceStateOptions extends CallOptions {
-  /** One group, or all whose states differ. */
+  /** The group to repair, or `all` for every group whose replicas have different states. */
   readonly group: GroupName | 'all';
-  /** The host whose state is correct. Default: one of the majority, so a group without a majority fails. */
+  /**
+   * The host whose state is correct. Default: a host whose state agrees with the majority. If no majority agrees, this
+   * option is required.
+   */
   readonly from?: NodeId | undefined;
   /**
-   * The hosts that receive that state. Default: those whose replica is fenced or part of a split, and all others if the
-   * replica on `from` is.
+   * The hosts that receive the state of `from`. Default: the hosts in `DivergedGroup.fenced` and `DivergedGroup.split`.
+   * If `from` is itself among them, the default is all other hosts of the group.
    */
   readonly to?: readonly NodeId[] | undefined;
 }
@@ -30,7 +33,7 @@ export interface ReplaceStateOptions extends CallOptions {
 /** The result of `GroupClient.replaceState`. */
 export interface ReplaceStateReport {
   readonly replaced: readonly ReplacedGroup[];
-  /** With `all`: the groups for which the call failed. They do not hold up the others. */
+  /** With `all`: the groups for which the call failed. The call continues with the next group after a failure. */
   readonly failed: readonly (GroupName & { readonly message: string })[];
 }
 

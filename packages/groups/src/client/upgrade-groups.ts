@@ -1,4 +1,7 @@
-/** `GroupClient.upgrade`: wakes the groups that depend on an earlier release. Each then upgrades and saves itself. */
+/**
+ * `GroupClient.upgrade`: wakes the groups that depend on an earlier release of the application. Once awake, a group
+ * migrates to the active request version and saves a snapshot by itself.
+ */
 
 import { ConsensusError, MigrationFailedError, TimeoutError } from 'zlayer-consensus';
 import type { Timers } from 'zlayer-consensus/ports';
@@ -10,7 +13,10 @@ import type { BackupOptions, BatchDeps } from './batch.ts';
 export interface UpgradeOptions extends Pick<BackupOptions, 'signal' | 'onProgress'> {
   /** The most groups that are woken in one second. Default 50. */
   readonly groupsPerSecond?: number | undefined;
-  /** The time limit of each call to a host, and of the wait for the next group to be saved, in ms. Default 30,000. */
+  /**
+   * The time limit of each call to a host, in ms. The upgrade also fails if no further group finishes for this long.
+   * Default 30,000.
+   */
   readonly timeoutMs?: number | undefined;
 }
 
@@ -45,7 +51,7 @@ export async function upgradeGroups(deps: UpgradeDeps, options: UpgradeOptions):
     if (left.length < lowest.count) {
       lowest = { count: left.length, atMs: clock.nowMs() };
     } else if (clock.nowMs() - lowest.atMs < timeoutMs) {
-      // A replica may have missed the first wake.
+      // The remaining groups are woken again, because one of their replicas may have missed the first wake.
       errors = await wakeAll(deps, left, { ...options, onProgress: undefined }, newDeadline);
     } else {
       const cause = errors.length === 0 ? 'check the status for failed replicas' : thrownOf(errors[0]).message;
@@ -66,7 +72,10 @@ async function listPending({ operate }: UpgradeDeps, newDeadline: () => Deadline
   }
 }
 
-/** Returns the errors of the groups that failed. They do not hold up the others, unless the cluster is unavailable. */
+/**
+ * Wakes the groups at a limited rate, and returns the errors of those that failed. It continues after a failure, unless
+ * the whole cluster is unavailable.
+ */
 async function wakeAll(
   { clock, timers, operate }: UpgradeDeps,
   ids: readonly number[],
