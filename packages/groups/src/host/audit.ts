@@ -3,8 +3,8 @@
 import type { Operations } from '../backup/client-protocol.ts';
 
 /**
- * The arguments that are logged. This is an allowlist, so that the contents of a group never are. The group's name
- * comes first, so that other arguments cannot push it out of a truncated line.
+ * The arguments that are logged. This is an allowlist, so that the contents of a group are never logged. The group's
+ * name comes first, so that other arguments cannot push it out of a truncated line.
  */
 const LOGGED_FIELDS = [
   'kind',
@@ -20,10 +20,13 @@ const LOGGED_FIELDS = [
   'kinds',
 ];
 
-/** These name no group, and their number does not grow with the groups. Only they appear in the node's history. */
+/**
+ * The operations that are recorded in the node's event history as well as logged. They name no group, and are not
+ * repeated for each group.
+ */
 const IN_HISTORY: ReadonlySet<keyof Operations> = new Set(['drain', 'read-names', 'begin-pause', 'end-pause']);
 
-/** No valid key is longer. */
+/** The length to which logged strings and lists are truncated. It is enough for every valid key. */
 const LOGGED_LENGTH_MAX = 256;
 
 interface AuditedOperation {
@@ -33,8 +36,9 @@ interface AuditedOperation {
 }
 
 /**
- * Returns `null` for a poll, and for a part of a transfer whose first part was audited.
- * @param argument Names a known operation. Its other fields may have any shape.
+ * Returns what to record about an operation. Returns `null` for operations that are not audited: polls, and all parts
+ * of a transfer but the first.
+ * @param argument The argument of the call. Its `operation` is valid, but its other fields have not been validated.
  */
 export function auditedOperationOf(argument: unknown): AuditedOperation | null {
   const fields: Record<string, unknown> & { readonly operation: keyof Operations } = Object(argument);

@@ -39,7 +39,8 @@ export async function openGroup(
       deadline,
     );
   try {
-    // Not as a write at first, so that an existing group can be opened while the disk is full.
+    // Tries read access first, which works even while the disk is full. Write access is needed only to create the
+    // group.
     return await open('read');
   } catch (error) {
     if (options.create === false || !ConsensusError.is(error) || error.code !== 'NO_GROUP') {
