@@ -1,6 +1,7 @@
 /**
- * The archive: immutable blocks in a `LogStore`, one in each entry. A block has consecutive entries of one group, or a
- * small snapshot. Only the journal knows which blocks are needed.
+ * The archive: the long-term part of a host's shared log. It is a `LogStore` in which each entry holds one immutable
+ * *block*: consecutive entries of one group, or a small snapshot. A block's *position* is its index in that store. The
+ * other part of the shared log, the journal, records which blocks are still needed. A block has this layout:
  *
  * ```text
  *    0  format version : u8
@@ -27,12 +28,12 @@ import { FORMAT_VERSION } from './journal-format.ts';
 const BLOCK_HEADER_BYTES = 9;
 
 /**
- * A block occupies one index for this many bytes. The distance between two positions is thus the space between them,
- * and the size of the archive is known without reading it.
+ * A block occupies one index of the store for every so many bytes. The size of the archive can thus be estimated from
+ * its first and last index, without reading it.
  */
 export const BYTES_PER_POSITION = 64;
 
-/** The size of a write, and of a read of several blocks. */
+/** The target size of a write, and of a read of several blocks. */
 const TRANSFER_BYTES: number = 1024 * 1024;
 
 /** A block and the group that it belongs to. */
@@ -80,7 +81,10 @@ export class Archive {
     return block;
   }
 
-  /** Makes all blocks durable, and then writes an empty one, since a store discards its last write if it is corrupt. */
+  /**
+   * Makes all blocks durable, and then writes an empty block. At a restart, a store discards its last write if that is
+   * corrupt. The empty block ensures that this cannot silently remove real blocks.
+   */
   async seal(): Promise<void> {
     await this.#write();
     this.#enqueue(0, []);
@@ -91,7 +95,8 @@ export class Archive {
   async purge(position: number): Promise<void> {
     this.#lastPurged = position;
     await this.#store.purge(logId(STORE_TERM, position));
-    // Without its purge record, the store would miss the segments that it has dropped.
+    // The purge must not be the store's last write, which a restart may discard. The store would then expect segment
+    // files that it has already removed.
     await this.seal();
   }
 
@@ -131,7 +136,7 @@ export class Archive {
         const entries = await this.#store.read(position, end, TRANSFER_BYTES).catch(nullIfCorrupt);
         ahead = new Map(entries?.map((entry) => [entry.logId.index, entry]));
       }
-      // If the read failed, the corrupt block may be another one.
+      // If the bulk read failed, this block is read on its own, because the corruption may be in a different block.
       const read = async (): Promise<Uint8Array> =>
         ahead.has(position) ? contentOf(ahead.get(position), group, block) : await this.read(group, block);
       yield [block, await read().catch(nullIfCorrupt)];

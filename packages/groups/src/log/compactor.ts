@@ -1,8 +1,11 @@
 /**
- * The background work of the shared log, one step at a time while writes continue:
+ * The background work of the shared log. All writes first go to the *journal*, and their data later moves to blocks in
+ * the *archive*. A group's *head* is its metadata, and an *extent* is a run of its entries in one block.
+ *
+ * These steps run one at a time, while writes continue:
  *
  * - *Archiving* copies a group's entries and snapshot from memory to the archive.
- * - A *checkpoint* archives all groups, writes their heads again, and purges the journal before those.
+ * - A *checkpoint* archives all groups, writes their heads again, and purges the journal up to the new heads.
  * - *Cleaning* copies the needed blocks from the start of the archive to its end, and purges the start.
  */
 
@@ -18,7 +21,10 @@ import type { Journal } from './journal.ts';
 /** The target size of an extent. A read of one entry reads its whole extent. */
 export const EXTENT_BYTES: number = 256 * 1024;
 
-/** Extents are merged once this many can be replaced, so that a group that often hibernates needs few reads to wake. */
+/**
+ * The minimum number of small extents that are merged at once. Merging keeps the number of reads low when a group wakes
+ * that has often hibernated.
+ */
 const MERGE_COUNT = 3;
 
 /** The delay before closed groups are archived. Those that close within it share the writes. */
@@ -27,10 +33,13 @@ const ARCHIVE_DELAY_MS = 1000;
 /** The assumed size of a head until the first checkpoint has measured them. */
 const HEAD_BYTES = 256;
 
-/** Writes wait once the journal is this many times as large as it is when a checkpoint begins. */
+/** Writes wait once the journal exceeds the size that triggers a checkpoint by this factor. */
 const LIMIT_FACTOR = 4;
 
-/** A checkpoint waits for the disk after this many bytes of heads, so that other writes are not queued behind more. */
+/**
+ * A checkpoint syncs the journal after every so many bytes of heads, so that other writes never queue behind a large
+ * batch.
+ */
 const RESTATE_BYTES: number = 512 * 1024;
 
 export interface CompactorDeps {
@@ -43,7 +52,10 @@ export interface CompactorDeps {
   readonly checkpointBytes: number;
 }
 
-/** The blocks up to `end` that were needed when the cleaning began, and are not copied yet; sorted by position. */
+/**
+ * A cleaning in progress, which frees the archive up to the position `end`. `blocks` are the blocks that remain to be
+ * copied, sorted by position.
+ */
 interface Cleaning {
   readonly blocks: GroupBlock[];
   readonly end: number;
@@ -100,7 +112,10 @@ export class Compactor {
     await this.#running;
   }
 
-  /** At least as many bytes of other records as of heads are written between two checkpoints. */
+  /**
+   * The size of the journal that triggers a checkpoint. It grows with the heads, which every checkpoint rewrites, so
+   * that heads make up at most half of what is written.
+   */
   get #checkpointAtBytes(): number {
     return this.#deps.checkpointBytes + 2 * this.#headBytes;
   }
@@ -109,7 +124,10 @@ export class Compactor {
     return this.#isCheckpointRequested || this.#deps.journal.sizeBytes > this.#checkpointAtBytes;
   }
 
-  /** More than half of the archive is obsolete, so a pass over it frees more than it copies. */
+  /**
+   * True while a cleaning is in progress, or if the archive's obsolete bytes exceed its needed bytes by
+   * `checkpointBytes`. A pass over the archive then frees more than it copies.
+   */
   get #isCleaningDue(): boolean {
     const { archive, table, checkpointBytes } = this.#deps;
     const excessBytes = (archive.positionCount - 2 * table.neededPositionCount) * BYTES_PER_POSITION;
@@ -155,7 +173,8 @@ export class Compactor {
     loss.restate();
     let headBytes = 0;
     let syncedBytes = 0;
-    // A group that is created meanwhile has its head after the mark.
+    // Groups that are created during this loop can be left out: their heads are written after `mark`, and so survive
+    // the purge.
     for (const group of [...table.ids()]) {
       headBytes += table.restate(group);
       if (headBytes - syncedBytes >= RESTATE_BYTES) {
@@ -186,7 +205,7 @@ export class Compactor {
       await archive.seal();
     }
     for (const { group, image, record } of copied) {
-      // Otherwise the group was erased meanwhile, or has nothing left to archive.
+      // Skips a group that was erased during the copy, or has nothing left to archive.
       if (table.unpacked.get(group) === image) {
         record();
       }
@@ -197,7 +216,10 @@ export class Compactor {
     await journal.sync();
   }
 
-  /** Adds what a group has in memory to the archive. Returns a function that records the copies that are still valid. */
+  /**
+   * Copies a group's in-memory entries and snapshot to the archive. Returns a function to call once the copies are
+   * durable. It records their positions in the journal, except for copies that have become obsolete meanwhile.
+   */
   async #copy(group: GroupId, image: GroupImage): Promise<() => void> {
     const { archive, table } = this.#deps;
     const { head, truncationCount } = image;
@@ -220,7 +242,10 @@ export class Compactor {
     };
   }
 
-  /** The tail, preceded by the entries of the extents that are merged with it. Those fit into the first new extent. */
+  /**
+   * Returns the entries to archive: those of the small extents that are due to be merged, followed by the entries that
+   * are not archived yet. The merged entries always fit into the first new extent.
+   */
   async #entriesToCopy(group: GroupId, image: GroupImage): Promise<readonly Entry[]> {
     const tail = image.tailEntries();
     const { extents, lastPurged } = image.head;
@@ -229,7 +254,8 @@ export class Compactor {
     for (const extent of extentsToMerge(extents, tailBytes)) {
       const entries = await this.#deps.archive.readExtent(group, extent).catch(nullIfCorrupt);
       if (entries === null) {
-        // The corrupt extent is kept, so a later read of its entries fails.
+        // Nothing is merged if an extent is corrupt. That extent stays in place, so a later read of it reports the
+        // corruption.
         return tail;
       }
       merged.push(...entries.filter((entry) => lastIndexOf(entry) > lastPurged.index));
@@ -237,7 +263,10 @@ export class Compactor {
     return merged.concat(tail);
   }
 
-  /** Copies at most twice as much as a checkpoint adds, so that cleaning keeps up without delaying the next one long. */
+  /**
+   * Runs one step of a cleaning, which copies about twice `checkpointBytes` at most. That is enough to keep up with
+   * what checkpoints add to the archive, and does not delay the next checkpoint for long.
+   */
   async #clean(): Promise<void> {
     const { archive, journal, table, checkpointBytes } = this.#deps;
     this.#cleaning ??= await this.#planCleaning();
@@ -258,14 +287,18 @@ export class Compactor {
         table.change(block.group, { type: 'move', from: block.position, to });
       }
     });
-    // This also covers the records that made the other blocks obsolete.
+    // Before the purge, the journal must durably hold the new positions, and the records that made the uncopied blocks
+    // obsolete.
     await journal.seal();
     const [next] = blocks;
     await archive.purge(next === undefined ? end : next.position - 1);
     this.#cleaning = next === undefined ? null : this.#cleaning;
   }
 
-  /** Covers the oldest quarter of the archive. No group can begin to need a block in it, since new blocks come last. */
+  /**
+   * Lists the needed blocks in the oldest quarter of the archive, or in its oldest `checkpointBytes` if that is more.
+   * The list stays complete during the cleaning, because new blocks are only added at the end of the archive.
+   */
   async #planCleaning(): Promise<Cleaning> {
     const { archive, table, checkpointBytes } = this.#deps;
     const { lastPurged, positionCount } = archive;
@@ -299,8 +332,9 @@ export class Compactor {
 }
 
 /**
- * The newest extents, as long as each is at most twice as large as all that follows it. An entry is thus copied a
- * logarithmic number of times, and a group has a logarithmic number of extents that are not full.
+ * Selects the extents to merge with `tailBytes` of new entries. Going back from the newest extent, it takes each one
+ * that is at most twice as large as all newer data together, while the total fits into one extent. An entry is thus
+ * copied a logarithmic number of times, and a group has a logarithmic number of extents that are not full.
  */
 function extentsToMerge(extents: readonly Extent[], tailBytes: number): readonly Extent[] {
   let totalBytes = tailBytes;

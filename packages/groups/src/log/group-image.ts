@@ -1,4 +1,9 @@
-/** The shared log's in-memory state of one group, and the changes to it. */
+/**
+ * The shared log's in-memory state of one group, and the changes to it.
+ *
+ * Every change is first written to the shared log's *journal*. Entries and small snapshots are later copied to blocks
+ * in its *archive*.
+ */
 
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { CorruptionError } from 'zlayer-consensus';
@@ -29,31 +34,39 @@ export interface Extent extends BlockRef {
 export type SnapshotLocation =
   | { readonly type: 'journal'; readonly bytes: Uint8Array }
   | ({ readonly type: 'archive' } & BlockRef)
-  /** In a snapshot store of the group's own. */
+  /** The snapshot is too large for the shared log, and is in a separate snapshot store for this group. */
   | { readonly type: 'large'; readonly sizeBytes: number };
 
-/** The requirements that a release must meet to start a replica. */
+/**
+ * Describes what a replica replays when it starts, and thus what a release of the application must support to start it.
+ */
 export interface SavedState {
-  /** The log has no request of an older version. */
+  /** The oldest request version that the log may contain. */
   readonly version: number;
-  /** The snapshot covers all requests up to this index. Entries without requests may lie between the two. */
+  /**
+   * The index up to which the snapshot covers all requests. It may be past the snapshot's own index, if the entries in
+   * between hold no requests.
+   */
   readonly index: LogIndex;
 }
 
 /** The timers and effects of a replica that need an operator. */
 export interface StuckWork {
-  /** The number of dead letters of each effect that has some. */
+  /** For each effect that has dead letters (runs that have used up their attempts), their number. */
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
   readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
 }
 
-/** Everything about a group but its entries and its snapshot, which the head only locates. */
+/** The metadata of a group: everything except its entries and its snapshot, for which it holds the locations. */
 export interface GroupHead {
   instanceId: string;
   clusterId: string | null;
   hardState: HardState;
-  /** The number of the host's last loss that `hardState` accounts for. See `host-loss.ts`. */
+  /**
+   * A host numbers the occasions on which it may have lost writes. This is the last such number that `hardState`
+   * accounts for. See `host-loss.ts`.
+   */
   lossNumber: number;
   committed: LogId;
   lastPurged: LogId;
@@ -64,7 +77,7 @@ export interface GroupHead {
   verdict?: StateVerdict | undefined;
   stuckWork?: StuckWork | undefined;
   snapshot: SnapshotLocation | null;
-  /** In the order of their indexes, without gaps. `lastPurged` may lie within the first. */
+  /** The archived entries, in index order and without gaps. The first extent may begin with purged entries. */
   extents: readonly Extent[];
 }
 
@@ -81,7 +94,7 @@ export type GroupChange =
   | { readonly type: 'wake-time'; readonly wakeAtMs: number | null }
   | { readonly type: 'saved'; readonly saved: SavedState }
   | ({ readonly type: 'checksum' } & Readonly<Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>>)
-  /** The archive now has these entries. The extent replaces those that it covers. */
+  /** The archive now has these entries. The new extent replaces the older extents that it covers. */
   | { readonly type: 'extent'; readonly extent: Extent }
   /** A block has a new position in the archive. */
   | { readonly type: 'move'; readonly from: number; readonly to: number };
@@ -89,9 +102,15 @@ export type GroupChange =
 /** Mirrors a group's records in the journal. Writes and recovery update it through `apply`, so they cannot disagree. */
 export class GroupImage {
   readonly head: GroupHead;
-  /** The entries after the last extent. Only the journal has them, which is not read while the host runs. */
+  /**
+   * The entries after the last extent. They are kept in memory, because their only copy on disk is in the journal,
+   * which is read only at startup.
+   */
   readonly tail: EntryList = new EntryList();
-  /** These counters tell an operation that has waited for the archive whether its entries are still in the log. */
+  /**
+   * The numbers of truncations and of purges so far. An operation compares them before and after it waits for the
+   * archive, to detect that entries were removed meanwhile.
+   */
   truncationCount = 0;
   purgeCount = 0;
 
@@ -125,7 +144,10 @@ export class GroupImage {
     return this.head.extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, tailBytes);
   }
 
-  /** The checksum that a replay must reproduce; `null` if there is none, or no request before it is replayed. */
+  /**
+   * The checksum that the state must have after the log is replayed. It is `null` if no checksum is stored, or if the
+   * snapshot already covers all requests before the checksum.
+   */
   get replayChecksum(): StateChecksum | null {
     const { checksum, saved } = this.head;
     return checksum !== null && checksum.at.index > saved.index ? checksum : null;
@@ -253,7 +275,10 @@ export class GroupImage {
   }
 }
 
-/** True if the indexes from `first` to `last` come next after `previous`, which with `mayOverlap` may be among them. */
+/**
+ * True if the range from `first` to `last` extends a log that ends at `previous`, without a gap. With `mayOverlap`, the
+ * range may also begin at or before `previous`.
+ */
 export function continues(first: LogIndex, last: LogIndex, previous: LogIndex, mayOverlap: boolean): boolean {
   return last > previous && (first === previous + 1 || (mayOverlap && first <= previous));
 }

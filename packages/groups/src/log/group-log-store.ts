@@ -1,4 +1,7 @@
-/** The `LogStore` of one group in the shared log. */
+/**
+ * The `LogStore` of one group in the shared log. Writes go to the *journal*, which all groups of a host share. Older
+ * entries are read from the *archive*, in runs that are called *extents*.
+ */
 
 import type { LogId, LogIndex } from 'zlayer-consensus';
 import { StorageError } from 'zlayer-consensus';
@@ -16,17 +19,20 @@ import { EXTENT_BYTES } from './compactor.ts';
 import type { Extent } from './group-image.ts';
 import { type OpenGroup, readIfNeeded } from './open-group.ts';
 
-/** An entry must fit into an entry of the underlying stores, along with their headers. */
+/**
+ * The maximum size of an entry. It leaves room for headers, because the entry is nested in an entry of the journal or
+ * archive.
+ */
 const ENTRY_BYTES_MAX = MAX_RECORD_BYTES - 1024;
 
 export interface GroupLogStoreDeps {
   readonly isDurable: boolean;
-  /** Its writes to the shared log precede the entries. */
+  /** Called before each append. Anything that the callback writes to the shared log is stored before the entries. */
   readonly beforeAppend: (() => void) | undefined;
   readonly open: (options: LogStoreOpenOptions) => Promise<OpenGroup>;
   /** Closes the group's snapshot store, which must not outlive the log store. */
   readonly closeSnapshots: () => Promise<void>;
-  /** `undefined` if the underlying store cannot tell. */
+  /** Returns the free disk space. `undefined` if the underlying store cannot measure it. */
   readonly freeBytes: (() => Promise<number>) | undefined;
 }
 
@@ -39,11 +45,17 @@ export class GroupLogStore implements LogStore {
   readonly #deps: GroupLogStoreDeps;
   #opening: Promise<unknown> | null = null;
   #group: OpenGroup | null = null;
-  /** Not in the journal yet. It goes with the next write. */
+  /** The committed position that has not been added to the journal yet. It is added with the next write. */
   #committed: LogId | null = null;
-  /** Set while a write waits for the archive. Later calls wait for it, and so take effect in call order. */
+  /**
+   * The last write that is waiting for a read of the archive, or `null`. Later calls wait for this promise, so that
+   * they take effect in call order.
+   */
   #adding: Promise<void> | null = null;
-  /** The extents that were read last. A replica that wakes reads the same few entries several times. */
+  /**
+   * The entries of recently read extents. They are cached because a waking replica reads the same entries several
+   * times.
+   */
   readonly #cache = new Map<Extent, readonly Entry[]>();
   #failure: { readonly error: unknown } | null = null;
   #closing: Promise<void> | null = null;
@@ -91,7 +103,7 @@ export class GroupLogStore implements LogStore {
   async saveCommitted(committed: LogId): Promise<void> {
     this.#checkWritable(this.#opened('saveCommitted'), 'saveCommitted');
     if (this.#adding !== null) {
-      // It must not become durable before the writes that are waiting.
+      // The committed position must not become durable before the writes that are waiting.
       await this.#adding;
     }
     this.#committed = committed;
@@ -148,7 +160,7 @@ export class GroupLogStore implements LogStore {
     return this.#group?.image.sizeBytes ?? 0;
   }
 
-  /** Also closes the group's snapshot store, and makes the committed position durable. */
+  /** Closes this store and the group's snapshot store, and makes the committed position durable. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -158,7 +170,7 @@ export class GroupLogStore implements LogStore {
     const group = await this.#deps.open(options);
     this.#group = group;
     const { lastLogId, head } = group.image;
-    // Every start needs the last entry. If it is corrupt, the replica must not start.
+    // Reads the last entry, which every start needs, so that `open` fails if that entry is corrupt.
     await this.#read(group, lastLogId.index, lastLogId.index + 1, 0);
     const { hardState, committed, lastPurged } = head;
     return { identity: group.identity, hardState, committed, lastPurged, lastLogId, sizes: group.image.sizes() };
@@ -188,7 +200,8 @@ export class GroupLogStore implements LogStore {
       this.#addCommitted(group);
       return write(group);
     } catch (error) {
-      // Later writes would depend on this one. Other groups are not affected.
+      // All later writes of this group must fail too, because they would build on the failed write. Other groups are
+      // not affected.
       this.#failure = { error };
       throw error;
     }
@@ -234,7 +247,10 @@ export class GroupLogStore implements LogStore {
     return entries;
   }
 
-  /** Resolves with no entries if the extent was replaced meanwhile. */
+  /**
+   * Reads an extent from the archive, and caches it. Resolves with no entries if the extent was moved or removed during
+   * the read, so that the caller looks it up again.
+   */
   async #load(group: OpenGroup, extent: Extent): Promise<readonly Entry[]> {
     const entries = await readIfNeeded(group, extent.position, group.archive.readExtent(group.id, extent));
     if ([...this.#cache.keys(), extent].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > EXTENT_BYTES) {
@@ -267,7 +283,8 @@ export class GroupLogStore implements LogStore {
       await this.#deps.closeSnapshots();
     } finally {
       if (group !== null) {
-        // The shared log reports its own failure, and the caller of a failed write already has the error.
+        // An error of the flush is ignored. The shared log reports its own failure, and the caller of a failed write
+        // already has the error.
         await Promise.allSettled([this.#flush(group)]);
         this.#group = null;
         this.#cache.clear();
@@ -300,7 +317,7 @@ function checkAppend({ image }: OpenGroup, entries: readonly Entry[]): void {
   }
 }
 
-/** `previous` is the entry that has the index before `fromIndex`. */
+/** Removes the entries from `fromIndex` on. `previous` is the entry that contains the index `fromIndex - 1`. */
 function truncateAfter(group: OpenGroup, [previous]: readonly Entry[], fromIndex: LogIndex): void {
   if (previous === undefined || lastIndexOf(previous) >= fromIndex) {
     throw new StorageError(`cannot truncate from ${fromIndex}, within the entry at ${previous?.logId.index}`);

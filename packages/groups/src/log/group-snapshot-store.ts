@@ -1,6 +1,7 @@
 /**
- * The `SnapshotStore` of one group in the shared log. A snapshot is collected in memory and published as a record of the
- * journal. Once it exceeds `SMALL_SNAPSHOT_BYTES`, it continues in a store of the group's own.
+ * The `SnapshotStore` of one group in the shared log. A snapshot is collected in memory and published as a record of
+ * the shared log's journal. A snapshot that grows beyond `SMALL_SNAPSHOT_BYTES` is written to the *large store*
+ * instead, a separate snapshot store for this group.
  */
 import { CorruptionError, SnapshotError, StorageError } from 'zlayer-consensus';
 import type {
@@ -54,9 +55,9 @@ export class GroupSnapshotStore implements SnapshotStore {
   readonly #groupOf: () => OpenGroup | null;
   #group: OpenGroup | null = null;
   #options: StoreOptions = {};
-  /** Opened when it is first needed. */
+  /** The large store; `null` until it is first needed. */
   #large: SnapshotStore | null = null;
-  /** The snapshot that `open` has read, until the first `latest`, which restores it. */
+  /** The small snapshot that `open` has read. It is kept so that the first call of `latest` does not read it again. */
   #preloaded: SmallSnapshot | null = null;
   #unfinished: Unfinished | null = null;
   /** The only writer that may still write. */
@@ -152,7 +153,7 @@ export class GroupSnapshotStore implements SnapshotStore {
     return this.#opened('loadVerdict').image.head.verdict ?? null;
   }
 
-  /** Removes the large store if the latest snapshot is not in it. */
+  /** Closes the store. Also removes the large store, unless it holds the latest snapshot. */
   close(): Promise<void> {
     return this.#exclusive(async () => {
       const group = this.#group;
@@ -204,7 +205,7 @@ export class GroupSnapshotStore implements SnapshotStore {
 
   async #write(group: OpenGroup, unfinished: Unfinished, chunk: Uint8Array): Promise<void> {
     if (unfinished.large === null && unfinished.sizeBytes + chunk.length <= SMALL_SNAPSHOT_BYTES) {
-      // A copy, because the chunk may be a view that pins a much larger buffer.
+      // The chunk is copied, because it may be a view that pins a much larger buffer.
       unfinished.chunks.push(new Uint8Array(chunk));
       unfinished.sizeBytes += chunk.length;
       unfinished.checksum = crcOf([chunk], unfinished.checksum);
@@ -228,7 +229,8 @@ export class GroupSnapshotStore implements SnapshotStore {
     if (writer.offsetBytes === 0) {
       return writer;
     }
-    // The store has resumed the attempt of an earlier process, but this one began at the start.
+    // The large store has resumed a partial snapshot from an earlier process. The caller is writing from offset 0, so
+    // the partial snapshot is discarded.
     await writer.close({ keep: false });
     return await store.create(meta, codecId);
   }

@@ -1,4 +1,7 @@
-/** The index of the shared log: the current state of every group, kept equal to what a replay of the journal gives. */
+/**
+ * The in-memory index of the shared log: the current state of every group. It always equals the result of replaying the
+ * journal, to which every change is written. A group's *head* is its metadata (`GroupHead`).
+ */
 
 import { CorruptionError } from 'zlayer-consensus';
 import { decodeVerdict, isDisputed } from 'zlayer-consensus/toolkit';
@@ -8,8 +11,8 @@ import type { Journal } from './journal.ts';
 import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
 /**
- * A group that is closed and archived is *packed*: it is kept as its encoded head in a one-byte string, the smallest
- * form in which V8 stores bytes. Any other group has a `GroupImage`.
+ * A closed group whose data has all moved to the archive is *packed*: it is kept as its encoded head in a one-byte
+ * string, the smallest form in which V8 stores bytes. Any other group has a `GroupImage`.
  *
  * The methods that change a group add a record to the journal, but do not start a write.
  */
@@ -18,7 +21,7 @@ export class GroupTable {
   readonly #groups = new Map<GroupId, GroupImage | string>();
   readonly #unpacked = new Map<GroupId, GroupImage>();
   readonly #open = new Set<GroupId>();
-  /** During the replay: the groups with records whose head has not come yet. */
+  /** The groups for which the replay has found changes, but no head yet. */
   readonly #headless = new Set<GroupId>();
   readonly #disputed = new Set<GroupId>();
   readonly #stuckWork = new Map<GroupId, StuckWork>();
@@ -47,7 +50,7 @@ export class GroupTable {
     return this.#unpacked;
   }
 
-  /** The groups whose verdict `isDisputed`. */
+  /** The groups whose replica is fenced or part of a split, because the states of the replicas differ. */
   get disputed(): ReadonlySet<GroupId> {
     return this.#disputed;
   }
@@ -64,7 +67,7 @@ export class GroupTable {
     return this.#groups.has(group);
   }
 
-  /** For a packed group, the result is a copy. */
+  /** Returns the state of a group. For a packed group, the result is a copy that later changes do not update. */
   get(group: GroupId): GroupImage | undefined {
     const found = this.#groups.get(group);
     return typeof found === 'string' ? new GroupImage(decodeHead(Buffer.from(found, 'latin1'))) : found;
@@ -104,7 +107,10 @@ export class GroupTable {
     this.#remove(group);
   }
 
-  /** Writes all that is known about a group again, which makes its earlier records obsolete. Returns the size. */
+  /**
+   * Adds a group's head and unarchived entries to the journal again, which makes its earlier records obsolete. Returns
+   * the size of the head in bytes.
+   */
   restate(group: GroupId): number {
     const found = this.#groups.get(group);
     if (found === undefined) {
@@ -134,7 +140,8 @@ export class GroupTable {
     } else if (this.#groups.has(group)) {
       this.#apply(group, record);
     } else {
-      // The record was written during a checkpoint, before the group's turn. The head that follows includes it.
+      // The change is skipped. It was written during a checkpoint, which has purged the group's old head. The new head
+      // comes later in the journal, and includes the change.
       this.#headless.add(group);
     }
   }

@@ -1,9 +1,11 @@
 /**
- * Turns a loss mark of the journal into loss marks of groups (see `core/role/log-loss.ts`).
+ * Tracks which groups may have lost writes when the journal, which all groups of a host write to, may have lost some.
+ * Such a group gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
  *
- * If the journal may have lost acknowledged writes, any group may have lost entries, a term, a vote or a promise, even a
- * group of which no record is left. The journal's store never loses its own hard state, so that holds an upper bound of
- * the terms and promises of all groups. Whatever a group has lost lies within the bound at the time of the loss.
+ * After a loss, any group may lack entries, a term, a vote or a promise not to vote. A group may even have vanished
+ * from the journal entirely. However, the store under the journal never loses its own hard state. That hard state is
+ * therefore used to hold the *bound*: an upper limit on `term` and `promiseMs` of all groups. No lost value can exceed
+ * the bound.
  *
  * Losses are numbered. A group is *suspect* until its hard state is saved with the number of the last loss.
  */
@@ -16,16 +18,21 @@ import type { GroupHead, GroupId } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { encodeRecord, type HostRecord, type Loss } from './journal-format.ts';
 
-/** The bound of the terms is a multiple of this. Raising it costs a second write, which few elections should pay. */
+/**
+ * The bound's term is raised in steps of this size. Raising it costs an extra write, which most elections thus avoid.
+ */
 const TERM_STEP = 64;
 
 export class HostLoss {
   readonly #journal: Journal;
   readonly #nodeId: NodeId;
-  /** The hard state of the journal's store. */
+  /** The bound, as it is saved in the hard state of the journal's store. */
   #bound: HardState;
   #last: Loss = { number: 0, term: 0, promiseMs: 0, isConfirmed: false, isCleared: true };
-  /** Groups without a record that have lost nothing. A restart makes them suspect again, which is safe. */
+  /**
+   * The groups that are absent from the journal, and are confirmed to have lost nothing. The set is not stored: a
+   * restart makes these groups suspect again, which is safe.
+   */
   readonly #confirmedAbsent = new Set<GroupId>();
   #stamp = 0;
 
@@ -39,7 +46,7 @@ export class HostLoss {
     return this.#last;
   }
 
-  /** At least the term of every group. */
+  /** A term that no group on this host has exceeded. */
   get termBound(): number {
     return this.#bound.term;
   }
@@ -62,7 +69,10 @@ export class HostLoss {
     this.restate();
   }
 
-  /** Moves a loss mark from the store's hard state into a record, so that the next loss can be told from this one. */
+  /**
+   * Called at startup. If the journal's store has a loss mark, records a numbered loss and then clears the store's
+   * mark, so that a later loss can be detected separately.
+   */
   async recover(): Promise<void> {
     const { lostUpTo } = this.#bound;
     if (lostUpTo !== null) {
@@ -70,12 +80,12 @@ export class HostLoss {
       await this.#journal.sync();
       this.#setBound({ ...this.#bound, lostUpTo: null });
     }
-    // A store sets no loss mark in term 0.
+    // The bound's term must be at least 1, because a store in term 0 never sets a loss mark.
     this.cover({ term: 1, promiseMs: 0 });
     await this.#journal.sync();
   }
 
-  /** Adds a loss within the current bound to the journal, which makes every group suspect. */
+  /** Adds a new loss, with the current bound, to the journal. This makes every group suspect. */
   record(isConfirmed: boolean): void {
     const { term, promiseMs } = this.#bound;
     const last = this.#last;
@@ -98,14 +108,20 @@ export class HostLoss {
     }
   }
 
-  /** `head` is `undefined` for a group without a record. */
+  /**
+   * True if the group has not accounted for the last loss. `head` is `undefined` if the group is absent from the
+   * journal.
+   */
   isSuspect(group: GroupId, head: GroupHead | undefined): boolean {
     return head === undefined
       ? !this.#last.isCleared && !this.#confirmedAbsent.has(group)
       : head.lossNumber < this.#last.number;
   }
 
-  /** The hard state of a suspect group that assumes the worst: it voted, promised and appended up to the bound. */
+  /**
+   * Returns the hard state for a suspect group, with a loss mark. It assumes the worst: that the replica had reached
+   * the bound's term, and had voted, promised and appended entries in that term.
+   */
   assumeLost(hardState: HardState): HardState {
     const { term, promiseMs, isConfirmed } = this.#last;
     const raised = term > hardState.term ? { ...hardState, term, votedFor: null } : hardState;
@@ -113,7 +129,10 @@ export class HostLoss {
     return withLossMark(this.assumeVoted(promised), { isConfirmed });
   }
 
-  /** Prevents a second vote in the current term. Other replicas cannot tell whether a first one was lost. */
+  /**
+   * Returns a hard state in which the vote of the current term is used up. This prevents a second vote, because even
+   * the other replicas cannot tell whether this replica has lost a first vote.
+   */
   assumeVoted(hardState: HardState): HardState {
     return hardState.term === 0 ? hardState : { ...hardState, votedFor: hardState.votedFor ?? this.#nodeId };
   }

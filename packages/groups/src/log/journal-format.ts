@@ -1,6 +1,7 @@
 /**
- * The records of the journal, as described in `docs/internals/groups.md`. The payload of each entry of the
- * underlying store is a format version followed by records. That store provides the checksums.
+ * The format of the journal, the log to which all groups of a host write (see `docs/internals/groups.md`). The payload
+ * of each entry of the underlying store is a format version followed by records. That store provides the checksums. A
+ * record has this layout:
  *
  * ```text
  *    0  type : u8
@@ -47,12 +48,15 @@ export const RECORD_HEADER_BYTES = 13;
 export interface Loss {
   /** Counts the losses from 1; 0 if there never was one. */
   readonly number: number;
-  /** Upper bounds of the terms and promises of all groups at that time. */
+  /**
+   * `term` and `promiseMs` are upper bounds of the same fields in the hard states of all groups, at the time of the
+   * loss.
+   */
   readonly term: Term;
   readonly promiseMs: number;
   /** See `LossMark.isConfirmed`. */
   readonly isConfirmed: boolean;
-  /** True once the groups without any record are known to have lost nothing. */
+  /** True once the groups that are absent from the journal are known to have lost nothing. */
   readonly isCleared: boolean;
 }
 
@@ -100,10 +104,13 @@ const EXTENT_BYTES = 36;
 
 type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>;
 
-/** JSON has no raw line feed. */
+/** Separates the parts that `writeChecksum` joins. It cannot occur in their JSON, where line feeds are escaped. */
 const VERDICT_SEPARATOR = '\nverdict:';
 
-/** Written if a replica has stuck work but no verdict. Release 0.3.0 reads it as the verdict `trusted`. */
+/**
+ * The placeholder that `writeChecksum` writes for a missing `verdict` if `stuckWork` follows. Release 0.3.0 reads it as
+ * the verdict `trusted`.
+ */
 const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":false,"backup":null,"source":null}';
 
 export const stuckWorkSchema: Schema<StuckWork> = is.object<StuckWork>({
@@ -310,8 +317,9 @@ function readSaved(reader: ByteReader): SavedState {
 }
 
 /**
- * The verdict shares the field of the checksum, as JSON after the name of its method. That is the format of release 0.2.0,
- * which must be able to read the journal after a rollback. The stuck work follows as a third part, which 0.3.0 ignores.
+ * Writes the checksum of a replica's state. Two other values are appended to its `method` string as JSON: first
+ * `verdict` (the result of comparing the replicas' states), then `stuckWork`. This layout keeps the journal readable
+ * after a rollback: release 0.2.0 expects the verdict there, and 0.3.0 ignores what follows the verdict.
  */
 function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: ChecksumFields): void {
   const verdictJson = verdict === undefined ? stuckWork && NO_VERDICT : JSON.stringify(verdict);

@@ -1,4 +1,7 @@
-/** The journal: group commit of the records of all groups into one `LogStore`, which is read only at a start. */
+/**
+ * The journal: writes the records of all groups of a host to one `LogStore`, in shared batches. It is read only at
+ * startup.
+ */
 
 import type { LogIndex } from 'zlayer-consensus';
 import { CorruptionError, StorageError } from 'zlayer-consensus';
@@ -40,13 +43,13 @@ class Batch {
   /** The underlying store's new hard state, which is saved before the records. */
   hardState: HardState | null = null;
   readonly durable: PromiseWithResolvers<void> = Promise.withResolvers();
-  /** Resolves after `durable`, once the journal is within its limit. */
+  /** Resolves after `durable`, once the journal is within its size limit. */
   readonly acknowledged: PromiseWithResolvers<void> = Promise.withResolvers();
   isRequested = false;
 
   reject(error: unknown): void {
     for (const { promise, reject } of [this.durable, this.acknowledged]) {
-      // This promise may have no waiter. `onFailure` reports the error.
+      // Prevents an unhandled rejection if nothing awaits the promise. `onFailure` reports the error.
       promise.catch(() => undefined);
       reject(error);
     }
@@ -63,7 +66,7 @@ export class Journal {
   #next = new Batch();
   /** The batch that is being written, or else the one that was written last. */
   #previous = new Batch();
-  /** Durable batches that are not acknowledged yet. */
+  /** The durable batches whose acknowledgement is held back, because the journal exceeds its size limit. */
   readonly #held: Batch[] = [];
   #isWriting = false;
   #failure: { readonly error: unknown } | null = null;
@@ -109,7 +112,7 @@ export class Journal {
     this.#next.records.push(record);
   }
 
-  /** Saves the underlying store's hard state before the records of the next batch, without starting a write. */
+  /** Sets a hard state for the underlying store, to be saved before the records of the next batch. Starts no write. */
   setHardState(hardState: HardState): void {
     this.#next.hardState = hardState;
   }
@@ -119,14 +122,18 @@ export class Journal {
     return this.#request().durable.promise;
   }
 
-  /** Like `sync`, but also waits while the journal exceeds its limit. For the writes that make it grow. */
+  /**
+   * Like `sync`, but also waits while the journal exceeds its size limit. The groups' writes use it, so that they
+   * cannot outrun compaction.
+   */
   acknowledge(): Promise<void> {
     return this.#request().acknowledged.promise;
   }
 
   /**
-   * Like `sync`, and then writes an empty batch. A store discards its last write if that is corrupt, so this must come
-   * before the removal of anything that the records so far have made obsolete.
+   * Like `sync`, and then writes an empty batch. At a restart, a store discards its last write if that is corrupt. The
+   * empty batch ensures that this cannot remove real records. Call it before deleting data that those records have made
+   * obsolete.
    */
   async seal(): Promise<void> {
     await this.sync();
@@ -134,7 +141,9 @@ export class Journal {
     await this.#schedule().durable.promise;
   }
 
-  /** Every record that is added from now on comes after the mark. */
+  /**
+   * Returns the current end of the journal, for `purge`. Every record that is added from now on comes after the mark.
+   */
   mark(): JournalMark {
     return { index: this.#lastIndex, sizeBytes: this.#sizeBytes };
   }
@@ -144,7 +153,8 @@ export class Journal {
     await this.sync();
     await this.#deps.store.purge(logId(STORE_TERM, index));
     this.#sizeBytes -= sizeBytes;
-    // Without its purge record, the store would miss the segments that it has dropped.
+    // The purge must not be the store's last write, which a restart may discard. The store would then expect segment
+    // files that it has already removed.
     await this.seal();
   }
 
@@ -177,7 +187,10 @@ export class Journal {
     return isEmpty && this.#failure === null ? this.#previous : this.#schedule();
   }
 
-  /** The write waits for the end of the event loop's turn, so that it includes the records of all groups. */
+  /**
+   * Requests the write of the next batch, and returns that batch. The write waits for the end of the event loop's turn,
+   * so that it includes the records of all groups.
+   */
   #schedule(): Batch {
     const batch = this.#next;
     if (!batch.isRequested && !this.#isWriting) {

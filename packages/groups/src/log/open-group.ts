@@ -1,4 +1,4 @@
-/** The access to the shared log that the two stores of an awake replica have in common. */
+/** The interface through which the log store and the snapshot store of an awake replica use the host's shared log. */
 import { CorruptionError } from 'zlayer-consensus';
 import type { StoreIdentity } from 'zlayer-consensus/ports';
 import type { Archive } from './archive.ts';
@@ -6,10 +6,10 @@ import type { GroupChange, GroupId, GroupImage } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import type { LargeSnapshots } from './large-snapshots.ts';
 
-/** A group that one pair of stores has opened. */
+/** A group in the shared log, while its stores are open. */
 export interface OpenGroup {
   readonly id: GroupId;
-  /** Reflects every change as soon as it is made, before it is durable. */
+  /** The group's state in memory. It reflects every change as soon as it is made, before it is durable. */
   readonly image: GroupImage;
   /** The identity at the time the group was opened. */
   readonly identity: StoreIdentity;
@@ -26,8 +26,8 @@ export interface OpenGroup {
 }
 
 /**
- * Reads the block at `position`. Resolves with `null` if it is gone because the group no longer needs it there; the
- * caller then looks for the data again.
+ * Awaits `reading`, a read of the archive's block at `position`. Resolves with `null` if the read failed because
+ * compaction has meanwhile moved or dropped the block. The caller must then look up the data again.
  * @throws CorruptionError if the group needs the block, and it is missing or corrupt
  */
 export async function readIfNeeded<T>(group: OpenGroup, position: number, reading: Promise<T>): Promise<T | null> {

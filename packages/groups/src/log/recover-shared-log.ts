@@ -11,11 +11,15 @@ import { HostLoss } from './host-loss.ts';
 import { Journal } from './journal.ts';
 import type { LargeSnapshots } from './large-snapshots.ts';
 
-/** The unopened stores that a shared log is built on. It closes them when it is closed, or fails to open. */
+/**
+ * The unopened stores that a shared log is built on. The shared log closes them when it is closed, or fails to open.
+ */
 export interface SharedLogStores {
   /** The journal, to which every write of every group goes first. */
   readonly log: LogStore;
-  /** Holds entries and small snapshots, sorted by group, once the journal no longer does. */
+  /**
+   * The archive, to which entries and small snapshots move from the journal, in blocks that each belong to one group.
+   */
   readonly archive: LogStore;
   readonly largeSnapshots: LargeSnapshots;
   /** Where the states of replicas are saved before they are replaced. Absent on a host without a data directory. */
@@ -55,7 +59,7 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
   const common = { nodeId, storageTimeoutMs, onCleanupFailure, onFailure: lateFailure.resolve };
   const state = await options.log.open({ ...common, clusterName, newInstanceId });
   const { instanceId } = state.identity;
-  // The other name keeps the two stores from being mistaken for each other.
+  // The archive gets a different cluster name, so that opening fails if the two stores were swapped.
   const archiveName = `${clusterName} (archive)`;
   const archiveState = await options.archive.open({ ...common, clusterName: archiveName, newInstanceId: instanceId });
   checkPair(state, archiveState);
@@ -95,7 +99,10 @@ function checkPair(log: LogStoreState, archive: LogStoreState): void {
   }
 }
 
-/** An archive that has lost its end uses those positions again, so no group may still refer to them. */
+/**
+ * Marks as `LOST` the blocks that groups refer to, but that the archive no longer has. An archive that has lost its
+ * last writes reuses their positions, so an old reference could otherwise point to a different block.
+ */
 async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog, state: LogStoreState): Promise<void> {
   const lost = [...table.ids()].flatMap((group) =>
     (table.get(group)?.blocks() ?? [])
@@ -114,7 +121,7 @@ async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog,
   await journal.seal();
 }
 
-/** Completes the removals that a crash has interrupted. */
+/** Removes the large snapshots that no group refers to, which a crash may have left behind. */
 async function removeUnusedSnapshots(
   { journal, table }: RecoveredSharedLog,
   { largeSnapshots, onCleanupFailure }: SharedLogStores & SharedLogOptions,

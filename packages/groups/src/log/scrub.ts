@@ -6,9 +6,12 @@ import type { BlockRef, GroupId } from './group-image.ts';
 import { decodeSmallSnapshot } from './group-snapshot-store.ts';
 import type { GroupTable } from './group-table.ts';
 
-/** Resolves with false if a block that the group needs is missing or corrupt. */
+/**
+ * Reads a group's blocks from the archive. Resolves with false if a block that the group needs is missing or corrupt.
+ */
 export async function scrubBlocks(table: GroupTable, archive: Archive, group: GroupId): Promise<boolean> {
-  // Otherwise the block was moved or became obsolete during the read.
+  // A failed read counts only if the group still refers to the block. Compaction may have moved or dropped it during
+  // the read.
   const isNeeded = ({ position }: BlockRef): boolean =>
     (table.get(group)?.blocks() ?? []).some((block) => block.position === position);
   const { snapshot = null, extents = [] } = table.get(group)?.head ?? {};
