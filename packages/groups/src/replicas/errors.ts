@@ -14,7 +14,7 @@ declare module 'zlayer-consensus' {
 
 /** The group does not exist: it was never written to, or was deleted. The call had no effect. */
 export class NoGroupError extends ConsensusError {
-  /** For `httpStatus`. */
+  /** The HTTP status code that `httpStatus` returns for this error. */
   readonly status = 404;
 
   constructor(message: string) {
@@ -24,7 +24,7 @@ export class NoGroupError extends ConsensusError {
 
 /** This host has no working replica of the group, and the call had no effect. */
 export class NoReplicaError extends ConsensusError {
-  /** The other hosts that have a replica, if they are known. */
+  /** The addresses of the other hosts that have a replica, if they are known. */
   readonly addresses: readonly string[];
 
   constructor(message: string, addresses: readonly string[] = [], cause?: unknown) {

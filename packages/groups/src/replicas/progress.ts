@@ -1,4 +1,6 @@
-/** Tells the hosts that watch a group how far its replica on this host has come. It never wakes a replica. */
+/**
+ * Reports the log positions of this host's replicas to the hosts that watch their groups. No replica is woken for that.
+ */
 
 import type { LogIndex } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -8,21 +10,30 @@ import { bodyOf, type RemoteMethod } from './remote-method.ts';
 import type { Replicas } from './replicas.ts';
 import type { ReplicaId } from './shared-network.ts';
 
-/** The number of groups that one host can watch. Each poll names all of those that have a replica on the other host. */
+/**
+ * The maximum number of groups that one host can watch. It also limits a poll, which lists every watched group that has
+ * a replica on the polled host.
+ */
 export const WATCHED_GROUPS_MAX = 10_000;
 
 export interface Progress {
   /** The applied index of a replica that is awake; otherwise the end of its log, which may not be committed. */
   readonly index: LogIndex;
-  /** No applied entry after this one has changed the state. `null` while the replica hibernates. */
+  /** An index after which no applied entry has changed the state. `null` while the replica hibernates. */
   readonly changedIndex: LogIndex | null;
-  /** Tells apart two logs, or two states, that end at the same index. Empty for a state that only entries have changed. */
+  /**
+   * A value that reveals changes that `index` does not show. For a hibernating replica, it is the last LogId. For an
+   * awake replica, it is empty unless the state was replaced or is fenced (no longer trusted).
+   */
   readonly mark: string;
-  /** False if the replica may lack a write that its group has acknowledged, without `index` ever showing that. */
+  /**
+   * False if the group could acknowledge a write that `index` never reflects, for example because the replica has no
+   * leader or has lost data.
+   */
   readonly isReliable: boolean;
 }
 
-/** A replica, and the `textOf` the progress that the caller knows, or `null`. */
+/** Names a replica to poll. `known` is `textOf(progress)` for the last progress that the caller has seen, or `null`. */
 export type ProgressQuery = ReplicaId & { readonly known: string | null };
 
 const progressQueries: Schema<readonly ProgressQuery[]> = is.array(
@@ -55,7 +66,7 @@ export class ProgressService {
   readonly #node: NodeHandle;
   readonly #log: SharedLog;
   readonly #replicas: Replicas;
-  /** Each pending poll, as a function that is called with every group that wakes or stops. */
+  /** One listener for each pending poll. It is called with the ID of every group whose replica starts or stops. */
   readonly #polls = new Set<(group: GroupId) => void>();
 
   constructor(node: NodeHandle, log: SharedLog, replicas: Replicas) {
@@ -64,7 +75,7 @@ export class ProgressService {
     this.#replicas = replicas;
   }
 
-  /** Call it when a replica has started or stopped. */
+  /** Ends the pending polls that include the group. Call it when the group's replica has started or stopped. */
   onReplicaChange(group: GroupId): void {
     for (const poll of this.#polls) {
       poll(group);
@@ -101,9 +112,9 @@ export class ProgressService {
       return {
         index: appliedLogId.index,
         changedIndex,
-        // A result from before the replica was fenced may have been wrong.
+        // Fencing changes the mark, so that watchers read again: earlier results from this replica may have been wrong.
         mark: replacementCount === 0 && !replica.isFenced ? '' : `${replacementCount} ${replica.isFenced}`,
-        // Without a leader, it does not learn which of its entries are committed.
+        // Without a leader, a replica does not learn which of its entries are committed.
         isReliable: (replica.hasLeader || isHibernating) && replica.isVoter && !replica.isFenced,
       };
     }

@@ -1,4 +1,4 @@
-/** An awake replica of a group: an ordinary node on views of its host's log and network. */
+/** An awake replica of a group: an ordinary Raft node that shares its host's log and network with other replicas. */
 
 import type { BasicNode, ConsensusNode, LogIndex, NodeId } from 'zlayer-consensus';
 import { BusyError, NotLeaderError } from 'zlayer-consensus';
@@ -16,7 +16,10 @@ const CLIENT_ID = clientId(0);
 /** The time constant of the moving average of a replica's calls. */
 const RATE_WINDOW_MS = 10_000;
 
-/** Returns a replica's entry in the membership of its group. It depends on nothing that may differ between hosts. */
+/**
+ * Returns a replica's entry in the membership of its group. The address is a placeholder, so that all hosts compute the
+ * same entry.
+ */
 export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
   return { addr: `host-${host}`, instanceId: String(generation), metadata: null };
 }
@@ -35,25 +38,28 @@ export interface KindInstance<View = unknown> extends AppInstance<View, unknown>
 export class Replica implements ReplicaId {
   readonly group: GroupId;
   readonly generation: LogIndex;
-  /** With the members that the kind of the group has added. */
+  /** The replica's node, including the methods that the group's kind has attached to it. */
   readonly node: ConsensusNode<unknown, unknown>;
   readonly handle: ReplicaHandle;
   readonly copyState: KindInstance['copyState'];
   readonly comparison: StateComparison;
   /** True if the state was above its `maxBytes` when it was last measured. */
   readonly isFull: () => boolean;
-  /** The applied index at which the replica last tried to save its state because it had no leader. */
+  /** The applied index at which the replica last tried to build a snapshot before stopping for lack of a leader. */
   saveAttemptIndex: LogIndex = 0;
-  /** The wake time that was last written to the shared log. */
+  /** The time at which the group must be woken for its timers, as last written to the shared log. */
   wakeAtMs: number | null = null;
   /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
   lastUsedMs: number;
-  /** When a leader last sent a message; `null` while the replica has neither received a message nor campaigned. */
+  /**
+   * When a leader last sent a message, or else when the replica began to expect one. `null` while the replica has
+   * neither received a message nor campaigned.
+   */
   lastContactMs: number | null = null;
   #userCount = 0;
   /** How the replica has been used since it woke. */
   #use: 'nothing' | 'maintenance' | 'calls' = 'nothing';
-  /** The number of calls, each weighted by its age at `#countedMs`. */
+  /** An exponentially decaying count of the calls, as of the time `#countedMs`. */
   #recentCalls = 0;
   #countedMs = 0;
 
@@ -93,12 +99,12 @@ export class Replica implements ReplicaId {
     return isVotingStore(membership.membership, nodeId, String(this.generation));
   }
 
-  /** True if its state has differed from the majority's, so that it serves no calls. */
+  /** True if the replica serves no calls, because its state has differed from the majority's or is being replaced. */
   get isFenced(): boolean {
     return !mayServe(this.handle.verdict);
   }
 
-  /** True if the log contains the group's seal, which may not be committed yet. */
+  /** True if the log contains the entry that closes the group for its deletion (see `seal`), committed or not. */
   get isSealed(): boolean {
     for (const { metadata } of this.handle.status.membership.membership.nodes.values()) {
       if (metadata !== null && Object(metadata).isSealed === true) {
@@ -118,7 +124,7 @@ export class Replica implements ReplicaId {
     this.onCall(isMaintenance);
   }
 
-  /** Delays the hibernation of the group. */
+  /** Records a call, which delays the hibernation of the group. */
   onCall(isMaintenance = false): void {
     this.#use = isMaintenance && this.#use !== 'calls' ? 'maintenance' : 'calls';
     this.lastUsedMs = this.handle.env.clock.nowMs();
@@ -126,7 +132,10 @@ export class Replica implements ReplicaId {
     this.#countedMs = this.lastUsedMs;
   }
 
-  /** Records a heartbeat or an append. A leader that stays awake long after any maintenance probably has callers. */
+  /**
+   * Records a heartbeat or an append. If the leader is still sending these long after this replica was last used, it
+   * probably has callers of its own, so the group counts as used by calls.
+   */
   onLeaderMessage(): void {
     const { clock, config } = this.handle.env;
     this.lastContactMs = clock.nowMs();
@@ -142,7 +151,8 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * The leader calls this before it appends a request. A read must call it after it has read the state.
+   * Throws if the group is being deleted. The leader calls this before it appends a request. A read must call it after
+   * it has read the state.
    * @throws BusyError (`deletion`)
    */
   assertNotSealed(): void {
@@ -152,8 +162,8 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * Waits for at most one election timeout until a leader is known. Another replica may then be the better choice: this
-   * one may be partitioned, or may not know that it was removed.
+   * Waits for at most one election timeout until a leader is known. After that, the caller should try another replica,
+   * because this replica may be partitioned, or may not know that it was removed.
    * @throws NotLeaderError
    */
   async waitForLeader({ signal, timeoutMs }: TimeLimit): Promise<void> {
@@ -165,8 +175,9 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * Waits until the replica runs the active version of its kind. The wait is limited, because reads must continue while
-   * the leader cannot append the activation. A leader that knows of the version rejects writes until then.
+   * Waits until the replica runs the active request version of its kind. After a limited time it returns anyway, so
+   * that reads continue even if the leader cannot append the entry that activates the version. Writes do not depend on
+   * this wait: a leader that knows of the new version rejects them until it is activated.
    * @throws ConsensusError (`MIGRATION_FAILED`)
    */
   async waitForVersion({ signal, timeoutMs }: TimeLimit): Promise<void> {
@@ -180,8 +191,8 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * Waits like `waitForLeader`.
-   * @throws NotLeaderError, with the leader if there is one, unless it is this replica
+   * Waits like `waitForLeader`, and checks that this replica is the leader.
+   * @throws NotLeaderError, which names the leader if one is known
    */
   async requireLeader(limit: TimeLimit): Promise<void> {
     await this.waitForLeader(limit);
@@ -199,7 +210,7 @@ export class Replica implements ReplicaId {
     const { handle } = this;
     const deadline = this.#deadline(limit);
     await this.requireLeader(limit);
-    // A new leader can change the membership only after it has committed an entry.
+    // The read waits until the leader has committed an entry of its term, which a membership change requires.
     await this.node.ensureLinearizable(deadline.rest);
     const { nodes } = handle.status.membership.membership;
     const sealed = [...nodes].map(([id, node]): [NodeId, BasicNode] => [

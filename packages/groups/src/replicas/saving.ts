@@ -1,4 +1,9 @@
-/** What a replica saves before it hibernates, stops or is erased, and when its version has changed. */
+/**
+ * Decides what a replica saves before it hibernates, stops or is erased, and when its request version has changed.
+ *
+ * A state is *disputed* if it was found to differ from that of other replicas. A *split* is a dispute in which no
+ * majority agrees.
+ */
 
 import { CorruptionError } from 'zlayer-consensus';
 import type { Environment } from 'zlayer-consensus/extension';
@@ -6,25 +11,31 @@ import type { SnapshotReader } from 'zlayer-consensus/ports';
 import { isDisputed, mayOverwrite, recordOf, standingOf, type Verdict } from 'zlayer-consensus/toolkit';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
 
-/** Bounds the entries that a wake replays, and those that each group retains before its snapshot. */
+/**
+ * A replica that hibernates builds a snapshot if more entries than this follow its last snapshot, which bounds the
+ * replay when it wakes. It is also the most entries that a group retains before its snapshot.
+ */
 export const HIBERNATED_ENTRIES_MAX = 64;
 
-/** A group whose log is larger replaces all of it with a snapshot when it hibernates. */
+/** A replica whose log exceeds this size replaces the whole log with a snapshot when it hibernates. */
 const HIBERNATED_LOG_BYTES_MAX = 32 * 1024;
 
-/** `no-leader`: the replica is about to stop, because its group has no leader. `version`: it may have a new version. */
+/**
+ * The reason for saving. `no-leader` means that the replica is about to stop, because its group has no leader.
+ * `version` means that its request version may have changed.
+ */
 export type Occasion = 'hibernation' | 'no-leader' | 'version' | 'erasure';
 
 /** What is known of a replica. */
 export interface SaveFacts {
   readonly verdict: Verdict;
   readonly logBytes: number;
-  /** `null` unless the replica is awake. */
+  /** The facts that only a running replica has; `null` unless the replica is awake. */
   readonly awake: {
     readonly entriesSinceSnapshot: number;
     readonly hasChecksum: boolean;
     readonly hasUnsavedRequests: boolean;
-    /** True if it has already tried to save those requests for lack of a leader. */
+    /** True if the replica has already tried to save its unsaved requests on the occasion `no-leader`. */
     readonly hasTriedToSave: boolean;
     /** True if its request version is newer than the one that the shared log has recorded. */
     readonly hasNewVersion: boolean;
@@ -44,7 +55,8 @@ const NOTHING: SavePlan = { snapshot: false, purge: false, backup: false };
 export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Occasion): SavePlan {
   switch (occasion) {
     case 'erasure':
-      // A disputed state may be the only correct one. With a current snapshot, its restore applies no request again.
+      // A disputed state is backed up, because it may be the only correct one. A snapshot is built first, so that
+      // restoring the backup does not have to apply requests again.
       return { ...NOTHING, snapshot: awake !== null && isDisputed(verdict), backup: !mayOverwrite(verdict, null) };
     case 'hibernation': {
       if (awake === null) {
@@ -55,20 +67,25 @@ export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Oc
       return {
         ...NOTHING,
         snapshot: isLong || isLarge || isDisputed(verdict) || awake.hasUnsavedRequests,
-        // A replica that is away then receives the state, and applies no old request with new code. During a split it must
-        // compute its own, because a copy cannot complete a majority.
+        // After a purge, a replica that was down catches up from the snapshot, instead of applying old requests with
+        // code that may be newer. During a split, a small log is kept so that such a replica computes its own state,
+        // because a copied state does not count toward a majority.
         purge: isLarge || (awake.hasChecksum && standingOf(verdict) !== 'split'),
       };
     }
     case 'no-leader':
       return { ...NOTHING, snapshot: awake?.hasUnsavedRequests === true && !awake.hasTriedToSave };
     case 'version':
-      // The entries must go too: a new replica would receive them, and its release may no longer have their version.
+      // The old entries are purged, because a new replica would receive them, and its release may no longer support
+      // their version.
       return awake?.hasNewVersion === true ? { ...NOTHING, snapshot: true, purge: true } : NOTHING;
   }
 }
 
-/** Passes the snapshot of a stopped replica, and its encoded entries after that, to `save`. A corrupt one is skipped. */
+/**
+ * Calls `save` with the snapshot of a stopped replica and the encoded entries that follow it. If the replica is
+ * corrupt, it only logs an error.
+ */
 export async function saveStoredReplica(
   { nodeId, config, logger }: Environment,
   log: SharedLog,

@@ -1,20 +1,27 @@
 /**
- * Runs the steps of all replicas of a host in one iteration of the event loop, so that their writes share one disk
- * flush and their messages one write to each peer.
+ * A *step* is the processing of one replica's pending inputs. This class runs the steps of all replicas of a host in
+ * one iteration of the event loop, so that their writes share one disk flush and their messages share one write to each
+ * peer.
  *
- * Steps run in the order in which they were requested, and a group that needs another one joins the end of the queue.
+ * Steps run in the order in which they were requested, and a group that needs another step joins the end of the queue.
  * A busy group therefore delays the others by one step, however many inputs it has.
  */
 
 import type { Clock, Timers } from 'zlayer-consensus/ports';
 
-/** After this long the remaining steps wait for the next iteration, so that sockets are read and writes are flushed. */
+/**
+ * The time budget for one iteration of the event loop. Once it is used up, the remaining steps wait for the next
+ * iteration, so that sockets are read and writes are flushed.
+ */
 const TURN_MS = 10;
 
 export class SharedTurn {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #timers: Pick<Timers, 'scheduleImmediate'>;
-  /** A group has at most one step and one due deadline here. */
+  /**
+   * The callbacks that wait to run. Each group has at most two here: one for a step, and one for a deadline that is
+   * due.
+   */
   readonly #queue: (() => void)[] = [];
   #isScheduled = false;
 

@@ -1,5 +1,6 @@
 /**
- * The life of each replica on a host. A replica that hibernates, or does not exist, has no slot.
+ * Tracks the lifecycle of the replicas on a host. A *slot* holds the lifecycle state of one replica, and its queue of
+ * operations that must not overlap. A replica that hibernates, or does not exist, has no slot.
  *
  * ```text
  *   from                         transition    to
@@ -25,17 +26,19 @@ export interface ReplicaFailure {
 }
 
 export type Life =
-  /** An earlier failure counts until the start has succeeded. */
+  /** `failure` is the replica's last failure, which is still reported until the start has succeeded. */
   | { readonly type: 'starting'; readonly started: Promise<Replica>; readonly failure: ReplicaFailure | null }
   | { readonly type: 'awake'; readonly replica: Replica }
   /** The replica serves nothing, and is being stopped, erased or restored. */
   | { readonly type: 'stopping' }
-  /** Its last start has failed, or has ended in a fatal error. */
+  /** The replica has failed to start, or has stopped with a fatal error. */
   | { readonly type: 'failed'; readonly failure: ReplicaFailure };
 
 interface Slot {
   life: Life;
-  /** The end of the group's queue of exclusive work; `null` if that is empty. It never rejects. */
+  /**
+   * Resolves when the last operation that `exclusive` has queued ends; `null` if the queue is empty. It never rejects.
+   */
   work: Promise<unknown> | null;
 }
 
@@ -43,7 +46,7 @@ const STOPPING: Life = { type: 'stopping' };
 
 export class Slots {
   readonly #slots = new Map<GroupId, Slot>();
-  /** Two indexes of the slots, which only `#enter` changes. */
+  /** `#awake` and `#starting` index the slots by their state. Only `#enter` changes them. */
   readonly #awake = new Map<GroupId, Replica>();
   readonly #starting = new Set<GroupId>();
 
@@ -69,13 +72,16 @@ export class Slots {
     return life?.type === 'failed' || life?.type === 'starting' ? life.failure : null;
   }
 
-  /** False if the group has no slot, or has failed and is left alone. */
+  /** True if the replica is starting, awake or stopping, or if an operation on it is queued. */
   isActive(group: GroupId): boolean {
     const slot = this.#slots.get(group);
     return slot !== undefined && (slot.life.type !== 'failed' || slot.work !== null);
   }
 
-  /** Records a start, which must call `awaken` if it succeeds. Returns the promise that other callers share. */
+  /**
+   * Records that a replica is starting. The code behind `starting` must call `awaken` if it succeeds. Returns a promise
+   * for all callers that wait for this start.
+   */
   start(group: GroupId, starting: Promise<Replica>): Promise<Replica> {
     this.#require(group, 'start', [null, 'stopping', 'failed']);
     const started = starting.finally(() => {
@@ -93,7 +99,10 @@ export class Slots {
     this.#enter(replica.group, { type: 'awake', replica });
   }
 
-  /** The replica has begun to stop. No other work on its group begins until `close` has ended. */
+  /**
+   * Records that the replica has begun to stop, and queues `close`. No other work on its group begins until `close` has
+   * ended.
+   */
   stop(group: GroupId, close: () => Promise<void>): void {
     this.#require(group, 'stop', ['awake']);
     void this.exclusive(group, close);

@@ -1,15 +1,19 @@
 /**
- * The timers of all replicas of a host, on one real timer. Deadlines are rounded up to slots, so the process wakes once
- * for many groups, and their heartbeats share one write to each peer.
+ * The timers of all replicas of a host, on one real timer. Deadlines are rounded up, and timers with the same rounded
+ * deadline share a *slot*, so the process wakes once for many groups, and their heartbeats share one write to each
+ * peer.
  */
 
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
 import { callAll } from 'zlayer-consensus/toolkit';
 
-/** A timer is late by at most this share of its delay, or by 1 ms. */
+/** Rounding delays a timer by at most this share of its delay, or by 1 ms if that is more. */
 const LATENESS_SHARE = 1 / 8;
 
-/** The width of the slots for long delays. Widths are powers of two, so that slots of different widths coincide. */
+/**
+ * The coarsest step to which deadlines are rounded. All steps are powers of two, so that timers with different steps
+ * can still share a slot.
+ */
 const SLOT_MAX_MS = 16;
 
 /** A timer never fires early. Timers of the same slot fire in the order in which they were set. */
@@ -81,7 +85,10 @@ export class TimerWheel implements Timers {
     }
   };
 
-  /** A real timer that is set too early is left in place, unless no timer is left: it would keep the process alive. */
+  /**
+   * Sets the real timer for the earliest slot. A real timer that would fire earlier is left in place. If no slot is
+   * left, the real timer is cancelled, so that it does not keep the process alive.
+   */
   #arm(): void {
     const next = this.#slots.at(-1);
     if (next !== undefined && next.dueMs >= this.#armedMs) {
@@ -109,7 +116,7 @@ interface Slot {
 
 class WheelTimer implements TimerHandle {
   readonly #slot: Slot;
-  /** `null` once the timer is cancelled, because its owner may keep the handle. */
+  /** The callback. `cancel` clears it, so that it can be garbage-collected even if the caller keeps this handle. */
   #callback: (() => void) | null;
 
   constructor(slot: Slot, callback: () => void) {

@@ -1,17 +1,24 @@
-/** The times at which hibernating groups must be woken, for their timers. The shared log stores them. */
+/**
+ * The times at which hibernating groups must be woken, for their timers. This is an index in memory; the durable copy
+ * is in the shared log.
+ */
 
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
 
 export class WakeTimes {
   readonly #atMs = new Map<GroupId, number>();
-  /** The groups that `collectDue` has moved out of `#atMs`, in that order. */
+  /**
+   * The groups whose wake time has passed, in the order in which `collectDue` found them. They are no longer in
+   * `#atMs`.
+   */
   readonly #due = new Set<GroupId>();
-  /** No time is earlier than this, so that most calls of `collectDue` need no scan. */
+  /** A lower bound of the times in `#atMs`, which lets most calls of `collectDue` return without a scan. */
   #earliestMs = Number.POSITIVE_INFINITY;
 
   constructor(log: SharedLog) {
     for (const group of log.groups()) {
-      // This process may run a release that lets blocked work continue.
+      // A group whose timers or effects were blocked is woken at once, because the host may have restarted with a
+      // release that unblocks them.
       this.set(group, log.stuckWork.get(group)?.blockedBy ? 0 : (log.summary(group)?.wakeAtMs ?? null));
     }
   }
@@ -30,7 +37,7 @@ export class WakeTimes {
     return this.#due.size > 0;
   }
 
-  /** Marks the groups as due whose time is `wallMs` or earlier. */
+  /** Marks every group whose wake time is `wallMs` or earlier as due. */
   collectDue(wallMs: number): void {
     if (wallMs < this.#earliestMs) {
       return;
