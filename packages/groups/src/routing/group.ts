@@ -52,8 +52,8 @@ export type GroupQuery<Query> = Query extends { readonly watch: (...args: infer 
   : Query;
 
 /**
- * The result of `host.group`. That of an application also has `timers`, `effects` and `deadLetters`. Like `read`, their
- * methods work only on a host that has a replica, and never create the group.
+ * The result of `host.group`. If the kind is an application from `define`, the group also has `timers`, `effects` and
+ * `deadLetters`. Like `read`, their methods work only on a host that has a replica, and never create the group.
  */
 export type Group<Of extends Kind> = GroupReader<Of extends Kind<infer View> ? View : never> &
   CallsOf<Of> &
@@ -69,10 +69,13 @@ export interface GroupHandleDeps {
 /** @internal */
 export const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
-/** The header of a request counts towards `maxRequestBytes`. */
+/** The size of the header that is added to each request, and counts towards `maxRequestBytes`. */
 const HEADER_BYTES = wrapPlain(new Uint8Array(0)).byteLength;
 
-/** Holds only the name, so it stays valid when its group hibernates, moves or is deleted. @internal */
+/**
+ * Implements `Group`. It refers to the group only by name, so it stays valid when the group hibernates, moves or is
+ * deleted. @internal
+ */
 export class GroupHandle implements GroupReader<unknown> {
   readonly kind: string;
   readonly key: string;
@@ -119,7 +122,8 @@ export class GroupHandle implements GroupReader<unknown> {
     const { node, router, codec } = this.#deps;
     const { clock, config } = node.env;
     const deadline = new Deadline(clock, options, config.proposeTimeoutMs);
-    // Encoded at once, because the caller may modify the request, and an invalid one must not create the group.
+    // The request is encoded before anything is awaited, because the caller may modify it. A request that cannot be
+    // encoded thus also fails before the group is created.
     const bytes = codec.encodeRequest(request);
     const sizeBytes = HEADER_BYTES + bytes.byteLength;
     if (sizeBytes > config.maxRequestBytes) {
@@ -148,7 +152,8 @@ export class GroupHandle implements GroupReader<unknown> {
     const deadline = this.#readDeadline(options);
     const { consistency = 'linearizable', maxAgeMs } = options;
     const payload = codec.encodeRequest(query);
-    // Errors of the application look the same as they would from another host.
+    // Wraps an error of the application's query function, so that it looks the same as if another host had run the
+    // query.
     const asRemote = (error: unknown): never => {
       const isOwn = ConsensusError.is(error) || deadline.signal?.aborted === true;
       throw isOwn ? error : new InvalidRequestError(thrownOf(error));
@@ -186,7 +191,11 @@ export class GroupHandle implements GroupReader<unknown> {
     );
   }
 
-  /** Changes are routed like reads, so that they create no group. The router repeats no call that may have had an effect. */
+  /**
+   * Runs a method of `timers`, `effects` or `deadLetters` on the local replica. Even methods that write are routed as
+   * reads, so that they never create the group. This is safe because the router does not retry them after an error with
+   * an unknown outcome.
+   */
   async #operate<T>(
     options: ReadOptions = {},
     call: (api: OperatorApi, options: CallOptions) => Promise<T>,
@@ -214,7 +223,10 @@ export function accessOf({ consistency, maxAgeMs }: { consistency?: unknown; max
   return consistency === 'stale' && maxAgeMs === undefined ? 'stale-read' : 'read';
 }
 
-/** A read that has seen the seal may have begun after the deletion was acknowledged, so its outcome is discarded. */
+/**
+ * Fails a read if the group turns out to be sealed, which is the step that closes it for deletion. Such a read may have
+ * begun after the deletion was acknowledged, and so must not return data.
+ */
 function unlessSealed<T>(replica: Replica, reading: Promise<T>): Promise<T> {
   return reading.finally(() => replica.assertNotSealed());
 }
