@@ -192,3 +192,26 @@ test('denies a wait for a lock whose key is not a string, without converting it 
   await assert.rejects(orders.client.call({ type: 'when-first', prefix: 'orders/', key: { length: 5 } }), DENIED);
   assert.equal(authorizeKeys.mock.callCount(), 0);
 });
+
+for (const [checker, hooks, code] of [
+  ['authorizeKeys', {}, 'PERMISSION_DENIED'],
+  ['a leader without authorizeKeys', { authorizeKeys: undefined }, 'INVALID_REQUEST'],
+] as const) {
+  test(`${checker} refuses unknown fields of operations, and holes in arrays`, async (t) => {
+    const { node, orders } = await start(t, hooks);
+    const revision = await node.put('payroll/1', 'private');
+    const own = { type: 'put', key: Buffer.from('orders/1'), value: Buffer.from('new') } as const;
+    const disguised = { ...own, steps: [{ ...own, key: Buffer.from('payroll/1') }] };
+    const transaction = { type: 'transaction', ...NO_BRANCHES, success: [disguised] } as const;
+    const requests: readonly Request[] = [
+      transaction,
+      { type: 'transaction', ...NO_BRANCHES, failure: [transaction] },
+      { type: 'batch', requests: [own, { type: 'renew', leases: new Array(1) }] },
+    ];
+    for (const request of requests) {
+      await assert.rejects(orders.client.propose(request), { code });
+    }
+    assert.equal((await node.list('')).revision, revision);
+    await orders.lock('orders/lock', {}, (lock) => orders.delete('orders/', { prefix: true, lock }));
+  });
+}

@@ -387,3 +387,8 @@ test('rejects an import that would bring back the keys of an unfinished deletion
   assert.equal(apply({ type: 'import', revision: 4, keys: [] }).type, 'rejected');
   assert.deepEqual(apply(range('a', 'c')), { type: 'range', revision: 4, keyValues: [], count: null, hasMore: false });
 });
+
+test('an entry of release 0.6.0 whose operation has the field steps keeps its effect', () => {
+  const operation = { ...range('a'), steps: [put('b', '1')] };
+  assert.deepEqual(shown(stateAfter(transaction([operation])).apply(range('b'))), ['b=1']);
+});
