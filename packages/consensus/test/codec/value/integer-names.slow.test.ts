@@ -3,6 +3,8 @@ import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { ValueCodec } from '../../../src/codec/value/msgpack-codec.ts';
+import { ValueReader } from '../../../src/codec/value/value-reader.ts';
+import { openMap, put, restore, take } from '../../adapters/storage/memory/mem-state-support.ts';
 
 const codec = new ValueCodec('value');
 
@@ -37,4 +39,27 @@ test('objects with sparse integer names take less than 100 times their bytes', (
     const factor = (usedBytes() - beforeBytes) / copies.length / bytes.byteLength;
     assert.ok(factor < 100, `${JSON.stringify(object)} takes ${factor} times its bytes`);
   }
+});
+
+// Deleting a field can make V8 convert the whole object, so the deletions determine the time that decoding takes.
+test('a large object with sparse integer names causes at most 512 deletions, also in a snapshot', async (t) => {
+  const [object] = objectsWith(Array.from({ length: 1000 }, (_, index) => 7000 + index));
+  const large = Object.fromEntries(Object.keys(Object(object)).map((name) => [name, 'x'.repeat(1000)]));
+  const machine = await openMap();
+  await machine.apply([put(1, 'key', large)]);
+  const { snapshot, chunks } = await take(machine);
+  const deleteProperty = t.mock.fn(Reflect.deleteProperty);
+  const setField = Reflect.get(ValueReader.prototype, 'setField');
+  t.mock.method(
+    Object(ValueReader.prototype),
+    'setField',
+    function (this: unknown, target: object, ...rest: unknown[]) {
+      Reflect.apply(setField, this, [new Proxy(target, { deleteProperty }), ...rest]);
+    },
+  );
+  assert.deepEqual(codec.decode(codec.encode(object)), object);
+  assert.equal(deleteProperty.mock.callCount(), 512);
+  deleteProperty.mock.resetCalls();
+  await restore(machine, snapshot, chunks);
+  assert.equal(deleteProperty.mock.callCount(), 512);
 });
