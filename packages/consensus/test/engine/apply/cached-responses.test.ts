@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SeededRandom } from '../../../../testing/src/seeded-random.ts';
-import { ResponseWindow } from '../../../src/engine/apply/session-responses.ts';
+import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
+import { EncodedResponse } from '../../../src/engine/apply/result-codec.ts';
+import {
+  decodeCachedResponse,
+  EVICTED,
+  encodeCachedResponse,
+  ResponseWindow,
+} from '../../../src/engine/apply/session-responses.ts';
 
 test('behaves like a Map while the window of request numbers advances', () => {
   const random = new SeededRandom(1);
@@ -33,4 +40,18 @@ test('behaves like a Map while the window of request numbers advances', () => {
     [...responses.copy()],
     [...expected].sort(([a], [b]) => a - b),
   );
+});
+
+test('a primitive response that the codec cannot encode or decode is restored as missing', () => {
+  const codec = {
+    ...msgpackCodec(),
+    encodeResponse: (response: unknown) => Buffer.from(JSON.stringify(response) ?? ''),
+    decodeResponse: (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString()),
+  };
+  const [text, unencodable, undecodable] = ['done', 1n, undefined].map((response) =>
+    decodeCachedResponse(codec, encodeCachedResponse(codec, response)),
+  );
+  assert.equal(text, 'done');
+  assert.equal(unencodable, EVICTED);
+  assert.ok(undecodable instanceof EncodedResponse && undecodable.bytes === null);
 });
