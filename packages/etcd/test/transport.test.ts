@@ -94,7 +94,10 @@ test('the JSON gateway sends each message of a stream in its own chunk, and an e
   await shutdown();
   await whenReceived(11);
   const { message, ...codes } = JSON.parse(chunks().at(-1) ?? '').error;
-  assert.deepEqual([typeof message, codes], ['string', { code: 14, grpc_code: 14, http_code: 503 }]);
+  assert.deepEqual(
+    [typeof message, codes],
+    ['string', { code: 14, grpc_code: 14, http_code: 503, http_status: 'Service Unavailable' }],
+  );
 });
 
 test('the JSON gateway rejects a malformed request for a stream like any other request', async (t) => {
