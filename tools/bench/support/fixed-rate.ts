@@ -6,9 +6,17 @@ import { alternate, type ScenarioSettings } from './scenario.ts';
 
 export const CALLS_PER_SECOND = 50;
 
-/** The calls of all rounds together. Fewer would not give a 99th percentile. */
-const CALLS = 1000;
-const QUICK_CALLS = 20;
+export interface Pace {
+  readonly perSecond: number;
+  /** The number of calls in all rounds together. */
+  readonly calls: number;
+}
+
+/** Fewer than 1,000 calls would not give a 99th percentile. */
+const DEFAULT_PACE: Pace = { perSecond: CALLS_PER_SECOND, calls: 1000 };
+
+/** A quick run makes this share of the calls. */
+const QUICK_SHARE = 0.02;
 
 /** The time that the callers get to receive their schedules. */
 const LEAD_MS = 100;
@@ -25,7 +33,7 @@ export interface TimedCall {
 
 export interface FixedRateSystem {
   readonly name: string;
-  /** The callers take turns, and together make `CALLS_PER_SECOND`. */
+  /** The callers take turns, and together make `Pace.perSecond` calls per second. */
   readonly callers: readonly ((schedule: Schedule) => Promise<readonly TimedCall[]>)[];
 }
 
@@ -54,9 +62,10 @@ export async function compareAtFixedRate(
   { repeats, isQuick }: Pick<ScenarioSettings, 'repeats' | 'isQuick'>,
   name: string,
   systems: readonly FixedRateSystem[],
+  pace: Pace = DEFAULT_PACE,
 ): Promise<Figure[]> {
-  const count = Math.ceil((isQuick ? QUICK_CALLS : CALLS) / repeats);
-  const results = await alternate(systems, repeats, (system) => runRound(system, count));
+  const count = Math.ceil((pace.calls * (isQuick ? QUICK_SHARE : 1)) / repeats);
+  const results = await alternate(systems, repeats, (system) => runRound(system, count, pace.perSecond));
   const mediansOf = (at: number, field: keyof TimedCall): number[] =>
     (results[at] ?? []).map((calls) => median(calls.map((call) => call[field])));
   const reference = mediansOf(0, 'latencyMs');
@@ -73,9 +82,9 @@ export async function compareAtFixedRate(
   });
 }
 
-async function runRound({ callers }: FixedRateSystem, count: number): Promise<TimedCall[]> {
-  const startAtMs = Date.now() + LEAD_MS;
-  const schedule = Array.from({ length: count }, (_, call) => startAtMs + (call * 1000) / CALLS_PER_SECOND);
+async function runRound({ callers }: FixedRateSystem, count: number, perSecond: number): Promise<TimedCall[]> {
+  const startAtMs = Date.now() + Math.max(LEAD_MS, 1000 / perSecond);
+  const schedule = Array.from({ length: count }, (_, call) => startAtMs + (call * 1000) / perSecond);
   const runs = callers.map((run, at) => run(schedule.filter((_, call) => call % callers.length === at)));
   return (await Promise.all(runs)).flat();
 }

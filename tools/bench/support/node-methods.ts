@@ -3,6 +3,7 @@ import type { ConsensusConfig } from 'zlayer-consensus';
 import type { LocalIdentity } from 'zlayer-consensus/ports';
 import type { Allocations } from './allocations.ts';
 import type { Schedule, TimedCall } from './fixed-rate.ts';
+import type { ValueKind } from './key-value.ts';
 import type { LoadOptions, LoadResult, OfferOptions, OfferResult } from './load.ts';
 
 export interface NodeSetup {
@@ -63,7 +64,11 @@ export type NodeMethods = {
   readonly 'add-learner': VoidMethod<Member>;
   /** Runs a closed-loop load of proposals of `bytes` bytes that cycle through `keys` keys. */
   readonly propose: {
-    readonly params: WriteLoad & { readonly isInSession?: boolean };
+    readonly params: WriteLoad & {
+      readonly isInSession?: boolean;
+      /** Default: `'text'`. The other systems ignore it, and store the value without decoding it. */
+      readonly kind?: ValueKind | undefined;
+    };
     readonly result: LoadResult;
   };
   /** Like `propose`, but on three other nodes, which run in this process and keep everything in memory. */
@@ -84,6 +89,11 @@ export type NodeMethods = {
   /** Runs a closed-loop load of linearizable reads. */
   readonly read: {
     readonly params: { readonly keys: number; readonly load: LoadOptions };
+    readonly result: LoadResult;
+  };
+  /** Repeatedly decodes an object that has a field for each of the integers in `names`. */
+  readonly decode: {
+    readonly params: { readonly names: readonly number[]; readonly load: LoadOptions };
     readonly result: LoadResult;
   };
   readonly 'propose-on-schedule': ScheduledMethod;

@@ -23,6 +23,8 @@ const LOADS = [
   { name: 'read, 256', label: 'reads, 256 in flight' },
 ] as const;
 
+const FOOTNOTE = '* These reads of hashicorp/raft are not linearizable.';
+
 /** In pixels. */
 const LAYOUT = { width: 720, margin: 16, top: 60, barLeft: 196, barWidth: 440, barHeight: 14, loadHeight: 56 };
 
@@ -33,7 +35,7 @@ const LAYOUT = { width: 720, margin: 16, top: 60, barLeft: 196, barWidth: 440, b
 export function drawChart(results: PeerResults): string {
   const { width, margin, top, barLeft, barWidth, barHeight, loadHeight } = LAYOUT;
   const { machine, settings } = results;
-  const height = top + LOADS.length * loadHeight;
+  const height = top + LOADS.length * loadHeight + margin;
   const title = `Operations per second: three durable processes on ${machine.cores} cores, medians of ${settings.repeats} rounds`;
   const legend = SYSTEMS.flatMap(({ label, color }, index) => {
     const x = barLeft + index * (barWidth / SYSTEMS.length);
@@ -46,7 +48,8 @@ export function drawChart(results: PeerResults): string {
       const median = medianOf(results, load, system);
       const length = Math.round((barWidth * median) / largest);
       const barY = y + index * barHeight;
-      return [bar(barLeft, barY, length, system.color), text(barLeft + length + 6, barY + 11, formatRate(median))];
+      const label = formatCell(results, load, system);
+      return [bar(barLeft, barY, length, system.color), text(barLeft + length + 6, barY + 11, label)];
     });
     return [text(margin, y + barHeight + 11, load.label), ...ofSystems];
   });
@@ -57,6 +60,7 @@ export function drawChart(results: PeerResults): string {
     text(margin, 22, title),
     ...legend,
     ...bars,
+    text(margin, height - 10, FOOTNOTE),
     '</svg>\n',
   ].join('\n');
 }
@@ -67,7 +71,7 @@ export function formatMarkdown(results: PeerResults): string {
   return [
     row(['operations per second', ...SYSTEMS.map(({ label }) => label)]),
     `|${'---|'.repeat(SYSTEMS.length + 1)}`,
-    ...LOADS.map((load) => row([load.label, ...SYSTEMS.map((system) => formatRate(medianOf(results, load, system)))])),
+    ...LOADS.map((load) => row([load.label, ...SYSTEMS.map((system) => formatCell(results, load, system))])),
   ].join('\n');
 }
 
@@ -80,8 +84,10 @@ function medianOf({ scenarios }: PeerResults, load: (typeof LOADS)[number], syst
   return figure.median;
 }
 
-function formatRate(perSecond: number): string {
-  return perSecond.toLocaleString('en-US', { maximumSignificantDigits: 3 });
+/** Formats a rate, with an asterisk if `FOOTNOTE` applies to it. */
+function formatCell(results: PeerResults, load: (typeof LOADS)[number], system: (typeof SYSTEMS)[number]): string {
+  const rate = medianOf(results, load, system).toLocaleString('en-US', { maximumSignificantDigits: 3 });
+  return system.name === 'hashicorp' && load.name.startsWith('read') ? `${rate} *` : rate;
 }
 
 function bar(x: number, y: number, length: number, color: string): string {

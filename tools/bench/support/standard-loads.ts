@@ -32,6 +32,16 @@ const WRITES = { bytes: 256, keys: 1000 };
 const write: StandardLoad['run'] = (cluster, load) => cluster.load(cluster.leader, 'propose', { ...WRITES, load });
 const read: StandardLoad['run'] = (cluster, load) => cluster.load(cluster.leader, 'read', { ...WRITES, load });
 
+/** Decodes an object whose 1,000 field names are integers. V8 stores it differently, depending on `first` and `step`. */
+function decodeIntegerNames(first: number, step: number): StandardLoad {
+  const names = Array.from({ length: 1000 }, (_, at) => first + at * step);
+  return {
+    name: `decode names ${first} to ${names.at(-1)}`,
+    inFlight: 1,
+    run: (cluster, load) => cluster.leader.call('decode', { names, load }),
+  };
+}
+
 /** The loads of one group share their clusters. */
 const GROUPS: readonly { readonly size: number; readonly loads: readonly StandardLoad[] }[] = [
   {
@@ -74,6 +84,7 @@ const GROUPS: readonly { readonly size: number; readonly loads: readonly Standar
       },
     ],
   },
+  { size: 1, loads: [decodeIntegerNames(0, 1), decodeIntegerNames(3000, 1), decodeIntegerNames(0, 5)] },
 ];
 
 /** V8 optimizes per-batch code only after tens of thousands of batches, so a warm-up lasts this many loads. */

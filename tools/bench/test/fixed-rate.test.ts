@@ -25,6 +25,17 @@ describe('the load at a fixed rate', () => {
     );
   });
 
+  test('spaces the calls by the given pace', async () => {
+    const offsetsMs: number[] = [];
+    const caller = async (schedule: Schedule) => {
+      offsetsMs.push(...schedule.map((ms) => ms - Math.min(...schedule)));
+      return schedule.map(() => ({ startDelayMs: 0, latencyMs: 1 }));
+    };
+    const systems = [{ name: 'ours', callers: [caller] }];
+    await compareAtFixedRate({ repeats: 2, isQuick: false }, 'write', systems, { perSecond: 1, calls: 6 });
+    assert.deepEqual(offsetsMs, [0, 1000, 2000, 0, 1000, 2000]);
+  });
+
   test('divides 1,000 calls at 50 per second among the callers, and takes the percentiles of all', async () => {
     const schedules: Schedule[] = [];
     const callers = [1, 2, 30].map((latencyMs) => async (schedule: Schedule) => {

@@ -47,6 +47,7 @@ func (h *hashicorp) put(key, value string, limit time.Duration) error {
 	return h.raft.Apply([]byte(key+value), limit).Error()
 }
 
+// This read is not linearizable, because VerifyLeader also counts responses to heartbeats that were sent before the call.
 func (h *hashicorp) get(key string) error {
 	err := h.raft.VerifyLeader().Error()
 	h.lock.RLock()
