@@ -16,8 +16,11 @@ export interface KeysAccess {
   propose(request: Request, options: CallOptions): Promise<Response>;
   /** Reads with the requested consistency. */
   range(request: RangeRequest, options?: ReadOptions): Promise<RangeResponse>;
-  /** A monotonic read. A node reads its local state; a client retries until it gets a response or the signal aborts. */
+  /**
+   * Reads without confirming leadership, but never returns an older state than an earlier read did. A node reads its
+   * local state; a client retries until it gets a response or the signal aborts.
+   */
   readMonotonic(request: RangeRequest, signal: AbortSignal | undefined): Promise<RangeResponse>;
-  /** Like `CoordinationStateMachine.watch`, but it fails with the reason of `signal` instead of `CLOSED`. */
+  /** Like `CoordinationStateMachine.watch`, but it fails with the reason of `KeysAccess.signal` instead of `CLOSED`. */
   watch(request: WatchRequest, options: WatchOptions): AsyncIterableIterator<WatchedRevision>;
 }

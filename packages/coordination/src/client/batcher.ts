@@ -13,13 +13,17 @@ export interface BatcherDeps<Request, Response> {
   readonly sizeOf: (request: Request) => number;
   readonly timers: Timers;
   /**
-   * If set, the next batch keeps collecting requests while this many batches are in flight, or while more requests are
-   * in flight than it holds. It is sent when a response ends that condition, or after `LINGER_MS`.
+   * The maximum number of batches in flight. If it is set, the next batch is also held back while it has fewer requests
+   * than are in flight. A batch that is held back keeps collecting requests, and is sent after at most `LINGER_MS` or
+   * when it is full.
    */
   readonly inFlightMax?: number;
 }
 
-/** Bounds the delay behind batches that get no response. A request's timeout starts only when it is sent. */
+/**
+ * The longest time that a batch waits for earlier batches. It is limited because a request's own timeout starts only
+ * when the request is sent.
+ */
 const LINGER_MS = 50;
 
 /**

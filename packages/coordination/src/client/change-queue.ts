@@ -81,7 +81,10 @@ function hasSmallResponse(request: SingleRequest): boolean {
   }
 }
 
-/** Each operation of a transaction counts as this many more bytes, which limits a batch to about one step of work. */
+/**
+ * Each operation or comparison of a transaction counts as this many extra bytes. The size limit of a batch then also
+ * limits it to about a thousand operations.
+ */
 const OPERATION_BYTES = 1024;
 
 /** Returns the number of key and value bytes in a request, which dominate its encoded size. */

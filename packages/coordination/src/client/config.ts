@@ -35,7 +35,7 @@ export class Config<T> {
   #value: T | null = null;
   #error: unknown = null;
   #modRevision = 0;
-  /** The key is read again only when the store's revision differs from this one. */
+  /** The store's revision at the last refresh. The key is read again only when the revision has changed. */
   #seenRevision: number | null = null;
 
   /** @internal Use `Coordination.config`. */

@@ -19,7 +19,7 @@ export interface ItemList extends ReadonlyArray<Item> {
   readonly hasMore: boolean;
 }
 
-/** `T`, in which every key and value may also be a string. It is stored as UTF-8. */
+/** `T`, in which every key and value may also be a string. Strings are stored as UTF-8. */
 export type WithStrings<T> = T extends Uint8Array
   ? Uint8Array | string
   : T extends object
@@ -57,7 +57,10 @@ export interface WatchedItems extends Omit<WatchedRevision, 'events'> {
   readonly events: readonly ItemEvent[];
 }
 
-/** Copies the value, because the state and other watches may share it, and the application may modify an item. */
+/**
+ * Converts a stored pair to an `Item`. The value is copied, because the state and other watches may share it, and the
+ * application may modify an item.
+ */
 export function itemOf({ key, value, ...rest }: KeyValue): Item {
   return { key: textOf(key), value: Buffer.from(value), ...rest };
 }

@@ -45,8 +45,8 @@ export async function nextChange(
 export const WATCH_OPTIONS: OptionRules<WatchOptions> = { signal: SIGNAL };
 
 /**
- * Starts a watch that follows the rule of all packages: it throws the reason of `given`, and ends when its node or client
- * stops. The signal passed to `start` aborts with `given` and on `return()`, which therefore takes effect immediately.
+ * Starts a watch that throws the signal's reason when `given` aborts, and ends normally when its node or client stops.
+ * The signal passed to `start` aborts with `given` and on `return()`, which therefore takes effect immediately.
  * Normally `return()` waits for a pending `next()`, which for a watch may never settle.
  * @throws the reason why the node or client has stopped
  */

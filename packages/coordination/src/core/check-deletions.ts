@@ -5,7 +5,7 @@ import { KEY_OVERHEAD_BYTES, RESULT_BYTES_MAX, ResultBudget } from './result-bud
 import { type Span, spanOf } from './rows.ts';
 import type { StateReader } from './state.ts';
 
-/** Returns the ranges that a request may delete in one step, whatever their size. */
+/** Returns the ranges that a request deletes without a `keysPerStep` limit, and therefore in one step. */
 export function unboundedDeletions(request: Request): readonly Span[] {
   if (request.type === 'batch') {
     return request.requests.flatMap(unboundedDeletions);

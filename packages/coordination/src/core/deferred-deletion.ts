@@ -3,8 +3,9 @@
  *
  * Deleting 100,000 keys in one step would block every node for seconds. A large deletion therefore gets its revision at
  * once and is recorded in the counters. Reads hide the keys that it covers, and later steps write their changes under
- * that revision. A put first completes the deletion of its key, so each key's history stays in order. The revision is
- * not swept, and not delivered to the watchers of its remaining keys, until all of its changes exist.
+ * that revision. A put first completes the deletion of its key, so each key's history stays in order. Until all of its
+ * changes are written, the revision is neither removed by a compaction nor delivered to the watchers of the remaining
+ * keys.
  */
 import { type Head, isWithin, type KeyText, leaseOf, type Span } from './rows.ts';
 

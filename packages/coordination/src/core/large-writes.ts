@@ -1,6 +1,7 @@
 /**
- * The proposer of a large write scans its ranges beforehand and reads its deferred results afterwards, both in steps.
- * No node then has to perform these reads while it applies the write.
+ * Keeps long reads out of `apply`, where they would block every node. Before a node proposes a large write, it scans
+ * the write's ranges and records which keys `apply` can skip. After the write is applied, that node reads the results
+ * that `apply` has left out (deferred). Both reads run in steps that yield to the event loop.
  */
 import type { Comparison, DeleteRequest, KeyRange, Operation, OperationResponse } from './requests.ts';
 import { type Head, isSingleKey, isWithin, type KeyText, keyBytes, type Span, spanOf } from './rows.ts';
@@ -39,13 +40,14 @@ function* withScannedPart<Range extends Comparison | DeleteRequest>(
     return range;
   }
   const { resumedAt } = yield* cursor.scan(span, revision, (_key, head) => canSkip(head));
-  // What follows the last pause fits into one step.
+  // `apply` continues from where the scan last paused, because the keys after that point fit into one step.
   return resumedAt === span.from ? range : { ...range, scanned: { revision, key: keyBytes(resumedAt) } };
 }
 
 /**
  * Returns the response to an applied operation with its deferred results.
- * @param written The keys that the earlier operations of the same transaction have changed. It is extended.
+ * @param written The keys that the earlier operations of the same transaction have changed. This function appends the
+ *   keys that `operation` changes.
  * @throws RevisionCompactedError if the revision before the operation is compacted
  */
 export function* withDeferredResults(
@@ -86,8 +88,9 @@ export function* withDeferredResults(
 }
 
 /**
- * A transaction changes a key at most once. An operation therefore sees the keys that were written before it as of the
- * transaction's revision, and all others as of the revision before.
+ * Splits a range into parts, each with the revision at which an operation within a transaction saw it. Keys in
+ * `written`, which earlier operations changed, are read at the transaction's revision, and all other keys at the
+ * revision before. That is exact because a transaction changes each key at most once.
  */
 function partsOf(range: KeyRange, written: readonly Span[], revision: number): readonly Part[] {
   const span = spanOf(range);

@@ -1,7 +1,10 @@
 /** Lists what a request reads and writes, for the access checks of this package and of zlayer-etcd. */
 import type { KeyRange, Request } from './requests.ts';
 
-/** A range of keys, a lease, or with neither the whole store, as for a compaction. */
+/**
+ * One access of a request: to a range of keys, or to a lease. If neither is set, the request accesses the whole store,
+ * as a compaction does.
+ */
 export interface RequestAccess {
   readonly action: 'read' | 'write';
   readonly range?: KeyRange;

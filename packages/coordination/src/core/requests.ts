@@ -27,9 +27,10 @@ export interface KeyRange {
 }
 
 /**
- * The result of scanning a range before it was proposed, so that applying it need not block every node. As of
- * `revision`, no key before `key` exists in the range of a delete, or contradicts a comparison. Only those that have
- * changed since are visited again. `StepwiseReader.prepare` sets it.
+ * Marks the start of a range as already scanned by the proposing node, so that applying the request does not block
+ * every node. As of `revision`, the keys before `key` do not matter: for a delete there are none, and for a comparison
+ * they all satisfy it. In that part of the range, `apply` visits only the keys that have changed since.
+ * `StepwiseReader.prepare` sets it.
  */
 export interface ScannedPart {
   readonly revision: number;
@@ -83,7 +84,8 @@ export interface DeleteRequest extends KeyRange {
   /**
    * If the range has more keys than this, the deletion is deferred: it takes effect at once and atomically, but only
    * this many rows are removed now, and the rest by `SweepRequest`s. Watchers receive its revision when that is done.
-   * The requests of a batch share the limit. A transaction has its own. Default: no limit.
+   * The requests of a batch share the limit. Within a transaction, this field is ignored, and the transaction's
+   * `keysPerStep` applies. Default: no limit.
    */
   readonly keysPerStep?: number;
   readonly scanned?: ScannedPart;
@@ -113,8 +115,9 @@ export interface TransactionRequest {
   readonly success: readonly Operation[];
   readonly failure: readonly Operation[];
   /**
-   * Defers the deletes as in `DeleteRequest`, and the ranges once they have read this many rows together. Ignored in a
-   * nested transaction. Default: no limit.
+   * Limits the work of applying the transaction. Larger deletes are deferred, as in `DeleteRequest`. Once its range
+   * reads have visited this many rows in total, they return `isDeferred` instead of a result. Ignored in a nested
+   * transaction. Default: no limit.
    */
   readonly keysPerStep?: number;
 }
@@ -148,11 +151,12 @@ export interface ImportedKey extends KeyValue {
 
 /**
  * Adds keys with their revisions and versions, and advances the store to `revision`, which is marked as compacted. It
- * is accepted only while no key has been written, except by imports with the same `revision`. Grant their leases first.
+ * is accepted only while no key has been written, except by imports with the same `revision`. Grant the keys' leases
+ * first.
  */
 export interface ImportRequest {
   readonly type: 'import';
-  /** Greater than every revision of the keys. */
+  /** The store's revision after the import. It must be greater than every revision of the keys. */
   readonly revision: number;
   readonly keys: readonly ImportedKey[];
 }
@@ -175,13 +179,19 @@ export interface RenewRequest {
 
 /**
  * Records the time that leases have left, so that a later leader does not restart their whole TTL (etcd:
- * `LeaseCheckpoint`). Only the leader proposes it, from cluster version 3 on. A renewal through the log clears it.
+ * `LeaseCheckpoint`). Only the leader proposes it, from cluster version 3 on. A renewal through the log clears the
+ * recorded time.
  */
 export interface CheckpointRequest {
   readonly type: 'checkpoint';
-  /** The term in which the times were measured. In another term the request has no effect: it may have missed renewals. */
+  /**
+   * The term in which the times were measured. If the request is appended in another term, it has no effect, because
+   * the leases may have been renewed in between.
+   */
   readonly term: number;
-  /** A lease that is no longer in its `period` is left unchanged. See `RevokeRequest`. */
+  /**
+   * The remaining time of each lease. A lease that is no longer in its `period` is left unchanged. See `RevokeRequest`.
+   */
   readonly leases: readonly { readonly lease: bigint; readonly period: number; readonly leftMs: number }[];
 }
 
@@ -229,8 +239,9 @@ export type SingleRequest = (
   | SettingRequest
 ) & {
   /**
-   * Rejects the request with `SETTING_CHANGED` unless the store still has this `settingsVersion`. A server sets it if
-   * its settings, such as permissions, have admitted the request.
+   * Rejects the request with `SETTING_CHANGED` unless the store still has this `settingsVersion`. A server sets it
+   * after checking the request against its settings, such as permissions, so that the request fails if those have
+   * changed since.
    */
   readonly settingsVersion?: number;
 };

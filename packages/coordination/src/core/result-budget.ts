@@ -2,7 +2,7 @@
 import { PayloadTooLargeError } from 'zlayer-consensus';
 import type { Span } from './rows.ts';
 
-/** No larger response could be sent to a client. */
+/** The size limit for the results of one request. A larger response could not be sent to a client. */
 export const RESULT_BYTES_MAX: number = 32 * 1024 * 1024;
 
 /** The approximate memory of a `KeyValue`, without its key and value. */
@@ -11,18 +11,21 @@ export const KEY_OVERHEAD_BYTES = 512;
 export class ResultBudget {
   readonly #limitBytes: number;
   #usedBytes = 0;
-  /** The ranges of `assertRoom` that overlap no earlier one, in key order. Together they contain each key at most once. */
+  /**
+   * The ranges passed to `assertRoom` that did not overlap an earlier range in this list, in key order. Together they
+   * contain each key at most once.
+   */
   readonly #disjoint: Span[] = [];
-  /** The results of the other ranges, except for the current one. */
+  /** The size of the results of the overlapping ranges, not counting the range that is being read. */
   #overlappingBytes = 0;
-  /** `usedBytes` when the current range began, if it overlaps an earlier one. */
+  /** The value of `usedBytes` when the current range began, or `null` if that range overlaps no earlier range. */
   #overlapStartBytes: number | null = null;
 
   constructor(limitBytes: number) {
     this.#limitBytes = limitBytes;
   }
 
-  /** True once results may have been cut short. None of them may then reach the caller. */
+  /** True once the limit is exceeded. The results may then be incomplete, and must not be returned to the caller. */
   get isExceeded(): boolean {
     return this.#usedBytes > this.#limitBytes;
   }
@@ -47,7 +50,8 @@ export class ResultBudget {
   }
 
   /**
-   * For a read outside the log, which may return disjoint ranges of any size. Call it before each range of a transaction.
+   * Limits the results of overlapping ranges in a read outside the log. Disjoint ranges may have any size, because they
+   * cannot exceed the store itself. Call it before reading each range of a transaction.
    * @throws PayloadTooLargeError if this range overlaps an earlier one, and such ranges already exceed `RESULT_BYTES_MAX`
    */
   assertRoom(span: Span): void {
@@ -60,7 +64,10 @@ export class ResultBudget {
   }
 }
 
-/** Returns false if `span` overlaps one of `sorted`. Nested transactions can have thousands, so it uses a binary search. */
+/**
+ * Inserts `span` into `sorted`, or returns false if it overlaps a span there. It uses a binary search, because nested
+ * transactions can have thousands of ranges.
+ */
 function insertIfDisjoint(sorted: Span[], span: Span): boolean {
   const isEmpty = endsBefore(span, span);
   if (isEmpty) {

@@ -44,12 +44,13 @@ export function runDelete(
 ): DeleteResponse {
   const rows = state.deleteRange(spanOf(request), keysPerStep, request.scanned);
   const { revision } = state;
-  // The values stay in the history until this revision is swept.
+  // The deleted values can still be read, because they stay in the history until this revision is compacted.
   const readPrevious = (): readonly KeyValue[] =>
     rows !== null && request.withPrevious === true
       ? rows.flatMap(([key, head]) => previousOf(state, key, head) ?? [])
       : [];
-  // A proposer that sets `keysPerStep` reads deferred results itself, so those need not fit into the budget.
+  // With `keysPerStep`, previous values that exceed the budget are left out, and the response is marked as deferred.
+  // The proposing node then reads them itself.
   const previous = Number.isFinite(keysPerStep) ? state.results.tryBuild(readPrevious) : readPrevious();
   if (rows === null || previous === null) {
     return { type: 'delete', revision, deleted: 0, previous: [], isDeferred: true };
@@ -77,7 +78,10 @@ export function runTransaction(state: StateWriter, request: TransactionRequest):
   return runPlan(plan);
 }
 
-/** Defers a range that does not fit into the rest of the cursor's step. */
+/**
+ * Reads a range within a transaction. If that exceeds the cursor's remaining work limit, returns an empty response with
+ * `isDeferred`, and the proposing node reads the range later.
+ */
 function readOrDefer(cursor: Cursor, request: RangeRequest): RangeResponse {
   const { revision } = cursor.state;
   if (isSingleKey(spanOf(request))) {
@@ -164,7 +168,7 @@ function put(state: StateWriter, { key, value, lease = 0n, withPrevious = false 
   };
 }
 
-/** Returns `null` once the results are too large. */
+/** Loads the previous value of a key, and charges it to the result budget. Returns `null` if the budget is exceeded. */
 function previousOf(state: StateWriter, key: KeyText, head: Head): KeyValue | null {
   if (state.results.isExceeded) {
     return null;
@@ -199,7 +203,10 @@ function* holdsAt(cursor: Cursor, comparison: Comparison, revision: number): Ste
   return isComplete && (hasKey || holdsWithoutKey(cursor.state, comparison));
 }
 
-/** A missing key has no value, not even an empty one, so value comparisons fail. */
+/**
+ * Evaluates a comparison for a range without keys. A missing key has no value, not even an empty one, so value
+ * comparisons fail.
+ */
 function holdsWithoutKey(state: StateReader, comparison: Comparison): boolean {
   return comparison.field !== 'value' && holdsFor(state, NO_HEAD, comparison);
 }

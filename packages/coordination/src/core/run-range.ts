@@ -8,7 +8,10 @@ import type { StateReader } from './state.ts';
 import { Cursor, inOneStep, type Steps } from './steps.ts';
 import { TopK } from './top-k.ts';
 
-/** `row` is loaded during the scan only when sorting by value. Otherwise only the returned keys load their values. */
+/**
+ * A key that the scan has found. `row` is loaded during the scan only when sorting by value. Otherwise only the
+ * returned keys load their values.
+ */
 type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
@@ -44,7 +47,7 @@ export function* readRange(
   }
   const order = orderOf(request);
   const limit = request.limit || Number.POSITIVE_INFINITY;
-  // `TopK` sorts in one step, which is short only for a small limit.
+  // `TopK` cannot pause while it sorts. With a large limit, collect all keys and sort them in steps afterwards.
   const isSortedLater = order !== null && limit > KEYS_PER_STEP;
   const found = isSortedLater ? new TopK<Found>(null, Number.POSITIVE_INFINITY) : new TopK<Found>(order, limit);
   let count = 0;

@@ -7,7 +7,10 @@ import { ResultBudget } from './result-budget.ts';
 import { type Head, type KeyText, nextKey, type Span } from './rows.ts';
 import type { StateReader } from './state.ts';
 
-/** Each `yield` ends a step, and receives the state for the next one. No table iterator may be open across it. */
+/**
+ * A read that can pause. Each `yield` ends a step, and receives the state for the next one. No table iterator may be
+ * open across a `yield`.
+ */
 export type Steps<T> = Generator<undefined, T, StateReader>;
 
 interface ScanEnd {
@@ -47,7 +50,10 @@ export class Cursor {
     return this.#rowCount > this.#rowsPerStep;
   }
 
-  /** @throws RevisionCompactedError if `revision` was compacted meanwhile */
+  /**
+   * Ends the current step, and continues with the state of the next step.
+   * @throws RevisionCompactedError if `revision` was compacted meanwhile
+   */
   *pause(): Steps<void> {
     this.state = yield;
     this.#rowCount = 0;

@@ -1,6 +1,8 @@
 /** The storage interface of the key-value store: ordered tables, implemented in memory and on LMDB. */
 
-/** Arrays are compared element by element. Strings must be latin1, so that they sort in byte order. */
+/**
+ * The key of a row. Arrays are compared element by element. Strings must be latin1, so that they sort in byte order.
+ */
 export type TableKey = string | readonly (string | number)[];
 
 export interface TableRange<Key extends TableKey> {

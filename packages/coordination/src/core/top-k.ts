@@ -11,7 +11,10 @@ export class TopK<T> {
   /** The last of the best `limit` items so far. An item that does not sort before it can be dropped. */
   #last: T | undefined;
 
-  /** The selection is stable. Without an order, the items stay as they were added. `limit` must be at least 1. */
+  /**
+   * Items that compare equal keep the order in which they were added, as do all items if `order` is `null`. `limit`
+   * must be at least 1.
+   */
   constructor(order: ((left: T, right: T) => number) | null, limit: number) {
     this.#order = order;
     this.#limit = limit;

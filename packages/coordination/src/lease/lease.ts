@@ -29,7 +29,7 @@ const GRANT_TIMEOUT_MS = 10_000;
 
 export interface GrantDeps extends LeaseDeps, Pick<Ports, 'random'> {}
 
-/** A holder renews three times per TTL, and each renewal needs a response from the leader. */
+/** The shortest TTL. A holder renews three times per TTL, and each renewal needs a response from the leader. */
 const TTL_MS_MIN = 1000;
 
 export function newLeaseId(random: Ports['random']): bigint {
@@ -38,7 +38,8 @@ export function newLeaseId(random: Ports['random']): bigint {
 
 /**
  * Grants a lease, retrying after transient errors. The grant is idempotent because the caller chooses the lease ID.
- * @throws CoordinationError for invalid terms; otherwise the error of the last attempt, or the signal's reason
+ * @throws CoordinationError if `ttlMs` or `put` is invalid; otherwise the error of the last attempt, or the signal's
+ *   reason
  */
 export async function grantLease(
   deps: GrantDeps,
@@ -73,7 +74,8 @@ export async function grantLease(
     }
     revision = response.type === 'done' ? response.revision : null;
   } catch (error) {
-    // Revoke a lease that has no holder, so that other contenders do not have to wait for its TTL.
+    // The failed grant may have been applied. Revoke the lease, so that callers who wait for the same lock are not
+    // blocked until it expires.
     if (mayExist) {
       void new Lease(id, { ttlMs, requestedAtMs }, deps).end();
     }
@@ -169,13 +171,16 @@ export class Lease {
     }
   }
 
-  /** The leader restarted the TTL after `requestedAtMs`, so a deadline counted from `requestedAtMs` is conservative. */
+  /**
+   * Sets the local deadline after a grant or renewal, and schedules the next renewal. The deadline is counted from the
+   * time of the request, which is safe because the leader restarted the TTL later than that.
+   */
   #extend(requestedAtMs: number): void {
     this.#expiresAtMs = requestedAtMs + this.ttlMs * (1 - TTL_SAFETY_MARGIN);
     this.#failure = undefined;
     this.#expiry?.cancel();
     this.#scheduleExpiry();
-    // Count from the request here too: after a slow response, a full third of the TTL could be past the deadline.
+    // Renew a third of the TTL after the request. Counted from a slow response, the renewal could miss the deadline.
     this.#renewIn(Math.max(0, requestedAtMs + this.ttlMs / 3 - this.#deps.clock.nowMs()));
   }
 

@@ -46,8 +46,8 @@ export class Renewals {
         settle.resolve(renewed.has(lease));
       }
     } catch (error) {
-      // One lease may be denied, or need a log entry that a leader of 0.3.0 refuses on a full disk.
-      // That must not end the others.
+      // These errors can be caused by a single lease: access to it is denied, or its renewal needs a log entry, which a
+      // leader of release 0.3.0 refuses on a full disk. Retry each half separately, so that the other leases survive.
       if (round.length > 1 && ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code)) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);
@@ -59,7 +59,10 @@ export class Renewals {
     }
   }
 
-  /** Renews on the leader's clock. The round needs a log entry only after a leader change or a checkpoint. */
+  /**
+   * Renews the leases in the leader's memory. Falls back to a log entry if the leader requires one: after a leader
+   * change, or if a lease's remaining time has been recorded in the log.
+   */
   async #renewAll(leases: readonly bigint[], options: CallOptions): Promise<readonly bigint[]> {
     const { node, leaseClock } = this.#deps;
     const renewed = await leaseClock.renew(leases, options);

@@ -1,9 +1,13 @@
 /**
  * A map for millions of entries, in which no operation takes long. A `Map` rehashes all of its entries in one step when
- * it grows, which blocks the event loop for 70 ms at 500,000 entries. This one fills several of limited size instead.
+ * it grows, which blocks the event loop for 70 ms at 500,000 entries. This class spreads its entries over several Maps
+ * of limited size, called segments.
  */
 
-/** Rehashing this many entries takes about 20 ms. A lookup visits each segment, so they should not be much smaller. */
+/**
+ * The maximum size of a segment. Rehashing this many entries takes about 20 ms. A lookup visits each segment, so
+ * segments should not be much smaller.
+ */
 const SEGMENT_SIZE_MAX = 2 ** 17;
 
 export class SegmentedMap<Key, Value> {

@@ -91,7 +91,8 @@ function* chunksOf(trees: readonly (readonly [string, Tree])[]): IterableIterato
     let rows: Row[] = [];
     for (const row of tree.entries()) {
       const [first = row] = rows;
-      // The rows of a chunk have one shape. That of a lease is longer while it has a checkpoint.
+      // All values of a chunk must have the same length. They can differ within a table: a lease's row has an extra
+      // field once its remaining time has been recorded.
       if (rows.length === CHUNK_ROWS || lengthOf(row[1]) !== lengthOf(first[1])) {
         yield chunkOf(name, rows);
         rows = [];
@@ -127,7 +128,7 @@ function* rowsOf([, keyLength, valueLength, fields]: TableChunk): IterableIterat
   }
 }
 
-/** All keys of one table have the same shape. */
+/** Compares two keys of one table, which are either both strings or both arrays. */
 function compareKeys(left: TableKey, right: TableKey): number {
   if (typeof left === 'string' || typeof right === 'string') {
     return left < right ? -1 : left > right ? 1 : 0;

@@ -24,18 +24,22 @@ interface StepwiseDeps extends Pick<Ports, 'timers'> {
 type Read<T> = (cursor: Cursor, revision: number) => Steps<T>;
 
 /**
- * If its revision is compacted, a read restarts at the newest revision. The last attempt runs in one
- * step, so that constant compactions cannot starve it.
+ * The maximum number of attempts of a read. If its revision is compacted, a read restarts at the newest revision. The
+ * last attempt runs in one step, so that constant compactions cannot starve it.
  */
 const ATTEMPTS_MAX = 3;
 
-/** A new read may take this many rows even if others have used up the turn, so that small reads never wait. */
+/**
+ * A new read may visit this many rows even if other reads have used up the budget of this turn of the event loop, so
+ * that small reads never wait.
+ */
 const ROWS_PER_READ_MIN = 16;
 
 /**
  * Reads the local state without blocking the event loop, for a server whose clients choose the size of a read. Each
- * result shows one revision, which was current at some time during the call. Concurrent reads share the work of a
- * step, and then take turns. If the `signal` of a read aborts, it rejects with the reason before its next step.
+ * result shows one revision, which was current at some time during the call. Concurrent reads share one work budget per
+ * turn of the event loop, and take turns when it is used up. If the `signal` of a read aborts, it rejects with the
+ * reason before its next step.
  */
 export class StepwiseReader {
   readonly #deps: StepwiseDeps;
@@ -130,8 +134,8 @@ export class StepwiseReader {
   }
 
   /**
-   * Reads take turns, unless the unfinished results of all but the largest one take too much memory. The largest read
-   * then continues until it ends.
+   * Returns the position in `#paused` of the read to resume, which is normally the first. If the partial results of the
+   * smaller reads use too much memory, it picks the largest read instead, so that a read finishes and frees memory.
    */
   #nextPosition(): number {
     const sizes = this.#paused.map(({ resultBytes }) => resultBytes);

@@ -18,7 +18,7 @@ const BYTES_PER_KEY = 4096;
 const WATCHERS_PER_KEY = 10;
 
 export interface CatchUpDeps extends Pick<Ports, 'timers'> {
-  /** The budget that it shares with the readers of the watches. */
+  /** The time budget per turn of the event loop. Replaying history shares it with delivering events to readers. */
   readonly slices: Slices;
   readState<T>(read: (state: StateReader) => T): T;
 }
@@ -26,9 +26,12 @@ export interface CatchUpDeps extends Pick<Ports, 'timers'> {
 export class CatchUpReader {
   readonly #deps: CatchUpDeps;
   readonly #onCurrent: (watcher: Watcher) => void;
-  /** In the order in which they will be served. */
+  /** The watchers that need history, in the order in which they will be served. */
   readonly #behind = new Set<Watcher>();
-  /** The watchers that have read all changes of an unfinished deletion so far, and need more of them. */
+  /**
+   * The watchers that wait for a large deletion, whose changes are written over several requests. They have read all of
+   * its changes so far.
+   */
   readonly #waiting = new Set<Watcher>();
   #isScheduled = false;
 
@@ -64,7 +67,10 @@ export class CatchUpReader {
     this.#waiting.delete(watcher);
   }
 
-  /** Lets the watchers that wait for a deferred deletion look again. Call it whenever the state has changed. */
+  /**
+   * Lets the watchers that wait for an unfinished deletion check for new changes. Call it whenever the state has
+   * changed.
+   */
   resume(): void {
     if (this.#waiting.size > 0) {
       for (const watcher of this.#waiting) {
@@ -89,7 +95,8 @@ export class CatchUpReader {
     }
     this.#isScheduled = true;
     this.#deps.timers.scheduleImmediate(async () => {
-      // Readers that asked for the budget earlier run first. Those that empty their queues can then join this scan.
+      // Wait for the time budget, behind the readers that are already waiting. A reader that empties its queue
+      // meanwhile can then join this scan.
       await this.#deps.slices.whenInBudget();
       this.#isScheduled = false;
       if (this.#behind.size === 0) {
