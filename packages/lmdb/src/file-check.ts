@@ -19,7 +19,7 @@ const META_PAGE = 0x08;
 const MAGIC = 0xbeefc0de;
 const FORMAT = 2;
 const META_BYTES = 160;
-/** More than any machine can map. */
+/** The largest plausible map size. No machine can map more, so a larger value indicates corruption. */
 const MAP_BYTES_MAX = 2n ** 48n;
 const PAGE_SIZES = [4096, 8192, 16_384, 32_768, 65_536];
 
@@ -35,8 +35,9 @@ interface DataFileCheckOptions {
 const PAGES_MAX = 1024;
 
 /**
- * The first pages of a large tree are all branches, with over a hundred references each. The check also ends at this
- * many references per allowed page, so that it takes no longer than for a small tree. The scrub reads the rest.
+ * A partial check also ends once it has collected this many page references for each page that it may read. The first
+ * pages of a large tree are all branches with over a hundred references each, so the check would otherwise take much
+ * longer than for a small tree. The background scrub (`row-sums.ts`) reads the remaining pages later.
  */
 const REFERENCES_PER_PAGE = 8;
 
@@ -105,7 +106,7 @@ async function readNewestMeta(file: FileHandle): Promise<Meta | null> {
   if (!isNew && !areConsecutive) {
     return null;
   }
-  // A corrupt ID can still happen to be consecutive, so compare each with its root page.
+  // A corrupt ID can still happen to be consecutive, so compare each meta page's ID with the ID in its root page.
   if (!(await isRootOf(file, even)) || !(await isRootOf(file, odd))) {
     return null;
   }
