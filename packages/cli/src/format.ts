@@ -137,7 +137,7 @@ function decodeText(payload: Uint8Array): string | null {
   }
 }
 
-/** Like `JSON.stringify`, which leaves some characters that a terminal interprets unescaped, such as U+009B. */
+/** Like `JSON.stringify`, but also escapes the remaining characters that a terminal may interpret, such as U+009B. */
 export function formatJsonLine(value: unknown): string {
   const escapeUnit = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return JSON.stringify(value).replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) =>

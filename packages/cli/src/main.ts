@@ -4,7 +4,7 @@ import { guardStdout } from 'zlayer-consensus/toolkit';
 import { InterruptedError, runCli } from './run-cli.ts';
 
 guardStdout('zlayer-consensus');
-// A command that streams would otherwise continue without a reader.
+// Exit when the output fails. A streaming command, such as `watch`, would otherwise continue without a reader.
 process.stdout.on('error', () => process.exit());
 const controller = new AbortController();
 // The first signal aborts the command, which then cleans up. A second one terminates the process immediately.

@@ -26,7 +26,7 @@ export class InterruptedError extends Error {
 
 /** Runs a command line and resolves with the exit code. Errors are printed, never thrown. */
 export async function runCli(argv: readonly string[], { terminal, signal }: CliOptions): Promise<number> {
-  // Not taken from the parsed options, so that parse errors are printed as JSON too.
+  // Look for `--json` in the raw arguments, so that parse errors are printed as JSON too.
   const context = new Context({ terminal, signal, json: argv.includes('--json') });
   const program = createProgram(context);
   let commandName = program.name();

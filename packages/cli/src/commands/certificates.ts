@@ -97,7 +97,7 @@ async function createCertificates(context: Context, options: CertificatesOptions
 }
 
 function createAuthority(): Promise<KeyPair> {
-  // OpenSSL finds an issuer by its name, so two authorities that are trusted during a rotation need different ones.
+  // OpenSSL finds an issuer by its name, so two authorities that are trusted during a rotation need different names.
   const name = `development authority ${randomBytes(4).toString('hex')}`;
   return issue(name, AUTHORITY_DAYS, [
     { name: 'basicConstraints', cA: true, critical: true },

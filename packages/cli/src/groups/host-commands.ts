@@ -68,7 +68,7 @@ function finish(context: Context, done: string): void {
   context.finish({ done }, () => done);
 }
 
-/** Changes the membership of the catalogue. */
+/** Runs a membership action on the catalogue, the Raft group of which every host is a member. */
 async function runAction(context: Context, options: GroupsOptions, name: string, request: object): Promise<void> {
   const client = await ClusterClient.open(options, context.signal);
   await client.runAction(name, request, options.timeoutMs);

@@ -8,10 +8,13 @@ import { formatCount } from '../format.ts';
 import { loadGroups } from './connection.ts';
 import { formatName } from './format-status.ts';
 
-/** `--json` lists all. */
+/** The maximum number of issues in the text output. `--json` lists all of them. */
 const PRINTED_ISSUES_MAX = 50;
 
-/** Also true for an interrupted backup, which has no manifest. The caller reports a path that cannot be read. */
+/**
+ * True if `path` is a directory with a backup of groups, even an interrupted backup without a manifest. Returns false
+ * for a path that cannot be read, and leaves that error to the caller.
+ */
 export async function isBackupOfGroups(path: string): Promise<boolean> {
   const names = await readdir(path).catch(() => []);
   return names.some((name) => /^(manifest\.jsonl|\d+\.snapshot)$/.test(name));
