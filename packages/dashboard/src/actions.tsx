@@ -51,7 +51,10 @@ export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly
   return [role === 'learner' ? promote : transfer, remove];
 }
 
-/** A snapshot is built by the node that receives the request. */
+/**
+ * Returns the action that builds a snapshot. `nodeId` must be the node that serves the page, which receives the
+ * request.
+ */
 export function snapshotAction(nodeId: number): Action {
   return {
     title: `Build a snapshot on node ${nodeId}`,
@@ -67,7 +70,7 @@ interface ConfirmationProps {
   readonly onClose: (isConfirmed: boolean) => void;
 }
 
-/** Cancel comes first and has the focus, so that Enter changes nothing. */
+/** The dialog that confirms an action. Cancel comes first and has the focus, so that Enter changes nothing. */
 export function Confirmation({ action, onClose }: ConfirmationProps) {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);

@@ -47,7 +47,10 @@ export function Charts({ samples, nowMs, isCurrent }: ChartsProps) {
   );
 }
 
-/** A chart needs increasing times. If the wall clock was set back, the newer samples win. */
+/**
+ * Makes the times increase, as a chart requires. If the wall clock was set back, the older of the overlapping samples
+ * are dropped.
+ */
 function inTimeOrder(samples: readonly ActivitySample[]): readonly ActivitySample[] {
   const kept: ActivitySample[] = [];
   for (const sample of samples.toReversed()) {
@@ -58,7 +61,7 @@ function inTimeOrder(samples: readonly ActivitySample[]): readonly ActivitySampl
   return kept.reverse();
 }
 
-/** Draws each sample across the interval before it, so that one without neighbours is visible too. */
+/** Draws each sample across the interval before it, so that a sample without neighbours is visible too. */
 function asSteps(samples: readonly ActivitySample[]): readonly ActivitySample[] {
   return samples.flatMap((sample, index) => {
     const previous = samples[index - 1];

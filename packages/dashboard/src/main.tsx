@@ -15,11 +15,11 @@ type Connection =
   | { readonly type: 'connecting' }
   | { readonly type: 'rejected'; readonly problem: string | null }
   | { readonly type: 'answering'; readonly watched: Watched }
-  /** `silentMs` is the time since the last line. */
+  /** The node has stopped responding. `silentMs` is the time since its last update. */
   | { readonly type: 'silent'; readonly watched: Watched | null; readonly silentMs: number };
 
 function App() {
-  // An object, so that submitting the same token again reconnects.
+  // The token is wrapped in an object, so that submitting the same token again changes the state and reconnects.
   const [session, setSession] = useState(() => ({ token: loadToken() }));
   const [connection, setConnection] = useState<Connection>({ type: 'connecting' });
   const { token } = session;
@@ -70,10 +70,13 @@ async function follow(token: string | null, signal: AbortSignal, set: (connectio
   }
 }
 
-/** A node sends an update every second. A paused node or a lost machine does not close the connection. */
+/**
+ * The time without an update after which the node counts as not responding. A node sends an update every second, and a
+ * paused node or a lost machine does not close the connection.
+ */
 const SILENCE_MS = 5000;
 
-/** Fails if the node stops sending updates. */
+/** Yields the node's updates, and throws if none arrives for `SILENCE_MS`. */
 async function* liveUpdates(token: string | null, signal: AbortSignal): AsyncGenerator<StatusUpdate> {
   const silence = new AbortController();
   const startTimer = () => setTimeout(() => silence.abort(), SILENCE_MS);

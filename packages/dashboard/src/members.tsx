@@ -69,7 +69,7 @@ export function Members({ status, servedBy, isCurrent, mayAct, token }: MembersP
 
 interface MemberProps extends Pick<MembersProps, 'status' | 'isCurrent'> {
   readonly member: MemberStatus;
-  /** `null` if no actions are offered. */
+  /** Asks the user to confirm an action. It is `null` if no actions are offered. */
   readonly onAsk: ((action: Action) => void) | null;
 }
 
@@ -121,7 +121,10 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   );
 }
 
-/** The cells after State. Each has a value and a note; `data-label` replaces the table's head on a phone. */
+/**
+ * A member's cells after the column "State". Each has a value and an optional note. On a narrow screen, `data-label` is
+ * shown instead of the column headings.
+ */
 function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
   const bytes = (count: number | null | undefined, word: string): string | null =>
     typeof count === 'number' ? `${formatBytes(count)} ${word}` : null;

@@ -61,7 +61,7 @@ export function isCutOff({ status, leaderError }: Latest): boolean {
   return leaderError !== null && status.members.some(({ isReachable }) => isReachable === false);
 }
 
-/** The verdict comes from the leader's status alone, unless that is not current. */
+/** Summarizes the cluster's health from the leader's status if that is current, and otherwise from this node's own. */
 export function summarize({ status, leader, leaderError }: Latest, isAnswering: boolean): Summary {
   const { state, nodeId, health } = status;
   if (state === 'shutdown' || !isAnswering) {
@@ -91,7 +91,10 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   return { level: 'risk', title: 'The leader is not responding', advice };
 }
 
-/** A shorter delay is not reported, because the timer may be about to commit, or the clocks may differ. */
+/**
+ * The delay from which a timer is shown as late. A shorter delay is not reported, because the timer may be about to
+ * commit, or the clocks may differ.
+ */
 const OVERDUE_MS = 10_000;
 
 /** Returns how late the earliest timer is, or `null` if it is on time. */
@@ -114,7 +117,7 @@ function appFindings({ app, atMs }: ClusterStatus): readonly string[] {
   ].filter((finding) => finding !== false);
 }
 
-/** The verdict names this many members; the table shows all. */
+/** The maximum number of members with problems that the summary names. The table shows all of them. */
 const NAMED_MAX = 4;
 
 function summarizeCluster(status: ClusterStatus): Summary {

@@ -1,6 +1,6 @@
 /** Asks for the token, and keeps it until the tab is closed. */
 
-/** Several nodes may be mounted on one origin, under different prefixes. */
+/** The storage key of the token. It includes the path, because several nodes may be mounted on one origin. */
 const KEY = `zlayer-consensus token ${location.pathname}`;
 
 export function loadToken(): string | null {

@@ -10,13 +10,16 @@ export interface Watched {
   readonly leader: Recorded;
 }
 
-/** As many as a node retains. */
+/** The page keeps as many events and samples as a node retains. */
 const HISTORY_MAX = 200;
 const SAMPLES_MAX = 300;
 
 const NOTHING: Recorded = { history: [], samples: [] };
 
-/** @param before `null` for the first line of a stream, which has everything that the nodes have retained */
+/**
+ * Adds a line of the stream to what has been received.
+ * @param before `null` for the first line of a stream, which has everything that the nodes have retained
+ */
 export function accumulate(before: Watched | null, latest: StatusUpdate): Watched {
   const isSameLeader = before !== null && before.latest.leader?.status.term === latest.leader?.status.term;
   return {
