@@ -22,7 +22,7 @@ export class VirtualTime {
   wait(limitMs: number, isOver: () => boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
       this.#waits.add({ untilMs: this.timeline.nowMs + limitMs, isOver, resolve, reject });
-      // The current run may extend past the deadline of this wait, so interrupt it.
+      // A `timeline.run` in progress may extend past the deadline of this wait, so interrupt it.
       this.timeline.halt();
       if (!this.#isMoving) {
         void this.#move();
@@ -48,7 +48,8 @@ export class VirtualTime {
 
   async #move(): Promise<void> {
     this.#isMoving = true;
-    // Outside a microtask, the first step would run before the caller's promises have scheduled anything.
+    // Yields first, so that the caller's pending promises can schedule their events. If `timeline.run` were called
+    // outside a microtask, its first step would run before them.
     await Promise.resolve();
     try {
       for (this.#settle(); this.#waits.size > 0; this.#settle()) {
