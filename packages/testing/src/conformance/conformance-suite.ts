@@ -16,11 +16,14 @@ export interface ConformanceCase {
   readonly run: () => Promise<void>;
 }
 
-/** A case that is skipped because it needs a capability that was not declared, or a member of a port that may be untested. */
+/**
+ * Something that a suite leaves untested: a case that needs an undeclared capability, or a method or property of a port
+ * that the cases do not fully test.
+ */
 export interface NotCovered {
   /** The name of the case, or the port and its member, such as `LogStore.checkFiles`. */
   readonly name: string;
-  /** For a case, it names the missing option or capability. */
+  /** Why it is not covered. For a skipped case, this names the missing option or capability. */
   readonly reason: string;
 }
 
@@ -28,7 +31,9 @@ export interface NotCovered {
 export interface ConformanceSuite extends Iterable<ConformanceCase> {
   /** The cases to run. */
   readonly cases: readonly ConformanceCase[];
-  /** What remains untested: the skipped cases, followed by the members of the ports that the cases may not test. */
+  /**
+   * What remains untested: the skipped cases, followed by the members of the ports that the cases do not fully test.
+   */
   readonly notCovered: readonly NotCovered[];
 }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { markHandled } from './expect.ts';
 
-/** More disk operations than any store needs for one case. */
+/** The limit on crash points, which is more disk operations than any store needs for one case. */
 const POINTS_MAX = 2000;
 
 /** Each crash point is tried with several seeds, because the seed selects which unsynced writes are lost. */
@@ -31,8 +31,9 @@ export async function isFrozenFirst(frozen: Promise<void>, work: Promise<unknown
 }
 
 /**
- * Numbers of microtask ticks to wait before a crash: every small count, then increasingly sparse ones. On a simulated
- * disk each count interrupts the operation at a different point; on a real disk most of them coincide.
+ * Numbers of microtask ticks to wait before a crash: every small count, then larger counts with growing gaps. On a
+ * simulated disk each count interrupts the operation at a different point; on a real disk most counts interrupt it at
+ * the same point.
  */
 export const CRASH_TICKS: readonly number[] = [...Array(24).keys(), 26, 30, 35, 42, 50, 65, 100, 200, 500, 2000];
 

@@ -11,7 +11,10 @@ const TARGETS: Readonly<Record<FixtureFault, readonly OperationType[]>> = {
   full: ['write', 'commit', 'make-directory'],
 };
 
-/** Reads do not change the disk, so a crash at a read is equivalent to a crash before the next write. */
+/**
+ * The operations that `freezeAfter` does not count. They do not change the disk, so a crash at one of them is
+ * equivalent to a crash before the next write.
+ */
 const READS: readonly OperationType[] = ['list', 'read'];
 
 /**

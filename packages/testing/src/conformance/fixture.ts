@@ -20,7 +20,7 @@ export interface Fixture<Store> {
   /** A string that corruption errors must contain, such as the path. Omit it if there is none. */
   readonly location?: string;
   /**
-   * Kills the current store, so that none of its further operations reach the data. Required by `crash`.
+   * Kills the current store, so that none of its further operations reach the data. Required by the `crash` capability.
    *
    * The store is never used or closed again, and its promises may stay pending. The next `make` represents a new
    * process.
@@ -57,7 +57,9 @@ export const LOG_IDENTITY: StoreIdentity = Object.freeze({
 /** The identity of a log that was restored or replaced. */
 export const OTHER_LOG_IDENTITY: StoreIdentity = Object.freeze({ ...LOG_IDENTITY, instanceId: 'log-2' });
 
-/** A disk error to inject. A database that only exposes commits fails its next commit for each of them. */
+/**
+ * A disk error to inject. If the fixture is a database that only exposes commits, all three make its next commit fail.
+ */
 export type FixtureFault = 'write' | 'sync' | 'full';
 
 /**

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Fixture, FixtureFault } from './fixture.ts';
 
-/** Creates successive stores on one fixture, injects faults, and closes them. `Opened` is the result of `open`. */
+/** Creates successive stores on one fixture, closes them, and injects faults. `Opened` is the result of `open`. */
 export abstract class StoreContext<
   Store extends { close(): Promise<void> },
   Opened,
@@ -93,7 +93,7 @@ export abstract class StoreContext<
     try {
       this.fixture.clearFaults?.();
       if (this.#isFreezing) {
-        // A store on a frozen disk would never finish closing.
+        // The store is crashed instead of closed, because it would never finish closing on a frozen disk.
         await this.crash(0);
       }
       await this.closeStore();

@@ -11,7 +11,7 @@ function batch(term: Term, index: LogIndex, count: number): Entry {
   return normalEntry(logId(term, index), 1_700_000_000_000, sampleBytes(100, term + index), count);
 }
 
-/** Indexes 1 to 3, 4, and 5 to 9. */
+/** Three entries, which occupy the indexes 1 to 3, 4, and 5 to 9. */
 const LOG: readonly Entry[] = [batch(1, 1, 3), batch(1, 4, 1), batch(2, 5, 5)];
 
 export const batchChecks: Checks<LogStoreContext> = {

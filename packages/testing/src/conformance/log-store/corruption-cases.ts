@@ -76,7 +76,10 @@ async function withCorruption(
   });
 }
 
-/** Writes each part twice, so that a faulty store has an older version to fall back to. */
+/**
+ * Fills the store. The hard state, the identity and the purge point are each written twice, so that a faulty store has
+ * an older version to fall back to.
+ */
 async function fill({ store }: LogStoreContext): Promise<void> {
   await store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500, lostUpTo: null });
   await store.purge(logId(2, FIRST_INDEX - 3));
@@ -95,7 +98,7 @@ async function expectOpenFails(context: LogStoreContext): Promise<void> {
   await expectCorruptionError(context, () => context.open(), null);
 }
 
-/** The store may detect a corrupt entry either in `open` or when the entry is read. */
+/** Asserts that the store reports the entry at `index` as corrupt, either in `open` or when the entry is read. */
 async function expectCorruptEntry(context: LogStoreContext, index: LogIndex): Promise<void> {
   const failure = await context.open().then(
     () => null,

@@ -9,7 +9,10 @@ import type { LogStoreContext } from './context.ts';
 import { expectOneOf, IssuedWrites, writeAll } from './context.ts';
 import { describeWrite, issueWrite, type LogModel, type LogWrite } from './log-model.ts';
 
-/** Writes that each have to access the disk, whichever of them came before. */
+/**
+ * The writes that the cases make fail. Each changes the store even after the earlier writes in this list, and so must
+ * access the disk.
+ */
 const WRITES: readonly LogWrite[] = [
   { type: 'append', entries: sampleEntries(2, 12, 20, 500) },
   { type: 'save-hard-state', hardState: { term: 5, votedFor: 3, promiseMs: 1500, lostUpTo: null } },
@@ -93,7 +96,7 @@ async function failsOne(context: LogStoreContext, fault: FixtureFault, write: Lo
   const outcome = await outcomeOf(issueWrite(context, write));
   assert.ok(outcome !== null, `${describeWrite(write)} resolved although the disk failed`);
   expectCode(outcome, 'STORAGE');
-  // The disk works again, but the store no longer knows what is on it.
+  // The store must keep rejecting writes after the disk has recovered, because it no longer knows what is on the disk.
   context.clearFaults();
   for (const later of WRITES) {
     await expectRejection(() => issueWrite(context, later), 'STORAGE');

@@ -144,7 +144,10 @@ class LogHistory {
     await this.#endWith(issued);
   }
 
-  /** Crashes now. The reopened store must contain all acknowledged writes, followed by any prefix of the others. */
+  /**
+   * Crashes now. The reopened store must contain all acknowledged writes, followed by any prefix of the unacknowledged
+   * writes.
+   */
   async #endWith(issued: IssuedWrites): Promise<void> {
     const possible = issued.possible();
     const { acknowledged, failure } = issued;

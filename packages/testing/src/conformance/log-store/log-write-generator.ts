@@ -100,7 +100,10 @@ export class LogWriteGenerator {
     return this.#random.pick([...uncommitted, lastLogId.index + 1, lastLogId.index + 2]);
   }
 
-  /** Picks a LogId within or at the end of an entry, or sometimes one that is purged or beyond the end of the log. */
+  /**
+   * Picks a LogId at the start or the end of an entry, or sometimes a LogId that is purged or beyond the end of the
+   * log.
+   */
   #purgeTo({ lastPurged, lastLogId, entries, hardState }: LogModel): LogId {
     const random = this.#random;
     const position = random.integer(-3, entries.length + 1);

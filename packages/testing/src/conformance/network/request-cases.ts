@@ -167,7 +167,7 @@ export async function handshakeFailsClearly(fixture: NetworkFixture): Promise<vo
   await rejected;
 }
 
-/** An adapter may add `protocolMax`. */
+/** Asserts that a handshake has returned the handler's response. The adapter may have added `protocolMax`. */
 function assertResponse(
   { protocolMax = PROTOCOL_MAX, ...response }: HandshakeResponse,
   handler: RecordingHandler,
@@ -175,7 +175,10 @@ function assertResponse(
   assert.deepEqual([response, protocolMax], [handler.handshakeResponse(), PROTOCOL_MAX]);
 }
 
-/** An adapter may deliver a body as a `Buffer` or as a plain `Uint8Array`. */
+/**
+ * Converts the body to a string for comparison, because an adapter may deliver it as a `Buffer` or as a plain
+ * `Uint8Array`.
+ */
 function plain(value: PeerRequest | PeerResponse): unknown {
   return 'body' in value ? { ...value, body: Buffer.from(value.body).toString('base64') } : value;
 }

@@ -16,7 +16,10 @@ import {
 
 const [OLDER, NEWER] = [sampleSnapshot(10), sampleSnapshot(20)];
 
-/** `STORAGE` stops the node. After `SNAPSHOT`, the node continues without the snapshot. */
+/**
+ * The codes with which a store may report a disk error. `STORAGE` stops the node. After `SNAPSHOT`, the node continues
+ * without the snapshot.
+ */
 const FAILED: readonly ErrorCode[] = ['STORAGE', 'SNAPSHOT'];
 
 /** Cases that need the `faults` capability. */

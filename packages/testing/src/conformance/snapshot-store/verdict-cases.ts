@@ -1,4 +1,7 @@
-/** The cases for what a snapshot store keeps beside its snapshots: the verdict, the checksum, and backups. */
+/**
+ * Snapshot store cases for the data that is kept beside the snapshots: backups, the checksum of the state, and the
+ * *verdict*, which records whether the node's state was found to differ from that of other nodes.
+ */
 import assert from 'node:assert/strict';
 import type { SnapshotReader, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
@@ -102,7 +105,8 @@ export const verdictCrashChecks: Checks<SnapshotStoreContext> = {
   'does not return a removed checksum after a crash': async (context) => {
     for (let seed = 1; seed <= 6; seed += 1) {
       await context.store.saveChecksum(checksumAt(100 + seed));
-      // Publishing syncs the store, which may make the checksum durable.
+      // A snapshot is published to sync the store. A lazily written checksum may thus reach the disk before it is
+      // removed.
       await publishSnapshot(context.store, sampleSnapshot(10 + seed, 100));
       await context.store.saveChecksum(null);
       await context.crashAndReopen(seed);

@@ -130,7 +130,8 @@ export const failingApplyChecks: Checks<Context> = {
 
   'includes failed requests in the checksum, also after a restore': async (context) => {
     const { subject } = context;
-    // A durable state without `records` has nowhere to store which requests have failed.
+    // The case is skipped for a durable state machine without `records`, which has nowhere to store which requests have
+    // failed.
     if (!subject.machine.replicated.supportsSessions) {
       return;
     }

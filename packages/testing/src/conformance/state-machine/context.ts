@@ -34,7 +34,10 @@ export interface StateMachineSuiteOptions<Request, Response> extends CapabilityO
   readonly codec: Codec<Request, Response>;
   /** Returns the request with the given number. Every request must change the state. */
   makeRequest(number: number): Request;
-  /** Returns a request for which the application throws. `null` if there is none, or if it would stop the node. */
+  /**
+   * Returns a request for which the application throws. Pass `null` if there is no such request, or if the exception
+   * would stop the node.
+   */
   readonly makeFailingRequest: (() => Request) | null;
   /**
    * Number of requests that produce a snapshot of several chunks. Lower it for a slow state machine. Default 10,000.
@@ -85,7 +88,10 @@ export class Subject<Request, Response> extends StoreContext<
     return structuredClone(await this.fixture.readState());
   }
 
-  /** Opens the state machine as a node would whose log was restored or replaced. */
+  /**
+   * Opens the state machine with the identity of a different log, as happens after a node's log was restored or
+   * replaced.
+   */
   async openBesideOtherLog(): Promise<AppliedState> {
     return await this.machine.open(OTHER_LOG_IDENTITY);
   }
@@ -239,7 +245,7 @@ export async function takeSnapshot(machine: Pick<StateDriver<never, unknown>, 's
   }
 }
 
-/** Returns `null` if the state machine does not compute checksums. */
+/** Returns the checksum of the state as a string, or `null` if the state machine does not compute checksums. */
 export async function checksumOf(
   machine: Pick<StateDriver<never, unknown>, 'snapshot' | 'replicated'>,
 ): Promise<string | null> {

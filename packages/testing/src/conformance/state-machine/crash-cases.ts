@@ -38,7 +38,7 @@ export const stateCrashChecks: Checks<Context> = {
           await Promise.all(applies.slice(0, (seed + round) % 3));
           await waitTicks(ticks);
           await subject.crashAndReopen(seed + round);
-          // Any number of these entries may be lost, but none that survived the previous crash.
+          // The crash may lose any of this round's entries, but no entry that has survived the previous crash.
           at = await reference.expect(subject, at, at + countOf(batches));
         }
         await applyAll(subject, history.slice(at));
@@ -207,7 +207,10 @@ export const stateLockChecks: Checks<Context> = {
   },
 };
 
-/** A state machine may defer its writes, so it may report the error immediately, later, on close, or never. */
+/**
+ * Injects a disk error during `apply`, and checks the state after a reopen. A state machine may defer its writes, so it
+ * may report the error immediately, later, on close, or never.
+ */
 async function failsToApply(context: Context, fault: FixtureFault): Promise<void> {
   const history = context.history();
   const reference = await ReferenceStates.of(context, history);
@@ -217,7 +220,8 @@ async function failsToApply(context: Context, fault: FixtureFault): Promise<void
   subject.failNext(fault);
   await subject.apply(history.slice(20, 30)).catch(() => {});
   subject.clearFaults();
-  // If the previous batch was rejected, this one leaves a gap after the last applied entry.
+  // Applies another batch. If the previous batch was rejected, this leaves a gap, which must not end up in the stored
+  // state.
   await subject.apply(history.slice(30, 40)).catch(() => {});
   await subject.makeNext().catch(() => subject.makeNext());
   await subject.open();

@@ -59,8 +59,8 @@ export const snapshotViewChecks: Checks<Context> = {
     const later: Promise<unknown>[] = [];
     for await (const chunk of view.chunks()) {
       parts.push(new Uint8Array(chunk));
-      // Apply only at powers of two. Otherwise a snapshot that grows with each apply would never end, and one with many
-      // chunks would take too long.
+      // More entries are applied only after chunks 1, 2, 4, 8 and so on. With an apply after every chunk, a faulty
+      // snapshot that grows with the state would never end, and a snapshot with many chunks would take too long.
       if (!Number.isInteger(Math.log2(parts.length))) {
         continue;
       }
@@ -319,7 +319,7 @@ export const stateChecksumChecks: Checks<StateMachineContext<unknown, unknown>> 
   'computes different checksums for states that differ in one request': async (context) => {
     await context.subject.apply(context.requests(1, 1, 20));
     const other = await context.anotherWith(context.requests(1, 1, 19));
-    // Give both the same last applied index, so that only the content differs.
+    // Give both state machines the same last applied index, so that only the content differs.
     await other.apply([context.blank(1, 19)]);
     const [one, two] = [await checksumOf(context.subject.machine), await checksumOf(other.machine)];
     assert.ok(one === null || one !== two, `both states have the checksum ${one}`);
