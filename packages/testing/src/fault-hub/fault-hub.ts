@@ -7,9 +7,9 @@ import { FaultRouter, type MessageFilter, type PacketDelay } from './fault-route
 
 /** Options of {@link FaultHub}. */
 export interface FaultHubOptions {
-  /** Required for `delay`. */
+  /** The timers for delayed packets. Required for `delay`. */
   readonly timers?: Timers;
-  /** Required for `delay`, `drop` and `duplicate`. */
+  /** The source of random faults. Required for `delay`, `drop` and `duplicate`. */
   readonly random?: Random;
   /** The queue limit for one hanging or delayed peer, in bytes. Default 16 MiB. */
   readonly maxQueueBytes?: number;
@@ -19,8 +19,8 @@ const DEFAULT_MAX_QUEUE_BYTES = 16 * 1024 * 1024;
 
 /**
  * A `MemHub` that can also hold, delay, drop, duplicate and filter packets. With a seeded `random` and simulated
- * `timers`, every fault is reproducible. `heal()` ends all faults, and `heal(addr)` the `isolate`, `cut` and `hang`
- * faults of one address.
+ * `timers`, every fault is reproducible. `heal()` ends all faults, and `heal(addr)` ends the `isolate`, `cut` and
+ * `hang` faults of one address.
  *
  * @example
  * ```ts
