@@ -13,7 +13,10 @@ import { type SearchResult, searchOrder } from './search/search.ts';
 export interface CheckLimits {
   /** Maximum number of model steps evaluated, over all partitions. Default 50 million. */
   readonly maxSteps: number;
-  /** Maximum number of cached configurations and states. Each takes a few hundred bytes. Default 1 million. */
+  /**
+   * Maximum number of search positions and model states that are cached. Each takes a few hundred bytes. Default 1
+   * million.
+   */
   readonly maxCacheEntries: number;
   /** Maximum number of additional steps spent on explaining a violation. Default 5 million. */
   readonly maxExplanationSteps: number;
@@ -33,8 +36,9 @@ export const DEFAULT_CHECK_LIMITS: CheckLimits = Object.freeze({
  * Checks whether a history is linearizable (Herlihy and Wing, 1990): whether each operation can be assigned an instant
  * between its call and its return, such that the model produces the same outputs in that order.
  *
- * Partitions are checked one at a time, smallest first, and unused steps carry over to the next partition. The first
- * violation ends the check, even if an earlier partition was undecided.
+ * The model may split the history into independent partitions, such as one per key. They are checked one at a time,
+ * smallest first, and the unused part of `maxSteps` carries over to the next partition. The first violation ends the
+ * check, even if an earlier partition was undecided.
  *
  * ```ts
  * const result = checkLinearizability(recorder.operations(), keyValueModel());
@@ -64,7 +68,10 @@ export function checkLinearizability<Input, Output, State>(
 /** The step limit of the first search of a partition, and the factor by which it grows in each later round. */
 const FIRST_ROUND_STEPS = 500_000;
 const ROUND_GROWTH = 4;
-/** If an order existed, the exact search would probably have found it, so the approximate search gets more steps. */
+/**
+ * How many times more steps the approximate search gets than the exact search (see `Check.#decide`). It runs after the
+ * exact search has found no order within its limit, which makes a violation the more likely outcome.
+ */
 const APPROXIMATE_FACTOR = 4;
 
 /** The step limit for testing suspected violations. */
@@ -121,9 +128,12 @@ class Check<Input, Output, State> {
     return { verdict: 'undecided', statistics, reason: reasonOf(this.#undecided), undecided: this.#undecided };
   }
 
-  /** `shares` is the number of partitions, including this one, that share the remaining steps. */
+  /**
+   * Checks one partition, and returns a result only for a violation. `shares` is the number of partitions, including
+   * this one, that share the remaining steps.
+   */
   #checkPartition(partition: Partition<Input, Output>, shares: number): CheckResult<Input, Output> | null {
-    // Spend at most half on the weakened histories, to leave enough for the partition itself.
+    // The cheaper histories from `Model.weaken` are checked first. They get at most half of this partition's steps.
     const share = Math.floor((this.#limits.maxSteps - this.#steps) / shares);
     const weakEnd = this.#steps + Math.floor(share / 2);
     for (const weaker of this.#model.weaken?.(partition) ?? []) {
@@ -150,9 +160,11 @@ class Check<Input, Output, State> {
   }
 
   /**
-   * Most histories take a few steps per operation, and the first exact search decides them. For the others, this tests
-   * the operations at which that search got stuck, and then alternates two searches with growing step limits: the exact
-   * one, which can find an order, and the approximate one, which is faster at proving that there is none.
+   * Decides whether one partition is linearizable. Most histories need only a few steps per operation, and are decided
+   * by the first search. If that search reaches its limit, `#guess` examines the operations at which it got stuck.
+   * After that, two searches alternate with growing step limits:
+   * - The *exact* search can find a valid order, or prove that there is none.
+   * - The *approximate* search uses a simplified history. It can only prove that there is no order, but does so faster.
    */
   #decide(partition: Partition<Input, Output>, maxSteps: number): Decision<Input, Output> {
     const endSteps = this.#steps + maxSteps;

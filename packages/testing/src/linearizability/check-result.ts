@@ -2,7 +2,10 @@
 import type { Operation } from './operation.ts';
 import type { LimitReached } from './search/limits.ts';
 
-/** An operation in the explanation of a violation. */
+/**
+ * An operation in the explanation of a violation. The *conflict* is a set of operations whose results cannot all be
+ * correct.
+ */
 export interface ShownOperation<Input, Output> {
   readonly operation: Operation<Input, Output>;
   /** The model's description of the operation, such as `read → 1`. */
@@ -67,7 +70,7 @@ export interface CheckStatistics {
   readonly partitions: number;
   /** Model steps evaluated, excluding those spent on explaining a violation. */
   readonly steps: number;
-  /** Peak number of cached configurations and states. */
+  /** Peak number of search positions and model states that were cached. */
   readonly cacheEntries: number;
 }
 

@@ -12,8 +12,8 @@ export interface Partition<Input, Output> {
 }
 
 /**
- * Describes a state that consists of parts which operations access one at a time, such as the keys of a store. With it,
- * the search does not have to try every interleaving of operations on different parts.
+ * Describes a state that consists of parts which operations access one at a time, such as the keys of a store. With
+ * this description, the search does not have to try every interleaving of operations on different parts.
  */
 export interface StateParts<Input, Output, State> {
   /**
@@ -36,8 +36,9 @@ export interface HeldValue {
 export type Precision = 'exact' | 'approximate';
 
 /**
- * Describes the values that operations write and read, for models in which that does not depend on the state. With it,
- * the search backtracks as soon as it overwrites a value that still has to be read and cannot be written again.
+ * Describes the values that operations write and read, for models in which these values do not depend on the state.
+ * With this description, the search backtracks as soon as it overwrites a value that still has to be read and cannot be
+ * written again.
  */
 export interface StateValues<Input, Output, State> {
   /** Returns the value that the operation writes if it takes effect, or `null` if it never writes. */
@@ -71,8 +72,8 @@ export interface Model<Input, Output, State> {
    */
   isReadOnly(input: Input, output: Output | undefined): boolean;
   /**
-   * True if the operation returns this output in every state, and leaves the same state (or part of it) regardless of
-   * the previous one. Optional: it speeds up histories with many unknown outcomes.
+   * True if the operation returns this output in every state, and sets the state (or its part of the state) to a value
+   * that does not depend on the previous value. Optional: it speeds up histories with many unknown outcomes.
    */
   isOverwrite?(input: Input, output: Output | undefined): boolean;
   /** Optional: speeds up partitions that span several parts of the state. */
@@ -81,13 +82,14 @@ export interface Model<Input, Output, State> {
   readonly values?: StateValues<Input, Output, State>;
   /**
    * Returns the time at which the service reports having applied the operation, or `null` if the output has none.
-   * `step` must reject an operation that follows one with a later time. Optional: it prunes all other orders.
+   * `step` must reject an operation that follows one with a later time. Optional: it lets the search skip orders that
+   * contradict these times.
    */
   appliedAt?(input: Input, output: Output): number | null;
   /**
-   * Returns a function that maps inputs to representatives that these operations cannot distinguish from them. For
-   * example, all written values that were never read can be replaced by one. Optional: it makes unobserved operations
-   * with unknown outcomes interchangeable.
+   * Returns a function that replaces inputs with equivalent inputs, where none of `operations` could observe the
+   * difference. For example, all written values that were never read can be replaced by a single value. Optional: it
+   * makes unobserved operations with unknown outcomes interchangeable.
    *
    * With `approximate`, the mapping may also lose information, provided that a linearizable history stays linearizable.
    * A violation is then conclusive, but a valid order is not. This is tried when the exact search is too expensive.
@@ -126,7 +128,7 @@ export function perKey<Input, Output, State, Keyed extends Input = Input>(
   model: Model<Input, Output, State>,
   keyOf: (input: Keyed) => string,
 ): Model<Keyed, Output, State> {
-  // Safe: the model accepts any input with its fields. A simplified input may lack the key, but `keyOf` never sees one.
+  // Safe: `Keyed` has all fields of `Input`. An input from `simplify` may lack the key, but is never passed to `keyOf`.
   const inner = model as unknown as Model<Keyed, Output, State>;
   return {
     ...inner,

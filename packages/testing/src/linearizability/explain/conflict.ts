@@ -1,4 +1,10 @@
-/** Reduces a violation to a small set of conflicting operations. */
+/**
+ * Reduces a violation to a small set of conflicting operations.
+ *
+ * In a search, a *required* operation must take effect between its call and its return, with its recorded output. An
+ * *open* operation may take effect at any time after its call, or never. The *window* is the prefix of the history that
+ * is searched.
+ */
 import type { Model, Precision } from '../model.ts';
 import type { Operation } from '../operation.ts';
 import { itemsOf } from '../search/item.ts';
@@ -6,8 +12,8 @@ import type { SearchLimits } from '../search/limits.ts';
 import { type SearchResult, searchOrder } from '../search/search.ts';
 
 /**
- * True if one of `later` could return its output right after this operation alone. This heuristic identifies the write
- * that a read observed.
+ * True if this operation, applied to the initial state, produces a state in which one of `later` could return its
+ * output. This heuristic identifies the write that a read observed.
  */
 export function leadsTo<Input, Output, State>(
   { input }: Operation<Input, Output>,
@@ -26,7 +32,10 @@ export function leadsTo<Input, Output, State>(
   });
 }
 
-/** One search may use at most this fraction (1/20) of the steps, so that a hard one cannot exhaust them. */
+/**
+ * The step limit is divided by this number to get the limit of a single search, so that one hard search cannot use up
+ * all steps.
+ */
 const SEARCHES_MIN = 20;
 
 /** The initial size of a candidate conflict. It doubles until the candidate is a violation. */
@@ -34,24 +43,30 @@ const FIRST_GUESS = 4;
 const GUESS_MAX = 64;
 /** A conflict larger than this is reported as it is, because minimizing it would take too long. */
 const REDUCED_MAX = 512;
-/** The share of steps for finding an initial conflict. With a hard model, that search would use them all and fail. */
+/**
+ * The share of the steps that may be spent on finding a small initial conflict. Without a limit, that phase could use
+ * up all steps and still fail.
+ */
 const GUESS_SHARE = 0.2;
-/** Maximum number of operations considered as the source of the unexplained output. */
+/**
+ * The maximum number of writes that `#byRelevance` ranks first because they may have produced the output of the
+ * window's last operation.
+ */
 const SOURCES_MAX = 8;
 
 /** Successful operations that cannot all be correct, whatever the other operations in the window did. */
 export interface Conflict<Input, Output> {
   readonly core: ReadonlySet<Operation<Input, Output>>;
-  /** The members that return last. Without them, the history up to that time is linearizable. */
+  /** The operations of the conflict that return last. Without them, the history up to that time is linearizable. */
   readonly last: readonly Operation<Input, Output>[];
-  /** True if no member can be removed. */
+  /** True if no operation can be removed from the conflict. */
   readonly isMinimal: boolean;
 }
 
-/** The return time that no order gets past. */
+/** Where a search got stuck: no valid order includes all operations that have returned by `blockedAt`. */
 export interface Blocked {
   readonly blockedAt: number;
-  /** True if the prefix of the history up to that time is known to be a violation on its own. */
+  /** True if the prefix of the history up to `blockedAt` is known to be a violation on its own. */
   readonly isEnd: boolean;
 }
 
@@ -107,7 +122,7 @@ export class ConflictWindow<Input, Output, State> {
     }
     this.#isDecided = true;
     const core = this.#needed([], false, required.slice(0, size));
-    // An aborted search may have removed too much, so verify the result.
+    // If any search was cut short, the reduced set is used only if one more search confirms that it is a violation.
     const isCertain = this.#isDecided || this.#isViolation(core);
     return this.#conflictOf(isCertain ? core : required, { endAt, isMinimal: this.#isDecided });
   }
@@ -120,7 +135,10 @@ export class ConflictWindow<Input, Output, State> {
     return { core: new Set(members), last, isMinimal };
   }
 
-  /** Tests whether a few operations up to this return are a violation. True is conclusive; false is not. */
+  /**
+   * Tests whether a few of the operations that have returned by `endAt` are a violation on their own. True is
+   * conclusive; false is not.
+   */
   isViolationAt(endAt: number): boolean {
     this.#window = this.#history.filter(({ callAt }) => callAt <= endAt);
     const required = this.#byRelevance(this.#returnedBy(endAt), endAt);
@@ -138,8 +156,9 @@ export class ConflictWindow<Input, Output, State> {
   }
 
   /**
-   * Sorts operations by how likely they are to be in the conflict: the one that ends the window, the possible sources
-   * of its output, and then alternately the latest one before it and the latest one concurrent with it.
+   * Sorts operations by how likely they are to be in the conflict. First comes the operation that ends the window, and
+   * then the writes that may have produced its output. The rest follow latest first, alternating between operations
+   * that precede it and operations that overlap it.
    */
   #byRelevance(required: readonly Operation<Input, Output>[], endAt: number): readonly Operation<Input, Output>[] {
     const last = required.filter((operation) => returnOf(operation) === endAt);
@@ -153,9 +172,9 @@ export class ConflictWindow<Input, Output, State> {
   }
 
   /**
-   * Finds the end of the shortest violating prefix by exponential and then binary search. It is `blockedAt`, or
-   * slightly later if the outputs of in-flight operations matter. An aborted search counts as a violation: the first
-   * candidate nearly always is one, and later searches reveal a window that is not.
+   * Finds the end of the shortest violating prefix by exponential and then binary search. The end is `blockedAt`, or
+   * slightly later if the outputs of in-flight operations matter. An aborted search counts as a violation, because the
+   * prefix up to `blockedAt` nearly always is one.
    */
   #findEnd(blockedAt: number): number {
     const returns = [...new Set(this.#returnedBy(Number.POSITIVE_INFINITY).map(returnOf))]
@@ -218,7 +237,10 @@ export class ConflictWindow<Input, Output, State> {
     return result;
   }
 
-  /** Returns the `candidates` needed in addition to `background`, given that both together are a violation. */
+  /**
+   * The recursion of QuickXplain. Given that `background` and `candidates` together are a violation, returns the
+   * candidates that are needed for it. `isGrown` is true if `background` has grown since it was last tested alone.
+   */
   #needed(
     background: readonly Operation<Input, Output>[],
     isGrown: boolean,

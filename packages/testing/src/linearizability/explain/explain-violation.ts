@@ -1,4 +1,9 @@
-/** Selects the operations to show for a violation, and finds the longest valid order of them. */
+/**
+ * Selects the operations to show for a violation, and finds the longest valid order of them.
+ *
+ * The *conflict* is a set of operations whose results cannot all be correct. Each of them is either *placed* in that
+ * order, or *stuck* because it cannot be added to it.
+ */
 
 import type { ShownOperation, ShownStep, ShownViolation } from '../check-result.ts';
 import type { Model, Partition } from '../model.ts';
@@ -7,13 +12,18 @@ import { type Item, itemsOf } from '../search/item.ts';
 import { searchOrder } from '../search/search.ts';
 import { type Blocked, type Conflict, type ConflictOptions, ConflictWindow, leadsTo } from './conflict.ts';
 
-/** More operations than this are not readable on one page. */
+/** The maximum number of operations of the valid order that are shown. More are not readable on one page. */
 const CONFLICT_MAX = 16;
-/** For a larger conflict, only this many placed operations are shown: the last ones, nearest to the stuck ones. */
+/**
+ * If a conflict has more than `CONFLICT_MAX` placed operations, only this many are shown, from the end of the order.
+ */
 const LAST_SHOWN = 8;
-/** Maximum number of stuck operations shown for a conflict that could not be minimized. */
+/** The maximum number of stuck operations that are shown. */
 const STUCK_MAX = 8;
-/** Limits on context: operations at the end of the order, and possible sources of a stuck operation's output. */
+/**
+ * The limits on operations outside the conflict that are shown for context: `RECENT_MAX` from the end of the order, and
+ * `SOURCES_MAX` writes that may have produced a stuck operation's output.
+ */
 const RECENT_MAX = 4;
 const SOURCES_MAX = 2;
 
@@ -44,7 +54,8 @@ export function explainViolation<Input, Output, State>(
 }
 
 /**
- * Orders all operations that returned before the end of the conflict. Returns `null` if they depend on its last one.
+ * Finds a valid order for the history up to the end of the conflict, leaving out the conflict's last operations.
+ * Returns `null` if no such order is found.
  */
 function inContext<Input, Output, State>(
   window: ConflictWindow<Input, Output, State>,
@@ -63,8 +74,9 @@ function inContext<Input, Output, State>(
 }
 
 /**
- * Finds the longest order with only the conflict required. If an equally long order also respects the recorded outputs
- * and return times of the other operations that it uses, that one is preferred, because it is easier to verify.
+ * Finds the longest valid order in which only the conflict's operations must match their recorded outputs and return
+ * times. If an equally long order exists in which the other operations match too, it is preferred, because a reader can
+ * verify it more easily.
  */
 function inIsolation<Input, Output, State>(
   window: ConflictWindow<Input, Output, State>,
@@ -84,7 +96,10 @@ function inIsolation<Input, Output, State>(
   return { order, stuck: [...core].filter((operation) => !placed.has(operation)) };
 }
 
-/** Selects the conflict and some context: the last operations of the order, and possible sources of a stuck output. */
+/**
+ * Selects the conflict and some context: the last operations of the order, and writes that may have produced a stuck
+ * operation's output.
+ */
 function chooseShown<Input, Output, State>(
   { order, stuck }: Attempt<Input, Output>,
   { core }: Conflict<Input, Output>,

@@ -4,7 +4,10 @@ import { accepted, type Model, REJECTED } from '../model.ts';
 /** Reads the counter or adds to it. */
 export type CounterInput = { readonly type: 'get' } | { readonly type: 'add'; readonly amount: number };
 
-/** The value for a get. For an add, the new value, or `null` if the service does not return it. */
+/**
+ * The output of a `get` is the value. The output of an `add` is the new value, or `null` if the service does not return
+ * it.
+ */
 export type CounterOutput = number | null;
 
 /** Returns the model of a counter. It detects additions that were lost or applied twice. */

@@ -8,7 +8,8 @@ import type { Scalar } from './scalar.ts';
 export type KeyValueInput =
   | {
       readonly type: 'get';
-      readonly key: string /** The list that this read was derived from. */;
+      readonly key: string;
+      /** Set if the checker has derived this read from a `list`: the prefix of that list, followed by `*`. */
       readonly listed?: string;
     }
   | { readonly type: 'put'; readonly key: string; readonly value: Scalar }
@@ -21,15 +22,22 @@ export type KeyValueInput =
 export type ListedEntries = readonly (readonly [string, Scalar])[];
 
 /**
- * The value for a get, the entries for a list, and whether the value was replaced for a cas. For a delete, whether the
- * key existed, or `null` if the service does not report that. The output of a put is ignored.
+ * The output of an operation:
+ * - `get`: the value.
+ * - `list`: the entries.
+ * - `cas`: whether the value was replaced.
+ * - `delete`: whether the key existed, or `null` if the service does not report that.
+ * - `put`: ignored.
  */
 export type KeyValueOutput = Scalar | ListedEntries;
 
 type KeyValueOperation = Operation<KeyValueInput, KeyValueOutput>;
 type KeyValuePartition = Partition<KeyValueInput, KeyValueOutput>;
 
-/** If splitting lists would produce more reads than this, only the whole partition is checked. */
+/**
+ * The maximum number of single-key reads into which `weakenLists` splits the lists. Above it, only the whole partition
+ * is checked.
+ */
 const WEAKENED_READS_MAX = 2_000_000;
 
 /** Gives each key its own partition, except that keys covered by the same list, or by overlapping lists, share one. */

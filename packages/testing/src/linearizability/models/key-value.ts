@@ -13,7 +13,7 @@ export type KeyValueState = ReadonlyMap<string, Scalar>;
  * Returns the model of a key-value store with get, put, delete, compare-and-set and list.
  *
  * Histories are partitioned by key, except that keys covered by the same list stay together. Each of those keys is
- * first checked on its own, with the lists treated as reads of it.
+ * first checked on its own, with each list treated as a read of that key.
  */
 export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueState> {
   return {
@@ -41,7 +41,8 @@ export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueSt
       isHeld: (state, { part, value }) => (state.get(part) ?? null) === value,
     },
     simplify(operations, precision) {
-      // Never merge `null`: it means that the key is absent, which a delete or a list can observe.
+      // Written values that no operation observes are merged into one value. `null` is never merged, because it means
+      // that the key is absent, which a delete or a list can observe.
       const merge = mergeUnseen(new Set([null, ...operations.flatMap((operation) => seenBy(operation, precision))]));
       return (input) => {
         if (input.type === 'put') {
@@ -152,7 +153,8 @@ function neededBy(input: KeyValueInput, output: KeyValueOutput): readonly HeldVa
 }
 
 /**
- * Returns the values that the operation can distinguish from others, or, if approximate, that it definitely observed.
+ * Returns the values that an operation has read or compared with, which `simplify` must keep distinct. With
+ * `approximate`, the expected value of a `cas` that did not match is left out.
  */
 function seenBy(operation: Operation<KeyValueInput, KeyValueOutput>, precision: Precision): readonly unknown[] {
   const { type, input } = operation;
@@ -166,7 +168,7 @@ function seenBy(operation: Operation<KeyValueInput, KeyValueOutput>, precision: 
   return input.type === 'list' && Array.isArray(output) ? (output as ListedEntries).map(([, value]) => value) : [];
 }
 
-/** Most partitions have a single key, which needs no sorting. */
+/** Returns the cache key of a state: its entries as JSON, sorted by key. */
 function keyOfState(state: KeyValueState): string {
   if (state.size === 0) {
     return '';
@@ -200,7 +202,7 @@ function describeKeyValue(input: KeyValueInput, output: KeyValueOutput | undefin
   }
 }
 
-/** Also handles an invalid output that is not a list. */
+/** Describes the output of a `list`, even an invalid output that is not an array. */
 function describeListed(output: KeyValueOutput | undefined): string {
   return Array.isArray(output) ? describeEntries(new Map(output as ListedEntries)) : JSON.stringify(output);
 }

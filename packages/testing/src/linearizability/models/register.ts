@@ -6,7 +6,7 @@ import { describeScalar, heldValue, mergeUnseen, type Scalar } from './scalar.ts
 /** A read or a write of a register. */
 export type RegisterInput = { readonly type: 'read' } | { readonly type: 'write'; readonly value: Scalar };
 
-/** The value for a read. The output of a write is ignored. */
+/** The value that a read has returned. The output of a write is ignored. */
 export type RegisterOutput = Scalar;
 
 /** Returns the model of a single value with read and write operations. */
@@ -52,7 +52,7 @@ function describeRegister(input: RegisterInput, output: Scalar | undefined): str
 /** A read, a write, or a compare-and-set that stores `to` if the value is `from`. */
 export type CasRegisterInput = RegisterInput | { readonly type: 'cas'; readonly from: Scalar; readonly to: Scalar };
 
-/** The value for a read, or whether the value was replaced for a cas. The output of a write is ignored. */
+/** The value that a read has returned, or whether a `cas` has replaced the value. The output of a write is ignored. */
 export type CasRegisterOutput = Scalar;
 
 /** Returns the model of a single value with read, write and compare-and-set operations. */
@@ -114,7 +114,8 @@ export function casRegisterModel(initialValue: Scalar = null): Model<CasRegister
 }
 
 /**
- * Returns the values that the operation can distinguish from others, or, if approximate, that it definitely observed.
+ * Returns the values that an operation has read or compared with, which `simplify` must keep distinct. With
+ * `approximate`, the expected value of a `cas` that did not match is left out.
  */
 function seenBy(operation: Operation<CasRegisterInput, CasRegisterOutput>, precision: Precision): readonly Scalar[] {
   const { type, input } = operation;

@@ -72,10 +72,16 @@ function claimOf({ operations, conflict }: ShownViolation<unknown, unknown>): st
   return `The ${conflict} results in ${isBlue ? 'red and blue' : 'red'} contradict each other`;
 }
 
-/** With more pairs than this, the timeline is easier to read than a sentence for each. */
+/**
+ * The maximum number of pairs of operations that `describeTimes` describes. With more, the timeline is easier to read
+ * than a sentence for each pair.
+ */
 const RELATIONS_MAX = 4;
 
-/** Describes the real-time order between the stuck and the placed operations of the conflict. */
+/**
+ * Describes how the conflicting operations are ordered in real time. Each operation that cannot be linearized (`stuck`)
+ * is compared with each one that could (`placed`).
+ */
 function describeTimes({ operations }: ShownViolation<unknown, unknown>, timeUnit: string): string {
   const stuck = operations.filter(({ role }) => role === 'stuck');
   const placed = operations.filter(({ role }) => role === 'placed');
@@ -139,7 +145,10 @@ dot is the operation's position in the longest valid order, and the top track sh
 bar with a cross has no valid position. Grey bars are not part of the conflict. +9 above the track means that nine
 operations before that point are omitted. Distances are not to scale; the times are shown below the lanes.</p>`;
 
-/** On a narrow screen the timeline overflows its frame, so scroll to the conflict at its end. */
+/**
+ * The page's script. It scrolls to the conflict at the end of the timeline, which may be out of view on a narrow
+ * screen.
+ */
 const SHOW_CONFLICT = `for(const e of document.querySelectorAll('.picture .stuck .bar'))e.scrollIntoView({block:'nearest',inline:'center'});
 scrollTo(0,0)`;
 

@@ -1,4 +1,6 @@
-/** Ordered lists of the operations that the search has not placed yet, with constant-time removal and undo. */
+/**
+ * Ordered lists of the operations that the search has not yet placed in its order, with constant-time removal and undo.
+ */
 
 /** The call and return times of one operation. */
 export interface Interval {
@@ -21,7 +23,10 @@ export class EventList {
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
 
-  /** Operations are numbered by position. At equal times calls sort first, so touching intervals overlap. */
+  /**
+   * Operations are numbered by their position in `intervals`. At equal times calls sort before returns, so intervals
+   * that touch count as concurrent.
+   */
   constructor(intervals: readonly Interval[]) {
     const size = intervals.length * 2;
     this.end = size;

@@ -1,4 +1,7 @@
-/** Converts operations into search items. A required item must be placed in the order; an open item may be. */
+/**
+ * Converts operations into the items that the search puts in order. A *required* item must appear in the order. An
+ * *open* item may appear or be left out.
+ */
 import type { Model, Precision } from '../model.ts';
 import type { Operation } from '../operation.ts';
 
@@ -7,12 +10,15 @@ export interface Item<Input, Output> {
   readonly operation: Operation<Input, Output>;
   /** The operation's input, after `Model.simplify`. */
   readonly input: Input;
-  /** If true, it must be placed before its return. Otherwise it may be placed at any time after its call, or never. */
+  /**
+   * If true, the item must be placed before its return. Otherwise it may be placed at any time after its call, or
+   * never.
+   */
   readonly isRequired: boolean;
-  /** The output that it must produce, or `undefined` for any. */
+  /** The output that the item must produce, or `undefined` for any. */
   readonly output: Output | undefined;
   readonly callAt: number;
-  /** Infinity for an open item. */
+  /** The time of the return; `Infinity` for an open item. */
   readonly returnAt: number;
 }
 
@@ -57,7 +63,7 @@ export function itemsOf<Input, Output>(
   });
 }
 
-/** An operation, and the possibly weakened form in which the search treats it. */
+/** An operation, and in `as` the form in which the search treats it: unchanged, or with its outcome made unknown. */
 interface Opened<Input, Output> {
   readonly operation: Operation<Input, Output>;
   readonly as: Operation<Input, Output>;

@@ -6,7 +6,7 @@ export type LimitReached = 'steps' | 'memory' | 'deadline';
 export interface SearchLimits {
   /** Maximum number of model steps. */
   readonly maxSteps: number;
-  /** Maximum number of cached configurations and states. */
+  /** Maximum number of search positions and model states that are cached. */
   readonly maxCacheEntries: number;
   readonly isOverdue: () => boolean;
 }
@@ -16,7 +16,7 @@ export interface SearchCost {
   readonly cacheEntries: number;
 }
 
-/** Aborts a search that reaches a limit in the middle of a move. */
+/** Thrown to abort a search when a limit is reached outside its main loop. */
 export class LimitError extends Error {
   readonly limit: LimitReached;
 

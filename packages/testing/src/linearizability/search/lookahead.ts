@@ -1,4 +1,9 @@
-/** Prunes the search when it overwrites a value that an operation still has to read. */
+/**
+ * Prunes the search when it overwrites a value that an operation still has to read.
+ *
+ * An operation is *placed* once the search has added it to the order. *Required* operations must be placed, and *open*
+ * operations, whose outcome is unknown, may be left out.
+ */
 import type { HeldValue, Model, StateValues } from '../model.ts';
 import type { StepArgs } from './transitions.ts';
 
@@ -51,7 +56,10 @@ export class Lookahead<Input, Output, State> {
     this.#change(this.#effects.get(args), 1);
   }
 
-  /** Returns a value that is still needed but can never be restored, or `null` if an order may still exist. */
+  /**
+   * Returns a value that an unplaced operation needs, but that `state` lacks and no unplaced operation writes. Returns
+   * `null` if there is none.
+   */
   missing(state: State): Watched | null {
     for (const watched of this.#endangered) {
       if (this.#values?.isHeld(state, watched.value) === false) {

@@ -1,4 +1,10 @@
-/** The moves available to the search, and the partial-order reduction that limits them to some parts of the state. */
+/**
+ * The moves available to the search, and the partial-order reduction that limits them to some parts of the state.
+ *
+ * A move *places* an operation: it appends it to the order. *Required* operations must be placed. *Open* operations
+ * have an unknown outcome and may be left out; those with equal inputs form a *class*. A *part* is an independent piece
+ * of the state, such as one key.
+ */
 import type { Target } from './open-operations.ts';
 import type { Transitions } from './transitions.ts';
 import { type PartTable, SEVERAL_PARTS } from './transitions.ts';
@@ -11,27 +17,30 @@ export interface Move {
   /** The state after the move. */
   readonly stateId: number;
   /**
-   * For an open operation, the state before it. The next move must then be impossible in that state or lead to a
-   * different result there, because otherwise the open operation was unnecessary. `null` if there is no such
-   * constraint.
+   * The ID of the state before an open operation, if the next move must depend on that operation; otherwise `null`. A
+   * move depends on it if the move would be impossible, or have another result, in this earlier state. Any other move
+   * would make the open operation unnecessary.
    */
   readonly neededSince: number | null;
 }
 
-/** A required operation that was called before any remaining operation returned. */
+/** A required operation that real time allows to come next: it was called before any unplaced operation returned. */
 export interface Candidate<Input, Output> {
   readonly index: number;
   readonly target: Target<Input, Output>;
-  /** Event number of its return. */
+  /** The position of the operation's return in the `EventList`. */
   readonly returnEvent: number;
-  /** The state after it, or `NO_STATE` if it cannot come next. */
+  /** The ID of the state after the operation, or `NO_STATE` if the model rejects it in the current state. */
   readonly stateId: number;
 }
 
 /** The current position of the search. */
 export interface Position<Input, Output> {
   readonly stateId: number;
-  /** Excludes reads that match the state, which have been placed already. */
+  /**
+   * The operations that may come next. Reads that match the state are not among them, because they have already been
+   * placed.
+   */
   readonly candidates: readonly Candidate<Input, Output>[];
   /** The candidate that returns first. No operation called after its return may precede it. */
   readonly urgent: Candidate<Input, Output>;
@@ -41,12 +50,14 @@ export interface Position<Input, Output> {
 
 /**
  * Chooses the parts of the state whose operations the search tries next. Returns `null` for all parts, and `'none'` if
- * the urgent operation can never be placed.
+ * `urgent`, the candidate that returns first, can never be placed.
  *
- * The result is a stubborn set: operations on other parts cannot affect operations on these, so they can be deferred.
- * The set starts with the part of the urgent operation. A multi-part read can only be placed once all its parts match,
- * so it is enough to add one part that does not match yet. An operation on a chosen part may invalidate any such read,
- * so every candidate read contributes a part.
+ * Operations on the other parts cannot affect those on the chosen parts, and so can be tried later (the result is a
+ * "stubborn set"). The chosen parts are:
+ * - The part of `urgent`.
+ * - For each candidate that reads several parts, one part that does not match its output yet. Every such read is
+ *   considered, because an operation on a chosen part may invalidate it. One part is enough, because the read cannot be
+ *   placed until all its parts match.
  */
 export function chooseParts<Input, Output, State>(
   { candidates, urgent, stateId }: Position<Input, Output>,
@@ -66,7 +77,8 @@ export function chooseParts<Input, Output, State>(
       continue;
     }
     const differing = parts.differences(transitions.stateOf(stateId), target.input, target.output);
-    // An impossible read fails the search only once it is urgent, so that earlier operations are still placed.
+    // `null` means that the read can never match. The search fails only once that read is `urgent`, so that the
+    // operations before it are still placed.
     if (differing.includes(null) && target === urgent.target) {
       return 'none';
     }

@@ -1,19 +1,28 @@
-/** Selects the open operations that are worth placing next. */
+/**
+ * Selects the open operations that are worth placing next in the order.
+ *
+ * An *open* operation has an unknown outcome, and may take effect at any time after its call, or never. Open operations
+ * with equal inputs form a *class*. A *part* is an independent piece of the state, such as one key.
+ */
 import type { Move, Position } from './moves.ts';
 import type { OpenClass, OpenOperations, Target } from './open-operations.ts';
 import { NO_STATE, type PartTable, SEVERAL_PARTS, type Transitions } from './transitions.ts';
 
 /**
- * Consider an order that uses as few open operations as possible. In it, each open operation is followed, on its part
- * of the state, by an operation that would be impossible or have a different result without it, and both were called
- * before the next return. The search therefore only tries such pairs. The exception is a multi-part read, which may
- * have to wait for operations on other parts.
+ * Proposes an open operation only if another operation can follow at once that *depends* on it: one that would
+ * otherwise be impossible, or have a different result. No linearization is lost, because an open operation on which the
+ * next operation on its part does not depend can be left out of the order.
+ *
+ * Reads of several parts are the exception. Such a read need not follow at once, because it may have to wait for
+ * operations on other parts.
  */
 export class OpenMoves<Input, Output, State> {
   readonly #open: OpenOperations<Input, Output, State>;
   readonly #parts: PartTable<Input, Output, State>;
   readonly #transitions: Transitions<Input, Output, State>;
-  /** For each state, the sensitive classes that change it. */
+  /**
+   * For each state ID, the classes that change that state, except for overwrites. This is the cache of `#effectiveIn`.
+   */
   readonly #effective = new Map<number, readonly number[]>();
 
   constructor(
@@ -49,7 +58,10 @@ export class OpenMoves<Input, Output, State> {
     return moves;
   }
 
-  /** Returns the overwriting classes that enable another operation, and the other classes that change the state. */
+  /**
+   * Returns the classes to consider: overwrites that make another operation possible, and other classes that change the
+   * current state.
+   */
   #suggestions(position: Position<Input, Output>): ReadonlySet<number> {
     const suggested = new Set(this.#effectiveIn(position.stateId));
     for (const { target } of position.candidates) {
@@ -69,7 +81,10 @@ export class OpenMoves<Input, Output, State> {
     return suggested;
   }
 
-  /** Returns the moves that depend on the open operation that led here from the state `sinceId`. */
+  /**
+   * Returns the moves that depend on the open operation that was just placed. `sinceId` is the state before that
+   * operation.
+   */
   findDependent(position: Position<Input, Output>, part: number, sinceId: number): readonly Move[] {
     const { candidates, stateId } = position;
     const moves: Move[] = [];
@@ -97,14 +112,17 @@ export class OpenMoves<Input, Output, State> {
     return moves;
   }
 
-  /** True if the class, which leads to the state `afterId`, satisfies one more part of a multi-part read. */
+  /**
+   * True if placing `openClass` makes one more part match the output of a multi-part read. `afterId` is the resulting
+   * state.
+   */
   #isForRead(position: Position<Input, Output>, openClass: OpenClass<Input, Output>, afterId: number): boolean {
     return position.candidates.some(({ target }) => {
       return target.part === SEVERAL_PARTS && this.#helpsRead(target, openClass.part, [position.stateId, afterId]);
     });
   }
 
-  /** True if a possible next operation depends on the class, which leads to the state `afterId`. */
+  /** True if an operation that could come next depends on `openClass`. `afterId` is the state after `openClass`. */
   #isForNext(position: Position<Input, Output>, openClass: OpenClass<Input, Output>, afterId: number): boolean {
     const { candidates, stateId, untilAt } = position;
     const isDependent = candidates.some(({ target, stateId: withoutId }) => {
@@ -126,7 +144,7 @@ export class OpenMoves<Input, Output, State> {
     });
   }
 
-  /** True if the part differs from the output of a multi-part read in the state before, but not in the state after. */
+  /** True if `part` matches the output of a multi-part read in the state `afterId`, but not in the state `beforeId`. */
   #helpsRead({ input, output }: Target<Input, Output>, part: number, [beforeId, afterId]: [number, number]): boolean {
     if (output === undefined) {
       return false;

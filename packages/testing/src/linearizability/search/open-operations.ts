@@ -1,11 +1,13 @@
 /**
- * Open operations may be placed at any time after their call, or never. Three reductions keep large numbers of them
- * tractable, and none of them loses a linearization:
+ * Tracks the *open* operations of a search. Their outcome is unknown, so they may be placed in the order at any time
+ * after their call, or never. Three reductions keep large numbers of them tractable, and none of them loses a
+ * linearization:
  *
  * - Operations with equal inputs are interchangeable, so they are used in call order.
- * - An open operation is only useful if the next operation on its part of the state depends on it. For overwrites, the
- *   operations that they enable are computed once.
- * - With the same required operations placed, using fewer open ones is never worse (see `Visited`).
+ * - An open operation is only useful if the next operation on its part of the state depends on it. Which overwrites
+ *   make an operation possible does not depend on the state, and so is computed only once.
+ * - Of two orders that differ only in their open operations and reach the same state, the order that uses a subset of
+ *   them is never worse (see `Visited`).
  */
 import type { Model } from '../model.ts';
 import type { Item } from './item.ts';
@@ -17,7 +19,7 @@ export interface OpenClass<Input, Output> extends StepArgs<Input, Output> {
   readonly isOverwrite: boolean;
   /** The operations, in call order. */
   readonly items: readonly Item<Input, Output>[];
-  /** The position of the first item in the bit set. The other items follow it. */
+  /** The position of the first item in the bit set of used operations. The other items follow it. */
   readonly firstBit: number;
 }
 
@@ -28,7 +30,10 @@ export interface Target<Input, Output> extends StepArgs<Input, Output> {
 
 export class OpenOperations<Input, Output, State> {
   readonly classes: readonly OpenClass<Input, Output>[];
-  /** The classes that are not overwrites. Their effect depends on the state, so they may need other open operations. */
+  /**
+   * The indexes of the classes that are not overwrites. Their effect depends on the state, so they may need other open
+   * operations.
+   */
   readonly sensitive: readonly number[];
   readonly #model: Model<Input, Output, State>;
   readonly #parts: PartTable<Input, Output, State>;
@@ -85,7 +90,9 @@ export class OpenOperations<Input, Output, State> {
     return enablers;
   }
 
-  /** Considers all classes, regardless of use and call time, so that the result can be cached. */
+  /**
+   * Computes `enablersOf`. It includes classes that are used up or not called yet, so that the result can be cached.
+   */
   #findEnablers(target: Target<Input, Output>): readonly number[] {
     this.#left ??= this.classes.map((openClass) =>
       openClass.isOverwrite ? this.#transitions.step(this.#transitions.initialId, openClass) : NO_STATE,

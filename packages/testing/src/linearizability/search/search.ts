@@ -2,6 +2,12 @@
  * Searches for an order of operations that the model accepts and that respects real time. This is the algorithm of Wing
  * and Gong, with Lowe's cache of configurations. It places one operation at a time, choosing among those called before
  * any remaining operation returned, and backtracks when none fits.
+ *
+ * - A *required* operation must be placed. An *open* operation has an unknown outcome, and may be left out.
+ * - The *trail* is the list of the operations placed so far.
+ * - A *configuration* is the set of placed operations together with the resulting state.
+ * - The *frontier* is the earliest return of an unplaced operation, as a position in the `EventList`.
+ * - A value is *missing* if an unplaced operation must read it, but the state lacks it and nothing can still write it.
  */
 import type { Model } from '../model.ts';
 import { DueList, EventList } from './event-list.ts';
@@ -20,11 +26,11 @@ const MISSING_MAX = 3;
 
 /** Tracks the furthest point that a search has reached, and why it failed there. */
 class Farthest {
-  /** Event number of the first return that the search could not get past. */
+  /** The furthest frontier at which the search has reached a dead end. */
   #frontier = -1;
   #required = 0;
   #trail: readonly number[] = [];
-  /** Values that were missing one step after that point, with their counts. */
+  /** How often each value was missing after a move from the frontier `#missingFrontier`. */
   #missing = new Map<Watched, number>();
   #missingFrontier = -1;
 
@@ -32,7 +38,7 @@ class Farthest {
     return this.#frontier;
   }
 
-  /** Number of required operations placed at that point. */
+  /** Number of required operations placed at the furthest dead end. */
   get required(): number {
     return this.#required;
   }
@@ -78,8 +84,8 @@ export type SearchOutcome<Input, Output> =
   /** A valid order of all required operations. */
   | { readonly type: 'found'; readonly order: readonly Item<Input, Output>[] }
   /**
-   * No valid order exists. `order` is a longest valid prefix, and `blocked` is the operation whose return no order gets
-   * past.
+   * No valid order exists. `order` is a longest valid prefix, and `blocked` is the operation that could not be placed
+   * before its return.
    */
   | {
       readonly type: 'none';
@@ -113,7 +119,7 @@ interface Frame {
   /** The length of the trail before the move that led here. */
   readonly mark: number;
   readonly stateId: number;
-  /** Event number of the first remaining return, which blocks the search if no move succeeds. */
+  /** The frontier of this configuration. */
   readonly frontier: number;
   readonly moves: readonly Move[];
   tried: number;
@@ -126,7 +132,7 @@ function appliedAt<Input, Output, State>(
   return output === undefined || model.appliedAt === undefined ? null : model.appliedAt(input, output);
 }
 
-/** Checking the limits may read the clock, so it is done rarely. */
+/** The number of iterations between two checks of the limits. A check may read the clock, so it is done rarely. */
 const FRAMES_PER_LIMIT_CHECK = 64;
 
 class Search<Input, Output, State> {
@@ -143,7 +149,10 @@ class Search<Input, Output, State> {
   readonly #lookahead: Lookahead<Input, Output, State>;
   readonly #placed: PlacedSet;
   readonly #visited = new Visited();
-  /** The placed operations: the index of a required one, or `~class` of an open one. */
+  /**
+   * The placed operations. A required operation is stored as its index, and an open operation as the bitwise complement
+   * of its index in `OpenOperations.classes`.
+   */
   readonly #trail: number[] = [];
   readonly #frames: Frame[] = [];
   #stateId: number;
@@ -246,7 +255,8 @@ class Search<Input, Output, State> {
     if (move === null || move.neededSince === null || isSettled) {
       return this.#visited.add(configuration) ? this.#findMoves(position) : null;
     }
-    // Only some moves are tried from here, so the configuration is not marked as visited.
+    // After an open operation, only the moves that depend on it are tried. The configuration is thus not fully
+    // explored, and is not marked as visited.
     if (this.#visited.has(configuration)) {
       return null;
     }
@@ -254,8 +264,9 @@ class Search<Input, Output, State> {
   }
 
   /**
-   * Places every read that matches the state, which never loses an order. A write that happens to change nothing is not
-   * placed, because it may be needed later. Returns the remaining candidates, or `null` if everything is placed.
+   * Places every read that matches the state. Placing such a read at once never rules out a valid order. A write that
+   * happens to change nothing is not placed, because it may be needed later. Returns the remaining candidates, or
+   * `null` if everything is placed.
    */
   #settle(): Position<Input, Output> | null {
     const events = this.#events;
@@ -293,7 +304,8 @@ class Search<Input, Output, State> {
     }
     const isChosen = (part: number): boolean => chosen === null || chosen.has(part);
     const required = new Map<Target<Input, Output>, Move>();
-    // Try the earliest return first, as the most likely choice. Among equal operations, only that one needs trying.
+    // The operation that returns first is tried first, as the most likely choice. Of several operations with the same
+    // input and output, only the first to return has to be tried.
     for (const { index, target, stateId } of position.candidates.toSorted((a, b) => a.returnEvent - b.returnEvent)) {
       const isPossible = stateId !== NO_STATE && this.#due.isDue(index) && isChosen(target.part);
       if (!isPossible || required.has(target)) {
@@ -372,7 +384,10 @@ class Search<Input, Output, State> {
     return { type: 'aborted', limit, placed, suspects: this.#suspects() };
   }
 
-  /** Returns the first reader of each value that was missing at the furthest point, and the operation blocked there. */
+  /**
+   * Returns the operations that may cause a violation: the first reader of each missing value, and the operation that
+   * returns at the furthest frontier.
+   */
   #suspects(): readonly Item<Input, Output>[] {
     const { frontier, trail } = this.#farthest;
     const placed = new Set(trail);

@@ -1,4 +1,7 @@
-/** Memoizes the model. States and parts get integer IDs, so that each step is computed once and compared cheaply. */
+/**
+ * Memoizes the model. States, and parts of the state such as keys, get integer IDs, so that each step is computed once
+ * and compared cheaply.
+ */
 import type { Model } from '../model.ts';
 import { LimitError, limitReached, type SearchLimits } from './limits.ts';
 
@@ -14,7 +17,7 @@ export interface StepArgs<Input, Output> {
 /** Maximum number of memoized steps. The memo is cleared when it is full. */
 const KNOWN_STEPS_MAX = 1_000_000;
 
-/** Checking the limits may read the clock, so it is done rarely. */
+/** The number of steps between two checks of the limits. A check may read the clock, so it is done rarely. */
 const STEPS_PER_LIMIT_CHECK = 4096;
 
 export class Transitions<Input, Output, State> {
@@ -66,7 +69,10 @@ export class Transitions<Input, Output, State> {
     return after;
   }
 
-  /** A single move can take many steps when many operations are open, so the limits are also checked here. */
+  /**
+   * Throws if a limit is exceeded. The search checks the limits too, but one of its iterations can take many steps if
+   * many operations have an unknown outcome.
+   */
   #checkLimits(): void {
     const limit = limitReached({ steps: this.#steps, cacheEntries: this.states }, this.#limits);
     if (limit !== null) {

@@ -1,4 +1,9 @@
-/** The cache of visited configurations, and the bit set that identifies them. */
+/**
+ * The cache of the configurations that the search has visited (see `Configuration`).
+ *
+ * An operation is *placed* once the search has added it to the order. *Required* operations must be placed, and *open*
+ * operations, whose outcome is unknown, may be left out.
+ */
 
 const WORD_BITS = 32;
 
@@ -16,7 +21,7 @@ export class PlacedSet {
     return this.#count;
   }
 
-  /** Equal sets have equal hashes, regardless of the order of changes. */
+  /** The hash of the set, which does not depend on the order in which it was built. */
   get hash(): number {
     return this.#hash;
   }
@@ -83,14 +88,15 @@ interface Entry {
   readonly firstWord: number;
   readonly words: Uint32Array;
   readonly stateId: number;
-  /** Sets of open operations, none of which is a subset of another. */
+  /** The sets of used open operations with which this entry was reached. None is a subset of another. */
   open: Uint32Array[];
   readonly next: Entry | undefined;
 }
 
 /**
- * Prunes configurations that are no better than a visited one. With the same required operations placed and the same
- * state, using a subset of the open operations is at least as good, because every continuation remains possible.
+ * Remembers the visited configurations, so that the search can skip a configuration if it has seen the same or a better
+ * one. A configuration is *better* if it has the same required operations and state, but has used only a subset of the
+ * open operations. Every continuation of the worse configuration is then possible from the better one too.
  */
 export class Visited {
   readonly #entries = new Map<number, Entry>();
