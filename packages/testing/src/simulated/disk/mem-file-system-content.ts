@@ -10,7 +10,7 @@ type Change =
 
 interface PendingChange {
   readonly change: Change;
-  /** Dropped by a failed sync. Readers still see the change, but no later sync makes it durable. */
+  /** True if a sync of this change has failed. Readers still see the change, but no later sync makes it durable. */
   isLost: boolean;
 }
 
@@ -54,7 +54,10 @@ export class FileContent {
     this.#pending = [];
   }
 
-  /** Makes only these bytes durable, and a size that includes them, as a write with `O_DSYNC` does. */
+  /**
+   * Makes this range durable, and extends the durable size to include it, as a write with `O_DSYNC` does. If a change
+   * of the file's size by `truncate` is pending, the whole file is synced.
+   */
   syncRange(position: number, length: number): void {
     if (this.#pending.some(({ change }) => change.type === 'resize')) {
       this.sync();

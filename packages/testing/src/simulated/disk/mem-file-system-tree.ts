@@ -27,7 +27,9 @@ export type NameChange = ReadonlyMap<string, MemNode | null>;
 
 interface PendingChange {
   readonly change: NameChange;
-  /** Dropped by a failed sync. The change may still survive a crash, but no later sync makes it durable. */
+  /**
+   * True if a sync of this change has failed. The change may still survive a crash, but no later sync makes it durable.
+   */
   isLost: boolean;
 }
 
@@ -114,11 +116,11 @@ function apply(entries: Map<string, MemNode>, change: NameChange): void {
   }
 }
 
-/** A name in a directory, which may not exist. */
+/** The result of looking up a name in a directory. */
 export interface MemEntry {
   readonly parent: MemDirectory;
   readonly name: string;
-  /** `undefined` if the name does not exist. */
+  /** The file or directory with this name; `undefined` if the name does not exist. */
   readonly node: MemNode | undefined;
 }
 

@@ -18,7 +18,8 @@ import {
 
 export interface MemFileSystemOptions {
   /**
-   * Consulted before every operation except `sizeBytes` and `close`. A delayed operation takes effect after its delay.
+   * The hook that injects faults. It is called before every operation except `exists`, `freeBytes`, `sizeBytes` and
+   * `close`. A delayed operation takes effect after its delay.
    */
   readonly faults?: DiskFaults;
   /** Total capacity. A write that does not fit is cut short and fails with `ENOSPC`. */
@@ -132,7 +133,7 @@ export class MemFileSystem implements FileSystem {
     return findDirectory(this.#root, await this.#begin('list', path)).names;
   }
 
-  /** Like a lookup in the kernel's cache, it takes no time and is not subject to faults. */
+  /** Like a lookup in the kernel's cache, this call takes no time and is not subject to faults. */
   async exists(path: string): Promise<boolean> {
     this.#checkAlive({ type: 'list', path, bytes: 0 });
     return walk(this.#root, namesOf(path)) !== undefined;

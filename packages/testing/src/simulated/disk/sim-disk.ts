@@ -68,6 +68,7 @@ export interface SimDiskDeps {
 }
 
 /**
+ * A way to damage the end of the log, which is written in batches:
  * - `flip`: one bit of the last batch, or of the end marker, is wrong.
  * - `zero`: the last batches read as zeros.
  * - `drop`: the disk acknowledged the last batches and did not write them.
@@ -80,7 +81,7 @@ const LOST_BATCHES_MAX = 3;
 const SNAPSHOT_DIRECTORY = '/snapshots';
 const LOG_DIRECTORY = '/log';
 
-/** Small, so that nodes create and recycle many segments. */
+/** The size of a log segment. It is small, so that nodes create and recycle many segments. */
 const SEGMENT_BYTES: number = 64 * 1024;
 
 export class SimDisk<State = never> {
@@ -112,7 +113,10 @@ export class SimDisk<State = never> {
     };
   }
 
-  /** Returns the disk's file system as a process sees it: its calls take time, and end with the process. */
+  /**
+   * Returns the disk's file system as a process sees it: its calls take time, and never settle once the process has
+   * died.
+   */
   fileSystemOf(process: SimProcess): FileSystem {
     this.conditions.attach(process);
     return processFileSystem(this.#fileSystem, process, this.conditions);
@@ -129,7 +133,10 @@ export class SimDisk<State = never> {
     return true;
   }
 
-  /** True if the log's high-water mark cannot be decoded, for example after a short write. */
+  /**
+   * True if the log's high-water mark, the file that records how far the log was written, cannot be decoded, for
+   * example after a short write.
+   */
   isHighWaterMarkCorrupt(): boolean {
     const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith('.log'));
     if (path === undefined) {
@@ -140,8 +147,8 @@ export class SimDisk<State = never> {
   }
 
   /**
-   * Corrupts or removes the last writes to the log, in a way that the log can detect: a dropped write must be below the
-   * high-water mark. Returns false if there are no such writes.
+   * Corrupts or removes the last writes to the log, in a way that the log can detect. For `drop`, the log's high-water
+   * mark must therefore show that the writes were made. Returns false if there are no suitable writes.
    */
   corruptTail(fault: TailFault, directory: string = LOG_DIRECTORY): boolean {
     const path = this.#fileSystem.filePaths().findLast((each) => each.startsWith(directory) && each.endsWith('.log'));
@@ -150,7 +157,7 @@ export class SimDisk<State = never> {
     }
     const bytes = this.#fileSystem.fileBytes(path);
     const { crc, firstBatch, storeCrc } = readSegmentHeader(bytes, corruptionErrorIn('segment'));
-    // The first batch is the index of the segment, without which the log does not open.
+    // The first batch is spared, because it holds the index of the segment, without which the log does not open.
     const batches = [...batchesFrom(bytes, { offset: SEGMENT_HEADER_BYTES, batchNumber: firstBatch }, crc)].slice(1);
     const count = fault === 'flip' ? 1 : 1 + this.#random.below(LOST_BATCHES_MAX);
     const [first, last] = [batches.slice(-count)[0], batches.at(-1)];
@@ -189,8 +196,8 @@ export class SimDisk<State = never> {
   }
 
   /**
-   * Returns how much of a file `flipBit` may corrupt. The last batch of a segment is left to `corruptTail`, because the
-   * node recovers from that instead of failing to start.
+   * Returns how many bytes at the start of a file `flipBit` may corrupt. The last batch of a segment is left to
+   * `corruptTail`, because damage there has a different effect: the node recovers from it instead of failing to start.
    */
   #flippableBytes(path: string): number {
     const bytes = this.#fileSystem.fileBytes(path);

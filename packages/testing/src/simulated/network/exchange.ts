@@ -16,6 +16,7 @@ export interface ExchangeOptions<T> {
 }
 
 /**
+ * Runs `work` in the remote process, and resolves with its result.
  * @throws UnreachableError if the request was definitely not delivered.
  * @throws IndeterminateError if it may have been delivered.
  * @throws The signal's reason, or the error from the remote process.
@@ -61,7 +62,10 @@ class Exchange<T> {
     });
   }
 
-  /** A dead process receives no error. Only the remote side is notified. */
+  /**
+   * Ends the exchange when the caller's own endpoint closes. If the caller's process has died, it gets no error, and
+   * only the remote side is notified.
+   */
   #onOwnEnd(): void {
     const { own } = this.#options;
     if (own.process.isAlive) {
@@ -76,7 +80,10 @@ class Exchange<T> {
     this.#abortRemote();
   }
 
-  /** If no peer is listening, no connection was established, so the request cannot have been delivered. */
+  /**
+   * Fails the exchange when its connection is closed. If no peer is listening, no connection was established, so the
+   * request cannot have been delivered.
+   */
   #onClosed(): void {
     const { network, to, closing } = this.#options;
     const isUnsent = !this.#hasArrived && !network.isListening(to.nodeId, to.addr);
@@ -149,7 +156,7 @@ class Exchange<T> {
     );
   }
 
-  /** The caller sees the failure only after the time that it takes to detect a broken connection. */
+  /** Fails the exchange with an unknown outcome, after the time that it takes to detect a broken connection. */
   #failLater(reason: string): void {
     const { network, own, to } = this.#options;
     own.process.ioAfter(network.detectionMs(), () =>

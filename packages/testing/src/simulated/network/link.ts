@@ -26,7 +26,7 @@ export interface LinkRule {
 /** Messages are ordered only within their lane, so small messages can overtake large ones. */
 export type Lane = 'small' | 'large';
 
-/** Tail latency: this fraction of messages is slower by the factor below. */
+/** Tail latency: for this fraction of messages, the random part of the latency is multiplied by `TAIL_FACTOR`. */
 const TAIL_RATE = 0.01;
 const TAIL_FACTOR = 10;
 

@@ -19,7 +19,10 @@ export const CLAIMS = ['leads', 'take-over', 'wants-votes', 'refuses'] as const;
  */
 export type Claim = (typeof CLAIMS)[number];
 
-/** These messages bypass the wire codec, so their numbers may exceed what a real network would accept. */
+/**
+ * Returns the message for a claim. It bypasses the wire codec, so its numbers may exceed what a real network would
+ * accept.
+ */
 export function messageOf(claim: Claim, term: Term): Message {
   switch (claim) {
     case 'leads':

@@ -26,8 +26,9 @@ export interface VirtualNetworkDeps {
   /** The maximum time to detect that a peer is unreachable. */
   readonly detectionMaxMs: number;
   /**
-   * The probability that a connection calls `PeerEvents.onGone` when its peer's process ends, and falsely when a fault
-   * of its link begins. Default 0, as if every crash were the loss of a machine.
+   * The probability that a connection calls `PeerEvents.onGone`, the hint that its peer's process has ended. It applies
+   * when the process really ends, and also when a fault of the link begins, where the hint is false. Default 0, as if
+   * every crash took down the whole machine.
    */
   readonly goneHintRate?: number;
   /** Called for every message when it is sent. */
@@ -44,7 +45,9 @@ export type LossReason = 'lost' | 'cut' | 'no-listener';
 export interface Packet {
   readonly from: NodeId;
   readonly to: NodeId;
-  /** The address of the receiver, on a connection that the sender has opened. A response has none. */
+  /**
+   * The address to which the sender has connected. Omitted for a response, which uses the connection of its request.
+   */
   readonly addr?: string;
   readonly lane: Lane;
   /** True if the packet may be delivered twice. */
@@ -57,14 +60,16 @@ export interface Packet {
   readonly lose: (reason: LossReason) => void;
 }
 
-/** A connection that has worked since it last gave a hint. */
+/**
+ * A connection that can be told that its peer seems to be gone. `hintAfter` calls `PeerEvents.onGone` after a delay.
+ */
 export interface HintListener {
   readonly from: NodeId;
   readonly to: NodeId;
   readonly hintAfter: (delayMs: number) => void;
 }
 
-/** Exceeds every node ID in a run. */
+/** An upper bound of the node IDs, used to combine two IDs into the key of a link. */
 const NODES_MAX = 4096;
 
 export class VirtualNetwork {
@@ -80,11 +85,14 @@ export class VirtualNetwork {
   readonly #rules = new Set<LinkRule>();
   readonly #goneHintRate: number;
   readonly #hintRandom: SeededRandom;
-  /** See `VirtualNetworkDeps.goneHintRate`. A listener is removed when it may get a hint. */
+  /**
+   * The connections that can get a hint (see `VirtualNetworkDeps.goneHintRate`). A connection is removed at the first
+   * crash or fault that affects it, and adds itself again when it next reaches its peer.
+   */
   readonly hintListeners: Set<HintListener> = new Set();
   /**
-   * The nodes that accept no connections, as behind a failed proxy, with the way in which an attempt fails. Their own
-   * connections still work in both directions.
+   * The nodes that accept no connections, as if they were behind a failed proxy. The value says how an attempt to
+   * connect fails. Connections that these nodes open themselves still work in both directions.
    */
   readonly closedPorts: Map<NodeId, LossReason> = new Map();
   /** The CPU time that the receiver spends on each packet. */
@@ -219,7 +227,10 @@ export class VirtualNetwork {
   }
 }
 
-/** Only the original of a duplicated packet reports back to the sender. */
+/**
+ * Returns the duplicate of a packet. Its arrival or loss is not reported to the sender, which knows only of the
+ * original.
+ */
 function copyOf(packet: Packet): Packet {
   return { ...packet, onLeft: () => undefined, lose: () => undefined };
 }

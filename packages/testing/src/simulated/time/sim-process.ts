@@ -1,4 +1,7 @@
-/** A simulated process: a virtual clock that may drift, stall or crash, and that a `Timeline` runs among others. */
+/**
+ * A simulated process, with its own event loop and clocks. It can stall or crash, and its clocks can drift. A
+ * `Timeline` runs all processes of a simulation, and keeps the *global* time.
+ */
 import { type Runnable, roundUp, type Timeline } from './timeline.ts';
 import { VirtualClock, WALL_START_MS } from './virtual-clock.ts';
 
@@ -10,7 +13,7 @@ export interface SimProcessDeps {
   readonly startMs: number;
   /** The speed of the monotonic clock relative to global time. */
   readonly rate: number;
-  /** The error of the wall clock. */
+  /** How far the wall clock is ahead of the correct time. */
   readonly wallOffsetMs: number;
 }
 
@@ -29,7 +32,7 @@ export class SimProcess extends VirtualClock implements Runnable {
   #isRunning = false;
   #isReady = false;
   #wakeAtMs = Number.POSITIVE_INFINITY;
-  /** Number of port calls left before a scheduled crash. */
+  /** Number of disk and network calls left before a scheduled crash. */
   #callsLeft = Number.POSITIVE_INFINITY;
   #onCrash: () => void = () => undefined;
 
@@ -89,7 +92,10 @@ export class SimProcess extends VirtualClock implements Runnable {
     this.#wallOffsetMs += ms;
   }
 
-  /** Allows `calls` more port calls, and calls `onCrash` before the next one. `onCrash` must kill the process. */
+  /**
+   * Allows `calls` more disk or network calls, and calls `onCrash` before the next one. `onCrash` must kill the
+   * process.
+   */
   crashAfter(calls: number, onCrash: () => void): void {
     this.#callsLeft = calls;
     this.#onCrash = onCrash;
@@ -132,7 +138,10 @@ export class SimProcess extends VirtualClock implements Runnable {
     }
   }
 
-  /** When one iteration ends, the next begins at once. */
+  /**
+   * Returns the next callback. `takeCallback` returns `null` at the end of an iteration of the event loop, so a second
+   * call begins the next iteration.
+   */
   #next(): (() => void) | null {
     return this.takeCallback() ?? this.takeCallback();
   }
@@ -160,7 +169,7 @@ export class SimProcess extends VirtualClock implements Runnable {
   }
 
   #wake(atMs: number): void {
-    // This wake-up was superseded by an earlier one or by a rate change.
+    // Ignores a wake-up that was superseded by an earlier wake-up or by a rate change.
     if (this.#wakeAtMs !== atMs) {
       return;
     }

@@ -29,7 +29,7 @@ export class LivelockError extends Error {
   }
 }
 
-/** The resolution of virtual time. A power of two keeps times exact. */
+/** The resolution of virtual time, in ticks per millisecond. A power of two keeps times exact in floating point. */
 const STEPS_PER_MS = 1024;
 
 /** Livelock thresholds: steps at a single instant, steps per second on average, and an allowance for startup. */
@@ -38,8 +38,8 @@ const STEPS_PER_SECOND_MAX = 40_000;
 const STEPS_FOR_A_START = 500_000;
 
 /**
- * Fake timers replace `queueMicrotask` and `process.nextTick`, possibly before this module is loaded. Jest does that on
- * a copy of `process`; the original is in the main context.
+ * The real `process.nextTick`, even if a test runner has installed fake timers before this module is loaded. Jest
+ * replaces it on a copy of `process`, so the original is taken from the main context.
  */
 const { nextTick }: NodeJS.Process = runInThisContext('process');
 const RESOLVED = Promise.resolve();
@@ -77,7 +77,7 @@ export class Timeline {
     };
   }
 
-  /** Marks a process as ready. It must not call this again until its `runOne` has returned false. */
+  /** Marks a process as ready. The process must not call this again until its `runOne` has returned false. */
   ready(process: Runnable): void {
     this.#ready.push(process);
   }

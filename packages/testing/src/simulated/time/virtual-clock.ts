@@ -105,7 +105,10 @@ export abstract class VirtualClock implements Clock, Timers {
     return this.hasWork || this.#isTimerDue();
   }
 
-  /** Takes the next callback of the current iteration, or begins an iteration. Returns `null` when it has ended. */
+  /**
+   * Takes the next callback of the current iteration, or begins an iteration. Returns `null` at the end of an
+   * iteration, or if there is nothing to do.
+   */
   protected takeCallback(): Callback | null {
     if (this.#phase === 'idle') {
       if (!this.isBusy) {
