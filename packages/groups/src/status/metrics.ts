@@ -2,10 +2,10 @@
 
 import { type MetricSpec, one } from 'zlayer-consensus/extension';
 
-/** The figures of a host. `hostMetrics` describes them. */
+/** The values of a host's gauges. `GAUGES` below has their descriptions. */
 export interface GroupMetrics {
   readonly groupCount: number;
-  /** `null` until they have been counted. */
+  /** The number of groups that lack a working, up-to-date replica; `null` until they have been counted. */
   readonly underReplicatedCount: number | null;
   readonly moveCount: number;
   readonly restorePause: 0 | 1;
@@ -13,7 +13,7 @@ export interface GroupMetrics {
   readonly awakeCount: number;
   readonly leaderCount: number;
   readonly failedCount: number;
-  /** `null` until it has been measured. */
+  /** The size of the replicas on this host; `null` until it has been measured. */
   readonly bytes: number | null;
   /** The fraction of `maxAwakeGroups` that is in use. */
   readonly awakeShare: number;
@@ -77,7 +77,10 @@ export function hostMetrics(read: () => GroupMetrics): readonly MetricSpec[] {
   return [...gauges, queues, ...counters];
 }
 
-/** The gauge of a node with typed commands, so that the same alert applies. */
+/**
+ * Returns the gauge `effects.dead` for a host. A standalone node has a gauge of the same name, so one alert covers
+ * both.
+ */
 export function deadLetterMetric(read: () => ReadonlyMap<string, number>): MetricSpec {
   const description = 'The effects that have used up their attempts.';
   return {

@@ -11,23 +11,29 @@ import type { UnhealthyGroup, UnhealthyReason } from './status.ts';
 export interface Findings {
   /** For each host that is up, the error message of each of its failed replicas, by group ID. */
   readonly hosts: ReadonlyMap<NodeId, ReadonlyMap<number, string>>;
-  /** The groups that have the reason `behind`, unless they have a more severe one. */
+  /**
+   * The groups that have a replica that is behind. They are reported as `behind`, unless they have a more severe
+   * problem.
+   */
   readonly unrepaired: ReadonlySet<number>;
-  /** See `HostReport.incomplete`. */
+  /** For each host, the groups whose replica there may have lost writes. */
   readonly incomplete: ReadonlyMap<NodeId, ReadonlySet<number>>;
   /** The `DivergedGroup.message` of each group whose states differ. */
   readonly diverged: ReadonlyMap<number, string>;
 }
 
 export interface UnhealthyGroups {
-  /** Includes those without a quorum. */
+  /** The number of unhealthy groups, including the unavailable ones. */
   readonly underReplicatedCount: number;
   readonly unavailableCount: number;
   /** The most severe cases that `isVisible` accepts. */
   readonly examples: readonly UnhealthyGroup[];
 }
 
-/** A failed replica ranks above the many groups that one unreachable host affects. */
+/**
+ * The reasons, from the least to the most severe. `failed` ranks above `unreachable`, so that the many groups of one
+ * unreachable host do not push a failed replica off the list.
+ */
 const BY_SEVERITY: readonly UnhealthyReason[] = [
   'behind',
   'too-few',
@@ -64,7 +70,10 @@ export async function findUnhealthyGroups(
   return { underReplicatedCount, unavailableCount, examples };
 }
 
-/** `hasFailed` is set if the failed replicas alone make the group unavailable. */
+/**
+ * Returns a group's most severe problem, or `null` if it is healthy. `hasFailed` is set if the failed replicas alone
+ * make the group unavailable.
+ */
 function examine(
   catalogue: Catalogue,
   findings: Findings,
@@ -82,7 +91,7 @@ function examine(
     const failures = hosts.get(replica.host);
     return failures === undefined ? 'unreachable' : failures.has(id) ? 'failed' : null;
   };
-  // The target of a move may have nothing yet.
+  // The replica that a move is adding is ignored, because it may have no data yet.
   const target = catalogue.state.moves.get(id)?.to;
   const voters = record.replicas.filter(({ host }) => host !== target);
   const problems = voters.flatMap((replica) => {
@@ -91,14 +100,16 @@ function examine(
     return reason === null ? [] : { kind, key, reason, host, message: hosts.get(host)?.get(id) ?? null };
   });
   const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
-  // The remedy for `no-quorum` is a forced restore, which would not help such a group.
+  // A group in which most replicas have failed is reported as `failed`, not `no-quorum`. The remedy for `no-quorum` is
+  // a forced restore, which would not help here.
   if (2 * problems.filter(({ reason }) => reason === 'failed').length > voters.length) {
     return { ...worst, hasFailed: true };
   }
   if (2 * problems.length >= voters.length) {
     return { ...worst, reason: 'no-quorum' };
   }
-  // The vote of a replica with a loss mark counts only in a unanimous election with other voters.
+  // A replica that may have lost writes can also cost the quorum. Its vote counts only if the group has other voters,
+  // and all of them vote too.
   const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
   const mayBeUnanimous = problems.length === 0 && voters.length > 1;
   if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {
