@@ -1,10 +1,9 @@
 /**
- * A *step* is the processing of one replica's pending inputs. This class runs the steps of all replicas of a host in
- * one iteration of the event loop, so that their writes share one disk flush and their messages share one write to each
- * peer.
+ * Runs the steps of all replicas of a host in one iteration of the event loop. A *step* processes the pending inputs of
+ * one replica. The replicas' writes thus share one disk flush, and their messages share one write to each peer.
  *
  * Steps run in the order in which they were requested, and a group that needs another step joins the end of the queue.
- * A busy group therefore delays the others by one step, however many inputs it has.
+ * A busy group therefore delays the other groups by one step, however many inputs it has.
  */
 
 import type { Clock, Timers } from 'zlayer-consensus/ports';
