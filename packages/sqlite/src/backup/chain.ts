@@ -1,17 +1,23 @@
 /**
- * Which states the objects of one cluster can restore, according to their names. A state can be restored if it has a
- * complete snapshot, or if a segment leads to it from such a state. A segment continues only the exact index and checksum
- * that it names, so a chain cannot join two histories, and the order in which objects are listed does not matter.
+ * Works out from the names of a cluster's backup objects which states of the database can be restored. A backup
+ * consists of *snapshots* of the database and *segments* of the log (format.ts).
  *
- * There is one exception, because no name has the checksums of the states inside a merged segment. A segment that begins
- * inside a merged one is used from the end of the merged one on. A restore verifies that its batches follow that state.
+ * A state can be restored if it has a complete snapshot, or if a segment leads to it from a restorable state. A segment
+ * must begin at exactly the index and checksum of that state. So a chain never joins two different histories, and the
+ * order in which objects are listed does not matter.
+ *
+ * The exception is a segment that begins inside a merged segment (merge.ts), whose name lacks the checksums of its
+ * inner states. Only the part after the end of the merged segment is used, and the restore verifies that it fits there.
  */
 import { isMerged, type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
 
 export interface Objects {
   readonly snapshots: readonly Snapshot[];
   readonly segments: readonly Segment[];
-  /** The keys of the incomplete snapshots and corrupt objects. They still show what the backup should have. */
+  /**
+   * The keys of the incomplete snapshots and corrupt objects. They remain in the lists above, so that the gaps they
+   * leave can be reported.
+   */
   readonly unusable: ReadonlySet<string>;
 }
 
@@ -20,24 +26,24 @@ export interface Span {
   readonly from: Point;
   readonly to: Point;
   readonly clockOffsetMs: number;
-  /** Null if its states cannot be restored. */
+  /** How to restore the span's states, or null if they cannot be restored. */
   readonly route: Route | null;
 }
 
-/** The way to a state: a snapshot, and the last of the segments that follow it. */
+/** The objects that restore a state: a snapshot, and the segments after it as a linked list from the last backward. */
 export interface Route {
   readonly snapshot: Snapshot;
   readonly last: { readonly segment: Segment; readonly before: Route } | null;
 }
 
-/** A range of which every state can be restored. */
+/** A range of the log in which every state can be restored. */
 export interface Period {
   readonly first: Span;
   readonly last: Span;
 }
 
 export class Chain {
-  /** Ordered by their ends. Among equals, those that can be restored come last. */
+  /** The spans of all objects, ordered by their end. Among spans with the same end, the restorable spans come last. */
   readonly spans: readonly Span[];
 
   constructor({ snapshots, segments, unusable }: Objects) {
@@ -64,7 +70,7 @@ export class Chain {
         routes.set(nameOf(segment.to), route);
       }
     }
-    // If two routes lead to one state, the route from the later snapshot is shorter.
+    // Among spans with the same end, put the route from the latest snapshot last, because it is the shortest.
     this.spans = spans.sort(
       (left, right) => left.to.index - right.to.index || startOf(left.route) - startOf(right.route),
     );
@@ -75,7 +81,7 @@ export class Chain {
     return this.spans.findLast(({ route }) => route !== null);
   }
 
-  /** Oldest first. */
+  /** The periods that can be restored, oldest first. */
   get periods(): readonly Period[] {
     const periods: Period[] = [];
     const spans = this.spans.filter(({ route }) => route !== null);

@@ -1,6 +1,7 @@
 /**
- * Runs one `Uploader` per term. It runs on the application thread, because a store cannot be passed to another thread,
- * and therefore polls the leadership. Noticing a lost leadership late is harmless: see format.ts.
+ * Runs the continuous backup, with one `Uploader` per Raft term. A backup store cannot be passed to another thread, so
+ * this runs on the application thread and polls the Raft node for leadership changes. Noticing a lost leadership late
+ * is harmless, because a deposed leader can only add correct objects (format.ts).
  */
 import { type Logger, StorageError } from 'zlayer-consensus';
 import { readOffset } from '../replica/position-offset.ts';
@@ -25,13 +26,16 @@ export class ContinuousBackup {
   readonly #deps: ContinuousBackupDeps;
   /** The uploader of the latest term in which this node knew a leader. */
   #uploader: Uploader | null = null;
-  /** Ends the steps of that uploader. */
+  /** Aborting this controller ends the loop that runs the current uploader's steps. */
   #stepping = new AbortController();
-  /** Resolves once no step is in progress, so that calls to a store that hangs do not accumulate. Never rejects. */
+  /**
+   * Resolves once the current loop of steps has ended. Never rejects. The next uploader waits for it, so that calls do
+   * not accumulate while the store hangs.
+   */
   #stepsEnded: Promise<void> = Promise.resolve();
   #isFinishing = false;
 
-  /** Runs until the database is closed. */
+  /** Starts the backup, which runs until the database is closed. */
   constructor(deps: ContinuousBackupDeps) {
     this.#deps = deps;
     this.#run().catch((error: unknown) => {
@@ -42,7 +46,7 @@ export class ContinuousBackup {
   }
 
   /**
-   * Stores all that this node has applied. Stop the writes first.
+   * Uploads everything that this node has applied. The caller must stop the writes first.
    * @throws StorageError if that fails or takes longer than `timeoutMs`
    */
   async finish(timeoutMs: number): Promise<void> {
@@ -104,7 +108,7 @@ export class ContinuousBackup {
     while (!signal.aborted) {
       const dueMs = nowMs() + this.#deps.config.intervalMs;
       await uploader.step();
-      // It rejects only when the signal aborts.
+      // `pause` rejects only when the signal aborts.
       await pause(Math.max(0, dueMs - nowMs()), signal).catch(() => undefined);
     }
   }
@@ -120,7 +124,7 @@ function sourceOf(state: SqliteStateMachine): BackupSource {
   };
   return {
     point,
-    // `state.snapshot` takes its snapshot before it first awaits anything.
+    // The point matches the snapshot, because `state.snapshot` captures the state before its first `await`.
     snapshot: async () => ({
       point: point(),
       positionOffset: readOffset(state.connection),

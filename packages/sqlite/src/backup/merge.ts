@@ -1,10 +1,10 @@
 /**
- * Replaces runs of small segments with larger ones, as the compaction levels of Litestream do. The number of objects that
- * a check, the retention and a restore handle then grows with the size of the log, and hardly with its duration.
+ * Merges consecutive small segments of the backed-up log into larger segments, as the compaction levels of Litestream
+ * do. The number of objects in a backup then depends mostly on how much was written, and not on for how long.
  *
- * A merged segment is an ordinary one with the batches of its inputs, so every moment stays restorable. The inputs are
- * deleted only after it has been read back. So every stored entry is always in some segment, even if a deposed leader
- * merges at the same time. See chain.ts for segments that overlap as a result.
+ * A merged segment is an ordinary segment with all the batches of its inputs, so every moment stays restorable. The
+ * inputs are deleted only after the merged segment has been read back. So every stored entry is always in some segment,
+ * even if a deposed leader merges at the same time. See chain.ts for segments that overlap as a result.
  */
 import { type ClusterScope, readSegments } from './catalog.ts';
 import {
@@ -22,21 +22,30 @@ import {
   segmentKey,
 } from './format.ts';
 
-/** How many segments of one level make one of the next. By default, that takes 32 seconds and then 34 minutes. */
+/**
+ * How many segments are merged into one segment of the next level. With the default interval, a segment of level 1
+ * covers 32 seconds, and a segment of level 2 covers 34 minutes.
+ */
 export const MERGE_COUNT = 64;
 /** A segment of this size is not merged again. */
 export const LARGE_BYTES: number = SEGMENT_BYTES / 4;
-/** The times in a segment share one clock offset. The estimate of the offset varies slightly even if no clock is set. */
+/**
+ * How much the clock offsets of segments may differ for them to be merged. A merged segment has only one offset, but
+ * the measured offset varies slightly even if no clock is adjusted.
+ */
 const OFFSET_TOLERANCE_MS = 10;
 const DOWNLOADS_MAX = 8;
 
-/** Consecutive segments, and the level of the one that replaces them. */
+/** Consecutive segments, and the level of the merged segment that replaces them. */
 export interface Run {
   readonly segments: readonly Segment[];
   readonly level: 1 | 2;
 }
 
-/** Returns the next run of a route to merge. The newest `count` segments stay, because a new leader may continue there. */
+/**
+ * Returns the next segments of `route` to merge, or null. The newest `count` segments are left alone, because a new
+ * leader may continue the backup from one of them.
+ */
 export function findRun(route: readonly Segment[], count: number): Run | null {
   const settled = route.slice(0, -count);
   for (const level of [1, 2] as const) {
@@ -61,7 +70,8 @@ export function findRun(route: readonly Segment[], count: number): Run | null {
 }
 
 /**
- * Stores a segment that replaces the first `inputs` of a run: at least two, and as many as fit. The caller deletes those.
+ * Merges the first segments of a run, at least two and as many as fit, and stores the result. The caller must delete
+ * the returned `inputs`.
  * @throws DamagedObjectError
  */
 export async function storeMerged(
@@ -104,7 +114,7 @@ interface ReadSegment {
 /** Reads the segments of a restore, which the leader may merge and delete after they have been listed. */
 export class SegmentReader {
   readonly #scope: ClusterScope;
-  /** The latest replacement, which usually also contains the next segment. */
+  /** The merged segment that was last read in place of a missing segment. It usually contains the next segment too. */
   #latest: Promise<ReadSegment | null> = Promise.resolve(null);
 
   constructor(scope: ClusterScope) {
@@ -129,7 +139,10 @@ export class SegmentReader {
     }
   }
 
-  /** A replacement may itself be merged before it is read. */
+  /**
+   * Reads a merged segment that contains `missing`, or returns null. It lists the store again after a failed read,
+   * because the merged segment may itself have been merged and deleted meanwhile.
+   */
   async #findReplacement(missing: Segment): Promise<ReadSegment | null> {
     const { store, clusterId, signal } = this.#scope;
     for (const tried = new Set([segmentKey(missing)]); ; ) {

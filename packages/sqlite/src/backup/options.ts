@@ -5,7 +5,10 @@ import { type BackupStore, resolveStore } from './store.ts';
 
 /** Options of continuous backup. Use the same on all nodes. */
 export interface BackupOptions {
-  /** A directory that all nodes share, or a store such as `s3Store` of `zlayer-sqlite/s3`. One per database. */
+  /**
+   * A directory that all nodes share, or a store such as `s3Store` of `zlayer-sqlite/s3`. Each database needs its own
+   * store.
+   */
   readonly store: string | BackupStore;
   /** How often new transactions are stored, in milliseconds. Default: 500. */
   readonly intervalMs?: number | undefined;

@@ -1,4 +1,7 @@
-/** Chooses the snapshot and the segments from which a time or a position is restored. */
+/**
+ * Chooses the snapshot and the log segments of a backup from which a time or a position is restored. A `Span` is the
+ * range of the log that one of these objects covers (chain.ts).
+ */
 import { CorruptionError } from 'zlayer-consensus';
 import { positionOf } from '../replica/position-offset.ts';
 import { Chain, type Objects, type Span, segmentsOf } from './chain.ts';
@@ -18,9 +21,9 @@ export interface Moment {
 
 export interface RecoveryPlan {
   readonly snapshot: Snapshot;
-  /** In log order. Each begins where the previous one ends, or before that. */
+  /** The segments to apply, in log order. Each begins at or before the end of the previous segment. */
   readonly segments: readonly Segment[];
-  /** The last moment to restore from the last segment. The earlier ones are applied whole. */
+  /** The last moment to restore from the last segment. The earlier segments are applied whole. */
   readonly limit: Target;
   /** Returns the position and the time of an entry in the last segment, or of the snapshot if there is no segment. */
   readonly momentOf: (entry: Omit<Point, 'checksum'>) => Moment;
@@ -30,7 +33,7 @@ export interface RecoveryPlan {
 
 export const END: Target = { unit: 'time', value: Number.POSITIVE_INFINITY };
 
-/** Returns the position and the corrected time of an entry in `span`. */
+/** Returns the position and the wall clock time of an entry in `span`. */
 export function momentIn({ snapshots }: Objects, span: Span, { index, timeMs }: Omit<Point, 'checksum'>): Moment {
   return { position: positionOf(index, snapshots[0]?.positionOffset ?? 0), time: timeMs + span.clockOffsetMs };
 }
@@ -67,7 +70,7 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   if (target.value >= endOf(last)) {
     return planFor(last, END) ?? throwGap(objects, chain, last);
   }
-  // After a clock was set back, a time occurs twice. The later one is that of the corrected clock.
+  // After a clock was set back, two spans can contain the same time. Use the later span, whose clock was corrected.
   const contains = (span: Span): boolean => startOf(span) <= target.value && target.value <= endOf(span);
   const containing = chain.spans.findLast(contains);
   if (containing === undefined && !restorable.some((span) => startOf(span) <= target.value)) {
@@ -77,7 +80,8 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
     const span = restorable.findLast((each) => contains(each) && each.to.index >= containing.from.index);
     return planFor(span, target) ?? throwGap(objects, chain, containing);
   }
-  // Nothing is missing if the clock was set forward between two spans.
+  // The target lies between two spans. If their indexes are adjacent, the clock was only set forward and nothing is
+  // missing, so restore up to the end of the earlier span.
   const next = chain.spans
     .filter((span) => startOf(span) > target.value)
     .reduce((best, span) => (startOf(span) < startOf(best) ? span : best));
@@ -85,7 +89,7 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   return planFor(previous, END) ?? throwGap(objects, chain, next);
 }
 
-/** Names the gap that precedes or contains `span`. */
+/** Throws an error that describes the gap in the backup which precedes or contains `span`. */
 function throwGap(objects: Objects, { periods }: Chain, span: Span): never {
   const describe = (within: Span, point: Point): string => {
     const { time, position } = momentIn(objects, within, point);
