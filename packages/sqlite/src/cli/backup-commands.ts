@@ -18,7 +18,7 @@ interface RecoverFlags extends StoreOptions {
 const STORE_HELP = 'a directory, or s3://BUCKET/PREFIX';
 const ENDPOINT_HELP = "the URL of an S3-compatible store other than Amazon's";
 const PROGRESS_INTERVAL_MS = 1000;
-/** The zone is required, because the local one of an operator's machine is easily mistaken. */
+/** Matches an ISO 8601 time. The time zone is required, because an operator can easily assume the wrong local zone. */
 const TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
 
 export function addBackupCommands(program: Command, print: (line: string) => void): void {
@@ -80,7 +80,7 @@ export async function openStore(
     throw new TypeError('an S3 store needs its client: npm install @aws-sdk/client-s3', { cause });
   });
   const { s3Store } = await import('../backup/s3.ts');
-  // Most other stores ignore the region, but the client requires one.
+  // Most stores other than Amazon's ignore the region, but the client requires one.
   const region = process.env['AWS_REGION'] ?? 'us-east-1';
   const client = new S3Client(endpoint === undefined ? {} : { endpoint, region, forcePathStyle: true });
   return { store: s3Store(client, { bucket, prefix }), close: () => client.destroy() };
@@ -99,7 +99,7 @@ function progressPrinter(print: (line: string) => void): (progress: RecoveryProg
 function parseTime(text: string): Date {
   const time = new Date(text);
   const day = TIME.exec(text)?.[1];
-  // `Date` would move February 30 into March.
+  // Also check that the day exists, because `Date` would turn February 30 into a day in March.
   if (day === undefined || Number.isNaN(time.getTime()) || !new Date(day).toISOString().startsWith(day)) {
     throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');
   }

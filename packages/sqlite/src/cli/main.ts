@@ -9,7 +9,8 @@ const exitCode = await runCli(
   (line) => process.stdout.write(`${line}\n`),
   (line) => process.stderr.write(`${line}\n`),
 );
-// The node of `serve` is still running. It reports a fatal error only if no exit code has been set.
+// Leave the exit code unset on success. After `serve`, the node is still running, and a later fatal error sets the exit
+// code only if none has been set.
 if (exitCode !== 0) {
   process.exitCode = exitCode;
 }

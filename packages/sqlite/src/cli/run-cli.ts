@@ -12,7 +12,7 @@ import { findDifferences, type Inspection, inspectFile } from './offline/inspect
 import { addServeCommand } from './serve.ts';
 import { runShell, type ShellOptions } from './shell/shell.ts';
 
-/** The same as those of `zlayer-consensus`. */
+/** The exit codes, which match those of the `zlayer-consensus` command. */
 const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64 } as const;
 
 type ExitCode = (typeof EXIT_CODES)[keyof typeof EXIT_CODES];

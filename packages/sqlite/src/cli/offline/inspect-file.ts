@@ -13,19 +13,22 @@ import { NO_BATCH_ID } from '../../replica/position.ts';
 import { NodeMetadata } from '../../replica/state-machine/node-metadata.ts';
 import { DatabaseSync } from '../../sql/system/node-sqlite.ts';
 
-/** The integrity and identity of a database. Files with the same batch ID must have identical pages. */
+/**
+ * The integrity and identity of a database. A *batch* is one replicated set of page changes, and files with the same
+ * latest batch must have identical pages.
+ */
 export interface Inspection {
   readonly path: string;
   /** ID of the latest batch; 32 zeros if the database was never replicated. */
   readonly batchId: string;
   readonly pageCount: number;
-  /** The hashes of the pages as they are. */
+  /** The hashes computed from the current contents of the pages. */
   readonly checksums: PageChecksums;
   /** Damaged pages, and the problems reported by SQLite's integrity and foreign key checks. */
   readonly problems: readonly string[];
 }
 
-/** Reads the whole file twice. A running node cannot checkpoint in the meantime. */
+/** Checks a file's integrity, which reads all of it twice. A running node cannot checkpoint in the meantime. */
 export function inspectFile(path: string): Inspection {
   const file = new FileView(path);
   try {
@@ -69,7 +72,10 @@ export class FileView {
   readonly #database: DatabaseSync;
   readonly #pages: PageReader;
 
-  /** Opens the file read-only. A writable connection would checkpoint on close, making a pending batch permanent. */
+  /**
+   * Opens the file read-only. A writable connection would checkpoint on close, which could make changes permanent that
+   * the Raft log has not accepted.
+   */
   constructor(path: string) {
     this.#database = new DatabaseSync(path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
     if (this.get('PRAGMA journal_mode') !== 'wal') {
@@ -109,11 +115,12 @@ export class FileView {
         : `it is damaged: its checksum is ${found.checksum}, expected ${expected}`;
     }
     const saved = PageChecksums.load(this.#path);
-    // The saved hashes say nothing about the pages that have changed since the last checkpoint, even after this view.
+    // Skip all pages that are in the WAL, including pages written after this view was opened. The node saves its hashes
+    // only at checkpoints, so the saved hashes of these pages need not match this view.
     const latest = new PageReader(this.#files, this.pageBytes);
     let end = this.#files.readIndex();
     for (; end === null; end = this.#files.readIndex()) {
-      // The node is writing the header of the index. A read waits for that, and repairs a damaged header.
+      // The header of the WAL index is being written, or is damaged. A read through SQLite waits for it or repairs it.
       const other = new DatabaseSync(this.#path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
       other.exec('SELECT count(*) FROM sqlite_schema');
       other.close();
@@ -128,7 +135,7 @@ export class FileView {
     return null;
   }
 
-  /** Returns null unless the node has saved the checksum of exactly this state, as it does when it stops. */
+  /** Returns the checksum that the node has saved for exactly this state, as it does when it stops, or else null. */
   #savedChecksum(): Checksum | null {
     const saved = nodeFs.existsSync(`${this.#path}-node`) ? NodeMetadata.readPosition(this.#path) : null;
     return saved?.batchId === this.batchId ? saved.checksum : null;

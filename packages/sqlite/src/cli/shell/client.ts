@@ -1,9 +1,13 @@
-/** The shell's client of Hrana. It holds a stream only during a transaction, and never repeats a statement. */
+/**
+ * The shell's client for Hrana, libSQL's HTTP protocol. It never repeats a statement. It keeps a *stream*, the
+ * equivalent of a connection, only during a transaction. Each response has a *baton*: the token that continues the
+ * stream.
+ */
 import { isInTransaction } from '../../remote/batons.ts';
 import { NO_RESULT, type WireBatchResult, type WireError, type WireResult } from '../../remote/protocol.ts';
 import { parseStatement } from '../../sql/sql-text.ts';
 
-/** The request was certainly not sent. */
+/** The error codes which prove that a request was not sent. */
 const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
   'ECONNREFUSED',
   'ENOTFOUND',
@@ -37,9 +41,12 @@ class RequestError extends Error {
 export class ShellClient {
   readonly #urls: readonly string[];
   readonly #headers: Readonly<Record<string, string>>;
-  /** The stream of the open transaction, or `lost` if that has failed and the user has not ended the transaction. */
+  /**
+   * The stream of the open transaction, or null. It is `lost` from a failed request until the user ends the
+   * transaction.
+   */
   #stream: { readonly url: string; readonly baton: string | null } | 'lost' | null = null;
-  /** Every new stream needs the pragma again. */
+  /** The user's setting of PRAGMA foreign_keys, which must be repeated on every new stream. */
   #enforcesForeignKeys = true;
 
   constructor(urls: readonly string[], token: string | null) {
@@ -71,7 +78,8 @@ export class ShellClient {
       const [setting] = pragma.response?.result.rows[0] ?? [];
       this.#enforcesForeignKeys = setting?.type === 'integer' ? setting.value === '1' : this.#enforcesForeignKeys;
       this.#stream = { url, baton: reply.baton };
-      // Unlike `get_autocommit`, the baton still shows a transaction that SQLite has rolled back.
+      // Check the baton instead of `get_autocommit`, because only the baton still shows a transaction that SQLite has
+      // rolled back and the user has not ended.
       if (!isInTransaction(reply.baton)) {
         await this.close();
       }
@@ -82,7 +90,7 @@ export class ShellClient {
       if (!(error instanceof RequestError)) {
         throw error;
       }
-      // What counts is whether the user believes that a transaction is open after these statements.
+      // Mark the transaction as lost if the user would expect it to be open after these statements.
       const types = statements.map((text) => parseStatement(text).command.type);
       const last = types.findLast((type) => type === 'begin' || type === 'commit' || type === 'rollback');
       const isLost = last === undefined ? this.hasTransaction : last === 'begin';
@@ -101,7 +109,7 @@ export class ShellClient {
     this.#stream = null;
   }
 
-  /** The rest of a lost transaction must not be committed statement by statement. */
+  /** Rejects statements until the user ends a lost transaction, so that its rest is not committed piece by piece. */
   async #runAfterLoss([first = '', ...others]: readonly string[]): Promise<Outcome> {
     const { type } = parseStatement(first).command;
     this.#stream = type === 'commit' || type === 'rollback' ? null : 'lost';

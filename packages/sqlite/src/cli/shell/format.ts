@@ -5,11 +5,11 @@ const GRAPHEMES = new Intl.Segmenter();
 /** Characters that take two columns of a terminal. */
 const WIDE = /[\p{Emoji_Presentation}\p{Script=Han}\p{Script=Hangul}\u3000-\u30ff\uff01-\uff60]|\p{Emoji}\ufe0f/u;
 
-/** One array of objects. Integers keep all their digits, and a blob is `{ "base64": ... }`. */
+/** Formats a result as a JSON array of objects. Integers keep all their digits, and a blob is `{ "base64": ... }`. */
 export function toJson({ cols, rows }: WireResult): string {
   const names = new Set<string>();
   const keys = cols.map(({ name }) => {
-    // A join can return several columns of the same name.
+    // Make the keys unique, because a join can return several columns of the same name.
     let key = name;
     for (let count = 1; names.has(key); count += 1) {
       key = `${name}:${count}`;
