@@ -1,6 +1,6 @@
 /**
- * A copy of a database, as it travels to a new replica, into a backup and out of it: all pages, followed by the 8 bytes
- * of the checksum that they must have. The sender verifies each page as it reads it, and the receiver verifies the whole.
+ * The format in which a database is copied to a new replica, or to and from a backup: all pages, followed by their
+ * 8-byte checksum. The sender verifies each page as it reads it, and the receiver verifies the whole copy.
  */
 import { SnapshotError } from 'zlayer-consensus';
 import { CHECKSUM_BYTES, type Checksum, PageChecksums, pagesOf } from './page-checksums.ts';
@@ -16,7 +16,7 @@ export class CopyVerifier {
   readonly #checksums = new PageChecksums();
   #pageBytes: number | null = null;
   #pageCount = 0;
-  /** The page count in the header. It is trusted only as far as the pages have arrived. */
+  /** The page count in the database header. It may be damaged, so `add` caps it at the number of pages received. */
   #usedPages = 0;
   /** The bytes after the last complete page. */
   #rest: Uint8Array = new Uint8Array(0);

@@ -26,7 +26,7 @@ export interface FileSnapshotOptions {
   readonly pages: PageReader;
   /** The checksum of the database when the snapshot is taken. */
   readonly checksum: Checksum;
-  /** Throws unless the page is as it was then. */
+  /** Throws unless the page has the contents that it had when the snapshot was taken. */
   readonly verify: (page: Page) => void;
   readonly onClose: () => void;
 }
@@ -61,7 +61,10 @@ export class FileSnapshot {
     runSteps(this.preserveInSteps([], written.pageCount));
   }
 
-  /** Like `preserve`, before a commit is appended that writes these pages and results in `pageCount`. */
+  /**
+   * Like `preserve`, but in steps. Call it before appending a commit that writes the pages `pageNumbers` and leaves the
+   * database with `pageCount` pages.
+   */
   *preserveInSteps(pageNumbers: readonly number[], pageCount: number): Steps<void> {
     const length = Math.max(0, this.#minPageCount - pageCount);
     const truncated = Array.from({ length }, (_, index) => pageCount + 1 + index);
@@ -161,7 +164,7 @@ export class FileSnapshots {
     }
   }
 
-  /** See `FileSnapshot.preserveInSteps`. It includes the snapshots that are opened between its steps. */
+  /** Calls `FileSnapshot.preserveInSteps` on each snapshot, including snapshots that are opened between the steps. */
   *preserveInSteps(pageNumbers: readonly number[], pageCount: number): Steps<void> {
     for (const snapshot of this.#all) {
       yield* snapshot.preserveInSteps(pageNumbers, pageCount);

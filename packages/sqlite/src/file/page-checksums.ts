@@ -3,10 +3,10 @@
  * uses. A commit therefore updates it from its own pages alone, as in the LTX format of LiteFS and Litestream
  * (https://github.com/superfly/ltx).
  *
- * The hashes of the pages are saved in `db-checksums`, 8 little-endian bytes each, before every checkpoint. So that file
- * is right for all pages that are not in the WAL, and the others are hashed when the database is opened. It is only a
- * cache: the log and `db-node` say which checksum a state must have, and hashes that do not add up to it are computed
- * again from the pages. That is why it needs no sync.
+ * The hashes of the pages are saved in `db-checksums`, 8 little-endian bytes each, before every checkpoint. That file
+ * is therefore up to date for all pages that are not in the WAL. The pages in the WAL are hashed when the database is
+ * opened. The file is only a cache, and normally needs no sync: the log and the metadata file `db-node` record the
+ * expected checksum, and if the saved hashes do not match it, they are recomputed from the pages.
  */
 import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
@@ -27,13 +27,19 @@ const BLOCK_PAGES = 512;
 export interface HashedState {
   /** The XOR of the hashes of the first `usedPages` pages. */
   readonly sum: bigint;
-  /** The page count in SQLite's header. Pages beyond it are staged: they have a hash, but are not part of the sum. */
+  /**
+   * The page count in SQLite's header. Pages beyond it are *staged*: they hold the parts of an unfinished import or
+   * large batch. They have a hash, but are not part of `sum`.
+   */
   readonly usedPages: number;
   hashOf(pageNumber: number): bigint;
 }
 
 export class PageChecksums implements HashedState {
-  /** It does not shrink with the database, because undoing a batch brings back the pages that it truncated. */
+  /**
+   * The hash of each page, at the index of its number minus 1. The array does not shrink with the database, because
+   * undoing a batch brings back the pages that the batch truncated.
+   */
   #hashes: BigUint64Array;
   #sum = 0n;
   #usedPages = 0;
@@ -131,7 +137,8 @@ export class PageChecksums implements HashedState {
           done += writeSync(descriptor, hashes, done, hashes.byteLength - done, hashes.byteOffset + done);
         }
       }
-      // No checksum would show that the hashes of staged pages were lost, so those pages would seem damaged.
+      // Sync if staged pages have changed. The checksum does not cover them, so the loss of their hashes would go
+      // unnoticed at the next start, and the pages would later seem damaged.
       if (this.#lastUnsavedPage > this.#usedPages) {
         fdatasyncSync(descriptor);
       }
@@ -164,7 +171,7 @@ export function checkApplied(found: Checksum, expected: Checksum): void {
   }
 }
 
-/** Splits consecutive pages, which begin with page `first`. */
+/** Splits `chunk` into consecutive pages, numbered from `first`. */
 export function pagesOf(first: number, chunk: Uint8Array, pageBytes: number): readonly Page[] {
   return Array.from({ length: Math.floor(chunk.byteLength / pageBytes) }, (_, index) => ({
     number: first + index,
@@ -176,13 +183,13 @@ export function withHashes(pages: readonly Page[]): readonly Required<Page>[] {
   return pages.map(({ number, bytes, hash }) => ({ number, bytes, hash: hash ?? hashPage({ number, bytes }) }));
 }
 
-/** Returns what a commit makes of `state`, without changing it. */
+/** Returns the sum and the used page count that result from applying a commit to `state`, which is not modified. */
 export function stateAfter(
   state: HashedState,
   { pages, pageCount }: { readonly pages: readonly Required<Page>[]; readonly pageCount: number },
 ): Omit<HashedState, 'hashOf'> {
   const first = pages.find(({ number }) => number === 1);
-  // A damaged header may have any page count.
+  // Cap the header's page count, which can have any value if the header is damaged.
   const usedPages = first === undefined ? state.usedPages : Math.min(readUsedPages(first.bytes), pageCount);
   let sum = resizedSum(state, usedPages);
   for (const { number, hash } of pages) {
@@ -202,7 +209,7 @@ function resizedSum(state: HashedState, usedPages: number): bigint {
   return sum;
 }
 
-/** SQLite never writes the lock-byte page, so its hash is that of a page that was never recorded. */
+/** Returns the hash of a page. SQLite never writes the lock-byte page, so its hash is 0, as for any unrecorded page. */
 export function hashPage({ number, bytes }: Page): bigint {
   return number === lockPageOf(bytes.byteLength) ? 0n : murmurHash(bytes, number);
 }

@@ -17,7 +17,10 @@ const LOCK_BYTE = 0x40000000;
 /** Offset in the database header of the number of reserved bytes per page. */
 const RESERVED_AT = 20;
 
-/** Returns the page count in SQLite's header. The file is longer while an import or a large batch is staged. */
+/**
+ * Returns the page count in SQLite's header. The file has more pages than this while it holds the parts of an
+ * unfinished import or large batch.
+ */
 export function readUsedPages(firstPage: Uint8Array): number {
   return new DataView(firstPage.buffer, firstPage.byteOffset).getUint32(28);
 }
@@ -39,7 +42,10 @@ export function lockPageOf(pageBytes: number): number {
   return LOCK_BYTE / pageBytes + 1;
 }
 
-/** Returns the page of the pointer map that has the entry for a page. The page directly after it has its first entry. */
+/**
+ * Returns the number of the pointer map page that holds the entry for `pageNumber`. The first entry of a map page
+ * describes the page that directly follows the map page.
+ */
 export function mapPageOf(pageNumber: number, firstPage: Uint8Array): number {
   const pageBytes = firstPage.byteLength;
   const step = Math.floor((pageBytes - (firstPage[RESERVED_AT] ?? 0)) / POINTER_BYTES) + 1;

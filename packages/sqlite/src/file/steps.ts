@@ -6,7 +6,7 @@ export type Steps<T> = Generator<void, T, void>;
 /** The number of pages that one step reads or writes. */
 export const STEP_PAGES = 256;
 
-/** A batch with more pages is never held in memory as a whole. */
+/** The most pages that a batch may have and still be held in memory. A larger batch is read from the disk as needed. */
 export const RESIDENT_PAGES_MAX = 1024;
 
 /** Runs all steps at once. */
@@ -19,7 +19,7 @@ export function runSteps<T>(steps: Steps<T>): T {
   }
 }
 
-/** Divides pages, or their numbers, into steps. */
+/** Divides a list of pages or page numbers into slices of at most `STEP_PAGES`. */
 export function* inSteps<T>(pages: readonly T[]): Generator<readonly T[], void> {
   for (let first = 0; first < pages.length; first += STEP_PAGES) {
     yield pages.slice(first, first + STEP_PAGES);

@@ -1,5 +1,6 @@
 /**
- * Encodes a batch for the replicated log: the byte ranges that changed in each page.
+ * Encodes a batch, the page changes of one or more transactions, for the replicated log. It lists the byte ranges that
+ * changed in each page.
  *
  * ```text
  *   0  format version: 1 : u8
@@ -45,8 +46,8 @@ export interface PageSource {
 
 /**
  * Encodes a batch. `usedPages` is the page count in SQLite's header before the batch. The file can be longer, because
- * imports and large batches stage pages beyond that count.
- * @returns chunks, each valid until the next is read; all but the last have more than `ENTRY_BYTES_MAX`
+ * imports and large batches temporarily store pages beyond that count.
+ * @returns the encoding in chunks. Each is valid until the next is read, and all but the last exceed `ENTRY_BYTES_MAX`.
  */
 export function* encodeBatch(
   { written, replaced }: Batch,
@@ -80,11 +81,11 @@ export function* encodeBatch(
 }
 
 /**
- * Computes the pages that result from applying an encoded batch to `database`, without changing the database. It must
- * not change until all pages have been read.
+ * Computes the pages that result from applying an encoded batch to `database`, without changing the database. The pages
+ * are computed on demand, so the database must not change until all pages have been read.
  * @param more the chunks that follow `bytes`; all but the last must be longer than any encoded page
- * @throws ReplicaFileError `INVALID_BATCH`, also from `read`, if the bytes are not a valid batch; `DIVERGED` if
- * `database` has another size than the one on which the batch was executed
+ * @throws ReplicaFileError `INVALID_BATCH`, also from `read`, if the bytes are not a valid batch; `DIVERGED` if the
+ * batch was executed on a database of a different size
  */
 export function decodeBatch(bytes: Uint8Array, database: PageSource, more?: Iterator<Uint8Array, void>): PageStream {
   const reader = new VarintReader(bytes, more);
@@ -355,7 +356,10 @@ class VarintReader {
     return this.#offset - byteCount;
   }
 
-  /** Joins the unread bytes with the next chunk, if there is one. Views stay valid until the call after the next. */
+  /**
+   * Appends the next chunk to the unread bytes. Returns false if there is none. Only the last two buffers are kept, so
+   * a view from `bytes` stays valid across one call of this method, but not across two.
+   */
   #load(): boolean {
     const chunk = this.#more?.next().value;
     if (chunk !== undefined) {

@@ -1,7 +1,8 @@
 /**
- * Splits a batch that is too large for one log entry. The batch is sent in parts, which every node stages in pages
- * beyond the end of the database, where SQLite ignores them. A final entry refers to the staged bytes and applies them.
- * Staged pages belong to the file like all others, so restarts, copies and backups between two parts keep them.
+ * Splits a batch that is too large for one log entry. The batch is sent in parts, which every node *stages*: it stores
+ * them in pages beyond the end of the database, where SQLite ignores them. A final entry, the *reference*, points to
+ * the staged bytes and applies them. Staged pages belong to the file like all others, so restarts, copies and backups
+ * between two parts keep them.
  *
  * ```text
  *   part       0  2 : u8
@@ -30,7 +31,10 @@ const REFERENCE_BYTES = 13;
 /** The largest length that a reference can state. */
 const BATCH_BYTES_MAX = 2 ** 32 - 1;
 
-/** Stands for a batch that has not been split yet. It refers to a page that no file has, so every node would reject it. */
+/**
+ * The placeholder for the reference of a batch that has not been split yet. It points to a page that no file has, so
+ * every node would reject it.
+ */
 const UNSTAGED: Uint8Array = Uint8Array.of(REFERENCE, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 1, 0, 0, 0, 0);
 
 /** Returns the batch that `encodeBatch` yields if it fits in one entry, and otherwise a placeholder for its reference. */
@@ -40,11 +44,11 @@ export function inlineOrPlaceholder(chunks: Iterable<Uint8Array>): Uint8Array {
 }
 
 /**
- * An encoded batch on its way to the log. It waits in an unlinked file, because its writer stages the parts like any
- * other node, and must therefore remove the batch from the database first.
+ * A large encoded batch, divided into parts for the log. The batch is kept in an unlinked temporary file. It cannot
+ * stay in the database, because the writing node must undo it and then stage the parts like any other node.
  */
 export class SplitBatch {
-  /** Must be appended after all parts. */
+  /** The final entry, which applies the staged parts. It must be appended after all of them. */
   readonly reference: Uint8Array = new Uint8Array(REFERENCE_BYTES);
   readonly #descriptor: number;
   readonly #pageBytes: number;
@@ -84,7 +88,7 @@ export class SplitBatch {
     }
   }
 
-  /** Each part must be appended at least once, in any order. It is valid until the next one is read. */
+  /** Yields the parts. Each must be appended at least once, in any order, and is valid only until the next is read. */
   *parts(): Generator<Uint8Array, void> {
     const part = new Uint8Array(PART_HEAD_BYTES + ENTRY_BYTES_MAX);
     part[0] = PART;
@@ -98,7 +102,7 @@ export class SplitBatch {
     }
   }
 
-  /** Call it exactly once. */
+  /** Closes the temporary file. Must be called exactly once. */
   close(): void {
     closeSync(this.#descriptor);
   }
@@ -144,8 +148,8 @@ function isReference(bytes: Uint8Array): boolean {
 
 /**
  * Like `decodeBatch`, but also resolves a reference to staged parts. Returns null if the staged bytes are incomplete or
- * were overwritten, in which case every node returns null. A damaged page must therefore throw, and not count as
- * overwritten.
+ * were overwritten. All nodes must agree on this result, so a page that is damaged on this node causes an error instead
+ * of null.
  */
 export function* decodeAnyBatch(
   bytes: Uint8Array,

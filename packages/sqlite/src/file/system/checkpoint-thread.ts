@@ -1,7 +1,9 @@
-/** Copies a long WAL into its database on another thread. SQLite can do that only in one call. */
+/** Copies a long WAL into its database on another thread, because SQLite can do that only in one blocking call. */
 import { Worker } from 'node:worker_threads';
 
-/** A string, because a file would be missing from an application's bundle. */
+/**
+ * The source code of the thread. It is a string because a separate file would be missing from an application's bundle.
+ */
 const PROGRAM = `
   const { DatabaseSync } = process.getBuiltinModule('node:sqlite');
   const database = new DatabaseSync(process.getBuiltinModule('node:worker_threads').workerData);
@@ -12,11 +14,11 @@ const PROGRAM = `
   }`;
 
 /**
- * Runs a checkpoint that neither waits for readers nor blocks the writer. The database must stay open until it settles,
- * which it does only once the thread has ended.
+ * Runs a checkpoint that neither waits for readers nor blocks the writer. The database must stay open until the
+ * returned promise settles, which happens only after the thread has ended.
  */
 export async function checkpointInThread(path: string): Promise<void> {
-  // Without the application's flags, the thread does not load its `--import` modules.
+  // Replace `execArgv` and `env`, so that the thread does not load the application's `--import` modules.
   const worker = new Worker(PROGRAM, { eval: true, workerData: path, execArgv: ['--no-warnings'], env: {} });
   const errors: unknown[] = [];
   worker.on('error', (error) => errors.push(error));
