@@ -32,7 +32,7 @@ export interface CopyStart {
 interface Copy {
   readonly copyId: string;
   readonly snapshotId: number;
-  /** Cached because the requester retries a chunk if the response is lost. */
+  /** The chunk that was read last. It is kept because the requester asks for it again if the response is lost. */
   lastChunk: { readonly number: number; readonly bytes: Promise<Uint8Array | null> };
   cancelTimer: () => void;
   readonly release: (() => void) | undefined;
@@ -51,7 +51,7 @@ export class Donor {
   readonly #nodeId: NodeId;
   readonly #idleMs: number;
   readonly #retain: DonorDeps['retain'];
-  /** At most one copy per member: a new copy ends the previous one. */
+  /** The copy in progress for each requesting member. A member's new copy ends its previous copy. */
   readonly #copies = new Map<NodeId, Copy>();
 
   constructor(file: RemoteFile, { nodeId, idleMs, retain }: DonorDeps) {
@@ -64,7 +64,7 @@ export class Donor {
   /** @throws SnapshotError if this node cannot serve the request, so the requester must try another member */
   async handle(request: CopyRequest & Requester): Promise<null | CopyStart | ChangedPages> {
     const { nodeId, instanceId } = request;
-    // A misconfigured address could belong to a different cluster.
+    // Serve only known members, because a node of a different cluster could call through a misconfigured address.
     if (this.#file.applied.membership.membership.nodes.get(nodeId)?.instanceId !== instanceId) {
       throw this.#rejection(`does not know node ${nodeId} as a member`);
     }
@@ -125,7 +125,8 @@ export class Donor {
     } catch (error) {
       throw this.#rejection(`cannot read its database: ${error}`);
     } finally {
-      // Also after a failure: an open snapshot would keep this node from replacing a damaged file.
+      // End the copy after its last chunk, and also after a failure, because an open snapshot would keep this node from
+      // replacing a damaged file.
       if (bytes === null && this.#copies.get(nodeId) === copy) {
         this.#end(nodeId);
       }
@@ -175,7 +176,7 @@ function digest(page: Uint8Array): string {
   return hash('sha256', page, 'base64');
 }
 
-/** The checksum that ends a copy is sent like a short page. */
+/** Splits a chunk into pages. The checksum at the end of a copy is returned as a short page. */
 function pagesOf(chunk: Uint8Array): readonly Uint8Array[] {
   return Array.from({ length: Math.ceil(chunk.byteLength / PAGE_BYTES) }, (_, index) => pageOf(chunk, index));
 }

@@ -23,7 +23,7 @@ export interface CopyTarget {
 export interface DonorConnection {
   /** Names the member in log lines and errors. */
   readonly name: string;
-  /** Calls the member's `Donor`, once. */
+  /** Calls the member's `Donor`, without retries. */
   call(
     request: CopyRequest & Requester,
     limit: { readonly signal: AbortSignal; readonly timeoutMs: number },
@@ -33,7 +33,7 @@ export interface DonorConnection {
 
 export interface FetcherDeps {
   readonly config: Pick<ConsensusConfig, 'rpcTimeoutMs' | 'storageTimeoutMs'>;
-  /** The connections are closed when the attempt ends. */
+  /** Connections to the members that may serve a copy. They are closed when the attempt ends. */
   readonly donors: readonly DonorConnection[];
   readonly file: RemoteFile;
   readonly requester: Requester;
@@ -53,7 +53,7 @@ export class Fetcher {
 
   /**
    * Tries the members until one has served a copy that matches its checksum.
-   * @throws SnapshotError with the reason for each member, if none has
+   * @throws SnapshotError with the reason for each member, if no member could serve a copy
    */
   async fetch({ atLeast }: CopyTarget): Promise<void> {
     const { donors, file, logger, onBegin, signal } = this.#deps;
@@ -115,7 +115,7 @@ export class Fetcher {
     const { config, requester, signal } = this.#deps;
     // Once a copy has begun, it is cheaper to wait for a donor with a blocked event loop than to start over.
     const timeoutMs = request.type === 'chunk/1' ? config.storageTimeoutMs : config.rpcTimeoutMs;
-    // Safe: the callers name the response of `Donor.handle` to their request.
+    // Safe: each caller sets `T` to the type that `Donor.handle` returns for its request.
     return (await donor.call({ ...request, ...requester }, { signal, timeoutMs })) as T;
   }
 }

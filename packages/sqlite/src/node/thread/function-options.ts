@@ -1,7 +1,7 @@
 /**
  * Passes options that are functions, such as a rotating `authToken`, to the consensus thread. A function cannot be sent
  * to a worker, and the worker must not wait for the application. So the application's thread calls each function at
- * intervals, and the worker's stand-in repeats the latest outcome.
+ * intervals, and the worker gets a stand-in function that returns the latest result or throws the latest error.
  */
 import type { CommonNodeOptions } from 'zlayer-consensus';
 import { after } from '../../sql/system/pause.ts';
@@ -10,13 +10,16 @@ const REFRESH_INTERVAL_MS = 1000;
 
 type Credentialed = Pick<CommonNodeOptions, 'credentials'>;
 
-/** The result or error of a function. For `credentials`, `tokens` has those of its token functions, by credential. */
+/**
+ * The result or error of a function. For the option `credentials`, `tokens` holds the outcome of each credential's
+ * token function, by the name of the credential.
+ */
 type Outcome = { readonly value: unknown; readonly tokens?: Outcomes } | { readonly failure: string };
 
-/** By option name. */
+/** Outcomes by the name of their option or credential. */
 export type Outcomes = Readonly<Record<string, Outcome>>;
 
-/** Calls every option that is a function, and the tokens in `credentials` that are. */
+/** Calls every option that is a function, and every token function in `credentials`. */
 export function callFunctions({ credentials, ...others }: Credentialed): Outcomes {
   const outcomes = callEach(Object.entries(others));
   const hasFunctions = Object.values(credentials ?? {}).some((credential) => typeof credential?.token === 'function');
@@ -39,7 +42,10 @@ function attempt(call: () => Outcome): Outcome {
   }
 }
 
-/** Each credential has its own outcome, so that one that fails does not lock out the holders of the others. */
+/**
+ * Evaluates the option `credentials`. Each token has a separate outcome, so that a failing token function does not lock
+ * out the holders of other credentials.
+ */
 function callCredentials(credentials: Credentialed['credentials']): Outcome {
   const current = typeof credentials === 'function' ? credentials() : credentials;
   const entries = Object.entries(current ?? {});

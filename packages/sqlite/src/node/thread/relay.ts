@@ -1,6 +1,7 @@
 /**
- * Carries a request of remote SQL to the node that has its transaction, over the connection between the two nodes. A
- * balancer that moves a client does not know of its transactions, and most clients open new connections at any time.
+ * Carries a request of remote SQL to the node that has its transaction, over the connection between the two nodes. The
+ * requests of one transaction can arrive at different nodes, because load balancers know nothing of transactions and
+ * most clients open new connections at any time.
  */
 import { ConsensusError, type NodeId } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
@@ -9,7 +10,10 @@ import { checkRole } from 'zlayer-consensus/toolkit';
 import { LIMIT_MAX_MS } from '../../replica/write-token.ts';
 import type { Call } from './thread-rpc.ts';
 
-/** Only a node that serves it names itself in its batons, so no earlier release receives it. */
+/**
+ * The name of the peer method that relays a request. Requests are relayed only to a node that has put its ID into the
+ * token of a client's stream (remote/batons.ts), so a release without this method never receives it.
+ */
 export const RELAY_METHOD = 'sqliteRelay1';
 
 /** The call of the consensus thread to the server for remote SQL. Its result is null if there is no server. */
@@ -17,7 +21,7 @@ export interface RelayedCalls {
   runRelayed(request: string): string | null;
 }
 
-/** The interface for the server for remote SQL. Requests and responses are opaque here. */
+/** What the remote SQL server uses to send and receive relayed requests. Their contents are opaque to this module. */
 export interface Relay {
   /** See `sendRelayed`. */
   send(to: NodeId, request: string, signal: AbortSignal): Promise<string | null>;
@@ -26,7 +30,8 @@ export interface Relay {
 }
 
 /**
- * Resolves with the response, or with null if the request certainly did not run. After an error, it may have run.
+ * Sends a request to node `to`. Resolves with the response, or with null if the request certainly did not run. After an
+ * error, it may have run.
  */
 export async function sendRelayed(
   node: NodeHandle,
@@ -34,7 +39,7 @@ export async function sendRelayed(
   text: string,
   signal: AbortSignal = node.env.stopSignal,
 ): Promise<string | null> {
-  // The transaction has its own limits, and the connection notices a peer that has gone silent.
+  // Use the longest timeout: the transaction has its own limits, and the connection detects a silent peer.
   const request = { method: RELAY_METHOD, body: Buffer.from(text), timeoutMs: LIMIT_MAX_MS, isUrgent: false };
   const response = await node
     .connection(to)
@@ -50,7 +55,7 @@ export async function sendRelayed(
   return new TextDecoder().decode(response?.body) || null;
 }
 
-/** Only a node may make this call, because the request names the client that it has authenticated. */
+/** Runs a relayed request. Only peers may send it, because the client identity in the request is trusted as it is. */
 export async function receiveRelayed(
   call: Call<RelayedCalls>,
   { method, body }: PeerRequest,
