@@ -20,7 +20,7 @@ export interface Limits {
  * `valueBytesMax`. When SQLite interrupts a write, it rolls back the whole transaction.
  */
 export function withLimits<T>(connection: Connection, { limitMs, valueBytesMax }: Limits, run: () => T): T {
-  // Without a time limit, the extension is not loaded.
+  // Without a time limit, the extension may not be loaded.
   if (!Number.isFinite(limitMs)) {
     return run();
   }
@@ -32,8 +32,8 @@ export function withLimits<T>(connection: Connection, { limitMs, valueBytesMax }
     try {
       setLimits.get(0, 0);
     } catch {
-      // The expired limit can interrupt this statement too. It is far shorter than the interval between two checks, so
-      // that cannot happen twice in a row.
+      // The expired limit can interrupt this statement too, so try again. The statement has far fewer instructions than
+      // SQLite runs between two checks of the limit, so it cannot be interrupted twice in a row.
       setLimits.get(0, 0);
     }
   }
@@ -43,10 +43,13 @@ export function isInterrupt(error: unknown): boolean {
   return Object(error).errcode === SQLITE_INTERRUPT;
 }
 
-/** Calls `run` and returns its result, or returns null if this turn is used up. */
+/** Calls `run` and returns its result, or returns null if remote statements have used up `TURN_MS` in this turn. */
 export type TryRun = <T>(run: () => T) => T | null;
 
-/** Once the first attempt of a read has waited for the latest state, the file is recent enough for the later ones. */
+/**
+ * Returns the options for an attempt of a read. Only the first attempt must be linearizable: after its wait, the local
+ * file is recent enough for all later attempts.
+ */
 export function readOptionsOf(isFirst: boolean): ReadOptions {
   return isFirst ? {} : { consistency: 'stale' };
 }
@@ -54,9 +57,9 @@ export function readOptionsOf(isFirst: boolean): ReadOptions {
 /** Shares each turn of the event loop between all remote statements and the application. */
 export class Turns {
   #usedMs = 0;
-  /** Resolves in the next turn. Null if nothing has run in this one. */
+  /** Resolves in the next turn. Null if nothing has run in the current turn. */
   #next: Promise<void> | null = null;
-  /** The callers of `repeat` that have been refused, in that order. */
+  /** The callers of `repeat` that were refused because a turn was used up, in the order of their refusal. */
   readonly #refused = new Set<TryRun>();
   /** The caller that may run in this turn even if it is used up, because it has waited longest. */
   #preferred: TryRun | undefined;
@@ -91,7 +94,8 @@ export class Turns {
     this.#next ??= pause(0).then(() => {
       this.#usedMs = 0;
       this.#next = null;
-      // A write may wait for long before its next attempt, so the preference passes on with every turn.
+      // Prefer a different caller in each turn. The preferred caller may not use its turn, because a write can wait for
+      // a long time before its next attempt.
       [this.#preferred] = this.#refused;
       if (this.#preferred !== undefined) {
         this.#refused.delete(this.#preferred);
