@@ -1,7 +1,7 @@
 /**
- * Coalesces consecutive batches from other nodes into one WAL commit. Each appended commit empties the page caches of
- * all connections, and most batches change the same few pages. Applying them one at a time, a lagging node would barely
- * catch up.
+ * Combines consecutive batches of page changes from other nodes into one commit in SQLite's WAL. Each appended commit
+ * empties the page caches of all connections, and most batches change the same few pages. A lagging node that applied
+ * the batches one at a time would barely catch up.
  */
 import type { PageSource } from '../file/batch/batch-codec.ts';
 import { BufferArena } from '../file/buffer-arena.ts';
@@ -19,13 +19,15 @@ import type { Page, PageStream } from '../file/wal-format.ts';
 /** The buffer is flushed once it holds this many pages. */
 const PAGES_MAX = 1024;
 
-/** Reads see the file as it will be after the buffered batches are appended. */
+/** Holds the pages of applied batches until `append` writes them to the file. Its reads include the buffered pages. */
 export class ApplyBuffer implements PageSource {
   readonly #file: ReplicaFile;
   readonly #pages = new Map<number, Required<Page>>();
   readonly #arena = new BufferArena();
   #pageCount: number | null = null;
-  /** Null while the buffer is empty. */
+  /**
+   * The checksum and the used page count of the database after the buffered batches. Null while the buffer is empty.
+   */
   #state: Omit<HashedState, 'hashOf'> | null = null;
 
   constructor(file: ReplicaFile) {
@@ -77,7 +79,8 @@ export class ApplyBuffer implements PageSource {
     const state = stateAfter({ sum, usedPages, hashOf }, { pages, pageCount });
     checkApplied(formatChecksum(state.sum), expected);
     const changed = pages.filter(({ number, hash }) => hash !== hashOf(number));
-    // The batch shrinks the database, and a commit cannot contain pages beyond its end.
+    // Before a batch shrinks the database, write out the buffered pages: a commit cannot contain pages beyond the end
+    // of the database.
     if (pageCount < this.pageCount) {
       this.append();
     }

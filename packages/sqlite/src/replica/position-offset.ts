@@ -2,9 +2,10 @@
  * Keeps `Database.position` increasing when a new cluster starts from an existing database.
  *
  * The new log starts at index 1, but applications may remember positions from the old cluster, and a watch that resumed
- * from one would skip all changes up to it. So the import stores an offset that is added to every log index. The offset
- * is the index to which the library's recovery would jump: the current time in microseconds. A later recovery moves the
- * log itself past the offset, which then no longer applies.
+ * from an old position would skip all changes until the new log reached that position. So the import stores an offset
+ * that is added to every log index. The offset is the current time in microseconds, which is also the index at which a
+ * cluster continues after a disaster recovery. A later recovery therefore moves the log's own index past the offset,
+ * and from then on the offset is no longer added.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { LogIndex } from 'zlayer-consensus';
@@ -26,7 +27,7 @@ export function readOffset(connection: Connection): number {
 }
 
 /**
- * Stores a new offset. Call it on the copy being imported, while that still has its position from the old cluster.
+ * Stores a new offset. Call it on the copy being imported, while the copy still has its position from the old cluster.
  * @throws RangeError if the wall clock is behind that position
  */
 export function writeOffset(writer: DatabaseSync): void {

@@ -1,6 +1,7 @@
 /**
- * The position of a database in the replicated log. It is stored in one row that every batch updates in the same SQLite
- * transaction, so it stays consistent with the data when a batch is undone or the tail of the WAL is lost.
+ * The position of a database in the replicated log. It is stored in one row that every batch of page changes updates as
+ * part of its own SQLite transaction, so the position stays consistent with the data when a batch is undone or the tail
+ * of the WAL is lost.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Checksum } from '../file/page-checksums.ts';
@@ -12,9 +13,12 @@ import { despiteSchema } from '../sql/unreadable-schema.ts';
 export interface Position {
   /** Random ID of the latest batch; 32 zeros before the first batch. */
   readonly batchId: string;
-  /** ID of the batch before it. */
+  /** ID of the batch that precedes the latest batch. */
   readonly previousId: string;
-  /** The checksum after that batch. The latest one cannot be stored here, because it covers this row. */
+  /**
+   * The checksum of the database before the latest batch. The checksum after the batch cannot be stored here, because
+   * it depends on the contents of this row.
+   */
   readonly previousChecksum: Checksum;
   /** The encoded applied state of the writing node when it executed the batch; null before the first batch. */
   readonly appliedBefore: Uint8Array | null;
@@ -53,7 +57,7 @@ export function movePosition(
 ): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();
-  // Not drawn in SQL, where an extension could replace the functions.
+  // The ID is not generated in SQL, because an extension could replace SQLite's random functions.
   const batchId = randomId(16);
   connection.prepareOwn(MOVE).get(batchId, previousId, previousChecksum, appliedBefore);
   return batchId;

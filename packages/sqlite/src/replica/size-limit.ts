@@ -1,12 +1,15 @@
-/** Limits the size of a tenant's database. The node that executes a transaction checks it, so hosts may differ. */
+/**
+ * Limits the size of a tenant's database. Only the node that executes a transaction checks the limit, so hosts may have
+ * different limits.
+ */
 
 import type { DatabaseSync } from 'node:sqlite';
 import { NoSpaceError } from 'zlayer-consensus';
 import { Connection } from '../sql/connection.ts';
 
 /**
- * Call it at the start of a transaction, and its result at the end. Free pages do not count, so a database at its limit
- * can delete rows and then reuse their space.
+ * Measures the database at the start of a transaction. Call the returned function at the end of the transaction. Free
+ * pages do not count, so a database at its limit can delete rows and then reuse their space.
  * @returns A function that throws `NO_SPACE` if the transaction has grown the database, and left it above `maxBytes`.
  */
 export function limitGrowth(writer: DatabaseSync, maxBytes: number): () => void {

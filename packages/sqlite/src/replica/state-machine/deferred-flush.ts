@@ -1,10 +1,10 @@
 /**
- * Delays writing other nodes' batches to the file, because each appended commit empties SQLite's page caches.
- * They are verified immediately but buffered. They are flushed when this
- * process needs the file, or after a short delay for the benefit of other programs.
+ * Delays writing other nodes' batches of page changes to the file, because each appended commit empties SQLite's page
+ * caches. A batch is verified immediately, and then buffered. The buffer is flushed when this process needs the file,
+ * or after a short delay so that other programs which read the file see the changes.
  *
- * The library considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
- * and reads that promise freshness must fail until a copy replaces the file.
+ * The Raft node considers buffered batches applied. If the flush fails, the file is therefore behind the applied index,
+ * and reads that promise freshness must fail until the file is replaced with a copy from another node.
  */
 import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 
@@ -14,7 +14,7 @@ export class DeferredFlush {
   readonly #timers: Timers;
   readonly #flush: () => void;
   readonly #onFailure: () => void;
-  /** Null unless a flush is scheduled. */
+  /** The timer of the scheduled flush, or null if none is scheduled. */
   #timer: TimerHandle | null = null;
   #failure: { readonly error: unknown } | null = null;
 
@@ -33,7 +33,10 @@ export class DeferredFlush {
     this.#timer ??= this.#timers.setTimer(FLUSH_DELAY_MS, () => this.tryNow());
   }
 
-  /** Flushes if a flush is scheduled. Never throws, so the caller may see an older state afterwards. */
+  /**
+   * Runs the scheduled flush now, if there is one. A failure is recorded instead of thrown, so the file may still lack
+   * the buffered batches afterwards.
+   */
   tryNow(): void {
     if (this.#timer === null) {
       return;

@@ -15,7 +15,10 @@ export function checkEntry(entry: unknown): asserts entry is Uint8Array {
   throw new TypeError('the proposal is not an entry of a database: use `Database.transaction` instead of `propose`');
 }
 
-/** An entry to apply (envelope.ts), and the position that the file has afterwards. Without one, only the position changes. */
+/**
+ * An entry to apply (envelope.ts), and the file's applied state afterwards. If `entry` is null, only the applied state
+ * advances.
+ */
 export interface Step {
   readonly entry: Uint8Array | null;
   readonly applied: AppliedState;
@@ -24,7 +27,7 @@ export interface Step {
 /** The outcome of each step; `undefined` for a step without an entry. */
 export type Outcomes = readonly (ApplyOutcome | undefined)[];
 
-/** Takes all commands of a call at once, because they are applied together. */
+/** Reads all commands of one `apply` call and returns them as steps, so that they can be applied together. */
 export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonly Step[] {
   const steps: Step[] = [];
   for (let command = commands.next(); command !== null; command = commands.next()) {

@@ -1,7 +1,10 @@
 /**
- * Per-node metadata, stored in `db-node` because the database file must be identical on all nodes. It records which log
- * the database belongs to, and the applied state at a certain batch. That pair never becomes false, so the metadata may
- * lag behind the database. It then says nothing about the database's later batches.
+ * Per-node metadata, stored in the separate file `db-node` because the database file must be identical on all nodes.
+ * The metadata records which log the database belongs to, and which batch of page changes was the latest at a certain
+ * log position.
+ *
+ * Committed history never changes, so a saved position stays correct and need not be updated for every batch. The
+ * database may therefore contain later batches than the metadata names.
  */
 
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
@@ -66,7 +69,7 @@ export class NodeMetadata {
     });
   }
 
-  /** Reads the position of a database that this process has opened before, and so has checked. */
+  /** Reads the saved position without checking the owner or the format. This process must have called `open` before. */
   static readPosition(databasePath: string): SavedPosition {
     const { batchId, checksum, applied } = JSON.parse(readFileSync(pathOf(databasePath), 'utf8'));
     return { batchId, checksum, applied: decodeAppliedState(Buffer.from(applied)) };

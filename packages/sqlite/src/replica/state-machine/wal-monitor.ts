@@ -5,7 +5,10 @@ import { PAGE_BYTES } from '../../file/database-file.ts';
 import { HOLD_FRAMES, type ReaderGateOwner } from './reader-gate.ts';
 
 const LARGE_FRAMES = 2 * HOLD_FRAMES;
-/** The default of `limitMs`, so that one transaction with that limit causes no warning. */
+/**
+ * How long the WAL must stay large before it is reported. This equals the default time limit of a transaction
+ * (`limitMs`), so a single transaction with that limit causes no warning.
+ */
 const LARGE_FOR_MS = 5000;
 
 const PROBLEM =
@@ -19,7 +22,7 @@ export interface WalMonitorOwner extends ReaderGateOwner {
 export class WalMonitor {
   readonly #timers: Timers;
   readonly #owner: WalMonitorOwner;
-  /** Set while the WAL is large. */
+  /** The timer for the next report. Null unless the WAL is large. */
   #timer: TimerHandle | null = null;
 
   constructor(timers: Timers, owner: WalMonitorOwner) {
@@ -40,7 +43,8 @@ export class WalMonitor {
 
   #onTimeout(): void {
     this.#timer = null;
-    // Nothing announces that another program has stopped reading, and no further write may come.
+    // Try a checkpoint first. Another program may have stopped reading unnoticed, and without further writes nothing
+    // else would trigger a checkpoint.
     this.#owner.requestCheckpoint();
     this.#owner.report(this.#owner.walFrames() >= LARGE_FRAMES ? PROBLEM : null);
     this.update();

@@ -1,4 +1,4 @@
-/** Maps pages to the tables that own them, with the pointer map, which records the parent of each page. */
+/** Finds the b-tree to which a page belongs, using SQLite's pointer map, which records the parent of each page. */
 import { FREE_PAGE, mapPageOf, POINTER_BYTES } from '../../file/page-layout.ts';
 import type { Page } from '../../file/wal-format.ts';
 
@@ -49,7 +49,10 @@ class RootFinder {
     return root;
   }
 
-  /** Page 1, pointer map pages and the lock-byte page have no entry, and are treated as roots. */
+  /**
+   * Reads a page's entry in the pointer map. Page 1, the map's own pages and the lock-byte page have no entry, and are
+   * treated as roots.
+   */
   #readPointer(pageNumber: number): { readonly kind: number; readonly parent: number } {
     const mapPage = mapPageOf(Math.max(2, pageNumber), this.#firstPage);
     if (pageNumber <= mapPage) {
