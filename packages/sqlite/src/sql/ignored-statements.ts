@@ -1,9 +1,9 @@
 /**
- * Statements that existing programs and tools send as a matter of course, and that are accepted without effect. They
- * tune storage, which the node manages, or restore SQLite's own tables, and cannot change the result of a query.
+ * Statements that existing programs and tools routinely send, and that are accepted without effect. Most of them tune
+ * storage settings that the node manages itself, or restore SQLite's internal tables.
  */
 
-/** Setting one of these returns its unchanged value. */
+/** Pragmas that tune storage. An attempt to set one changes nothing, and returns its current value. */
 const TUNING_PRAGMAS: ReadonlySet<string> = new Set([
   'analysis_limit',
   'auto_vacuum',
@@ -18,23 +18,29 @@ const TUNING_PRAGMAS: ReadonlySet<string> = new Set([
   'threads',
   'wal_autocheckpoint',
 ]);
-/** These act even without a value, and have none to return. */
+/** Pragmas that perform maintenance even when no value is given. They have no current value to return instead. */
 export const MAINTENANCE_PRAGMAS: ReadonlySet<string> = new Set(['optimize', 'shrink_memory', 'wal_checkpoint']);
 
-/** A spelling that this does not match is checked like any other statement, and rejected. */
+/** Captures the name and value of a pragma in its usual spellings. Other spellings are left to check-statement.ts. */
 const PRAGMA = /^pragma\s+(?:main\.)?(\w+)\s*(?:[=(]\s*['"]?([-\w]+)['"]?\s*\)?\s*)?(?:;|$)/i;
-/** Tools that drop or empty every table must not make `Database.position` go back: see position-offset.ts. */
+/**
+ * Matches a statement that drops or empties `zlayer_offset`, as sent by tools that clear every table. Running it would
+ * make `Database.position` decrease: see position-offset.ts.
+ */
 const CLEARS_OFFSET = /^(?:drop\s+table(?:\s+if\s+exists)?|delete\s+from)\s+["`[]?zlayer_offset["`\]]?\s*(?:;|$)/i;
 /**
- * A dump of sqlite3 3.53 makes the schema writable only to create `sqlite_sequence`, which exists by then. A statement
- * that does need a writable schema still fails.
+ * Matches the statements with which a dump of sqlite3 3.53 makes the schema writable and creates `sqlite_sequence`.
+ * That table already exists at this point of a dump. A statement that really needs a writable schema still fails.
  */
 const PREPARES_SEQUENCE =
   /^(?:pragma\s+writable_schema\s*=\s*\w+|create table if not exists sqlite_sequence\(name,seq\))\s*(?:;|$)/i;
-/** A dump has samples for the query planner if its sqlite3 was built with STAT4. That of Node.js is not. */
+/**
+ * Matches the statements with which a dump restores samples for the query planner. Only a SQLite that was built with
+ * STAT4 has their table, and the SQLite of Node.js was not.
+ */
 const RESTORES_SAMPLES = /^INSERT INTO sqlite_stat4 VALUES\((?:'[^']*'|[\w,])*\)\s*(?:;|$)/;
 
-/** SQLite ignores a pragma that it does not know. */
+/** A statement without effect: SQLite ignores a pragma that it does not know. */
 const NOTHING = 'PRAGMA zlayer_ignored';
 
 export interface IgnoredStatement {
@@ -56,7 +62,8 @@ export function findIgnored(text: string): IgnoredStatement | null {
   if (TUNING_PRAGMAS.has(name)) {
     return { length, substitute: `PRAGMA ${name}` };
   }
-  // Foreign keys are on by default. Where they are off, a transaction is open, in which SQLite ignores the pragma too.
+  // Turning foreign keys on can be ignored. They are off only within certain transactions, and SQLite itself ignores
+  // this pragma within a transaction.
   const enablesForeignKeys = name === 'foreign_keys' && /^(?:on|1|true|yes)$/i.test(value ?? '');
   return name === '' || enablesForeignKeys || MAINTENANCE_PRAGMAS.has(name) ? { length, substitute: NOTHING } : null;
 }

@@ -1,12 +1,12 @@
 /**
  * Records which versions of SQLite have computed the entries of an index on an expression or a virtual column. Versions
  * can differ in the result, for example in the text of a fraction: https://sqlite.org/staleexpridx.html. A node then
- * misses rows that another one has indexed.
+ * misses rows that another node has indexed.
  *
- * The replicated table `zlayer_index` has a row for each such index, unless its version is unknown. Creating or rebuilding
- * the index sets the row to the writer's version. A write by another version adds that one, so the index stays suspect
- * after all nodes have the first version again. Each change of the table comes with a new schema version, which therefore
- * tells when to read it again.
+ * The replicated table `zlayer_index` has a row for each such index, unless its version is unknown. Creating or
+ * rebuilding the index sets the row to the writer's version. A write by a different version adds that version to the
+ * row, so the index is still reported after all nodes have returned to the first version. Each change of the table also
+ * changes the schema version, which tells connections to read the table again.
  */
 import { quoteName } from './sql.ts';
 import { DatabaseSync } from './system/node-sqlite.ts';
@@ -17,21 +17,26 @@ export interface ComputedIndex {
   readonly name: string;
   readonly table: string;
   readonly rootPage: number;
-  /** Empty if they are unknown. */
+  /** The versions of SQLite that may have written entries of the index. Empty if they are unknown. */
   readonly versions: readonly string[];
 }
 
-/** Stands for the version that has written the entries which an import has found to be wrong. */
+/** The text that is recorded instead of a version when an import finds entries that this SQLite would not compute. */
 const OTHER_VERSION = 'a version with different results';
 /** SQLite's result code for invalid SQL, such as a call of a function that is not defined. */
 const SQLITE_ERROR = 1;
 
-/** Without row IDs, so that a write does not change the caller's `last_insert_rowid()`. */
+/**
+ * Creates the table of versions. It has no row IDs, so writing it does not change the caller's `last_insert_rowid()`.
+ */
 const CREATE = 'CREATE TABLE IF NOT EXISTS main.zlayer_index (name TEXT PRIMARY KEY, versions TEXT) WITHOUT ROWID';
 const OBJECTS = 'SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema WHERE rootpage > 0';
-/** An index on a list of names, without a condition. Most are like that, and need no further query. */
+/** Matches the definition of an index on plain column names, without a WHERE clause. Most indexes match. */
 const PLAIN_INDEX = /^[^(]*\((?:\s*[\w"`[\]]+(?:\s+(?:asc|desc))?\s*[,)])+\s*$/i;
-/** A call, or an operator that converts its operands. A condition that only compares stored values has neither. */
+/**
+ * Matches a function call or a converting operator in the WHERE clause of a partial index. A clause that only compares
+ * stored values does not match.
+ */
 const COMPUTATION = /(?<!\b(?:in|and|or|not))(?<=[\w"`\]])\s*\(|[|+*/%]|->|\b(?:like|glob)\b/i;
 /** `cid` of an expression in PRAGMA index_xinfo. */
 const EXPRESSION = -2;
@@ -72,7 +77,10 @@ export function listComputedIndexes(database: DatabaseSync): readonly ComputedIn
     }));
 }
 
-/** Names the indexes that another version may have written, or returns null. The text follows "node 1" in a warning. */
+/**
+ * Returns a warning about the indexes that another version may have written, or null if there are none. The caller puts
+ * the subject, such as "node 1", before the text.
+ */
 export function describeSuspectIndexes(indexes: readonly ComputedIndex[]): string | null {
   const suspect = indexes
     .filter(({ versions }) => versions.join() !== SQLITE_VERSION)
@@ -83,7 +91,10 @@ export function describeSuspectIndexes(indexes: readonly ComputedIndex[]): strin
         'may miss rows: once all nodes have the same version of Node.js, run REINDEX for each such index';
 }
 
-/** Call before a commit, with the indexes at the beginning and at the end. Returns true if it has changed the table. */
+/**
+ * Records this version as a writer of the computed indexes. Call it before a commit, with the indexes at the beginning
+ * and at the end of the transaction. Returns true if `zlayer_index` was changed.
+ */
 export function recordWrite(
   database: DatabaseSync,
   { before, after }: Readonly<Record<'before' | 'after', readonly ComputedIndex[]>>,
@@ -99,9 +110,13 @@ export function recordWrite(
   return hasChanged;
 }
 
-/** Call after the REINDEX statement `text` has succeeded. Returns true if it has changed the table. */
+/**
+ * Records this version as the only writer of the indexes that the successful REINDEX statement `text` has rebuilt.
+ * Returns true if `zlayer_index` was changed.
+ */
 export function recordReindex(database: DatabaseSync, text: string): boolean {
-  // The statement may name an index, a table or a collation: https://sqlite.org/opcode.html#Clear
+  // REINDEX may name an index, a table or a collation, so look up which indexes the compiled statement clears:
+  // https://sqlite.org/opcode.html#Clear
   const steps = database.prepare(`EXPLAIN ${text}`).all();
   const rootPages = steps.filter(({ opcode, p2 }) => opcode === 'Clear' && p2 === 0).map(({ p1 }) => p1);
   const rebuilt = listComputedIndexes(database).filter(({ rootPage }) => rootPages.includes(rootPage));
@@ -125,7 +140,7 @@ function isIntact(database: DatabaseSync, table: string): boolean {
   try {
     return database.prepare(`PRAGMA main.integrity_check(${quoteName(table)})`).get()?.['integrity_check'] === 'ok';
   } catch (error) {
-    // This version cannot compute the expression for a row that has an entry.
+    // The check fails like this if this version cannot evaluate the index's expression for an existing row.
     if (Object(error).errcode === SQLITE_ERROR) {
       return false;
     }

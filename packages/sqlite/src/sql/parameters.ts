@@ -5,19 +5,23 @@ import { checkValue, type Sql, type SqlValue, toBindable } from './sql.ts';
 import { DatabaseSync } from './system/node-sqlite.ts';
 
 /**
- * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each is its first
- * spelling, such as `:a` or `?3`, or null for a `?` and for a number that is skipped.
+ * The parameters of a statement, in SQLite's numbering: https://sqlite.org/lang_expr.html#parameters. Each element is
+ * the text with which the parameter first appears, such as `:a` or `?3`. It is null for a plain `?`, and for a number
+ * that the statement does not use.
  */
 export type Placeholders = readonly (string | null)[];
 
 /** A parameter, as SQLite's tokenizer reads it. A name may contain `::`, and end with any text in parentheses. */
 export const PLACEHOLDER: RegExp = /\?\d*|[:@#$](?:[\w$\u0080-\uffff]|::)+(?:\([^ \t\n\v\f\r)]*\)?)?/;
-/** Words are matched, because a `$` inside one belongs to it. */
+/**
+ * Matches a token, and captures it if it is a parameter. Words are consumed whole, because a `$` inside a word does not
+ * start a parameter.
+ */
 const TOKEN = new RegExp(`${QUOTED.source}|(${PLACEHOLDER.source})|\\ufeff|[\\w$\\u0080-\\uffff]+`, 'g');
 /** SQLite's limit on the number of a parameter. */
 const PARAMETERS_MAX = 32_766;
 
-/** `text` is one valid statement. */
+/** Returns the parameters of `text`, which must be one valid statement. */
 export function findPlaceholders(text: string): Placeholders {
   const spellings = /[?:@#$]/.test(text) ? Array.from(text.matchAll(TOKEN), (match) => match[1]) : [];
   return numberPlaceholders(spellings.filter((spelling) => spelling !== undefined));
@@ -47,7 +51,9 @@ export function numberPlaceholders(spellings: readonly string[]): Placeholders {
   return placeholders;
 }
 
-/** True for a parameter that takes one of `Sql.named`. The others take `Sql.values`, in order. */
+/**
+ * True if the parameter takes its value from `Sql.named`. All other parameters take theirs from `Sql.values`, in order.
+ */
 export function isNamed(placeholder: string | null): placeholder is string {
   return placeholder !== null && !placeholder.startsWith('?');
 }
@@ -76,11 +82,11 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
   });
   const isByPosition = (index: number): boolean => NUMBERED_BIND_BY_POSITION || others[index] === null;
   const numbered = values.flatMap((value, index) => (isByPosition(index) ? [] : [[others[index], value]]));
-  // The methods accept an object of named values before the positional ones.
+  // The methods of `StatementSync` accept an object of named values before the positional ones.
   return [Object.fromEntries([...entries, ...numbered]), ...values.filter((_, index) => isByPosition(index))];
 }
 
-/** Early releases of Node.js 22 and 24 skip a parameter such as `?1` when they bind by position. */
+/** True if Node.js binds positional values to parameters such as `?1`. Early releases of 22 and 24 skip those. */
 const NUMBERED_BIND_BY_POSITION = bindsNumberedByPosition();
 
 function bindsNumberedByPosition(): boolean {

@@ -5,12 +5,15 @@
 
 import { isError } from 'zlayer-consensus/toolkit';
 
-/** Primary result codes from 1, see https://sqlite.org/rescode.html. */
+/** The names of the primary result codes in numeric order, starting with code 1: https://sqlite.org/rescode.html. */
 const PRIMARY: readonly string[] = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
   NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT RANGE
   NOTADB`.split(/\s+/);
 
-/** The extended codes that a statement can cause, from 1. Others, such as those of I/O errors, get the primary name. */
+/**
+ * For each primary code, the names of the extended codes that a statement can cause, in numeric order from 1. An
+ * extended code that is not listed, as for an I/O error, gets the name of its primary code.
+ */
 const EXTENDED: ReadonlyMap<string, readonly string[]> = new Map([
   ['ERROR', ['MISSING_COLLSEQ']],
   ['CORRUPT', ['VTAB', 'SEQUENCE', 'INDEX']],
@@ -32,11 +35,11 @@ export function withSqliteCode(error: unknown): unknown {
 }
 
 /**
- * Adds the current stack to that of a statement's error, and returns `error`. A write runs later, from the queue, so its
- * own stack does not show the caller. Call it in the `catch` block of an `await`.
+ * Adds the current stack to that of a statement's error, and returns `error`. A write runs later, from the queue, so
+ * its own stack does not show the caller. Call this function in the `catch` block of an `await`.
  */
 export function appendCallerStack(error: unknown): unknown {
-  // Other errors may be shared by all transactions of a batch.
+  // Change only the error of a statement. Other error objects may be shared by several callers.
   if (isError(error) && 'sql' in error) {
     const caller = { stack: '' };
     Error.captureStackTrace(caller, appendCallerStack);

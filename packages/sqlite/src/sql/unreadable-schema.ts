@@ -1,7 +1,7 @@
 /**
- * Keeps the package's own statements working while SQLite cannot parse the application's schema. That happens if another
- * node has created an index on a function that this one declares differently, or has a newer SQLite. SQLite then fails
- * every statement that needs any table, and most pragmas.
+ * Keeps the package's own statements working while SQLite cannot parse the application's schema. That happens if
+ * another node has created an index on a function that this node declares differently, or if the other node has a newer
+ * SQLite. SQLite then fails every statement that needs any table, and most pragmas.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/toolkit';
@@ -9,7 +9,10 @@ import { isError } from 'zlayer-consensus/toolkit';
 /** SQLite's result code for a damaged file, and also for a schema that it cannot parse. */
 export const SQLITE_CORRUPT = 11;
 
-/** Node.js 24 does not allow the pragmas of the schema in defensive mode. Node.js 22 has no such mode. */
+/**
+ * Calls `run` with SQLite's defensive mode turned off. Node.js 24 enables that mode, which blocks the pragmas that
+ * modify the schema. Node.js 22 has no such mode.
+ */
 export function withoutDefenses<T>(database: DatabaseSync, run: () => T): T {
   const { enableDefensive }: { readonly enableDefensive?: (isEnabled: boolean) => void } = Object(database);
   enableDefensive?.call(database, false);
@@ -22,9 +25,9 @@ export function withoutDefenses<T>(database: DatabaseSync, run: () => T): T {
 
 /**
  * Calls `run`. If the schema cannot be parsed, calls it again while SQLite skips the objects that it cannot parse:
- * https://sqlite.org/pragma.html#pragma_writable_schema. `run` must not write to the application's tables, whose indexes
- * may be among those.
- * @param onError receives the error of the first call, if there is a second
+ * https://sqlite.org/pragma.html#pragma_writable_schema. `run` must not write to the application's tables, whose
+ * indexes may be among the skipped objects.
+ * @param onError called with the schema error before `run` is repeated
  */
 export function despiteSchema<T>(database: DatabaseSync, run: () => T, onError?: (error: Error) => void): T {
   try {

@@ -71,7 +71,7 @@ export class View {
     return this.prepareWith(text, options, (query) => this.#connection().run(query));
   }
 
-  /** Like `prepare`, with the function that implements the statement's `run`. */
+  /** Like `prepare`, but the statement's `run` method calls the given `run`. */
   protected prepareWith<Values extends readonly Parameter[], Found, Result>(
     text: string,
     options: PrepareOptions,
