@@ -1,4 +1,6 @@
-/** Verifies a tenant's database for the host's scrub, without waking it. */
+/**
+ * Verifies the checksum of a tenant's database without waking it, for the host's periodic check of its files (scrub).
+ */
 import { existsSync, statSync } from 'node:fs';
 import { CorruptionError } from 'zlayer-consensus';
 import { hashInSteps, scrubFile } from '../file/scrub.ts';
@@ -9,8 +11,8 @@ import { nextTurn } from '../sql/system/pause.ts';
 import type { TenantFile } from './tenant-file.ts';
 
 /**
- * Reads one chunk per turn of the event loop. Ends early if the replica wakes or hibernates meanwhile, and skips a file
- * that was not closed cleanly, whose last batch may not be in the log.
+ * Verifies the file, reading one chunk per turn of the event loop. Ends early if the replica wakes or hibernates
+ * meanwhile, and skips a file that was not closed cleanly, whose last batch may not be in the log.
  * @throws CorruptionError if the files are missing, unreadable or damaged, or were found corrupt before
  */
 export async function scrubTenant(file: TenantFile, isAwake: boolean, signal: AbortSignal): Promise<void> {

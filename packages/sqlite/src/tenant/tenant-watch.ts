@@ -34,7 +34,7 @@ export class TenantWatch {
     this.changes = withEndCallback(this.#follow(), this.end);
   }
 
-  /** Ends the iterator, normally unless the signal has aborted. Idempotent. */
+  /** Ends the iterator. It throws if the signal has aborted, and otherwise finishes normally. Idempotent. */
   readonly end = (): void => {
     this.#hasEnded = true;
     this.#stopListening?.();
@@ -69,7 +69,7 @@ export class TenantWatch {
         yield change;
       }
     } catch (error) {
-      // The next subscription reports why the replica has stopped, unless it starts again.
+      // Ignore a fatal error of the replica. The next subscription either restarts it, or reports why it cannot.
       if (!ConsensusError.is(error) || error.code !== 'FATAL') {
         throw error;
       }
@@ -78,7 +78,7 @@ export class TenantWatch {
 
   #subscribe(): Promise<Subscription> {
     const subscription = this.#deps.subscribe(this.#position);
-    // `next` reports a failure, but may be called much later.
+    // Prevent an unhandled rejection. The iterator's `next` reports the failure, but may be called much later.
     subscription.catch(() => undefined);
     return subscription;
   }
@@ -89,7 +89,7 @@ export class TenantWatch {
         release();
         return changes.return();
       },
-      // Nothing was retained.
+      // A failed subscription has nothing to release.
       () => undefined,
     );
   }
