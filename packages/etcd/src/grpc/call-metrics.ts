@@ -3,14 +3,14 @@ import { Histogram, systemClock } from 'zlayer-consensus/toolkit';
 
 export class CallMetrics {
   startedCalls = 0;
-  /** The sizes of the gRPC messages. */
+  /** The total size of the received gRPC messages. */
   receivedBytes = 0;
   sentBytes = 0;
-  /** By status code. */
+  /** The number of calls that have ended, by gRPC status code. */
   readonly endedCalls: Map<number, number> = new Map([[0, 0]]);
   readonly durations: Histogram = new Histogram();
 
-  /** Counts a call, and its status when its response closes. */
+  /** Counts a call as started, and records its status and duration when its response closes. */
   add(call: { readonly code: number }, response: { on(event: 'close', listener: () => void): unknown }): void {
     const startedMs = systemClock.nowMs();
     this.startedCalls += 1;

@@ -5,7 +5,7 @@ import { connect, isIPv6, type Server } from 'node:net';
 
 export interface TcpEndpoint {
   readonly host: string;
-  /** 0 picks a free port. */
+  /** The port number. 0 picks a free port. */
   readonly port: number;
 }
 
@@ -29,7 +29,10 @@ export async function listenOn(server: Server, endpoint: Endpoint): Promise<stri
   return addressOf(typeof bound === 'object' && bound !== null ? { ...endpoint, port: bound.port } : endpoint);
 }
 
-/** True for the socket of a killed process. Anything else at the path is kept, and makes `listen` fail. */
+/**
+ * True if `path` is a Unix socket on which nothing listens, as a killed process leaves behind. Anything else at the
+ * path must be kept, and makes `listen` fail.
+ */
 async function isAbandoned(path: string): Promise<boolean> {
   const stats = await lstat(path).catch(() => null);
   if (stats?.isSocket() !== true) {

@@ -79,9 +79,10 @@ export class GrpcServer {
     const call = new GrpcCall(stream, headers, method.description, method.metrics);
     const reader = new MessageReader(call, method.description, method.handler(call), this.#requestBytesMax);
     if (timeoutMs <= TIMER_MS_MAX) {
-      // Clients cancel a call at its deadline, but a proxy or a client that has lost its connection may not.
+      // Enforce the deadline here too. Clients normally cancel the call, but a proxy or a disconnected client may not.
       const expire = (): void => reader.reject(new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded'));
-      // A timer can fire up to 1 ms early, and the Go client resends a write that expires before its own deadline.
+      // Add 1 ms, because a timer can fire that much early, and the Go client resends a write that the server expires
+      // before the client's own deadline.
       stream.on('close', after(timeoutMs + 1, expire));
     }
     return reader;
@@ -89,7 +90,7 @@ export class GrpcServer {
 }
 
 const UNIT_MS: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 };
-/** Node.js has no longer timers. A deadline that is further away, over 24 days, is ignored. */
+/** The longest timeout that fits a Node.js timer, about 24 days. A longer `grpc-timeout` is ignored. */
 const TIMER_MS_MAX = 2 ** 31 - 2;
 
 /** Parses a `grpc-timeout` header. Returns `NaN` if it is invalid. */

@@ -1,4 +1,6 @@
-/** Encodes the responses of one call and writes them in order, although a large one takes several steps. */
+/**
+ * Encodes the responses of one call and writes them in order, even though large responses are encoded asynchronously.
+ */
 import { isPromise } from 'node:util/types';
 import type { Type } from 'protobufjs';
 import { type Chunks, encodeInSteps, type Format } from '../wire/encode-in-steps.ts';
@@ -11,7 +13,7 @@ export interface OutboxDeps {
   fail(error: unknown): void;
 }
 
-/** The queue has no limit of its own: a sender waits for `whenEmpty` as it waits for a full socket. */
+/** The queue of a call's responses. It is unbounded, so a sender must apply backpressure by awaiting `whenEmpty`. */
 export class Outbox {
   readonly #deps: OutboxDeps;
   #last: Promise<void> | null = null;

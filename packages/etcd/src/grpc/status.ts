@@ -44,7 +44,10 @@ export class StatusError extends Error {
 const TIMED_OUT = 'etcdserver: request timed out';
 export const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
-/** The messages are those of etcd's `rpctypes`. Other codes keep their own message. */
+/**
+ * The gRPC status for each error code of the store, with the message from etcd's `rpctypes`. Codes that are not listed
+ * become INVALID_ARGUMENT, and keep their own message.
+ */
 const REJECTIONS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code: number, details: string]>>> = {
   EMPTY_KEY: [status.INVALID_ARGUMENT, 'etcdserver: key is not provided'],
   KEY_NOT_FOUND: [status.INVALID_ARGUMENT, 'etcdserver: key not found'],
@@ -68,9 +71,11 @@ export function unknownOutcome(): StatusError {
 }
 
 /**
- * A write that may have been applied gets a code that no client retries automatically. The Go client retries after
- * DEADLINE_EXCEEDED, and npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. The Go client identifies the error by
- * its message alone, so it still reports a timeout.
+ * Converts an error to a gRPC status.
+ *
+ * A write that may have been applied gets FAILED_PRECONDITION, which no client retries automatically. The Go client
+ * would retry after DEADLINE_EXCEEDED, and npm's etcd3 also after UNAVAILABLE, UNKNOWN and ABORTED. The Go client
+ * identifies errors by their message alone, so it still reports a timeout.
  */
 export function statusOf(error: unknown): StatusError {
   if (error instanceof StatusError) {
@@ -94,9 +99,9 @@ export function statusOf(error: unknown): StatusError {
     case 'MEMBERSHIP':
       return new StatusError(status.FAILED_PRECONDITION, error.message);
     case 'TRANSFER':
-      // Not UNAVAILABLE: the Go client would keep retrying, and each attempt blocks writes.
+      // With UNAVAILABLE, the Go client would keep retrying the transfer, and each attempt blocks writes.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
-    // The leader refuses the calls of a member that it has just removed, which is about to exit.
+    // `PEER_REFUSED` occurs when the leader has just removed this member, which is then about to exit.
     case 'PEER_REFUSED':
     case 'STOPPED':
     case 'FATAL':
