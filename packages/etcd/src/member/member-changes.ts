@@ -1,6 +1,7 @@
 /**
- * Adds, updates, promotes and removes members. Adding one only stores a record (see `member-list.ts`), because a voter
- * that is not running could cost the cluster its quorum. The member joins as a learner, and the leader promotes it.
+ * Adds, updates, promotes and removes members. Adding a member only stores a record (see `member-list.ts`), because a
+ * voter that is not running could cost the cluster its quorum. The member joins as a learner, and the leader promotes
+ * it.
  *
  * Each change starts with a linearizable read, so that it has the same outcome through every member.
  */
@@ -23,7 +24,7 @@ import { formatMembershipError } from './operator-messages.ts';
 
 const CHECK_INTERVAL_MS = 500;
 
-/** etcd's `HealthInterval`. */
+/** How long a member must have had a leader to count as healthy. This is etcd's `HealthInterval`. */
 const HEALTHY_MS = 5000;
 
 /**
@@ -38,7 +39,8 @@ export function checkHealthy(member: Member, nowMs: number = systemClock.nowMs()
 
 /** Like `checkHealthy`, except that a learner can always be removed. @throws StatusError if there is no such member */
 export async function checkRemovable(member: Member, id: bigint): Promise<void> {
-  // Catch up only for an unknown member. Without a leader, the answer is "unhealthy cluster" and not a timeout.
+  // Make a linearizable read only if the member is not known locally. Without a leader, that read would time out,
+  // whereas the expected error is "unhealthy cluster".
   const { isLearner } =
     member.members().find(({ ID }) => ID === id) ??
     (await member.read('linearizable', () => findMember(member.members(), id)));
@@ -62,7 +64,7 @@ export async function addMember(
 }
 
 /**
- * Lists a member under other peer URLs. Its peers use the old address until it restarts at the new one.
+ * Changes the peer URLs in the member list. Peers use the old address until the member restarts at the new address.
  * @throws StatusError if there is no such member, or if a URL is invalid or belongs to another member
  */
 export async function updateMember(member: Member, id: bigint, peerUrls: readonly string[]): Promise<void> {
@@ -110,8 +112,9 @@ export async function promoteMember(member: Member, id: bigint): Promise<void> {
 }
 
 /**
- * While this member is the leader, ties records to the members that have joined, drops those of removed members, and
- * promotes the members that were added as voters. Returns a function that stops it.
+ * Starts a periodic task that runs while this member is the leader. It links records to the members that have joined,
+ * drops the records of removed members, and promotes the learners that were added as voters. Returns a function that
+ * stops the task.
  */
 export function completeMemberChanges(member: Member): () => void {
   let isBusy = false;
@@ -122,7 +125,7 @@ export function completeMemberChanges(member: Member): () => void {
       await completeOnce(member);
       lastWarning = '';
     } catch (error) {
-      // Transferring a large state to a new member can take longer than one attempt.
+      // Warn only once about a repeated failure. Sending a large state to a new member can outlast several attempts.
       const warning = `failed to complete a membership change, will retry: ${String(error)}`;
       if (warning !== lastWarning && !member.node.signal.aborted) {
         member.logger.warn({ error }, warning);

@@ -2,9 +2,9 @@
 import { createHash } from 'node:crypto';
 
 /**
- * Derives a member's node ID from its name. An initial member is also listed under it. It has 48 bits and is never 0.
- * Among nine members, the chance of a collision is about 1 in 10^13. Initial members whose IDs collide keep
- * waiting and never create the cluster.
+ * Derives a member's node ID from its name. For an initial member, this is also its ID in etcd's member list. The ID
+ * has 48 bits and is never 0. Among nine members, the chance of a collision is about 1 in 10^13. Initial members whose
+ * IDs collide keep waiting and never create the cluster.
  */
 export function memberIdOf(name: string): number {
   return Math.max(1, createHash('sha256').update(name).digest().readUIntBE(0, 6));

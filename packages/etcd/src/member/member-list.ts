@@ -2,8 +2,9 @@
  * Builds etcd's member list from the Raft membership and the replicated member records.
  *
  * `MemberAdd` has to return an ID before the new member runs, but Raft adds only running nodes, whose node ID derives
- * from their name. A record therefore holds the ID. It belongs to the node that joins at its peer URL, and from then on
- * to that node's store. A member without a record, such as an initial member, is listed under its node ID.
+ * from their name. `MemberAdd` therefore stores a record with a new ID. The record is matched to the node that joins at
+ * its peer URL, and from then on is linked to the instance ID of that node's data directory. A member without a record,
+ * such as an initial member, is listed under its node ID.
  */
 
 import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
@@ -24,7 +25,9 @@ export interface MemberRecord {
   readonly peerUrls: readonly string[];
   /** True if the member was added as a voter, so that it is promoted without `MemberPromote`. */
   readonly shouldVote: boolean;
-  /** The member's store, and its address when `peerUrls` was set; `null` until it has joined. */
+  /**
+   * The instance ID of the member's data, and its address when it joined or was updated; `null` until it has joined.
+   */
   readonly joined: Pick<BasicNode, 'instanceId' | 'addr'> | null;
 }
 
@@ -49,7 +52,8 @@ export function membersOf(
     // Safe: metadata is written only by `metadataOf`. A member that was added through the library has none.
     const { name = '', clientUrls = [], peerScheme = 'http' } = (node.metadata ?? {}) as Partial<MemberMetadata>;
     const record = recordOf(node, records);
-    // A member can also move without `MemberUpdate`, by restarting at another address.
+    // Use the record's URLs only if they are current. A member can move without `MemberUpdate`, by restarting
+    // elsewhere.
     const isCurrent = record !== null && (record.joined?.addr === node.addr || hasAddress(record.peerUrls, node.addr));
     return {
       ID: record?.id ?? BigInt(id),
@@ -72,7 +76,7 @@ export function unstartedMember(record: MemberRecord): ListedMember {
   return { ID, name: '', peerURLs, clientURLs: [], isLearner: !shouldVote, node: null, record };
 }
 
-/** Returns the records of the listed members, each tied to the store of its member if that has joined. */
+/** Returns the records of the listed members, with `joined` filled in for each member that has joined. */
 export function recordsOf(members: readonly ListedMember[]): readonly MemberRecord[] {
   return members.flatMap(({ record, node }) => {
     const joined = node && { instanceId: node.instanceId, addr: node.addr };

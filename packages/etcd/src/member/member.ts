@@ -73,7 +73,9 @@ export class Member {
   readonly keys: Coordination;
   readonly node: ConsensusNode<Request, Response>;
   readonly space: DatabaseSpace;
-  /** By node ID, the number of samples in which this member was the leader and could not reach that node. */
+  /**
+   * For each node ID, how many of the once-per-second samples found this member leading and unable to reach that node.
+   */
   readonly sendFailures: Map<number, number> = new Map();
   /** The monotonic time at which this member started, or was last seen without a leader. */
   leaderlessAtMs: number = systemClock.nowMs();
@@ -82,7 +84,7 @@ export class Member {
   readonly #changes: ChangeQueue;
   #clusterId: bigint | null = null;
   #id: bigint | null = null;
-  /** The IDs of the tokens that are being extended, or will be next. */
+  /** The IDs of the auth tokens whose lifetime is being extended, or is waiting to be extended. */
   readonly #dueTokens = new Set<string>();
   #failedWrites = 0;
   /** The header fields that all responses of one event-loop tick share. */
@@ -107,7 +109,7 @@ export class Member {
    * switched to another member, and a late write could overwrite what it wrote there.
    *
    * A caller's write is applied only under the permissions and alarms that admitted it. If they have changed by then,
-   * perhaps because this member lags, it is checked again.
+   * perhaps because this member lags, the write is checked again.
    * @throws StatusError if the write is rejected or times out
    */
   async change<R extends SingleRequest>(request: R, { signal, authorize }: Caller = {}): Promise<ResponseTo<R>> {
@@ -163,7 +165,9 @@ export class Member {
     }
   }
 
-  /** Extends a token in the background. The tokens that become due during a write share the next one. */
+  /**
+   * Extends an auth token's lifetime in the background. Tokens that become due during that write share the next write.
+   */
   extendToken(id: string): void {
     const isIdle = this.#dueTokens.size === 0;
     this.#dueTokens.add(id);
@@ -257,7 +261,10 @@ export class Member {
   }
 }
 
-/** True once a member has applied a membership that includes it, and thus the earlier record that holds its ID. */
+/**
+ * True once a member has applied a membership that includes it. It has then also applied the earlier `MemberAdd`
+ * record, which holds its ID in the member list.
+ */
 export function hasAppliedJoin({ id, lastApplied, committedMembership }: RaftMetrics): boolean {
   return committedMembership.membership.nodes.has(id) && lastApplied.index >= committedMembership.logId.index;
 }

@@ -4,10 +4,16 @@ import type { Member } from './member.ts';
 
 const SAMPLES_PER_PERIOD = 10;
 const SAMPLE_INTERVAL_MS_MAX = 3_600_000;
-/** As in etcd. With more frequent compactions, snapshots and paginated reads of a busy cluster could never finish. */
+/**
+ * The interval of compaction by revision count, as in etcd. With more frequent compactions, snapshots and paginated
+ * reads of a busy cluster could never finish.
+ */
 const COUNT_INTERVAL_MS = 300_000;
 
-/** Every member samples its revision, because any member may become the leader. Returns a function that stops it. */
+/**
+ * Compacts the revisions that are older than `retentionMs`. Only the leader compacts, but every member samples its
+ * revision, because any member may become the leader. Returns a function that stops the compactions.
+ */
 export function compactPeriodically(member: Member, retentionMs: number): () => void {
   const sampleCount = Math.max(SAMPLES_PER_PERIOD, Math.ceil(retentionMs / SAMPLE_INTERVAL_MS_MAX));
   const samples: number[] = [];

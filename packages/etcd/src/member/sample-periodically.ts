@@ -10,8 +10,8 @@ const OPEN_PEER_PORT =
   'use https peer URLs with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file';
 
 /**
- * Measures the database, and notes a missing leader, unreachable peers, and users that the peer port bypasses. Returns a
- * function that stops it.
+ * Once per second, measures the database, and records a missing leader and unreachable peers. It also warns once if the
+ * peer port lets callers bypass authentication. Returns a function that stops the sampling.
  */
 export function samplePeriodically(
   member: Member,

@@ -25,7 +25,7 @@ export interface AuthUser {
 }
 
 export interface AuthState {
-  /** The secret that signs `OWN_TOKENS`; `null` while authentication is disabled. */
+  /** The secret that signs this package's own tokens (tokens.ts); `null` while authentication is disabled. */
   readonly tokenKey: string | null;
   /** etcd's auth revision, which increases with every change except `AuthEnable`. */
   readonly revision: number;
@@ -40,7 +40,7 @@ export const ROOT = 'root';
 
 export const PERMISSION_TYPES = { read: 0, write: 1, readWrite: 2 } as const;
 
-/** The codes and messages are those of etcd's `rpctypes`. */
+/** The gRPC code and the message of each authentication error, as in etcd's `rpctypes`. */
 const ERRORS = {
   noRootUser: ['FAILED_PRECONDITION', 'root user does not exist'],
   noRootRole: ['FAILED_PRECONDITION', 'root user does not have root role'],

@@ -7,25 +7,31 @@ import type { LeaseMessage, LeaseTimeToLiveMessage, TxnMessage, WatchMessage } f
 import { deleteRequest, putRequest, transactionRequest } from '../kv/convert.ts';
 import type { AuthUser, Keys } from './auth-state.ts';
 
-/** A user who does not have the role `root`. */
+/** What a rule needs to check the request of a user who does not have the role `root`. */
 export interface Access {
   readonly user: AuthUser;
   readonly state: Pick<CoordinationStateMachine, 'leasedKeys'>;
   may(type: 'read' | 'write', keys: Keys): boolean;
-  /** See `firstDenied`. */
+  /** Returns the first key at or after `from` that the user may not access, or `null` if there is none. */
   firstDenied(type: 'read' | 'write', from: Uint8Array): Uint8Array | null;
 }
 
 export interface Rule<Message = never> {
-  /** The library's role: users with the role `root` have `admin`, and all others `write`. `null` needs no user. */
+  /**
+   * The zlayer-consensus role that the method requires, or `null` if it needs no user. Users with etcd's role `root`
+   * count as `admin`, and all other users as `write`.
+   */
   readonly role: Role | null;
   /** True if this message needs no user, whatever `role` says. */
   readonly isOpen?: (message: Message) => boolean;
-  /** Restricts the users without the role `root`. */
+  /** Returns true if a user without the role `root` may send this message. If absent, `role` alone decides. */
   readonly allows?: (access: Access, message: Message) => boolean;
-  /** True if the call changes nothing. It is then checked again before each response. */
+  /** True if the call changes nothing. Its permissions are then checked again before each response. */
   readonly isRead?: (message: Message) => boolean;
-  /** True if the member must catch up before it checks the call, because the change is not checked when applied. */
+  /**
+   * True if the member must catch up with the leader before it checks the call. This is for changes whose permissions
+   * are not checked again when they are applied.
+   */
   readonly needsCurrentState?: (message: Message) => boolean;
   /** True if the call changes a lease. The member then catches up first, so that `allows` sees all keys of the lease. */
   readonly changesLease?: (message: Message) => boolean;
@@ -38,7 +44,9 @@ interface LockMessage {
   readonly lease: bigint;
 }
 
-/** The handler submits each page of keys that it finds. */
+/**
+ * A `LeaseTimeToLive` request. The handler authorizes it again for each page of the lease's keys, passed as `found`.
+ */
 interface LeasedKeysMessage extends LeaseTimeToLiveMessage {
   readonly found?: readonly Uint8Array[];
 }
@@ -68,7 +76,10 @@ function contendersOf(name: Uint8Array): Keys {
   return { key: Buffer.concat([name, Buffer.from('/')]), rangeEnd: Buffer.concat([name, Buffer.from('0')]) };
 }
 
-/** Skips each permitted range as a whole, so the time does not depend on the number of keys that the lease has. */
+/**
+ * True if the user may access every key of the lease. It skips each permitted range as a whole, so its cost does not
+ * depend on the number of keys.
+ */
 function mayUseLease(access: Access, type: 'read' | 'write', lease: bigint): boolean {
   let from: Uint8Array | null = lease === 0n ? null : Uint8Array.of(0);
   while (from !== null) {
@@ -85,14 +96,15 @@ function mayRead(access: Access, keys: Keys): boolean {
   return access.may('read', keys);
 }
 
-/** Returns the check of a message that `convert` turns into a request of the store. */
+/** Returns a permission check that converts a message to a store operation, and checks all keys and leases it uses. */
 function mayRun<Message>(convert: (message: Message) => Operation): (access: Access, message: Message) => boolean {
   return (access, message) => {
     let operation: Operation;
     try {
       operation = convert(message);
     } catch (error) {
-      // The handler converts the message too, and rejects it with this status, as etcd does before it checks permissions.
+      // Let an invalid message through, because the handler then rejects it with the same error. etcd also reports
+      // invalid requests before it checks permissions.
       return error instanceof StatusError;
     }
     return [...accessesOf(operation)].every(({ action, range, lease }) =>
@@ -130,7 +142,10 @@ function mayWatch(access: Access, { createRequest }: WatchMessage): boolean {
   return createRequest === undefined || mayRead(access, { key, rangeEnd: createRequest.rangeEnd });
 }
 
-/** A denial would end the call with all of its watches, which the Go client does not resume. */
+/**
+ * True if the message only cancels a watch or requests progress. These messages are never denied, because a denial
+ * would end the call with all of its watches, which the Go client does not resume.
+ */
 function controlsOpenWatches({ createRequest, cancelRequest, progressRequest }: WatchMessage): boolean {
   return createRequest === undefined && (cancelRequest ?? progressRequest) !== undefined;
 }
@@ -152,7 +167,7 @@ const LEAD: Rule<LeaderMessage> = {
 };
 const OWN_LEASE = writing((access, { ID }: LeaseMessage) => mayUseLease(access, 'write', ID));
 
-/** Lists alarms, as opposed to raising or clearing one. */
+/** True if the request lists alarms, as opposed to raising or clearing an alarm. */
 const listsAlarms = ({ action }: { readonly action: number }): boolean => action === 0;
 const ALARM: Rule<{ readonly action: number }> = {
   ...writing((_access, message) => listsAlarms(message)),
@@ -163,7 +178,7 @@ const ALARM: Rule<{ readonly action: number }> = {
 
 const adminOnly = (...methods: readonly string[]) => Object.fromEntries(methods.map((method) => [method, ADMIN]));
 
-/** By service and method. A method without a rule cannot be registered. */
+/** The rules by service and method. A method without a rule cannot be registered. */
 export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
   'etcdserverpb.KV': {
     Range: reading(mayRead),
@@ -179,7 +194,7 @@ export const RULES: Readonly<Record<string, Readonly<Record<string, Rule>>>> = {
     LeaseRevoke: { ...OWN_LEASE, changesLease: () => true },
     LeaseKeepAlive: OWN_LEASE,
     LeaseTimeToLive: reading(mayListKeys),
-    // The request is empty. The handler submits each page of leases that it finds.
+    // The request itself is empty. The handler authorizes each page of leases that it finds, passed as `leases`.
     LeaseLeases: reading((access, { leases = [] }: { readonly leases?: readonly LeaseMessage[] }) =>
       leases.every(({ ID }) => mayUseLease(access, 'read', ID)),
     ),

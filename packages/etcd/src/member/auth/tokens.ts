@@ -15,18 +15,23 @@ import type { JwtOptions } from '../../wire/options.ts';
 import { type AuthState, type AuthUser, authError } from './auth-state.ts';
 
 export interface Tokens {
-  /** Authentication must be enabled. */
+  /** Creates a token for `user`. Authentication must be enabled. */
   issue(auth: AuthState, user: AuthUser, wallMs: number): string;
-  /** @throws StatusError unless the token was valid at `wallMs` and has not been withdrawn by a change to `auth` */
+  /**
+   * Returns the user whom a token identifies.
+   * @throws StatusError if the token is not valid at `wallMs`, or a change to `auth` has invalidated it
+   */
   userOf(auth: AuthState, token: string, wallMs: number, extensions?: TokenExtensions): AuthUser;
-  /** Returns the ID under which to extend a valid token that is used at `wallMs`, or `null` if it needs no extension. */
+  /**
+   * If a token that is used at `wallMs` needs a longer lifetime, returns its key in `TokenExtensions`, or else `null`.
+   */
   idToExtend?(token: string, wallMs: number, extensions: TokenExtensions): string | null;
 }
 
 /** The new expiry of each token that was extended, in ms since 1970. The key is the token without its signature. */
 export type TokenExtensions = Readonly<Record<string, number>>;
 
-/** Beyond this many extended tokens, those that were extended longest ago expire. */
+/** The maximum number of tokens with an extended lifetime. Beyond it, the oldest extensions are dropped. */
 const EXTENSIONS_MAX = 10_000;
 
 /** Gives these tokens a new lifetime, and drops the extensions that have expired. */
@@ -44,12 +49,12 @@ export function extensionOf(token: string, extensions: TokenExtensions): TokenEx
 }
 
 const LIFETIME_MS = 3_600_000;
-/** As in etcd. */
+/** The default lifetime of a JSON Web Token, as in etcd. */
 const JWT_TTL_MS = 300_000;
 
 /**
- * Signed with a replicated key, so every member accepts them until they expire or the user's password changes. A token
- * that is used in the second half of its lifetime is extended, through the log.
+ * The default tokens. They are signed with a replicated key, so every member accepts them until they expire or the
+ * user's password changes. Using a token in the second half of its lifetime extends it, with a replicated write.
  */
 export const OWN_TOKENS: Tokens = {
   issue: (auth, user, wallMs) => ownToken(auth, user, Math.floor(wallMs) + LIFETIME_MS),
@@ -92,7 +97,7 @@ function isSame(left: string, right: string): boolean {
 }
 
 /**
- * As in etcd, any change to the users or roles withdraws all earlier tokens.
+ * Returns a provider of JSON Web Tokens. As in etcd, any change to the users or roles invalidates all earlier tokens.
  * @throws ConfigError if the keys cannot be read, or do not fit the method or each other
  */
 export async function jsonWebTokens(options: JwtOptions): Promise<Tokens> {

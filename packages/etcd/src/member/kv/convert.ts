@@ -66,7 +66,7 @@ export function putRequest({ key, value, lease, prevKv, ignoreValue, ignoreLease
     throw new StatusError(status.INVALID_ARGUMENT, 'etcdserver: lease is provided');
   }
   const request = { type: 'put', key, value: ignoreValue ? null : value } as const;
-  // Omit unset fields. Most puts have neither, and their entries are smaller and faster to decode.
+  // Omit unset fields. Most puts have no lease and no `prevKv`, so their entries become smaller and faster to decode.
   return {
     ...request,
     ...(ignoreLease ? { lease: null } : lease !== 0n && { lease }),
@@ -140,8 +140,8 @@ interface WithRange {
 }
 
 /**
- * etcd treats an inverted range as empty, whereas the store rejects it. It is converted to the empty range `[key,
- * key)`.
+ * Converts etcd's key range. An inverted range becomes the empty range `[key, key)`, because etcd treats it as empty
+ * whereas the store would reject it.
  */
 export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
   checkKey(key);
@@ -152,14 +152,18 @@ export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
   return { key, end: isOpen || Buffer.compare(key, rangeEnd) < 0 ? rangeEnd : key };
 }
 
-/** The store checks this too, but later. Checking here reports the same error as etcd if a request has several. */
+/**
+ * Rejects an empty key. The store would too, but checking early gives etcd's error for a request with several faults.
+ */
 function checkKey(key: Uint8Array): void {
   if (key.byteLength === 0) {
     throw rejection('EMPTY_KEY', 'a key must not be empty');
   }
 }
 
-/** As in etcd, a negative value means that the field is unset. */
+/**
+ * Converts a revision or a limit. As in etcd, a negative value is treated like 0, which means that the field is unset.
+ */
 export function revisionOf(value: bigint): number {
   return Math.max(0, safeOf(value));
 }

@@ -1,8 +1,8 @@
 /**
- * Reads a range with the count that etcd's responses always have.
+ * Reads a range of keys, and adds the total number of keys in the range, which etcd's responses always include.
  *
- * The store counts quickly only near its current revision. A client that pages through a range asks for the same
- * revision and the same end each time, so the count of one page follows from that of an earlier one.
+ * The store can count quickly only near its current revision. But a client that pages through a range asks for the same
+ * revision and the same range end each time, so the count for a page can be derived from the count for an earlier page.
  */
 import { type RangeRequest, type RangeResponse, RevisionCompactedError } from 'zlayer-coordination';
 import type { StepwiseReader } from 'zlayer-coordination/store';
@@ -21,7 +21,7 @@ const COUNTS_MAX = 256;
 
 export class RangeReader {
   readonly #state: State;
-  /** By revision and end of the range. */
+  /** The counts from earlier pages, by revision and range end. */
   readonly #counts = new Map<string, KnownCount>();
 
   constructor(state: State) {
@@ -52,7 +52,9 @@ export class RangeReader {
     return await this.#state.range({ ...request, withCount: true }, signal);
   }
 
-  /** Counts the keys in `[read.key, end)`, of which the `read.count` before `read.next` have been read. */
+  /**
+   * Counts the keys in `[read.key, end)`. The page that was read shows that `read.count` of them precede `read.next`.
+   */
   async #countAll(
     read: KnownCount & { readonly next: Uint8Array },
     end: Uint8Array,
@@ -79,7 +81,7 @@ export class RangeReader {
   }
 
   async #count(key: Uint8Array, end: Uint8Array, revision: number, signal?: AbortSignal): Promise<number> {
-    // An end of one zero byte would mean no upper bound.
+    // Handle an empty range here, because the store would read an `end` of one zero byte as no upper bound.
     if (Buffer.compare(key, end) === 0) {
       return 0;
     }

@@ -15,7 +15,7 @@ export function keyAfter(key: Uint8Array): Uint8Array {
   return Buffer.concat([key, ZERO]);
 }
 
-/** Yields the pages that `read` returns, each after the last item of the one before, until one is not full. */
+/** Calls `read` with the last item of the previous page, and yields each page, until a page is not full. */
 async function* pagesOf<Item>(
   read: (last: Item | undefined) => readonly Item[],
 ): AsyncGenerator<readonly Item[], void, undefined> {
@@ -28,7 +28,7 @@ async function* pagesOf<Item>(
   }
 }
 
-/** Yields all keys at one revision. @throws RevisionCompactedError if it is compacted during the scan */
+/** Yields all keys at one revision. @throws RevisionCompactedError if the revision is compacted during the scan */
 export async function* scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
   const request = { type: 'range', end: ZERO, revision, limit: KEYS_PER_STEP, limitBytes: PAGE_BYTES } as const;
   for (let key: Uint8Array = ZERO; ; await nextTurn()) {
@@ -42,12 +42,12 @@ export async function* scanKeys(state: CoordinationStateMachine, revision: numbe
   }
 }
 
-/** Yields the leases. One that is granted or revoked during the scan may be missing. */
+/** Yields the leases. A lease that is granted or revoked during the scan may be missing. */
 export function scanLeases(state: Pick<CoordinationStateMachine, 'leases'>): AsyncIterable<readonly LeaseState[]> {
   return pagesOf((last: LeaseState | undefined) => state.leases(last?.lease, KEYS_PER_STEP));
 }
 
-/** Yields the keys of a lease. One that is attached or detached during the scan may be missing. */
+/** Yields the keys of a lease. A key that is attached or detached during the scan may be missing. */
 export function scanLeasedKeys(state: CoordinationStateMachine, lease: bigint): AsyncIterable<readonly Uint8Array[]> {
   return pagesOf((last: Uint8Array | undefined) => state.leasedKeys(lease, last && keyAfter(last), KEYS_PER_STEP));
 }
