@@ -1,4 +1,4 @@
-/** `etcdserverpb.Auth`: manages users and roles, and issues tokens. `auth/guard.ts` enforces them. */
+/** `etcdserverpb.Auth`: manages users and roles, and issues tokens. `guard.ts` enforces the permissions. */
 import { systemClock } from 'zlayer-consensus/toolkit';
 import type { Service } from '../grpc/grpc-server.ts';
 import {
@@ -39,7 +39,7 @@ function sessionMethods(member: Member, passwords: Passwords, tokens: Tokens): S
         if (root?.roles.includes(ROOT) !== true) {
           throw authError(root === undefined ? 'noRootUser' : 'noRootRole');
         }
-        // A token that was signed elsewhere for this revision must work from the start.
+        // Keep the auth revision, so that a JSON Web Token that was signed elsewhere for this revision stays valid.
         return { tokenKey: tokenKey ?? randomSecret(), revision };
       }),
     ),
@@ -171,7 +171,7 @@ function read(member: Member, query: (auth: AuthState) => object): Promise<objec
   return member.read('linearizable', () => ({ header: member.header(), ...query(member.setting('auth')) }));
 }
 
-/** Rejects a change that would leave authentication enabled without a root user. */
+/** Applies a change to the users and roles, unless it would leave authentication enabled without a root user. */
 async function change(
   member: Member,
   caller: Caller,

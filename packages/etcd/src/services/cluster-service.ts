@@ -28,7 +28,7 @@ export function clusterService(member: Member, isStrict: boolean): Service {
         await checkRemovable(member, ID);
       }
       await removeMember(member, ID);
-      // A member that has removed itself may never receive that entry.
+      // Filter the list, because a member that has removed itself may never receive the log entry of its removal.
       return { header: member.header(), members: member.members().filter((each) => each.ID !== ID) };
     }),
     MemberUpdate: unary(async ({ ID, peerURLs }: Pick<MemberMessage, 'ID' | 'peerURLs'>) => {

@@ -28,7 +28,7 @@ export function leaseService(member: Member): Service {
       const lease = await member.read('linearizable', (state) => state.lease(ID));
       const leased: Uint8Array[] = [];
       for await (const page of keys ? scanLeasedKeys(member.state, ID) : []) {
-        // The check before the response would miss these keys if the lease were revoked by then.
+        // Authorize each page now. The check before the response would miss these keys if the lease is revoked by then.
         caller.authorize?.({ ID, keys, found: page });
         leased.push(...page);
       }
@@ -52,7 +52,10 @@ export function leaseService(member: Member): Service {
   };
 }
 
-/** Renews on the leader's clock, without a log entry. Returns the TTL in milliseconds, or 0 if the lease is gone. */
+/**
+ * Renews a lease on the leader's clock, without a log entry. Returns the TTL in milliseconds, or 0 if the lease is
+ * gone.
+ */
 async function renewLease(member: Member, id: bigint): Promise<number> {
   if (!(await member.keys.renewLease(id, member.times.requestMs))) {
     return 0;

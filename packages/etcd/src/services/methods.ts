@@ -15,7 +15,7 @@ export function unary<Request>(handle: Unary<Request>): Handler {
   });
 }
 
-/** Like `unary`, for writes, large reads and long waits. The caller has a signal. */
+/** Like `unary`, for writes, large reads and long waits. `caller.signal` aborts if the client cancels the call. */
 export function cancellable<Request>(handle: (request: Request, caller: Required<Caller>) => Promise<object>): Handler {
   return abortable<Request>(async (request, signal, call) => {
     call.send(await handle(request, { signal, authorize: call.authorize }));
@@ -83,14 +83,20 @@ export interface BidiCall {
 
 export interface Listener<Request> {
   onMessage(message: Request): void;
-  /** Called when the client has finished sending. The call ends when the promise resolves. If absent, it stays open. */
+  /**
+   * Called when the client has finished sending. The call ends when the promise resolves. Without this method, the call
+   * stays open.
+   */
   finish?(): Promise<unknown>;
   /** Called once when the call ends, for any reason. */
   onEnd(): void;
 }
 
 const CHECK_INTERVAL_MS = 1000;
-/** An election takes less time, so a member that is unready for this many checks has lost contact with the quorum. */
+/**
+ * The number of consecutive failed health checks after which a member is considered cut off from the quorum. An
+ * ordinary election ends sooner.
+ */
 const UNREADY_CHECKS_MAX = 5;
 
 export function bidiStream<Request>(
@@ -116,8 +122,8 @@ export function bidiStream<Request>(
     };
     const listener = open({ send, fail });
     let missed = 0;
-    // With etcd's `WithRequireLeader`, a client asks to be disconnected in that case, so that it can try another
-    // member.
+    // With etcd's `WithRequireLeader`, a client asks to be disconnected from a member that is cut off from the quorum,
+    // so that it can try another member.
     const needsLeader = call.headers['hasleader'] === 'true';
     const stopChecking = every(CHECK_INTERVAL_MS, () => {
       const codes = node.health().reasons.map(({ code }) => code);
@@ -126,7 +132,7 @@ export function bidiStream<Request>(
         (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
       );
       missed = isCutOff ? missed + 1 : 0;
-      // A fenced member would keep reporting the changes of a state that is known to differ.
+      // End the stream if this member's state differs from the majority's, because its events could be wrong.
       if (codes.includes('STATE_DIVERGED')) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: corrupt cluster'));
       } else if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= UNREADY_CHECKS_MAX) {

@@ -28,10 +28,11 @@ export function httpEndpoints(member: Member, server: GrpcServer, api: GrpcServe
 }
 
 /**
- * A member that is loading its data or waiting for its peers is live, because a restart would only repeat that.
+ * Serves HTTP requests while the member is loading its data or waiting for its peers. `/livez` succeeds, because a
+ * restart would not help.
  *
- * A call of the API gets no response, as from etcd, so that its client tries another member. After an error response,
- * Patroni gives up or keeps calling this member, and then demotes its primary.
+ * An API call gets no response, as with etcd, so that its client tries another member. After an error response, the
+ * PostgreSQL failover manager Patroni would give up or keep calling this member, and then demote its primary.
  */
 export function serveWhileStarting(request: HttpRequest, response: HttpResponse): void {
   const [path = ''] = (request.url ?? '/').split('?');

@@ -64,7 +64,7 @@ async function diskMetrics({ node, space }: Member): Promise<readonly Metric[]> 
   const { quotaBytes, writeDurations } = space.database;
   const fileBytes = await space.database.fileBytes();
   const { freeDiskBytes } = node.metrics();
-  // Without a quota, the alerts for a database that runs full refer to the disk.
+  // Without a quota, report the size at which the disk is full, so that etcd's alerts about the quota still work.
   const limitBytes = quotaBytes ?? (freeDiskBytes === null ? [] : fileBytes + freeDiskBytes);
   const logDurations = handleOf(node).measurements.durations.get('persist.ms') ?? new Histogram();
   return [

@@ -9,8 +9,9 @@ type Check = (member: Member) => Promise<string | null> | string | null;
 const serializableRead: Check = (member) => failureOfRead(member, 'stale');
 
 /**
- * Requires a quorum. On a ready member, the read waits for an election to end. A read can also succeed on a member that
- * must get no traffic, so the node must be ready too.
+ * Checks that a linearizable read succeeds, which requires a quorum. If the member is still ready, the read waits for
+ * an election in progress. The node's health must be ready too, because a read can also succeed on a member that should
+ * get no traffic.
  */
 const linearizableRead: Check = async (member) => {
   const isLeaderless = member.node.leaderId() === null && !member.node.health().ready;
@@ -25,7 +26,8 @@ const dataCorruption: Check = ({ node }) =>
 const nonLearner: Check = ({ isLearner }) => (isLearner ? 'not supported for learner' : null);
 
 const CHECKS: ReadonlyMap<string, Check> = new Map([
-  // A restart does not end a fence, and would interrupt the call that does.
+  // A member whose state has diverged refuses reads, but counts as live. A restart would not repair it, and would
+  // interrupt an operator's repair.
   ['/livez/serializable_read', (member) => (dataCorruption(member) === null ? serializableRead(member) : null)],
   ['/readyz/data_corruption', dataCorruption],
   ['/readyz/serializable_read', serializableRead],
@@ -51,7 +53,10 @@ export function isProbe(path: string): boolean {
   return path === '/livez' || path === '/readyz' || CHECKS.has(path);
 }
 
-/** Runs the checks at or below a path, except those named by `?exclude`. A failure or `?verbose` lists them. */
+/**
+ * Runs the checks at or below a path, except those named by `?exclude`. The text lists each check's result if any has
+ * failed, or with `?verbose`.
+ */
 export async function probe(
   member: Member,
   path: string,
