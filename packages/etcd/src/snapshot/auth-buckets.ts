@@ -37,10 +37,13 @@ export function authBuckets({
   };
 }
 
-/** If authentication is enabled, the result has a new key for tokens. @throws CorruptionError */
+/**
+ * Reads the users and roles from a snapshot. If authentication is enabled, a new key for signing tokens is generated.
+ * @throws CorruptionError
+ */
 export function readAuth(bolt: Pick<BoltReader, 'rows'>): AuthState {
   const fields = new Map(Array.from(bolt.rows('auth'), ([name, value]) => [name.toString(), value]));
-  // Safe: these are the types of the messages.
+  // Safe: each cast names the type of the message that is decoded.
   const users = Array.from(bolt.rows('authUsers'), ([, value]) => decodeMessage('StoredUser', value) as StoredUser);
   const roles = Array.from(bolt.rows('authRoles'), ([, value]) => decodeMessage('StoredRole', value) as AuthRole);
   return {
@@ -48,7 +51,7 @@ export function readAuth(bolt: Pick<BoltReader, 'rows'>): AuthState {
     revision: Number(fields.get(REVISION)?.readBigUInt64BE() ?? 1),
     users: users.map((user) => ({
       name: user.name,
-      // etcd refuses such a user's password even if it has stored one.
+      // etcd refuses password logins of a user with `noPassword`, even if a password is stored.
       password: user.options?.noPassword === true ? null : user.password || null,
       roles: user.roles,
     })),

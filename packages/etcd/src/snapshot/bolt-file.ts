@@ -1,6 +1,6 @@
 /**
- * Writes a bbolt database sequentially, with little of it in memory. The meta pages come first and point to the root,
- * so the layout is planned from the value sizes before any value is read.
+ * Writes a database in etcd's storage format, bbolt, sequentially, with little of it in memory. The meta pages come
+ * first and point to the root, so the layout is planned from the value sizes before any value is read.
  */
 import { KEYS_PER_STEP } from 'zlayer-coordination/store';
 import { nextTurn } from '../wire/system/timers.ts';
@@ -24,7 +24,7 @@ interface Rows {
 
 export interface Bucket extends Rows {
   readonly name: string;
-  /** Called once per row, in order. */
+  /** Returns the value of a row. It is called once per row, in order. */
   value(index: number): Uint8Array;
 }
 
@@ -38,7 +38,7 @@ interface PlannedPage {
 
 interface PlannedBucket {
   readonly bucket: Bucket;
-  /** Leaves first, the root last. */
+  /** The pages on each level of the bucket's tree, from the leaves to the root. */
   readonly levels: readonly (readonly PlannedPage[])[];
 }
 
@@ -46,11 +46,11 @@ const FREE_LIST = 2;
 
 export interface BoltFile {
   readonly bytes: number;
-  /** Each chunk consists of complete pages. */
+  /** The contents of the file, in chunks of complete pages. */
   readonly chunks: Iterable<Buffer>;
 }
 
-/** The buckets must be sorted by name and must fit into one root page. */
+/** Plans a file with these buckets, which must be sorted by name. Their names and headers must fit into one page. */
 export async function boltFile(buckets: readonly Bucket[]): Promise<BoltFile> {
   let nextId = FREE_LIST + 1;
   const allocate = (pageCount: number): number => {

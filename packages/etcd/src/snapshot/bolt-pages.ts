@@ -73,7 +73,10 @@ export function freeListPage(id: number): Buffer {
   return emptyPage({ id, flags: FLAGS.freeList, count: 0, pageCount: 1 });
 }
 
-/** `id` is 0 or 1. bbolt uses the meta page with the higher transaction ID. */
+/**
+ * Encodes one of the two meta pages. `id` is 0 or 1, and also serves as the transaction ID, by which bbolt picks the
+ * newer meta page.
+ */
 export function metaPage(
   id: number,
   layout: { readonly root: number; readonly freeList: number; readonly end: number },

@@ -72,7 +72,9 @@ export class BoltReader {
     return this.#read(position, (1 + header.readUInt32LE(12)) * this.#pageBytes);
   }
 
-  /** A snapshot is written in one transaction, so unlike in a live database, both meta pages must be valid. */
+  /**
+   * Reads and verifies a meta page. A live database may have one invalid meta page, but in a snapshot both are valid.
+   */
   #meta(position: number): Buffer {
     const meta = this.#read(position + HEADER_BYTES, META_BYTES);
     const version = meta.readUInt32LE(4);

@@ -1,4 +1,6 @@
-/** Collects the leases of a snapshot in steps, in the order of their unsigned IDs, in which etcd stores them. */
+/**
+ * Collects the leases for a snapshot without blocking the event loop. Like etcd, it orders them by their unsigned IDs.
+ */
 import { type CoordinationStateMachine, KEYS_PER_STEP, type LeaseState } from 'zlayer-coordination/store';
 import { scanLeases } from '../member/kv/scan-keys.ts';
 import { encodeMessage } from '../wire/schema.ts';
@@ -22,7 +24,7 @@ export class LeaseRows {
     return rows;
   }
 
-  /** Adds the lease of an exported key if the scan has missed it. Without it, the key would never expire. */
+  /** Adds the lease of an exported key if the scan has missed it. Without its lease, the key would never expire. */
   require(lease: bigint): void {
     if (lease !== 0n && this.#scanned[this.#indexOf(lease)]?.lease !== lease) {
       this.#revoked.add(lease);
@@ -64,7 +66,7 @@ export class LeaseRows {
     }
   }
 
-  /** Returns the index of the first scanned lease that is not before this one. */
+  /** Returns the index of the first scanned lease whose unsigned ID is at least that of `lease`. */
   #indexOf(lease: bigint): number {
     let [low, high] = [0, this.#scanned.length];
     while (low < high) {
