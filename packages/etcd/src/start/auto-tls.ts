@@ -9,7 +9,7 @@ import { checkDirectoryFormat } from 'zlayer-consensus/toolkit';
 import type { EtcdOptions } from '../wire/options.ts';
 import { CLUSTER_TOKEN, dataDirOf, isLoopback } from './resolve-options.ts';
 
-/** Generated certificates prove no identity, so nothing is gained if they expire. */
+/** The settings of all generated certificates. They are valid for decades, since they prove no identity anyway. */
 const COMMON = {
   keyType: 'ec',
   algorithm: 'sha256',
@@ -30,7 +30,7 @@ export async function withAutoTls(options: EtcdOptions): Promise<EtcdOptions> {
   return { ...options, ...(forClients && (await clientFiles(options))), ...(forPeers && (await peerFiles(options))) };
 }
 
-/** The certificate is kept across restarts, so that clients can trust it. */
+/** Generates the certificate for the client ports once. It is kept across restarts, so that clients can trust it. */
 async function clientFiles(options: EtcdOptions): Promise<EtcdOptions> {
   const folder = await folderFor('client', options);
   const [certFile, keyFile] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
@@ -44,8 +44,9 @@ async function clientFiles(options: EtcdOptions): Promise<EtcdOptions> {
 }
 
 /**
- * etcd's peers skip verification with this flag, which the library never does. Every member therefore derives the same
- * authority from the cluster token. The token is not a secret, so this encrypts without authenticating, as in etcd.
+ * Generates the certificates for peers. With `--peer-auto-tls`, etcd skips the verification of certificates, but
+ * zlayer-consensus always verifies them. Every member therefore derives the same certificate authority from the cluster
+ * token. That token is not a secret, so connections are encrypted but not authenticated, as in etcd.
  */
 async function peerFiles(options: EtcdOptions): Promise<EtcdOptions> {
   const { initialCluster = {}, advertisePeerUrl = [], initialClusterToken = CLUSTER_TOKEN } = options;
@@ -82,11 +83,11 @@ async function generateLeaf(
   hosts: readonly string[],
   ca?: { readonly cert: string; readonly key: string },
 ): Promise<{ readonly cert: string; readonly private: string }> {
-  // Loaded on first use, so that other members start faster.
+  // Load the package only now, so that members without generated certificates start faster.
   const { generate } = await import('selfsigned');
   const altNames = [...new Set(['localhost', '127.0.0.1', ...hosts])].map((host) => {
     const ip = host.replace(/^\[|\]$/g, '');
-    // The numbers are those of X.509's GeneralName.
+    // In X.509's GeneralName, type 2 is a DNS name and type 7 is an IP address.
     return isIP(ip) === 0 ? { type: 2 as const, value: host } : { type: 7 as const, ip };
   });
   const extensions = [{ name: 'subjectAltName' as const, altNames }];
@@ -109,13 +110,13 @@ function keyPairOf(token: string): { readonly privateKey: string; readonly publi
   };
 }
 
-/** Skips the paths of Unix sockets, and invalid URLs, which `resolveOptions` reports. */
+/** Returns the host names of URLs. It skips Unix socket paths, and invalid URLs, which `resolveOptions` reports. */
 function hostsOf(urls: readonly string[]): readonly string[] {
   return urls.flatMap((url) => URL.parse(url)?.hostname || []);
 }
 
 async function folderFor(name: string, options: EtcdOptions): Promise<string> {
-  // The node checks this too, but only after the certificates are written.
+  // Check the directory's format before writing to it. The node's own check comes after the certificates are written.
   await checkDirectoryFormat(dataDirOf(options));
   const folder = join(dataDirOf(options), 'fixtures', name);
   await mkdir(folder, { recursive: true, mode: 0o700 });

@@ -35,10 +35,10 @@ export interface RestoreReport {
   readonly revision: number;
 }
 
-/** etcd stores a `KeyValue` under its revision, `_` and its sub-revision. A deletion has one more byte. */
+/** The length of a row's key in etcd's `key` bucket: revision, `_` and sub-revision. A deletion has one more byte. */
 const REVISION_BYTES = 17;
 const HASH_BYTES = 32;
-/** An entry is proposed when it reaches either limit. */
+/** The maximum number of rows and bytes that the import puts into one log entry. */
 const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
 
 /**
@@ -83,7 +83,7 @@ function startBareNode(options: EtcdOptions & { readonly dataDir: string }): Pro
   const { dataDir, allowUnlocked } = options;
   const resolved = resolveOptions({ ...options, listenPeerUrls: ['http://127.0.0.1:0'] });
   const stateMachine = diskStateMachine({ directory: join(dataDir, 'state'), allowUnlocked });
-  // A failure of the node rejects the proposal in flight.
+  // No logging is needed, because a failure of the node also rejects the proposal in flight.
   const ignore = (): void => undefined;
   const logger: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore };
   return startMemberNode(resolved, { stateMachine, logger });
@@ -134,13 +134,15 @@ async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReade
   return { keyCount: positions.size, leaseCount: leases.length, revision };
 }
 
-/** Returns the positions in the bucket of the last put of each existing key, and the revision of the snapshot. */
+/**
+ * Finds the last put of each existing key. Returns their row numbers in the `key` bucket, and the snapshot's revision.
+ */
 function findCurrentVersions(bolt: BoltReader): {
   readonly positions: ReadonlySet<number>;
   readonly lastRevision: number;
 } {
   const current = new Map<string, number>();
-  // A compaction can remove the last revision from the bucket.
+  // Start from the compaction revision, because a compaction can remove the latest revision from the `key` bucket.
   const [, compacted] = [...bolt.rows('meta')].find(([name]) => name.toString() === 'scheduledCompactRev') ?? [];
   let lastRevision = Number(compacted?.readBigUInt64BE(0) ?? 1);
   let position = 0;
@@ -189,7 +191,7 @@ function keyValueOf(bytes: Buffer): StoredKeyValue {
   return decodeMessage('KeyValue', bytes) as StoredKeyValue;
 }
 
-/** Groups rows into log entries. The last group may be empty, so that there is always one. */
+/** Groups rows into log entries. Without any rows, it yields one empty group. */
 function* inEntries<Row>(rows: Iterable<Row>, sizeOf: (row: Row) => number): Generator<readonly Row[]> {
   let entry: Row[] = [];
   let bytes = 0;
