@@ -44,12 +44,12 @@ export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
   return type.encode(protojson.fromJsonString(type, exact, OPTIONS)).finish() as Buffer;
 }
 
-/** Converts a message that `encode` would accept. */
+/** Converts a message, in the form that `MessageCodec.encode` accepts, to its JSON representation. */
 export function toJson({ type }: Pick<MessageCodec, 'type'>, message: object): object {
   return protojson.toJson(type, type.fromObject(message));
 }
 
-/** Splits concatenated JSON objects, without validating them. Any other text at the end is the last part. */
+/** Splits concatenated JSON objects, without validating them. Any trailing text is returned as the last part. */
 export function splitObjects(text: string): readonly string[] {
   const parts: string[] = [];
   let start = 0;

@@ -17,7 +17,10 @@ export function after(delayMs: number, callback: () => void): () => void {
 
 const slices = new Slices(systemClock, systemTimers);
 
-/** Yields to the event loop. All callers share one budget per turn, so a thousand long calls block it no longer than one. */
+/**
+ * Yields to the event loop. All callers share one time budget per turn, so a thousand long-running calls block the
+ * event loop no longer than a single call does.
+ */
 export async function nextTurn(): Promise<void> {
   await setImmediate();
   await slices.whenInBudget();
