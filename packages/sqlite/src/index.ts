@@ -1,4 +1,4 @@
-// First, because it checks the version of Node.js.
+// This import comes first, because it checks the version of Node.js.
 import './sql/system/node-sqlite.ts';
 
 export type { BackupOptions } from './backup/options.ts';
