@@ -41,7 +41,7 @@ export const seal: Maintenance = serve(SEAL, async (_request, { replica, limit }
 export class Deletion {
   readonly #deps: DeletionDeps;
   /** The IDs of the groups that were being deleted at the previous call of `finishAbandoned`. */
-  #seen: ReadonlySet<number> = new Set();
+  #previouslyDeleting: ReadonlySet<number> = new Set();
   /** The index of the catalogue up to which `eraseRemoved` has erased all removed replicas. */
   #erasedIndex = -1;
 
@@ -71,8 +71,8 @@ export class Deletion {
   async finishAbandoned(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { deleting, groups } = catalogue.state;
-    const abandoned = [...this.#seen].flatMap((id) => (deleting.has(id) ? (groups.get(id) ?? []) : []));
-    this.#seen = new Set(node.isLeader ? deleting : []);
+    const abandoned = [...this.#previouslyDeleting].flatMap((id) => (deleting.has(id) ? (groups.get(id) ?? []) : []));
+    this.#previouslyDeleting = new Set(node.isLeader ? deleting : []);
     await Promise.all(abandoned.map((record) => this.#finish(record, catalogue.newDeadline())));
   }
 

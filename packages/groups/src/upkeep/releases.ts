@@ -127,7 +127,7 @@ export class Releases {
     await catalogue.sync(deadline);
     const isHeldBack = rolloutProblem(catalogue.state) !== null;
     const hosts = [...catalogue.state.replicaCounts.keys()].filter((host) => catalogue.isMember(host));
-    const pages = await Promise.all(hosts.map((host) => this.#ask(host, after, deadline)));
+    const pages = await Promise.all(hosts.map((host) => this.#fetchPending(host, after, deadline)));
     // An incomplete rollout is an error only if no group is pending. During a rollout, an operator may run an upgrade
     // just to make the replicas with requests to replay save their states under the previous release.
     if (isHeldBack && after === 0 && pages.flat().length === 0) {
@@ -170,7 +170,7 @@ export class Releases {
    * Fetches a page of pending group IDs from a host. Retries for half of the remaining time, because the host may still
    * be starting after the deployment.
    */
-  async #ask(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
+  async #fetchPending(host: NodeId, after: number, { signal, remainingMs }: Deadline): Promise<readonly number[]> {
     const { nodeId, clock, timers, config } = this.#deps.node.env;
     const deadline = new Deadline(clock, { signal }, Math.max(1, Math.floor(remainingMs / 2)));
     do {
