@@ -42,7 +42,7 @@ export class OpenOperations<Input, Output, State> {
   readonly #bits: Uint32Array;
   readonly #enablers = new Map<Target<Input, Output>, readonly number[]>();
   /** The state after applying each overwriting class to the initial state. `NO_STATE` for other classes. */
-  #left: readonly number[] | null = null;
+  #overwrittenStates: readonly number[] | null = null;
 
   constructor(
     items: readonly Item<Input, Output>[],
@@ -94,28 +94,28 @@ export class OpenOperations<Input, Output, State> {
    * Computes `enablersOf`. It includes classes that are used up or not called yet, so that the result can be cached.
    */
   #findEnablers(target: Target<Input, Output>): readonly number[] {
-    this.#left ??= this.classes.map((openClass) =>
+    this.#overwrittenStates ??= this.classes.map((openClass) =>
       openClass.isOverwrite ? this.#transitions.step(this.#transitions.initialId, openClass) : NO_STATE,
     );
     const enablers: number[] = [];
-    for (const [index, left] of this.#left.entries()) {
-      if (left !== NO_STATE && this.#enables(index, left, target)) {
+    for (const [index, stateId] of this.#overwrittenStates.entries()) {
+      if (stateId !== NO_STATE && this.#enables(index, stateId, target)) {
         enablers.push(index);
       }
     }
     return enablers;
   }
 
-  #enables(index: number, left: number, target: Target<Input, Output>): boolean {
+  #enables(index: number, stateId: number, target: Target<Input, Output>): boolean {
     const { input, output, part } = target;
     const ownPart = this.classes[index]?.part;
     if (part !== SEVERAL_PARTS) {
-      return part === ownPart && this.#transitions.step(left, target) !== NO_STATE;
+      return part === ownPart && this.#transitions.step(stateId, target) !== NO_STATE;
     }
     if (output === undefined) {
       return false;
     }
-    const differing = this.#parts.differences(this.#transitions.stateOf(left), input, output);
+    const differing = this.#parts.differences(this.#transitions.stateOf(stateId), input, output);
     return !differing.includes(ownPart ?? null);
   }
 

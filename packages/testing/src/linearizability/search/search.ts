@@ -230,7 +230,7 @@ class Search<Input, Output, State> {
    * true if all required operations are placed.
    */
   #enter(mark: number, move: Move | null): boolean {
-    const position = this.#settle();
+    const position = this.#placeMatchingReads();
     if (position === null) {
       return true;
     }
@@ -250,9 +250,9 @@ class Search<Input, Output, State> {
       this.#farthest.noteMissing(this.#frames.at(-1)?.frontier ?? 0, missing);
       return move === null ? [] : null;
     }
-    const isSettled = this.#trail.length > mark + 1;
+    const hasPlacedReads = this.#trail.length > mark + 1;
     const configuration = this.#configuration();
-    if (move === null || move.neededSince === null || isSettled) {
+    if (move === null || move.neededSince === null || hasPlacedReads) {
       return this.#visited.add(configuration) ? this.#findMoves(position) : null;
     }
     // After an open operation, only the moves that depend on it are tried. The configuration is thus not fully
@@ -268,7 +268,7 @@ class Search<Input, Output, State> {
    * happens to change nothing is not placed, because it may be needed later. Returns the remaining candidates, or
    * `null` if everything is placed.
    */
-  #settle(): Position<Input, Output> | null {
+  #placeMatchingReads(): Position<Input, Output> | null {
     const events = this.#events;
     const candidates: Candidate<Input, Output>[] = [];
     let event = events.first();

@@ -30,7 +30,7 @@ export class LivelockError extends Error {
 }
 
 /** The resolution of virtual time, in ticks per millisecond. A power of two keeps times exact in floating point. */
-const STEPS_PER_MS = 1024;
+const TICKS_PER_MS = 1024;
 
 /** Livelock thresholds: steps at a single instant, steps per second on average, and an allowance for startup. */
 const STEPS_AT_ONE_TIME_MAX = 100_000;
@@ -170,7 +170,7 @@ export class Timeline {
 
 /** Rounds a time up to the resolution of the timeline. */
 export function roundUp(ms: number): number {
-  return Math.ceil(ms * STEPS_PER_MS) / STEPS_PER_MS;
+  return Math.ceil(ms * TICKS_PER_MS) / TICKS_PER_MS;
 }
 
 function isBefore(a: TimelineEvent, b: TimelineEvent): boolean {
