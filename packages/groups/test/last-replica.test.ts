@@ -27,6 +27,20 @@ async function salvage(hosts: ListHosts, id: number): Promise<string[]> {
   return await other.run(other.host(1).group('list', '0').query(null));
 }
 
+test('a backup from one host continues after a group has failed, although the catalogue has no quorum', async () => {
+  const hosts = await startWithGroups(2);
+  // A later entry makes all copies of the catalogue store that the creations are committed.
+  await hosts.run(hosts.host(1).undrain(1));
+  await hosts.advance(1000);
+  for (const id of hosts.ids) {
+    hosts.crash(id);
+  }
+  await hosts.restart(3, { kinds: { list: { instantiate: () => assert.fail('broken') } } });
+  await hosts.advance(10_000);
+  const backup = backupGroups(hosts.connectForBackups([3]), { directory, host: 3, concurrency: 1, timeoutMs: 5000 });
+  await assert.rejects(hosts.run(backup), { name: 'AggregateError', message: /^2 of 2 groups could not be backed up/ });
+});
+
 test('a group that has lost two replicas is restored in place from the third', async () => {
   const hosts = await startWithGroups(0);
   await addHost(hosts, 4);
