@@ -92,6 +92,20 @@ describe('checkLinearizability', () => {
     assert.ok(seen.linearizable > 0 && seen.violation > 0, JSON.stringify(seen));
   });
 
+  test('does not call a conflict minimal if maxExplanationSteps ends its reduction', () => {
+    const operations: Operation<CounterInput, CounterOutput>[] = [
+      done(call(1, { type: 'get' as const }), 0, [0, 1]),
+      done(call(1, { type: 'get' as const }), 7, [2, 3]),
+    ];
+    const explain = (maxExplanationSteps: number): unknown => {
+      const result = checkLinearizability(operations, counterModel(), { maxExplanationSteps });
+      assert.equal(result.verdict, 'violation');
+      return { conflict: result.violation.conflict, isMinimal: result.violation.isMinimal };
+    };
+    assert.deepEqual(explain(1000), { conflict: 1, isMinimal: true });
+    assert.deepEqual(explain(0), { conflict: 2, isMinimal: false });
+  });
+
   test('counts the operations by outcome', () => {
     const write = { type: 'write' as const, value: 1 };
     const { statistics } = checkLinearizability(

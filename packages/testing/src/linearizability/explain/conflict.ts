@@ -249,7 +249,11 @@ export class ConflictWindow<Input, Output, State> {
     if (candidates.length === 0 || (isGrown && this.#isViolation(background))) {
       return [];
     }
-    if (candidates.length === 1 || this.#isSpent()) {
+    if (candidates.length === 1) {
+      return candidates;
+    }
+    if (this.#isSpent()) {
+      this.#isDecided = false;
       return candidates;
     }
     const half = Math.ceil(candidates.length / 2);
