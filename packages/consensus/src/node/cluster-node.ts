@@ -3,8 +3,9 @@ import type { RaftMetrics } from '../base/telemetry/metrics.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
 /**
- * The members of a node that report on its cluster or change the membership. It is the type of `node` on a database, on
- * coordination, on an etcd member and on a host, and a `ConsensusNode` is one too. It has no access to the state.
+ * The properties and methods of a node that report on its cluster or change the membership. This is the type of `node`
+ * on a database, a coordination service, an etcd member and a host of groups. A `ConsensusNode` implements it too. It
+ * gives no access to the replicated state.
  */
 export interface ClusterNode<Metrics extends RaftMetrics = RaftMetrics>
   extends Pick<

@@ -16,7 +16,10 @@ export interface Action {
 
 /** The arguments in an event are truncated to this many characters. */
 const ARGUMENTS_LENGTH_MAX = 200;
-/** The limit for an event that is not kept in the history. It has room for any key of a group, even if escaped. */
+/**
+ * The maximum length of the arguments in an event with `isLogOnly`. It has room for the longest key of a group, even if
+ * escaped.
+ */
 const LOG_ONLY_LENGTH_MAX = 2000;
 
 export class AuditLog {
@@ -31,7 +34,7 @@ export class AuditLog {
     const caller = `${identity.name} at ${identity.address}${via === null ? '' : ` through node ${via}`}`;
     const lengthMax = isLogOnly ? LOG_ONLY_LENGTH_MAX : ARGUMENTS_LENGTH_MAX;
     const fields = { action, identity, ...(isLogOnly && { isLogOnly }) };
-    // A member's metadata belongs to the application, and may contain secrets.
+    // Omit a member's metadata: it belongs to the application, and may contain secrets.
     const call = `${action} ${JSON.stringify({ ...args, metadata: undefined }).slice(0, lengthMax)}`;
     this.#events.emit({ type: 'action-requested', ...fields, message: `${caller} requested ${call}` });
     let result = 'OK';

@@ -72,7 +72,7 @@ async function prepared(
 }
 
 function toResponse(logId: LogId, encoded: unknown): ResponseOf<'propose'> {
-  // Safe: the route is remote.
+  // Safe: a route with `isRemote` delivers the response as bytes.
   return { logId, payload: encoded as Uint8Array };
 }
 

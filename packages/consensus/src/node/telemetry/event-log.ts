@@ -1,3 +1,5 @@
+/** Writes a node's events to its logger, with a rate limit. */
+
 import { gracePeriodMs } from '../../base/config.ts';
 import type { Environment } from '../../base/environment.ts';
 import type { NodeEvent } from '../../base/telemetry/events.ts';
@@ -8,7 +10,7 @@ import { LineLimiter, LOG_INTERVAL_MS } from './line-limiter.ts';
 export interface EventLogDeps {
   readonly source: EventSource;
   readonly health: Pick<Health, 'read'>;
-  /** Sees the line of each event first. Returns true if it has written or dropped the line itself. */
+  /** Called before each line is logged. Returns true if the callback has written or dropped the line itself. */
   readonly divert?: (event: NodeEvent, line: EventLine) => boolean;
 }
 

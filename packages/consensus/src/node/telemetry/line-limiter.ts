@@ -1,7 +1,8 @@
 /**
- * Bounds the log without changing its order. A line is written at once, unless it repeats the previous one on its subject,
- * or the subject has had too many. The omitted lines of a subject are summarized in one, which quotes the last of them. It
- * is written before any later line, or at the end of the interval.
+ * Limits the rate of log lines without changing their order. A line is written at once, unless it repeats the previous
+ * line with the same subject, or that subject has had too many lines in the current interval. The omitted lines of a
+ * subject are replaced by a summary that quotes the last of them. The summary is written before any later line, or at
+ * the end of the interval.
  */
 import type { Clock } from '../../base/ports/clock.ts';
 import type { Logger } from '../../base/ports/telemetry.ts';
@@ -17,7 +18,7 @@ interface Subject {
 
 interface Omitted {
   readonly count: number;
-  /** The last of the lines. */
+  /** The last omitted line. */
   readonly line: EventLine;
   readonly logger: Logger;
   readonly atMs: number;
@@ -25,13 +26,13 @@ interface Omitted {
 
 export const LOG_INTERVAL_MS = 10_000;
 
-/** The lines of one subject in one interval. It allows for a few elections, or for a peer that restarts twice. */
+/** The most lines written per subject and interval. That is enough for a few elections, or two restarts of a peer. */
 const LINES_MAX = 5;
 
 export class LineLimiter {
   readonly #clock: Clock;
   readonly #subjects = new Map<string, Subject>();
-  /** By subject, in the order of their last lines. */
+  /** The omitted lines by subject. The subject with the most recently omitted line comes last. */
   readonly #omitted = new Map<string, Omitted>();
 
   constructor(clock: Clock) {
@@ -73,7 +74,7 @@ export class LineLimiter {
     }
   }
 
-  /** Writes the summaries now, as before the node stops. */
+  /** Writes the summaries of all omitted lines now, for example before the node stops. */
   writeSummaries(): void {
     for (const [name, { count, line, logger, atMs }] of this.#omitted) {
       this.#omitted.delete(name);

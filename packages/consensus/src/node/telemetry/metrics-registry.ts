@@ -14,9 +14,9 @@ type RecordListener = (name: string, ms: number) => void;
 
 /** A recent event, worded as in the log. */
 export interface HistoryLine {
-  /** Counts up from 1 while the node runs. */
+  /** The line's sequence number, which counts up from 1 while the node runs. */
   readonly number: number;
-  /** In ms since 1970, by the clock of the node. */
+  /** The time of the event by the node's wall clock, in ms since 1970. */
   readonly atMs: number;
   readonly level: keyof Logger;
   readonly message: string;
@@ -25,7 +25,10 @@ export interface HistoryLine {
 /** The number of lines retained. */
 const HISTORY_MAX = 200;
 
-/** These events can occur every second and would displace elections and faults, so identical lines are rate-limited. */
+/**
+ * Events that can occur every second, and would push elections and faults out of the history. The history takes an
+ * identical line of these types only once per `RECURRING_MS`.
+ */
 const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
   'slow',
   'action-requested',
@@ -44,7 +47,7 @@ export class MetricsRegistry implements Observer {
   #leaderSinceMs: number | null = null;
   readonly #history: HistoryLine[] = [];
   #lines = 0;
-  /** `null` until the membership has changed. */
+  /** The members after the last committed membership change; `null` before the first change. */
   #members: ReadonlyMap<NodeId, unknown> | null = null;
 
   constructor(observer: Observer) {
@@ -74,7 +77,7 @@ export class MetricsRegistry implements Observer {
   record(name: string, value: number): void {
     let histogram = this.#durations.get(name);
     if (histogram === undefined) {
-      // A removed node gets heartbeats until it has learned of its removal.
+      // Do not recreate the histogram of a removed peer, which gets heartbeats until it has learned of its removal.
       if (this.#isOfRemovedPeer(name)) {
         return;
       }
@@ -115,8 +118,8 @@ export class MetricsRegistry implements Observer {
       if (event.type === 'membership-changed' && event.isCommitted) {
         this.#dropRemovedPeers(event.membership.membership.nodes);
       }
-      // Failed requests can be numerous, and say nothing about the health of the cluster. Their lines also name
-      // local files, which must not reach a remote reader.
+      // Failed requests stay out of the history. They can be numerous, and say nothing about the health of the cluster.
+      // Their lines also name local files, which must not reach a remote reader.
       const line = event.type === 'request-failed' || 'isLogOnly' in event ? null : lineOf(event, node);
       if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
         this.#lines += 1;
@@ -137,7 +140,7 @@ export class MetricsRegistry implements Observer {
     }
   }
 
-  /** The name of a measurement for one peer has its ID in the middle, as in `round-trip.2.ms`. */
+  /** True if the measurement concerns a removed peer. A peer's ID is part of the name, as in `round-trip.2.ms`. */
   #isOfRemovedPeer(name: string): boolean {
     const peer = /\.(\d+)\./.exec(name)?.[1];
     return peer !== undefined && this.#members?.has(Number(peer)) === false;
