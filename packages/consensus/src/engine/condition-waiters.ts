@@ -6,12 +6,12 @@ import type { Environment } from '../base/environment.ts';
 import { BusyError } from '../base/errors.ts';
 import type { TimerHandle } from '../base/ports/clock.ts';
 
-/** Further waits are rejected with `BUSY`. */
+/** The maximum number of listeners. Further waits are rejected with `BUSY`. */
 const WAITS_MAX = 65_536;
 
 /**
  * A pass is followed by a pause this many times as long, which bounds the CPU share of a large number of waiters. The
- * shorter of the last two passes counts, because a single one may have been hit by a stall.
+ * shorter of the last two passes counts, because a single pass may have been hit by a stall.
  */
 const PAUSE_FACTOR = 50;
 

@@ -1,10 +1,11 @@
 /**
- * The runtime's part of hibernation: makes everything durable, and then stops the replica. The core decides whether
- * that is safe (`core/handler/hibernate.ts`), and abandons the hibernation when an election begins.
+ * In hibernation, all replicas of an idle group stop until a call wakes them. This file makes everything durable, and
+ * then stops the replica. The core decides whether that is safe (`core/handler/hibernate.ts`), and abandons the
+ * hibernation when an election begins.
  *
  * ```text
  *   effect `hibernating`         apply the log, call `beforeHibernate`
- *   input `finish-hibernation`   the core drops the promise from the hard state
+ * input `finish-hibernation` the core drops its promise not to vote from the hard state
  *   effect `hibernated`          that write is durable: stop
  * ```
  */
@@ -19,8 +20,8 @@ export interface HibernationHooks {
   /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
   canHibernate?: () => boolean;
   /**
-   * Awaited when a hibernating replica has applied its whole log, before it drops its promise not to vote. The
-   * hibernation may still be abandoned afterwards. A rejection is fatal for the replica.
+   * Awaited when a hibernating replica has applied its whole log, before it drops its promise to the leader not to vote
+   * for another node. The hibernation may still be abandoned afterwards. A rejection is fatal for the replica.
    */
   beforeHibernate?: () => Promise<void>;
 }
@@ -36,7 +37,7 @@ export interface HibernationDeps {
 export class Hibernation {
   readonly #env: Environment;
   readonly #deps: HibernationDeps;
-  /** The preparations run one after the other: that of an abandoned hibernation may still be in progress. */
+  /** The last call of `#prepare`. The next call waits for it, as an abandoned hibernation may still be preparing. */
   #prepared: Promise<void> | null = null;
   #isStopped = false;
 
@@ -55,7 +56,10 @@ export class Hibernation {
     return !this.isBusy && this.#deps.hooks.canHibernate?.() !== false;
   }
 
-  /** The group has no leader any longer, so a replica that must stay awake starts an election at once. */
+  /**
+   * Prepares the replica to stop. The group has no leader any longer, so a replica that must stay awake starts an
+   * election at once.
+   */
   onHibernating(term: Term): void {
     const { fail } = this.#env;
     const { group } = this.#deps;

@@ -1,10 +1,10 @@
-/** The current addresses of members that have moved since the membership recorded them. `MovedMembers` finds these. */
+/** The current addresses of members that have moved since the membership recorded them. `MovedMembers` finds them. */
 
 import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 
 export class MemberAddresses {
-  /** A move applies only while the membership has the address `from`. */
+  /** The old and new address of each moved member. An entry applies only while the membership still has `from`. */
   readonly #moves = new Map<NodeId, { readonly from: string; readonly to: string }>();
 
   /** Returns the member with its current address. */

@@ -11,7 +11,7 @@ export class Switches {
   readonly #wanted: Record<SwitchName, boolean>;
   readonly #blockers = new Set<HealthCode>();
 
-  /** Posts nothing initially, because the core starts with the same configuration. */
+  /** The constructor posts no input, because the core starts with the same configuration. */
   constructor(post: (input: Input) => void, { enableTick, enableHeartbeat, enableElect }: ConsensusConfig) {
     this.#post = post;
     this.#wanted = { tick: enableTick, heartbeat: enableHeartbeat, elect: enableElect };

@@ -16,7 +16,7 @@ export interface WatchdogDeps {
   readonly nextIntervalMs: () => number;
 }
 
-/** An operation that takes longer than a heartbeat interval counts as slow. */
+/** Checks the node on a timer. An operation that takes longer than a heartbeat interval counts as slow. */
 export class Watchdog {
   readonly #env: Environment;
   readonly #deps: WatchdogDeps;
@@ -24,7 +24,10 @@ export class Watchdog {
   /** How late the current tick is. */
   #lateMs = 0;
   #oldestWriteMs: number | null = null;
-  /** The age of that write, counted in ticks so that time in which the process was suspended is excluded. */
+  /**
+   * The age of the oldest log write in flight, counted in ticks so that time in which the process was suspended is
+   * excluded.
+   */
   readonly #writeWait: StorageWait;
 
   constructor(env: Environment, deps: WatchdogDeps) {

@@ -9,7 +9,10 @@
 import type { LogId, LogIndex } from '../../core/ids.ts';
 
 export interface ApplyQueueDeps {
-  /** A durable state machine must not get ahead of the durable part of this node's log. */
+  /**
+   * Tells whether the state is durable. A durable state machine must not get ahead of the durable part of this node's
+   * log.
+   */
   readonly stateMachine: { readonly isDurable: boolean };
   readonly log: { readonly durableIndex: LogIndex };
 }
@@ -17,11 +20,11 @@ export interface ApplyQueueDeps {
 export class ApplyQueue {
   /** The last applied entry. It moves backwards only when an operator replaces the state. */
   applied: LogId;
-  /** Never decreases. */
+  /** The commit index. It never decreases. */
   committedIndex: LogIndex;
   /** The monotonic time at which the current `apply` call started; `null` between calls. */
   startedMs: number | null = null;
-  /** True while the node is fenced: its state has differed from the majority's, and no operator has decided yet. */
+  /** True while the node serves nothing, because its state differs from the majority's or is being replaced. */
   isFenced = false;
   readonly #deps: ApplyQueueDeps;
 

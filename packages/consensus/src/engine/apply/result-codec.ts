@@ -1,6 +1,6 @@
 /**
  * Passes responses from the state machine to callers. A response may be part of the state, so it is encoded before the
- * next entry is applied. A local caller gets a decoded copy, and therefore the same value as a remote one.
+ * next entry is applied. A local caller gets a decoded copy, and therefore the same value as a remote caller.
  */
 import { detachedError } from '../../base/error-text.ts';
 import { ApplyFailedError, type ConsensusError, IndeterminateError } from '../../base/errors.ts';
@@ -19,7 +19,10 @@ export class EncodedResponse {
   }
 }
 
-/** A state machine returns this in place of a response that it cannot build. The caller gets `INDETERMINATE` with `isApplied`. */
+/**
+ * Returns a placeholder that a state machine can use for a response that it cannot build. The caller gets
+ * `INDETERMINATE` with `isApplied`.
+ */
 export function omittedResponse<Response>(cause: Error): Response {
   // Safe: the library passes no `EncodedResponse` on to a caller.
   return new EncodedResponse(null, cause) as Response;
@@ -110,13 +113,19 @@ function bytesOf(logId: LogId, { bytes, failure }: EncodedResponse): Uint8Array 
   return bytes;
 }
 
-/** The request has been applied, so a codec failure must not look like a rejection, which would invite a retry. */
+/**
+ * Returns the error for a response that the codec cannot handle. The request has been applied, so the error must not
+ * look like a rejection, which would invite a retry.
+ */
 function notTransferable(logId: LogId, cause: unknown): IndeterminateError {
   const reason = 'the request was applied, but its response cannot be encoded or decoded';
   return new IndeterminateError(`${reason}: ${thrownOf(cause).message}`, { logId, cause, isApplied: true });
 }
 
-/** Functions, symbols and ill-formed strings are left to the codec, which may reject them. */
+/**
+ * True for a primitive value that needs no encoding. Functions, symbols and ill-formed strings are left to the codec,
+ * which may reject them.
+ */
 function isPrimitiveData(response: unknown): boolean {
   switch (typeof response) {
     case 'string':

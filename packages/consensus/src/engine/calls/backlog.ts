@@ -10,16 +10,22 @@ type Config = Pick<ConsensusConfig, 'electionTimeoutMaxMs' | 'maxQueueDelayMs'>;
 /** A backlog drains by itself while fewer than this many entries arrive for each one that is applied. */
 const ARRIVAL_SHARE_MIN = 0.75;
 
-/** The work on the entries that were waiting at one time. The next pass covers those that have arrived meanwhile. */
+/**
+ * A period of measurement. It ends when all entries that were waiting at its start are applied. The next pass covers
+ * the entries that have arrived meanwhile.
+ */
 interface Pass {
   readonly sinceMs: number;
   /** The last entry that was applied, and the last one that was waiting, when the pass began. */
   readonly appliedIndex: LogIndex;
   readonly lastIndex: LogIndex;
-  /** The two longest times in which nothing was applied. One long request stalls the leader, and then its followers. */
+  /**
+   * The two longest times in which nothing was applied. There are two because one long request stalls first the leader,
+   * and then its followers.
+   */
   stallMs: number;
   secondStallMs: number;
-  /** For how long, without the stalls, entries have arrived about as fast as they were applied, or faster. */
+  /** How long entries have been arriving at least about as fast as they are applied, not counting the two stalls. */
   delayMs: number;
   /** `delayMs` of the previous pass. It still counts, so that the backlog drains completely. */
   readonly earlierDelayMs: number;
@@ -103,7 +109,10 @@ export class Backlog {
     }
   }
 
-  /** A timely response shows that requests reach the leader. It may still be slower than a rejection or an abort. */
+  /**
+   * Ends the series of unconfirmed calls if a response is timely, which shows that requests reach the leader. Any
+   * latency below `maxQueueDelayMs` is timely, because the last call may have been rejected or aborted very early.
+   */
   onResponse(latencyMs: number): void {
     if (
       this.#unconfirmed !== null &&
@@ -113,26 +122,35 @@ export class Backlog {
     }
   }
 
-  /** A call on a follower has ended without a result. `logId` is `null` unless the leader has confirmed the append. */
+  /**
+   * Records that a call on a follower has ended without a result. `logId` is `null` unless the leader has confirmed the
+   * append.
+   */
   onUnanswered(nowMs: number, { sinceMs, logId }: { readonly sinceMs: number; readonly logId: LogId | null }): void {
     if (logId?.term === this.term) {
       this.#abandonedIndex = Math.max(this.#abandonedIndex, logId.index);
     }
     const stall = this.#lastStall;
     const stallMs = Math.max(nowMs - this.#appliedMs, stall !== null && stall.endMs > sinceMs ? stall.durationMs : 0);
-    // A stall that is half as long as the wait explains the wait without a queue.
+    // Ignore the call if a stall took at least half of its wait. The stall then explains the wait without a queue.
     if (logId === null && stallMs < (nowMs - sinceMs) / 2) {
       const firstEndMs = this.#unconfirmed?.firstEndMs ?? nowMs;
       this.#unconfirmed = { firstEndMs, lastEndMs: nowMs, lastWaitMs: Math.ceil(nowMs - sinceMs) };
     }
   }
 
-  /** A large request first delays the calls behind it on the way to the leader, and stalls the log only afterwards. */
+  /**
+   * True if a stall of this length explains the unconfirmed calls without a backlog. A large request first delays the
+   * calls behind it on their way to the leader, and stalls the log only afterwards.
+   */
   #explainsUnconfirmed(stallMs: number): boolean {
     return stallMs > Math.max(this.#config.maxQueueDelayMs, (this.#unconfirmed?.lastWaitMs ?? 0) / 2);
   }
 
-  /** A burst may queue for `maxQueueDelayMs`. If nothing is applied for an election timeout, the cause is a missing leader. */
+  /**
+   * True if a delay is long and recent enough to be a backlog. A delay below `maxQueueDelayMs` is only a burst. A
+   * measurement older than an election timeout points to a missing leader instead.
+   */
   #isBacklog(durationMs: number, measuredAgoMs: number): boolean {
     return durationMs >= this.#config.maxQueueDelayMs && measuredAgoMs <= this.#config.electionTimeoutMaxMs;
   }

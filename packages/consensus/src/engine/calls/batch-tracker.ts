@@ -5,7 +5,7 @@
  * - An entry with the batch's tag is applied: the batch was committed, and its callers get the results.
  * - An entry of a later term is applied first: the batch is lost for certain, because it can be appended only in the
  *   term that it names, and terms never decrease along the log.
- * - A snapshot replaces entries among which the batch may be: the outcome is unknown.
+ * - A snapshot replaces entries that may include the batch: the outcome is unknown.
  */
 
 import type { ConsensusError } from '../../base/errors.ts';
@@ -49,15 +49,15 @@ export abstract class Batch {
   abstract onAppended(first: LogId): void;
   /** See `BatchReceiver`. */
   abstract onResult(position: number, logId: LogId, response: unknown, nowMs: number): void;
-  /** The batch will never be applied. `error` is `null` if it was lost in a leader change. */
+  /** Called if the batch will never be applied. `error` is `null` if it was lost in a leader change. */
   abstract onNotApplied(error: ConsensusError | null): void;
-  /** This node will not learn whether the batch is applied. */
+  /** Called if this node will not learn whether the batch is applied. */
   abstract onUnknown(reason: string): void;
 }
 
 export class BatchTracker {
   readonly #nodeId: NodeId;
-  /** In the order of submission, which is nearly always the order of the log. */
+  /** The tracked batches in the order of submission, which is nearly always the order of the log. */
   #batches: Batch[] = [];
   /** The batches that the core is processing. It emits one `proposed` effect for each, in order. */
   readonly #proposed: Batch[] = [];
@@ -118,7 +118,10 @@ export class BatchTracker {
     }
   }
 
-  /** See `ApplierDeps.claim`. The results of a diverged state reach no caller. */
+  /**
+   * See `ApplierDeps.claim`. If the state has diverged (`isFenced`), callers get an unknown outcome instead of its
+   * results.
+   */
   claim(entry: Entry, isFenced: boolean = false): BatchReceiver | null {
     this.#claimedIndex = lastIndexOf(entry);
     if (entry.kind !== 'normal' || this.#batches.length === 0) {

@@ -25,7 +25,10 @@ export interface CallKind {
   readonly mayHaveEffect?: boolean;
   /** Describes the state after a timeout, for the error message. Default: nothing was changed. */
   readonly outcome?: string;
-  /** Selects the counter. Reads are limited by `maxPendingReads`, and changes by `CHANGES_MAX`. */
+  /**
+   * The counter of pending calls to which the call belongs. Reads are limited by `maxPendingReads`, and changes by
+   * `CHANGES_MAX`.
+   */
   readonly countedAs?: 'read' | 'request' | 'change';
 }
 
@@ -71,12 +74,12 @@ export interface CallsDeps {
 
 type Reply = (message: Message) => void;
 
-/** The core may leave a peer's request without a response. Beyond this many, the oldest are forgotten. */
+/** The most unanswered requests of peers that are kept. The core may never respond, so the oldest are forgotten. */
 const PEER_REQUESTS_MAX = 16_384;
 
 const CHANGES_MAX = 1024;
 
-/** The expiry timer is delayed by 1 ms for each this many pending calls, so that calls expire in batches. */
+/** The number of pending calls that delay the expiry timer by 1 ms. The delay makes calls expire in batches. */
 const SWEPT_PER_MS = 500;
 
 export class Calls {
@@ -85,7 +88,10 @@ export class Calls {
   readonly #expiryTimer: ExpiryTimer;
   readonly #calls = new SerialMap<Call>();
   #peerRequests = new SerialMap<Reply>();
-  /** The calls up to `#sortedId` that were pending when the timer fired, by deadline. Most calls end before that. */
+  /**
+   * The calls with IDs up to `#sortedId`, ordered by deadline. Calls are added only when the expiry timer fires, so
+   * most calls end without ever being sorted.
+   */
   readonly #sorted = new IndexQueue((id) => this.isWaiting(id));
   #sortedId = 0;
   #lastId = 0;

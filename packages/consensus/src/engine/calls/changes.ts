@@ -27,7 +27,10 @@ export interface ChangeManner {
   readonly force?: boolean | undefined;
 }
 
-/** A change may be in the log as soon as it is posted, so its outcome is unknown if the caller stops waiting. */
+/**
+ * The kinds of these calls. A change may be in the log as soon as it is posted, so its outcome is unknown if the caller
+ * stops waiting.
+ */
 const MEMBERSHIP: CallKind = Object.freeze({ what: 'the membership change', mayHaveEffect: true, countedAs: 'change' });
 const TRANSFER: CallKind = Object.freeze({ what: 'the leadership transfer', mayHaveEffect: true, countedAs: 'change' });
 
@@ -72,7 +75,7 @@ export class Changes {
     }
   }
 
-  /** A change that was appended may still be committed by the next leader. */
+  /** Ends the pending membership changes with an unknown outcome, because the next leader may still commit them. */
   onLeadershipLost(): void {
     const reason = 'the node lost its leadership before the membership change was committed';
     this.#deps.calls.abandonAll(MEMBERSHIP, reason);

@@ -5,12 +5,13 @@
  * repeats the decision if the batch arrives again. A follower can therefore resend a batch whose response was lost.
  * If the leader is gone, the follower learns the outcome from the log (`batch-tracker.ts`).
  *
- * Many batches may be in flight. Each names its predecessor, and the leader returns it unless it has appended that one
- * and no later one, like Kafka with the sequence numbers of an idempotent producer.
+ * Many batches may be in flight. Each names its predecessor. The leader rejects a batch as out of order if it has not
+ * appended the predecessor, or has already appended a later batch. Kafka orders the batches of an idempotent producer
+ * in the same way.
  *
  * The follower normally obtains the results by applying the batch. The response carries them only if a caller does not
- * wait for that, if the request is traced, or if the follower lags so far that it may receive a snapshot instead of the
- * batch.
+ * wait for the local apply, if the request is traced, or if the follower lags so far that it may receive a snapshot
+ * instead of the batch.
  */
 
 import type { ConsensusConfig } from '../../base/config.ts';
@@ -39,7 +40,7 @@ export interface BatchSenderDeps {
   readonly forwarder: Pick<Forwarder, 'call'>;
 }
 
-/** The follower's side. */
+/** The follower's side of `forward`. */
 export class BatchSender {
   readonly #env: Environment;
   readonly #deps: BatchSenderDeps;
@@ -75,7 +76,7 @@ export class BatchSender {
     }
   }
 
-  /** Returns false if the leader may or may not have the batch. */
+  /** Sends the batch once. Returns false if the leader may or may not have the batch. */
   async #attempt(batch: LocalBatch, isFirst: boolean): Promise<boolean> {
     const { clock } = this.#env;
     const { group, forwarder } = this.#deps;
@@ -103,7 +104,8 @@ export class BatchSender {
     if (!('thrown' in outcome)) {
       this.#onDecision(batch, outcome);
     } else if (isFirst && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
-      // Only on the first attempt does an error prove that the batch was not appended: an earlier one may have arrived.
+      // Only on the first attempt does an error prove that the batch was not appended: an earlier attempt may have
+      // arrived.
       this.#onRejected(batch, outcome.thrown);
     } else {
       isDecided = false;
@@ -189,7 +191,7 @@ export class BatchSender {
   }
 }
 
-/** Recreates an error of a decision. An unknown one is safe to retry only if nothing was appended. */
+/** Recreates an error that the leader has sent. An unknown error code is safe to retry only if nothing was appended. */
 function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): ConsensusError {
   return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended });
 }
@@ -212,13 +214,16 @@ interface Decisions {
 
 const invalidBatch = protocolErrorIn('forwarded batch');
 
-/** A follower gets no results while it lags by less than this share of the log that the leader retains for it. */
+/**
+ * A follower is expected to apply its batch itself, and so is sent no results, while its lag is below this share of the
+ * entries that the leader retains for it.
+ */
 const LAG_SHARE_MAX = 0.25;
 
-/** The follower's lag in bytes must also stay this far below the size at which the log is compacted. */
+/** A follower is sent the results if its lag comes within this many bytes of the size at which the log is compacted. */
 const LAG_MARGIN_BYTES: number = 1024 * 1024;
 
-/** The leader's side. */
+/** The leader's side of `forward`. */
 export class ForwardHandler {
   readonly #env: Environment;
   readonly #deps: ForwardHandlerDeps;
@@ -292,8 +297,8 @@ export class ForwardHandler {
   }
 
   /**
-   * The leader cannot remove a request from a batch. It names as many bad ones as fit into a response, and the follower
-   * sends the rest again.
+   * Validates the requests of a batch, and returns false if any is invalid. The leader cannot remove a request from a
+   * batch, so it names as many invalid requests as fit into a response, and the follower sends the rest again.
    */
   #check(batch: ForwardedBatch, requests: readonly Uint8Array[]): boolean {
     const decoded: unknown[] = [];
@@ -335,7 +340,7 @@ class ForwardedBatch extends Batch implements QueuedBatch {
   readonly call: Call;
   readonly decision: PromiseWithResolvers<Decision> = Promise.withResolvers();
   readonly #calls: Calls;
-  /** `null` if the follower needs no results. */
+  /** Encodes the results; `null` if the follower needs none. */
   readonly #responses: ResultCodec | null;
   readonly #results: ForwardResult[] = [];
   readonly #decisions: Decisions;
@@ -408,7 +413,7 @@ class ForwardedBatch extends Batch implements QueuedBatch {
     if (error === null) {
       this.onUnknown('the batch was lost in a leader change');
     } else {
-      // The core also rejects all later batches of the same step.
+      // Undo `markSubmitted`. The core also rejects all later batches of the same step, so keep the lowest number.
       this.#decisions.lastSequence = Math.min(this.#decisions.lastSequence, this.#replacedSequence);
       this.#calls.reject(this.call.id, error);
     }

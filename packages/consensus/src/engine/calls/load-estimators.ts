@@ -1,18 +1,25 @@
 /** The measurements behind admission control. `admission.ts` explains how they are used. */
 import type { LogIndex } from '../../core/ids.ts';
 
-/** Latency this far above twice the baseline indicates queueing. Queues that clear within this time are ignored. */
+/**
+ * The margin for detecting a queue. A latency indicates queueing if it exceeds twice the baseline by this much. A queue
+ * that clears within this time is ignored.
+ */
 const QUEUE_MS = 50;
 
 /** Responses are counted over windows of this length. Shorter windows overestimate the sustainable throughput. */
 const WINDOW_MS = 250;
 
 /**
- * The best window of this period and of the previous one is remembered, so that a stall does not lower the estimate.
+ * The length of the periods for which the highest throughput is remembered. The current and the previous period both
+ * count, so that a stall does not lower the estimate.
  */
 const BEST_MS = 1000;
 
-/** Fewer pending proposals may all be in one batch, so they count as a queue only if their latency is excessive. */
+/**
+ * The number of pending proposals that count as a queue. Fewer may all be in one batch, so they count as a queue only
+ * if their latency is excessive.
+ */
 export const QUEUE_MIN = 256;
 
 /** Responses that are closer together than this belong to the same batch. */
@@ -48,7 +55,10 @@ export class ThroughputEstimator {
   #baselineMs = Number.POSITIVE_INFINITY;
   /** The time since which every response has shown queueing; `null` if the last one did not. */
   #queueSinceMs: number | null = null;
-  /** The current and the previous window. A window ends with a batch of responses, which its time was spent on. */
+  /**
+   * The start time and the response count of the current and the previous window. A window ends just after a batch of
+   * responses, because the window's time was spent on that batch.
+   */
   #sinceMs = 0;
   #responses = 0;
   #earlierSinceMs = 0;
@@ -80,7 +90,7 @@ export class ThroughputEstimator {
     return this.#lastLatencyMs;
   }
 
-  /** `count` proposals were admitted while `ahead` others were pending. */
+  /** Records that `count` proposals were admitted while `ahead` others were pending. */
   onCall(nowMs: number, ahead: number, count: number): void {
     this.#busySinceMs = ahead === 0 ? nowMs : this.#busySinceMs;
     // Throughput from before a queue formed says nothing about how fast the queue drains.
@@ -89,7 +99,10 @@ export class ThroughputEstimator {
     }
   }
 
-  /** A proposal completed. `isQueued` is true if a queue is waiting behind it, or if proposals are being rejected. */
+  /**
+   * Records a completed proposal. `isQueued` is true if a queue is waiting behind it, or if proposals are being
+   * rejected.
+   */
   onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
     const pauseMs = nowMs - this.#respondedMs;
     if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#stallMs) {
@@ -156,7 +169,8 @@ export class ThroughputEstimator {
 }
 
 /**
- * The faster of two windows of this length counts, because one may be dominated by a pause or by one expensive request.
+ * The length of a window in which the apply rate is measured. The faster of the last two windows counts, because a
+ * pause or an expensive request may dominate a single window.
  */
 const APPLY_WINDOW_MS = 25;
 
@@ -208,7 +222,7 @@ export class ApplyRateEstimator {
 const SHORT_SHARE = 0.25;
 const RELIEF_MS = 200;
 
-/** An overload also ends after this many burst lengths without a rejection. */
+/** An overload ends after this many times `burstMs` without a rejection. */
 const QUIET_BURSTS = 4;
 
 /**

@@ -46,7 +46,8 @@ export class Reads {
   }
 
   /**
-   * Obtains a read position for a follower. Its request counts as its acknowledgement, so other reads cannot share it.
+   * Obtains a read position for a follower. The follower's request counts as its confirmation of this leader, so other
+   * reads cannot share the position.
    */
   positionFor(peer: NodeId, options: TimeLimit): Promise<ReadPosition> {
     return this.#deps.calls.wait(POSITION, options, ({ id }) => {
@@ -56,7 +57,8 @@ export class Reads {
   }
 
   /**
-   * Must be called before each step. A later read must not rely on a heartbeat round that started before it arrived.
+   * Closes the open batch. Must be called before each step of the core, because a later read must not rely on a
+   * heartbeat round that started before it arrived.
    */
   onTurn(): void {
     this.#openBatch = null;

@@ -67,7 +67,10 @@ export function fencedError(nodeId: NodeId): NotLeaderError {
   return Object.assign(new NotLeaderError(nodeId, null, null), { message });
 }
 
-/** Names the clocks, their difference, and the remedies that are always safe. The nodes of a group are hosts. */
+/**
+ * Describes a disagreement of the voters' wall clocks: the nodes, the difference, and the remedies that are always
+ * safe. For the replicas of a group, `noun` is `host`.
+ */
 export function describeClockSplit(
   { earlier, later, missing, differenceMs }: ClockSplit,
   noun: 'node' | 'host',
@@ -98,7 +101,8 @@ export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusE
         `leadership is being transferred to node ${rejection.to}; retry shortly`,
       );
     case 'clock-split': {
-      // Followers and clients of all releases retry after this error, and report it at the caller's deadline.
+      // This error class is used because followers and clients of all releases retry after it, and report it at the
+      // caller's deadline.
       const responded = [...rejection.earlier, ...rejection.later];
       const message = `writes wait because ${describeClockSplit(rejection, 'node')}`;
       return new QuorumNotEnoughError([...responded, ...rejection.missing], responded, message);

@@ -62,7 +62,7 @@ export interface SessionDeps<Options extends SessionCallOptions> {
 }
 
 interface SessionCall<Options> {
-  /** Contains the request's sequence number once one is assigned. */
+  /** The encoded request. It contains the request's sequence number once one is assigned. */
   readonly payload: Uint8Array;
   readonly options: Options | undefined;
   readonly deadline: Deadline;
@@ -75,7 +75,7 @@ interface Registration<Response, Options> {
   readonly recover: Recover<Response, Options>;
 }
 
-/** With a shorter TTL, a session could expire before each first request and register forever. */
+/** `ttlMs` has a minimum, because a session that expired before its first request would register again forever. */
 const SESSION_OPTIONS: OptionRules<SessionOptions> = { ttlMs: integerAtLeast(100) };
 
 const DEFAULT_SESSION_TTL_MS = 600_000;
@@ -83,7 +83,10 @@ const DEFAULT_SESSION_TTL_MS = 600_000;
 /** The pause between retries. The first retry of a request is immediate. */
 const PAUSE_MS = 20;
 
-/** `close` is often part of a shutdown, which must not wait long for a cluster that is unreachable. */
+/**
+ * The timeout of `close`. Closing is often part of a shutdown, which must not wait long for a cluster that is
+ * unreachable.
+ */
 const CLOSE_TIMEOUT_MS = 500;
 
 /**
@@ -113,8 +116,9 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
    * @param options - `timeoutMs` covers all attempts.
    * @returns The state machine's response.
    * @throws `INDETERMINATE` if the outcome is still unknown at the deadline, or when the session expires. The request
-   *   will not be applied after this session's next one.
-   * @throws `BUSY` if 4,096 requests were made since the oldest pending one, and the errors of `ConsensusNode.propose`
+   * will not be applied after this session's next request.
+   * @throws `BUSY` if 4,096 requests were made since the oldest pending request, and the errors of
+   * `ConsensusNode.propose`
    * @throws `SESSION_EXPIRED` after `close`; the request was not applied
    */
   propose(request: Request, options?: Options): Promise<Response> {
@@ -191,7 +195,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     const { payload, deadline } = call;
     if (codeOf(firstError) === 'SESSION_EXPIRED') {
       this.#registration = this.#registration === registration ? null : this.#registration;
-      // The payload gets a new header, and a log may still reference the bytes that were sent.
+      // Copy the payload: it gets a new header, and a log may still reference the bytes that were sent.
       return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
     }
     const number = numberIn(payload);
@@ -217,8 +221,9 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   }
 
   /**
-   * Concurrent calls share one registration, which has the default timeout; a call with more time starts another. A call
-   * that fails here has not sent its request, so it never fails with `INDETERMINATE`.
+   * Registers the session. Concurrent calls share one attempt, which has the default timeout. If that attempt times
+   * out, a call with time left starts another. A call that fails here has not sent its request, so it never fails with
+   * `INDETERMINATE`.
    */
   async #register(deadline: Deadline): Promise<Registration<Response, Options>> {
     const { timers, isStopped, lastError } = this.#deps;

@@ -26,7 +26,10 @@ const READ_BYTES = 4 * 1024 * 1024;
 
 export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'acceptedReplays' | 'directory'> {
   readonly onStartProgress: (progress: StartProgress) => void;
-  /** If set, it receives a difference that the restore of the snapshot reports, and the start is not refused for it. */
+  /**
+   * Receives each difference that the state machine reports while it restores the snapshot. Without this callback, such
+   * a difference refuses the start.
+   */
   readonly onRestoreDifference?: ((description: string) => void) | undefined;
   /** The result of `logStore.open`. */
   readonly logState: LogStoreState;
@@ -134,7 +137,8 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
   purged = await runCleanups(deps, purged, snapshotId);
   const { sizes = [] } = logState;
-  // A durable state replays only its last entries, so the store must tell the size of the others.
+  // Add up the applied entries after the snapshot from the store's sizes. The replay does not measure all of them,
+  // because a durable state replays only its last entries.
   const storedBytes = sizes
     .filter(({ lastIndex }) => lastIndex > snapshotId.index && lastIndex <= lastApplied.index)
     .reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
@@ -157,8 +161,9 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
 }
 
 /**
- * Returns the position up to which the log is purged afterwards. The entries that an older release has kept go first, so
- * that neither a new member nor a start without the snapshot applies them, even after a crash in between.
+ * Runs the snapshot store's deferred removals of obsolete data, and returns the last purged position. If there are any,
+ * the surplus entries that an older release has kept before the snapshot are purged first. Then neither a new member
+ * nor a start without the snapshot can apply those entries, even after a crash between the two steps.
  */
 async function runCleanups(deps: RecoveryDeps, purged: LogId, snapshot: LogId): Promise<LogId> {
   const { config, logStore, cleanups = [] } = deps;
@@ -202,7 +207,10 @@ async function restore(
   }
 }
 
-/** Follows `cause`, because a state machine may wrap the store's error in its own. */
+/**
+ * Returns the `CORRUPTION` error in a chain of causes, or `null`. The causes are searched because a state machine may
+ * wrap the store's error in its own.
+ */
 function corruptionIn(error: unknown): Error | null {
   if (!isError(error)) {
     return null;
@@ -210,7 +218,7 @@ function corruptionIn(error: unknown): Error | null {
   return ConsensusError.is(error) && error.code === 'CORRUPTION' ? error : corruptionIn(error.cause);
 }
 
-/** Reads the three entries that the plan depends on. */
+/** Reads the committed, the applied and the last entry, and plans the recovery from them. */
 async function createPlan(deps: RecoveryDeps): Promise<RecoveryPlan> {
   const { snapshot, logStore, logState, stateMachine } = deps;
   const { hardState, lastPurged, lastLogId, committed } = logState;

@@ -22,7 +22,8 @@ export interface ReplayCheckDeps {
   readonly snapshotStore: SnapshotStore;
   readonly stateMachine: ReplicatedState;
   /**
-   * The values of `ReplayDiffersError.override` that the operator has given. Without it, differences are only logged.
+   * The values of `ReplayDiffersError.override` that the operator has given. If the list is absent, differences are
+   * only logged.
    */
   readonly acceptedReplays?: readonly string[] | undefined;
   /** See `NodeStorage.directory`. */
@@ -30,7 +31,10 @@ export interface ReplayCheckDeps {
 }
 
 export class ReplayCheck {
-  /** The last entry to replay. An entry that the previous process applied is committed, even if that was not saved. */
+  /**
+   * The last entry to replay. It may be after the saved commit index, because a saved checksum proves that its entry
+   * was committed.
+   */
   readonly upTo: LogId;
   /** The saved checksum; `null` if the replay does not pass its position. */
   readonly expected: StateChecksum | null;
@@ -61,7 +65,7 @@ export class ReplayCheck {
     this.upTo = expected !== null && expected.at.index > committed.index ? expected.at : committed;
   }
 
-  /** Compares the state, which must be at the position of `expected`. See `onDifference`. */
+  /** Compares the state's checksum with `expected`, at whose position the state must be. See `onDifference`. */
   async compare(refuse: (error: ReplayDiffersError) => void): Promise<void> {
     const { expected } = this;
     // The previous process could compute a checksum here, so a failure to do so is a difference too.
@@ -80,8 +84,8 @@ export class ReplayCheck {
   }
 
   /**
-   * Handles a call of `Commands.reportDifference`. After a discarded request, differences are intended: the log may, for
-   * example, have the outcome of an effect that is no longer emitted.
+   * Handles a call of `Commands.reportDifference`. Once the replay has passed a request that an operator has discarded,
+   * differences are intended: the log may, for example, have the outcome of an effect that is no longer emitted.
    */
   onReported(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void): void {
     if (this.#deps.stateMachine.hasPassedDiscarded) {
@@ -111,8 +115,8 @@ export class ReplayCheck {
   }
 
   /**
-   * Identifies this replay by the store and the range of entries. It does not depend on the result, which may be
-   * different in each attempt if `apply` is not deterministic.
+   * Returns the value with which an operator accepts this replay. It is derived from the store and the range of
+   * entries, and does not depend on the result, which may be different in each attempt if `apply` is not deterministic.
    */
   #override(): string {
     const { nodeId, instanceId } = this.#deps.logState.identity;

@@ -10,7 +10,7 @@ export interface StartProgress {
   readonly step: 'restore' | 'replay';
   /** The completed part of the step: bytes for `restore`, entries for `replay`. */
   readonly done: number;
-  /** The size of the step, in the same unit. */
+  /** The size of the step, in the same unit as `done`. */
   readonly total: number;
 }
 
@@ -35,7 +35,7 @@ export class StartProgressReporter {
     this.#lastCallbackMs = deps.clock.nowMs();
   }
 
-  /** Throttles its output, so it may be called after every chunk or batch. */
+  /** Reports the progress. The output is throttled, so this method may be called after every chunk or batch. */
   report(progress: StartProgress): void {
     const { clock, logger, nodeId, onStartProgress } = this.#deps;
     const nowMs = clock.nowMs();

@@ -119,7 +119,10 @@ export class Persister {
     this.#issuePurge();
   }
 
-  /** Applied entries may still be queued here, and the store must not be purged beyond the entries it has received. */
+  /**
+   * Starts the pending purge once the queue is empty. Applied entries may still be queued here, and the store must not
+   * be purged beyond the entries that it has received.
+   */
   #issuePurge(): void {
     const upTo = this.#purgeTo;
     if (upTo === null || this.#isInstalling || this.#queue.length > 0) {
@@ -152,7 +155,10 @@ export class Persister {
     }, this.#fail);
   }
 
-  /** Writes the hard state first, so that no entry is on disk with a term that the node could forget. */
+  /**
+   * Passes the writes to the store. The hard state goes first, so that no entry is on disk with a term that the node
+   * could forget.
+   */
   #issue(effects: readonly PersistEffect[]): Promise<unknown> {
     const { logStore } = this.#deps;
     const first = effects[0];

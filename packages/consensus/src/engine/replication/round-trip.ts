@@ -1,3 +1,5 @@
+/** Measures the round-trip time to one peer, from a heartbeat to its response. */
+
 import type { Environment } from '../../base/environment.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';

@@ -1,5 +1,6 @@
 /**
- * Applies `copy-room.ts` to the snapshots that a node builds, receives and saves as backups.
+ * Checks that the disk has room for the snapshots that a node builds, receives and saves as backups. The rules are in
+ * `copy-room.ts`.
  */
 
 import type { Environment } from '../../base/environment.ts';
@@ -12,8 +13,8 @@ import type { ReplicatedState } from '../apply/replicated-state.ts';
 import type { Health } from '../health.ts';
 
 /**
- * A durable state is assumed to be at most this many times as large as the snapshot from which it is restored. That is the
- * worst case of a B-tree such as LMDB, in which a row that is just over half a page takes a whole one.
+ * A durable state is assumed to be at most this many times as large as the snapshot from which it is restored. That is
+ * the worst case of a B-tree such as LMDB, in which a row that is just over half a page takes a whole page.
  */
 const RESTORED_SIZE_FACTOR = 2;
 
@@ -25,7 +26,10 @@ export interface DiskRoomDeps {
   readonly supersede: (index: LogIndex) => Promise<boolean>;
 }
 
-/** Returns the meter for one copy into a snapshot store. It rejects with `SnapshotError`, which does not stop the node. */
+/**
+ * Returns a meter that watches the free space during one copy into a snapshot store. If space runs out, the meter
+ * rejects with `SnapshotError`, which does not stop the node.
+ */
 export function snapshotMeter(
   store: Pick<SnapshotStore, 'freeBytes'>,
   copy: Omit<CopyMeterOptions, 'freeBytes' | 'toError'>,
@@ -40,7 +44,10 @@ export function snapshotMeter(
 export class DiskRoom {
   readonly #env: Environment;
   readonly #deps: DiskRoomDeps;
-  /** A leader repeats its offer while the state is still being read. */
+  /**
+   * The running call of `#removeOutdated`. It reads the whole state, so a leader may offer its snapshot again
+   * meanwhile. Such calls share this promise.
+   */
   #removing: Promise<void> | null = null;
 
   constructor(env: Environment, deps: DiskRoomDeps) {
@@ -78,8 +85,10 @@ export class DiskRoom {
   }
 
   /**
-   * Like `problem`, for all that a receiver of `replaceState` writes after its own snapshot: a backup, a second one if it
-   * serves a request before its fence, the source's snapshot, and the state that is built from it.
+   * Like `problem`, for the files that a node writes when `replaceState` gives it another node's state:
+   * - a backup of its own snapshot, which already exists;
+   * - a second backup, in case it applies another request before it stops serving;
+   * - the other node's snapshot, and the state that is built from it.
    */
   async replacementProblem(ownBytes: number, sourceBytes: number): Promise<string | null> {
     const { stateMachine, snapshotStore } = this.#deps;
@@ -89,7 +98,10 @@ export class DiskRoom {
     return problem ?? this.#restoreProblem(restoredBytes);
   }
 
-  /** Warns if the node could not install a snapshot of its state's size. A disk below its reserve is `NO_SPACE`. */
+  /**
+   * Warns if the node could not install a snapshot of its state's size. With less than `minFreeDiskBytes` free,
+   * `NO_SPACE` is reported elsewhere instead.
+   */
   updateHealth(stateBytes: number, otherCopyBytes: number, freeBytes: number | null): void {
     const { config } = this.#env;
     const { health } = this.#deps;
@@ -109,7 +121,7 @@ export class DiskRoom {
     return this.#deps.stateMachine.isDurable ? RESTORED_SIZE_FACTOR * snapshotBytes : 0;
   }
 
-  /** The state may be on another disk than the snapshots. */
+  /** Like `problem`, for the disk that holds the state, which may not be the disk of the snapshots. */
   #restoreProblem(restoredBytes: number): Promise<string | null> | null {
     const measuring = this.#deps.stateMachine.inPlaceSnapshot?.freeBytes?.();
     return measuring?.then((freeBytes) => this.#describe(restoredBytes, freeBytes)) ?? null;
@@ -128,7 +140,10 @@ export class DiskRoom {
     return (await this.#deps.snapshotStore.freeBytes?.()) ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Only a state that is its own snapshot can do without the stored one. Backups are not the store's to remove. */
+  /**
+   * Deletes the stored snapshot if that frees `missingBytes`, and if the state on disk can take its place, which
+   * requires an `InPlaceSnapshot`. Backups are never deleted.
+   */
   async #removeOutdated(missingBytes: number): Promise<void> {
     const { nodeId, logger } = this.#env;
     const { snapshotStore, stateMachine, supersede } = this.#deps;

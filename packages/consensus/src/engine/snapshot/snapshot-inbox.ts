@@ -94,7 +94,10 @@ export class SnapshotInbox {
     await this.#incoming?.sink.abort();
   }
 
-  /** Ignores a chunk at an unexpected offset. The response tells the sender which offset is expected. */
+  /**
+   * Processes one chunk, or ignores it if its offset is unexpected. The response tells the sender which offset is
+   * expected.
+   */
   async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
     const incoming = this.#find(from, header) ?? (await this.#begin(from, header));
     if ('type' in incoming || incoming.outcome !== null) {
@@ -117,7 +120,8 @@ export class SnapshotInbox {
   }
 
   async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {
-    // The new transfer may be the same snapshot from another sender, and two writers would interleave its bytes.
+    // Abort an unfinished transfer first. The new transfer may be the same snapshot from another sender, and two
+    // writers would interleave its bytes.
     if (this.#incoming?.outcome === null) {
       await this.#drop(this.#incoming);
     }

@@ -38,12 +38,12 @@ export interface SnapshotReceiverDeps {
   /** See `DiskRoom.makeRoomToInstall`. */
   readonly makeRoom: (snapshot: StoredSnapshot, receivedBytes: number) => Promise<string | null>;
   readonly createMeter: (copy: { readonly sizeBytes: number; readonly writtenBytes: number }) => CopyMeter;
-  /** This node cannot use the snapshot. It continues with the data it has, and may never catch up. */
+  /** Called if this node cannot use the snapshot. It continues with the data it has, and may never catch up. */
   readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
   readonly onInstalled: (snapshot: StoredSnapshot, from: NodeId) => void;
-  /** True unless the state is fenced or part of a split, and has not been saved. */
+  /** Returns false if this node's state is known to differ from other nodes' states, and is not in a backup yet. */
   readonly mayOverwrite: () => boolean;
-  /** Saves such a state as a backup. */
+  /** Saves the current state as a backup. */
   readonly saveState: () => Promise<unknown>;
   /** Awaited once nothing is being applied, before the state changes. */
   readonly beforeReplace: (purpose: SnapshotHeader['purpose']) => Promise<void>;
@@ -72,7 +72,7 @@ export class SnapshotReceiver {
   readonly #inbox: SnapshotInbox;
   /** A complete and verified transfer that is waiting for the core's decision. */
   #received: Transfer | null = null;
-  /** The leader keeps offering a snapshot that was rejected. Remembering it avoids transferring it again. */
+  /** The last snapshot that this node could not read. The leader keeps offering it, and need not transfer it again. */
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
   readonly #stopping = new AbortController();
 
@@ -198,8 +198,9 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Replaces only the state, without involving the core. Later entries are then applied again from this node's log. Until
-   * the state is back at its former position, the node stays fenced, and the pinned lease keeps other snapshots out.
+   * Installs a snapshot for `replaceState`. It replaces only the state, without involving the core. Later entries are
+   * then applied again from this node's log. Until the state is back at its former position, the node serves nothing,
+   * and its pinned `StoreLease` keeps other snapshots out.
    */
   async #repair(transfer: Transfer): Promise<Message> {
     await this.#pinAndVerify(transfer);
@@ -229,9 +230,10 @@ export class SnapshotReceiver {
   }
 
   /**
-   * An in-memory state is restored before the snapshot is published, so that a snapshot that cannot be restored leaves
-   * the stored one intact. A durable state is restored afterwards: if the node crashes in between, the next start finds
-   * a state that is older than the snapshot and restores it again.
+   * Restores the state from the snapshot, and publishes the snapshot in the store. An in-memory state is restored
+   * before the snapshot is published, so that a snapshot that cannot be restored leaves the stored one intact. A
+   * durable state is restored afterwards: if the node crashes in between, the next start finds a state that is older
+   * than the snapshot and restores it again.
    */
   async #restoreAndPublish({ header, writer }: Transfer): Promise<StoredSnapshot> {
     const { stateMachine, onDifference } = this.#deps;
@@ -274,7 +276,10 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Runs before any data is sent, and again before the state changes: a restore that fails is repeated at every start. */
+  /**
+   * Rejects the snapshot unless the disk has room to install it. The check runs before any data is sent, and again
+   * before a durable state changes, because a restore that fails would be repeated at every start.
+   */
   async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
     const problem = await this.#deps.makeRoom(header.snapshot, offsetBytes);
     if (problem !== null) {

@@ -50,8 +50,9 @@ export class SnapshotSender {
   readonly #deps: SnapshotSenderDeps;
   readonly #transfers = new Map<NodeId, AbortController>();
   /**
-   * The index that the snapshot for each peer without data must cover. It does not follow the writes, so that a retry
-   * can resume the transfer. It expires if the peer is away, which would otherwise apply all requests of that time.
+   * The index that the snapshot must cover, for each peer that has no data yet. Later writes do not raise the index, so
+   * that a retry can resume the same snapshot. The index expires if the peer stops responding, because the peer would
+   * otherwise have to apply all requests that were written during its absence.
    */
   readonly #firstIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
@@ -67,8 +68,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Builds the snapshot from which a new member will start, unless it needs none.
-   * @throws SnapshotError with the reason if none can be built
+   * Builds the snapshot from which a new member will start, unless no request has been applied yet.
+   * @throws SnapshotError with the reason if no snapshot can be built
    */
   async prepareFor(peer: NodeId): Promise<void> {
     const minIndex = this.#deps.changedIndex();
@@ -111,8 +112,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Sends the newest snapshot to a peer that an operator has told to take it, and resolves once it has. The core is not
-   * involved, so the epoch is unused.
+   * Sends the newest snapshot to a peer that an operator has told to take it, and resolves once the peer has installed
+   * it. The core is not involved, so the epoch is unused.
    */
   async sendState(to: NodeId, term: Term, signal: AbortSignal): Promise<void> {
     const controller = new AbortController();
@@ -137,7 +138,10 @@ export class SnapshotSender {
     }
   }
 
-  /** The core begins the next transfer within a heartbeat interval, unless the peer does not respond. */
+  /**
+   * Lets the peer's entry in `#firstIndexes` expire after an election timeout. If the peer responds, the core begins
+   * the next transfer sooner, within a heartbeat interval.
+   */
   #startExpiry(peer: NodeId): void {
     const { clock, config } = this.#env;
     const first = this.#firstIndexes.get(peer);
@@ -189,7 +193,10 @@ export class SnapshotSender {
     }
   }
 
-  /** Retries after a connection failure as long as each attempt makes progress. The peer reports where to resume. */
+  /**
+   * Streams the snapshot. Retries after a connection failure as long as each attempt makes progress. The peer reports
+   * where to resume.
+   */
   async #stream({ to, term, epoch, purpose, controller }: Transfer, reader: SnapshotReader): Promise<Message> {
     const { signal } = controller;
     const { snapshot } = reader;
@@ -252,10 +259,11 @@ export class SnapshotSender {
   }
 
   async #latest(wantedIndex: LogIndex): Promise<SnapshotReader> {
-    // A later flush does not make the snapshot useless, because the core keeps the log for a peer that is waiting for one.
+    // Read the index only once. A later flush may raise it, but the core keeps the log for a peer that awaits a
+    // snapshot.
     const minIndex = Math.max(wantedIndex, this.#deps.snapshotIndex());
     let reader = await this.#usable(minIndex);
-    // The first call may join a build that has captured an earlier state.
+    // Build up to twice, because the first call may join a build that has captured an earlier state.
     for (let builds = 0; reader === null && builds < 2; builds += 1) {
       await this.#deps.rebuild();
       reader = await this.#usable(minIndex);
@@ -266,7 +274,9 @@ export class SnapshotSender {
     return reader;
   }
 
-  /** Returns `null` if the stored snapshot is missing or corrupt, or ends before `minIndex`. */
+  /**
+   * Opens the stored snapshot. Returns `null` if the stored snapshot is missing or corrupt, or ends before `minIndex`.
+   */
   async #usable(minIndex: LogIndex): Promise<SnapshotReader | null> {
     const reader = await this.#deps.snapshotStore.latest();
     if (reader === null || reader.snapshot.meta.lastLogId.index >= minIndex) {
@@ -277,8 +287,8 @@ export class SnapshotSender {
   }
 
   /**
-   * The timeout applies to each response, not to the whole transfer, so that a large snapshot can take as long as it
-   * needs.
+   * Aborts a transfer that makes no progress. The timeout applies to each response, not to the whole transfer, so that
+   * a large snapshot can take as long as it needs.
    */
   #watchProgress(to: NodeId, controller: AbortController): { note: () => void; stop: () => void } {
     const { clock, timers, config } = this.#env;

@@ -48,9 +48,9 @@ interface SentChunk {
 }
 
 /**
- * Sends the snapshot from `fromOffset` to its end. Whenever the send window is full, it awaits the oldest response, and
- * returns that response early unless it acknowledges its chunk. Otherwise it returns the response to the last chunk,
- * without checking the others that are still in flight.
+ * Sends the snapshot from `fromOffset` to its end. Whenever the send window is full, it awaits the oldest response. If
+ * that response does not acknowledge its chunk, it is returned at once. After the last chunk, the function returns that
+ * chunk's response, without checking the responses that are still in flight.
  */
 async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
   const { header, chunks, maxChunkBytes, send } = options;
