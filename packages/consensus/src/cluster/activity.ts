@@ -7,7 +7,7 @@ import type { Group } from '../engine/group.ts';
 
 /** Write statistics for about two seconds. An idle period is represented by its first and last samples only. */
 export interface ActivitySample {
-  /** Counts up from 1 while the node runs. */
+  /** The sample's sequence number, which counts up from 1 while the node runs. */
   readonly number: number;
   /** The end of the interval by the node's wall clock, in ms since 1970. */
   readonly atMs: number;
@@ -22,7 +22,7 @@ export interface ActivitySample {
 
 const INTERVAL_MS = 2000;
 
-/** Enough for ten minutes of continuous writes. Beyond this, the oldest sample is dropped. */
+/** The number of samples retained, which is enough for ten minutes of continuous writes. */
 const SAMPLES_MAX = 300;
 
 export interface ActivityDeps {
@@ -84,7 +84,8 @@ export class Activity {
     this.addLatencies(nodeId, latencyCounts());
     this.#record(entries, elapsedMs);
     this.#counts = [];
-    // Only a leader receives the totals of other nodes, so they would be out of date when this node leads again.
+    // Drop the totals of removed members, and of all peers if this node is not the leader. Only a leader receives them,
+    // so they would be out of date when this node leads again.
     for (const id of this.#totals.keys()) {
       if (id !== nodeId && (role !== 'leader' || !group.status.membership.membership.nodes.has(id))) {
         this.#totals.delete(id);
@@ -114,7 +115,7 @@ export class Activity {
   }
 }
 
-/** A value in the overflow bucket counts as the highest bound. */
+/** Returns the 99th percentile of a histogram. A value in the overflow bucket counts as the highest bound. */
 function percentile99Ms(counts: readonly number[]): number | null {
   let remaining = Math.ceil(0.99 * counts.reduce((sum, count) => sum + count, 0));
   for (const [bucket, count] of counts.entries()) {

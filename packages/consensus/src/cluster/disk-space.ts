@@ -8,7 +8,7 @@ import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
 /** Used space is measured less often than free space, because that requires the size of every file. */
 const USED_BYTES_INTERVAL_MS = 10_000;
 
-/** The disk is measured without a running node. */
+/** The part of `Environment` that `DiskSpace` needs. It is constructed before the rest exists. */
 type DiskSpaceEnvironment = Pick<Environment, 'nodeId' | 'config' | 'clock' | 'logger'>;
 
 /** The last measurement. */
@@ -61,7 +61,10 @@ export class DiskSpace {
     this.#hasFailed = false;
   }
 
-  /** Logs the first of consecutive failures. Writes continue: on a full disk they fail, and that stops the node. */
+  /**
+   * Logs the first of several failed measurements in a row. A failed measurement does not block writes. If the disk
+   * does fill up, a write fails and stops the node.
+   */
   #onFailure(error: unknown): void {
     const { nodeId, logger } = this.#env;
     this.freeBytes = null;

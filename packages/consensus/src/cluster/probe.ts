@@ -18,7 +18,7 @@ export interface ProbeOptions {
   readonly timeoutMs: number;
   /** The original timeout to report in the error, if `timeoutMs` is only the remaining time. */
   readonly limitMs?: number;
-  /** Set to this node to make the peer verify, before it responds, that it can connect back. */
+  /** This node's identity and address. If given, the peer verifies, before it responds, that it can connect back. */
   readonly caller?: Peer | undefined;
 }
 
@@ -56,7 +56,7 @@ export async function callBack(
   caller: Peer,
   signal: AbortSignal,
 ): Promise<void> {
-  // Half the caller's own timeout, so that the caller receives the outcome.
+  // Wait for only half of the caller's own timeout, so that the caller receives the outcome.
   const problem = await probe(deps, caller.addr, { signal, timeoutMs: deps.config.rpcTimeoutMs / 2 }).then(
     ({ nodeId, instanceId, clusterName }) =>
       instanceId === caller.instanceId ? null : `node ${nodeId} with cluster name '${clusterName}' responds there`,

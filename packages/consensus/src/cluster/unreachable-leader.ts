@@ -2,9 +2,11 @@
  * Replaces a leader to which the other voters cannot connect.
  *
  * Heartbeats and their responses use the leader's own connections, so it keeps its quorum even if its proxy or firewall
- * accepts no connection, and no follower or client can write. The missing reports reveal that. A transfer ends the leader's term
- * whether or not the successor can win, so the leader first asks for a voter that cannot reach it, but does reach a
- * quorum. If there is none, it stays, and no election takes place.
+ * accepts no connection. No follower or client can then write. The leader notices this because the followers' periodic
+ * reports are missing.
+ *
+ * A transfer ends the leader's term whether or not the successor can win. The leader therefore first looks for a voter
+ * that cannot reach the leader, but does reach a quorum. If there is no such voter, it remains the leader.
  */
 
 import { BackgroundTask } from '../base/background-task.ts';
@@ -35,7 +37,10 @@ export class UnreachableLeader {
   readonly #env: Environment;
   readonly #deps: UnreachableLeaderDeps;
   readonly #task: BackgroundTask;
-  /** Since when this leader has lacked the reports of a quorum, or since its last search; `null` while it has them. */
+  /**
+   * When this leader began to lack the reports of a quorum, or last looked for a successor; `null` while a quorum
+   * reports.
+   */
   #silentSinceMs: number | null = null;
 
   constructor(env: Environment, deps: UnreachableLeaderDeps) {
@@ -63,7 +68,10 @@ export class UnreachableLeader {
     }
   }
 
-  /** Handles the leader's call. A node that has recently handed over itself declines, so that leadership cannot circle. */
+  /**
+   * Tells the leader whether this node reaches a quorum but not the leader. A node that recently gave up leadership for
+   * being unreachable declines, so that leadership cannot go round in a circle.
+   */
   async canTakeOver(leader: NodeId): Promise<boolean> {
     const { nodeId, config } = this.#env;
     const { group, reporter } = this.#deps;
@@ -73,7 +81,7 @@ export class UnreachableLeader {
     }
     const { membership } = group.status.membership;
     const reached = new Set([nodeId]);
-    // Every release accepts a report, and ignores one of an earlier term.
+    // A report with term 0 serves as a ping: every release responds to it, and ignores its content.
     const probe = async (id: NodeId): Promise<void> => {
       const ping = reporter.wireReport({ ...report, term: 0 });
       if ((await this.#call(id, 'report', ping, config.electionTimeoutMinMs)) !== null) {
