@@ -8,8 +8,8 @@ interface SharedListener {
 const listeners = new WeakMap<AbortSignal, SharedListener>();
 
 /**
- * Calls `onAbort` when the signal aborts, and returns a function that unregisters it. Each registration needs its own
- * function.
+ * Calls `onAbort` when the signal aborts, and returns a function that unregisters it. Each registration needs a
+ * distinct `onAbort` function.
  *
  * All registrations on a signal share one event listener. Node.js scans a signal's listeners whenever one is added or
  * removed, which takes minutes when 20,000 calls in flight use the same signal.
@@ -26,7 +26,7 @@ export function whenAborted(signal: AbortSignal, onAbort: () => void): () => voi
   };
 }
 
-/** Settles like `work`, or rejects with the signal's reason if that aborts first. `work` is not cancelled. */
+/** Settles like `work`, or rejects with the signal's reason if the signal aborts first. `work` is not cancelled. */
 export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) {
     return work;

@@ -13,7 +13,7 @@ export class BackgroundTask {
     this.#onError = onError;
   }
 
-  /** Starts `work`, unless a run is in flight or the last one failed less than its `backoffMs` ago. */
+  /** Starts `work`, unless a run is in flight or the last run failed less than its `backoffMs` ago. */
   run(work: () => Promise<unknown>, backoffMs = 0): void {
     if (this.#clock.nowMs() < this.#nextRunMs) {
       return;

@@ -16,7 +16,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** The limits of a single step of a call. A `Deadline` that has just been created is one, and so is its `rest`. */
+/** The limits of a single step of a call. Pass a new `Deadline` for the first step, and its `rest` for later steps. */
 export interface TimeLimit {
   readonly signal?: AbortSignal | undefined;
   readonly timeoutMs: number;

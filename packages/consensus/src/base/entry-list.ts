@@ -5,7 +5,10 @@ import type { LogIndex } from '../core/ids.ts';
 /** The array is compacted once at least this many slots, and at least half of all slots, are empty. */
 const COMPACT_AT = 1024;
 
-/** Removing entries at either end takes amortized constant time per entry, and releases them for garbage collection. */
+/**
+ * A list of consecutive entries. Removing entries at either end takes amortized constant time per entry, and releases
+ * them for garbage collection.
+ */
 export class EntryList {
   #slots: (Entry | undefined)[] = [];
   /** The number of empty slots at the front. */

@@ -16,7 +16,8 @@ export function messageWithCauses(error: unknown): string {
   try {
     let cause = error;
     for (let depth = 0; depth < CAUSES_MAX && isError(cause) && !ConsensusError.is(cause); depth += 1) {
-      // A connection to a name with several addresses fails with an `AggregateError` that has no message.
+      // Also look into `errors`: a connection to a host name with several addresses fails with an `AggregateError` that
+      // has no message.
       cause = cause.cause ?? Object(cause).errors?.[0];
       const message = isError(cause) || typeof cause === 'string' ? thrownOf(cause).message : '';
       text = text.includes(message) ? text : `${text}${text === '' ? '' : ': '}${message}`;
@@ -29,14 +30,18 @@ export function messageWithCauses(error: unknown): string {
 
 /**
  * Returns the first frame of an error's stack that is neither in Node.js nor in a dependency, such as
- * `topUp (file:///srv/app.ts:22:5)`. It differs between machines, so it must not be stored or sent. Never throws.
+ * `topUp (file:///srv/app.ts:22:5)`. The frame differs between machines, so it must not be stored or sent. Never
+ * throws.
  */
 export function placeOf(error: unknown): string | undefined {
   const frames = Array.from(stackOf(error).matchAll(/^ +at (.*:\d+:\d+\)?)$/gm), ([, frame = '']) => frame);
   return frames.find((frame) => !/(^|[ (])node:|[/\\]node_modules[/\\]/.test(frame));
 }
 
-/** Returns an error with only the name, messages and stack of `error`, whose other members may be part of the state. */
+/**
+ * Returns an error with only the name, messages and stack of `error`. Its other properties are dropped, because they
+ * may refer to the replicated state.
+ */
 export function detachedError(error: unknown): Error {
   const { name } = thrownOf(error);
   const message = messageWithCauses(error);

@@ -2,9 +2,9 @@
 import type { Clock, TimerHandle, Timers } from './ports/clock.ts';
 
 /**
- * Thousands of calls start and finish per second, but few time out. The timer is therefore armed for the earliest
- * deadline added so far and is not cancelled when that call finishes. The pending calls are examined only when it
- * fires.
+ * A timer that expires calls. Thousands of calls start and finish per second, but few time out. The timer is therefore
+ * armed for the earliest deadline added so far and is not cancelled when that call finishes. The pending calls are
+ * examined only when the timer fires.
  */
 export class ExpiryTimer {
   readonly #clock: Clock;

@@ -21,7 +21,7 @@ export class IndexQueue {
     this.#isWaiting = isWaiting;
   }
 
-  /** Calls with the same index are ordered by ID. */
+  /** Adds a call. Calls with the same index are ordered by ID. */
   add(index: LogIndex, id: number): void {
     if (this.#heap.length >= this.#sizeMax) {
       // A sorted array is a valid heap.

@@ -8,7 +8,7 @@ import { describeValue } from './errors.ts';
 import type { Network } from './ports/network.ts';
 import { checkNodeId, checkNodeIds, checkObject, checkOptions, type OptionRules } from './validation.ts';
 
-/** Metadata is stored in every snapshot and in every membership entry. */
+/** The maximum length of a node's metadata as JSON. Metadata is stored in every snapshot and membership entry. */
 const METADATA_LENGTH_MAX = 64 * 1024;
 
 /**
@@ -85,7 +85,7 @@ export function checkNode(network: AddressRules, nodeId: NodeId, address: string
   }
 }
 
-/** `instanceId` is accepted and ignored, so that nodes can be passed as the membership lists them. */
+/** The fields of a `NodeInfo`. `instanceId` is accepted and ignored, so that a node from a membership can be passed. */
 const INFO_NAMES: OptionRules<NodeInfo & Pick<BasicNode, 'instanceId'>> = {
   addr: true,
   metadata: true,

@@ -6,7 +6,10 @@
  * garbage collection.
  */
 
-/** The ring grows between these powers of two. A value whose slot is reused moves to the overflow map. */
+/**
+ * The smallest and largest size of the ring, both powers of two. A value whose slot is reused moves to the overflow
+ * map.
+ */
 const SLOTS_MIN = 8;
 const SLOTS_MAX = 2048;
 
@@ -29,7 +32,7 @@ export class SerialMap<Value extends object> {
     return this.#displaced.size === 0 ? undefined : this.#displaced.get(key);
   }
 
-  /** Returns the previous value of the key. */
+  /** Sets the value of a key, and returns its previous value. */
   set(key: number, value: Value): Value | undefined {
     const before = this.take(key);
     if (2 * this.#size > this.#mask && this.#values.length < SLOTS_MAX) {
@@ -70,7 +73,9 @@ export class SerialMap<Value extends object> {
     }
   }
 
-  /** Keys that have different slots also have different slots in a larger ring. */
+  /**
+   * Enlarges the ring. No values collide, because keys with different slots also have different slots in a larger ring.
+   */
   #grow(): void {
     const [keys, values] = [this.#keys, this.#values];
     const slots = 4 * values.length;

@@ -6,7 +6,7 @@ const SLICE_MS = 2;
 
 /**
  * The maximum length of a slice. A slice grows with the time that the event loop spent on other work since the previous
- * one. Otherwise a busy node would accept requests faster than it applies them.
+ * slice. Otherwise a busy node would accept requests faster than it applies them.
  */
 const SLICE_MAX_MS = 10;
 
@@ -54,8 +54,9 @@ export class Slices {
   }
 
   /**
-   * Lets any number of concurrent tasks share one slice per turn of the event loop. Each calls this before a step of work,
-   * and they are resumed in call order: in this turn while the slice lasts, and otherwise in a later one.
+   * Lets any number of concurrent tasks share one slice per turn of the event loop. Each task calls this method before
+   * a step of work. The tasks are resumed in call order: in this turn while the slice lasts, and otherwise in a later
+   * turn.
    */
   whenInBudget(): Promise<void> {
     return new Promise((resolve) => {
@@ -65,7 +66,7 @@ export class Slices {
     });
   }
 
-  /** Resumes the callers one at a time, so that the time of each counts before the slice is checked again. */
+  /** Resumes the callers one at a time, so that each caller's work runs before the slice is checked again. */
   async #admitWaiting(): Promise<void> {
     for (const resolve of this.#waiting) {
       await (this.isOver ? this.yield() : null);

@@ -6,7 +6,10 @@ import type { ConfigProblem } from './errors.ts';
 
 const ALLOWS_TUNING = Symbol('allows tuning');
 
-/** Returns a copy of `options` that may set tuning parameters. So may any object into which the copy is spread. */
+/**
+ * Returns a copy of `options` that may set tuning parameters. The permission survives spreading the copy into another
+ * object.
+ */
 export function withTuning<Options extends object>(options: Options): Options {
   return { ...options, [ALLOWS_TUNING]: true };
 }

@@ -3,7 +3,7 @@
 import { types } from 'node:util';
 import { type ConsensusError, PermissionDeniedError } from '../errors.ts';
 
-/** From the least privileged role to the most. */
+/** All roles, from the least privileged to the most. */
 export const ROLES = ['monitor', 'read', 'write', 'admin', 'peer'] as const;
 
 /**
@@ -14,7 +14,9 @@ export type Role = (typeof ROLES)[number];
 
 /** An authenticated caller. It contains no secret. */
 export interface Identity {
-  /** The key in `credentials`; otherwise `authToken`, `certificate ID` or `anonymous`. */
+  /**
+   * The caller's key in the option `credentials`. Other callers are named `authToken`, `certificate ID` or `anonymous`.
+   */
   readonly name: string;
   readonly role: Role;
   /** The IP address from which the caller connected. */
@@ -47,7 +49,7 @@ export interface Caller {
   readonly identity: Identity;
   /** True if the caller was admitted without a credential. */
   readonly isAnonymous: boolean;
-  /** The listener's hook, if it has one. */
+  /** The listener's `authorize` hook, if it has one. */
   readonly authorize?: Authorize | undefined;
 }
 
@@ -62,7 +64,8 @@ export function limitRole(caller: Caller, role: Role): Caller {
 }
 
 /**
- * Checks the caller's role, but not the hook. Call it before decoding a request, and `checkAccess` afterwards.
+ * Checks the caller's role, but not the `authorize` hook. Call it before decoding a request, and `checkAccess`
+ * afterwards.
  * @throws ConsensusError (`PERMISSION_DENIED`)
  */
 export function checkRole({ identity }: Caller, { method, role }: AccessCall): void {
@@ -86,7 +89,7 @@ export class PendingDecision {
   readonly allowed: Promise<void>;
 
   constructor(allowed: Promise<void>) {
-    // Nothing awaits it if the call is denied for another reason first.
+    // Avoid an unhandled rejection: nothing awaits the promise if the call is denied for another reason first.
     allowed.catch(() => undefined);
     this.allowed = allowed;
   }
@@ -121,7 +124,7 @@ function askHook({ identity, authorize }: Caller, call: AccessCall): unknown {
 
 function requireAllowed({ identity }: Caller, call: AccessCall, result: unknown): void {
   if (types.isPromise(result)) {
-    // The promise is discarded, so a later rejection would end the process.
+    // Ignore a later rejection of the promise, which would be unhandled and end the process.
     result.catch(() => undefined);
     throw permissionDenied(identity, call.method, 'the authorize hook must be synchronous');
   }

@@ -41,7 +41,7 @@ export interface Random {
   uniqueId(): string;
 }
 
-/** Replacements for the system's clock, timers and random source, for simulations. Each defaults to the real one. */
+/** Replacements for the system's clock, timers and random source, for simulations. Each defaults to the system's. */
 export interface NodePorts {
   readonly clock?: Clock | undefined;
   readonly timers?: Timers | undefined;

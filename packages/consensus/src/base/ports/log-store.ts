@@ -7,9 +7,9 @@ import type { RangeSize } from '../../core/log/log-sizes.ts';
 /** Identifies the node and the cluster that a store belongs to. */
 export interface StoreIdentity {
   readonly nodeId: NodeId;
-  /** Generated when the store is created, so that a wiped or replaced disk is detected. */
+  /** The store's unique ID. It is generated when the store is created, so that a wiped or replaced disk is detected. */
   readonly instanceId: string;
-  /** Generated at bootstrap and adopted by every node that joins; `null` until then. */
+  /** The cluster's unique ID. It is generated at bootstrap and adopted by every node that joins; `null` until then. */
   readonly clusterId: string | null;
   /** The user's name for the cluster. */
   readonly clusterName: string;
@@ -25,8 +25,8 @@ export interface StoreOptions {
   /** Called if obsolete data cannot be removed. That only wastes space, so the node logs it and continues. */
   readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
   /**
-   * Lets a snapshot store register, during `open`, the removal of data that an older release has left. The node runs it
-   * once the state has loaded and the log is compacted, and not at all if either fails.
+   * Lets a snapshot store register, during `open`, the removal of data that an older release has left. The node runs
+   * the cleanup once the state has loaded and the log is compacted, and not at all if either fails.
    */
   readonly deferCleanup?: ((cleanup: () => Promise<void>) => void) | undefined;
 }
@@ -51,8 +51,9 @@ export interface LogStoreState {
   /** The term and the last index of the last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
   /**
-   * The approximate sizes of consecutive ranges that cover `(lastPurged, lastLogId]`, in ascending order. The node applies
-   * `snapshotLogBytesSinceLast` to these entries one range at a time. Default: only the replayed entries count.
+   * The approximate sizes of consecutive ranges that cover `(lastPurged, lastLogId]`, in ascending order. They count
+   * toward `snapshotLogBytesSinceLast`, each range as a whole. If they are omitted, only the entries that the node
+   * replays count.
    */
   readonly sizes?: readonly RangeSize[];
   /** A non-fatal problem to report to the operator. */
@@ -75,8 +76,9 @@ export interface LogStore {
   /**
    * Opens (or creates) the store. Called once.
    *
-   * An incomplete last write looks the same as one that was acknowledged and then corrupted. A store that discards such
-   * a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with it.
+   * An incomplete last write looks the same as a write that was acknowledged and then corrupted. A store that discards
+   * such a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with
+   * it.
    * @throws IdentityError if the store belongs to another node or cluster name
    * @throws CorruptionError if acknowledged data is missing or corrupt
    */
@@ -92,7 +94,7 @@ export interface LogStore {
   saveHardState(hardState: HardState): Promise<void>;
   /**
    * Saves the committed LogId. It may be written lazily: if it is lost, the node learns it again after a restart. At a
-   * graceful stop, it may be lower than the previous one.
+   * graceful stop, it may be lower than the previously saved LogId.
    */
   saveCommitted(committed: LogId): Promise<void>;
   /**

@@ -53,21 +53,24 @@ export interface CorruptSnapshot {
  * unchanged and need not interpret.
  */
 export interface StateVerdict {
-  /** Set while the node is fenced: the checksum of the majority that its state differed from. */
+  /**
+   * Set while the node is fenced, which means that it serves nothing: the majority's checksum, from which its state
+   * differed, or a placeholder if it was fenced for another reason.
+   */
   readonly divergedFrom: StateChecksum | null;
-  /** Set while the node is part of a split without a majority: its position when it learned of that. */
+  /** Set while the states differ and no majority agrees (a split): the node's log position when it learned of that. */
   readonly splitAt: LogId | null;
   /** The sets of nodes that had equal states, the largest first; empty if unknown. */
   readonly agreeing: readonly (readonly NodeId[])[];
   /** True if the state came in a leader's snapshot, and has not agreed with a majority since. */
   readonly isCopy: boolean;
-  /** Where the node has saved the state for which it was fenced, or that a snapshot replaced during a split; or `null`. */
+  /** The location of the backup of a state that differed from other nodes' states; `null` if there is none. */
   readonly backup: string | null;
-  /** The node whose state an operator has told this one to take. */
+  /** The node whose state is to replace this node's, during `replaceState`; otherwise `null`. */
   readonly source: NodeId | null;
-  /** Present together with `originalBackup`. */
+  /** The version of this format. It is present only together with `originalBackup`. */
   readonly version?: 2 | undefined;
-  /** For a fenced copy: where the state that the copy replaced is saved, unless that is `backup`. */
+  /** For a fenced node with `isCopy`: the backup of its state before the leader's snapshot, if that is not `backup`. */
   readonly originalBackup?: string | null | undefined;
 }
 
@@ -90,23 +93,24 @@ export interface SnapshotStore {
    */
   latest(): Promise<SnapshotReader | null>;
   /**
-   * Removes the latest snapshot, if it has this `meta.id`, as soon as its readers have closed. The node calls it to make
-   * room, and only beside an intact `InPlaceSnapshot`. Without this method, the disk must hold both snapshots.
+   * Removes the latest snapshot, if it has this `meta.id`, as soon as its readers have closed. The node calls it to
+   * make room, and only if the state machine has an intact `InPlaceSnapshot`. Without this method, the disk must hold
+   * both snapshots.
    */
   remove?(id: string): Promise<void>;
   /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
   /**
    * Replaces the saved checksum of the state, against which the replay after a crash is checked. It is called up to a
-   * few times per second, and need not survive a power cut. `null` removes the checksum, which must be durable. Calls
-   * take effect in order.
+   * few times per second, and need not survive a power cut. `null` removes the checksum, and that removal must be
+   * durable. Calls take effect in order.
    */
   saveChecksum(checksum: StateChecksum | null): Promise<void>;
   /** Returns the last checksum that was saved, or after a crash an earlier one; `null` if there is none. */
   loadChecksum(): Promise<StateChecksum | null>;
   /**
-   * Durably and atomically replaces the verdict on the state; `null` removes it. Calls take effect in order.
-   * A node stays fenced after a restart only because of it.
+   * Durably and atomically replaces the verdict on the state; `null` removes it. Calls take effect in order. The stored
+   * verdict keeps a node with a diverged state from serving after a restart.
    */
   saveVerdict(verdict: StateVerdict | null): Promise<void>;
   /**
@@ -132,6 +136,7 @@ export interface SnapshotStore {
 /** Describes a snapshot that one node sends to another. */
 export interface SnapshotHeader {
   /**
+   * Why the snapshot is sent:
    * - `install`: the receiver is too far behind, and replaces its state and its log (§7).
    * - `repair`: an operator has called `replaceState`. The receiver replaces its state and keeps its log.
    */

@@ -22,7 +22,7 @@ export interface Logger {
 export interface TextLogger {
   /** Logs a normal but notable event. */
   log(text: string): void;
-  // A signature here would keep TypeScript from inferring the parameters of a `Logger` that is written inline.
+  // `warn` and `error` have no signature, because TypeScript could then not infer the parameters of an inline `Logger`.
   /** Like `log`, for a problem that needs attention while the node continues. */
   readonly warn: CallableFunction;
   /** Like `log`, for a problem that needs intervention. */

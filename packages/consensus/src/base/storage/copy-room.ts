@@ -1,14 +1,20 @@
-/** The rule for the disk space of every copy of a state. A full disk stops each node that has its log there. */
+/**
+ * Decides whether a copy of a state, such as a snapshot or a backup, fits on a disk. A copy must not fill the disk,
+ * because that stops every node that has its log there.
+ */
 
 export interface PlannedCopy {
   readonly sizeBytes: number;
   /** The part that is already on the disk. Default 0. */
   readonly writtenBytes?: number;
-  /** `minFreeDiskBytes` beside a running node; 0 for a stopped one. */
+  /** The space that should stay free: `minFreeDiskBytes` if the node is running, and 0 if it is stopped. */
   readonly reserveBytes: number;
 }
 
-/** A small copy may use the reserve, because a cluster whose disks are nearly full must be able to add a node. */
+/**
+ * Returns the free space needed to finish a copy. The reserve is capped at the size of the copy, so that a cluster with
+ * a small state can add a node even if its disks are nearly full.
+ */
 export function neededFreeBytes({ sizeBytes, writtenBytes = 0, reserveBytes }: PlannedCopy): number {
   return sizeBytes - writtenBytes + Math.min(sizeBytes, reserveBytes);
 }
@@ -32,7 +38,7 @@ export interface CopyMeterOptions extends Omit<PlannedCopy, 'sizeBytes'> {
   readonly toError: (problem: string, neededBytes: number) => Error;
 }
 
-/** Applies the rule while a copy is written: its size may be unknown, and others write to the same disk. */
+/** Checks the free space while a copy is written: its size may be unknown, and other writers use the same disk. */
 export class CopyMeter {
   readonly #options: CopyMeterOptions;
   #writtenBytes: number;
@@ -43,7 +49,10 @@ export class CopyMeter {
     this.#writtenBytes = options.writtenBytes ?? 0;
   }
 
-  /** Rejects unless the rest of the copy fits. If its size is unknown, the rest counts as `nextBytes` plus two steps. */
+  /**
+   * Rejects unless the rest of the copy fits. If its size is unknown, the rest counts as `nextBytes` plus twice
+   * `STEP_BYTES`.
+   */
   async check(nextBytes = 0): Promise<void> {
     const writtenBytes = this.#writtenBytes;
     const { sizeBytes = writtenBytes + nextBytes + 2 * STEP_BYTES, reserveBytes, freeBytes, toError } = this.#options;

@@ -3,11 +3,11 @@ import type { LogId } from '../../core/ids.ts';
 import type { LogStore } from '../ports/log-store.ts';
 
 /**
- * Removes all entries, so that the log continues after `last`. The entries after `last` go first: if the node stops
- * between the two writes, they must not appear to follow `last`.
+ * Removes all entries, so that the log continues after `last`. The entries after `last` are removed first: if the node
+ * stops between the two writes, they must not appear to follow `last`.
  */
 export async function discardLogTo(logStore: LogStore, last: LogId): Promise<void> {
-  // Entries are truncated whole. The one that contains the next index conflicts with `last`, so it may begin earlier.
+  // Entries are truncated whole. The entry that contains the next index may begin earlier, so look up its start.
   const [next] = await logStore.read(last.index + 1, last.index + 2, 1);
   await logStore.truncate(next?.logId.index ?? last.index + 1);
   await logStore.purge(last);

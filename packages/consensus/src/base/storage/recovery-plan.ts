@@ -3,7 +3,7 @@
  * plan (`engine/recovery`), and the offline tools report it (`features/offline`), so the two cannot disagree.
  *
  * The first step is to restore the newest snapshot, if `shouldRestore` says so; a corrupt block in it stops the start.
- * `planRecovery` then compares the log with the last applied entry:
+ * `planRecovery` then compares the log with the last applied entry ("it" in the table):
  *
  * | the log                        | if the state takes precedence (*) | otherwise    |
  * |--------------------------------|-----------------------------------|--------------|
@@ -13,8 +13,9 @@
  * | was purged up to another entry | `mismatch`                        | `mismatch`   |
  * | was purged beyond it           | `gap`                             | `gap`        |
  *
- * (*) Either a snapshot ends there, so the node stopped while it installed that snapshot, or the log is already marked as
- * having lost entries. In all other cases the log may be an old copy, which has forgotten votes and acknowledged entries.
+ * (*) Either a snapshot ends at the last applied entry, so the node stopped while it installed that snapshot, or the
+ * log is already marked as having lost entries. In all other cases the log may be an old copy, which has forgotten
+ * votes and acknowledged entries.
  */
 
 import type { HardState } from '../../core/hard-state.ts';
@@ -38,7 +39,10 @@ export interface RecoveryInput {
   readonly snapshot: LogId | null;
   /** False for an in-memory state, which may legitimately be ahead of the durable log. */
   readonly isStateDurable: boolean;
-  /** The index in the log's last entry, if that is a recovery entry. */
+  /**
+   * The index to which the log must jump (the *bump*), if its last entry is a recovery entry, as `restoreBackup` and
+   * `recoverQuorum` write; otherwise `null`.
+   */
   readonly bumpIndex: LogIndex | null;
 }
 
@@ -52,7 +56,9 @@ export interface RecoveryPlan {
   readonly discardLog: boolean;
   /** The log is replayed up to this entry, the last one that is known to be committed. */
   readonly committed: LogId;
-  /** The position to which the log then moves, at the first start after `restoreBackup` or `recoverQuorum`. */
+  /**
+   * The position to which the log jumps after the replay, at the first start after `restoreBackup` or `recoverQuorum`.
+   */
   readonly bumpTo: LogId | null;
 }
 
@@ -83,10 +89,10 @@ export function planRecovery(input: RecoveryInput): RecoveryPlan {
   if (discardLog) {
     return { problems, applied, discardLog, committed: applied, bumpTo: isBumpApplied ? bumped : null };
   }
-  // A recovery commits the whole log.
+  // After an offline recovery, the whole log counts as committed.
   const saved = bumped === null ? input.committed : lastLogId;
   const isKnown = bumped !== null || input.hasCommittedEntry;
-  // A state can stop within an entry, but entries are committed whole.
+  // An entry holds several requests. The state may have applied only some, but the whole entry is committed.
   const appliedEnd = input.entryAtApplied?.term === applied.term ? input.entryAtApplied : applied;
   const committed = isKnown && saved.index > appliedEnd.index ? saved : appliedEnd;
   return { problems, applied, discardLog, committed, bumpTo: bumped };
@@ -133,7 +139,7 @@ function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | Recover
 
 function checkTerms({ hardState, lastPurged, lastLogId }: RecoveryInput, discardLog: boolean): RecoveryProblem[] {
   const term = Math.max(hardState.term, lastLogId.term);
-  // Neither elections nor messages can lead to this term, and peers would reject every message that carries it.
+  // Refuse the highest term: no election can follow it, because peers reject every message with a higher term.
   if (term >= COUNTER_MAX) {
     const remedy =
       'remove this node and add it as new; if all nodes are affected, run `zlayer-consensus recover-quorum` on one of them';

@@ -4,7 +4,7 @@
  */
 import { AsyncResource } from 'node:async_hooks';
 
-/** The context in which the library was loaded, which precedes all calls. */
+/** The context in which the library was loaded, and which therefore belongs to no caller. */
 const NO_CALLER = new AsyncResource('zlayer-consensus');
 
 /** Calls `run`, and all the asynchronous work that it starts, outside the context of any caller. */

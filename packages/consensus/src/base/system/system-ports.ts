@@ -48,10 +48,13 @@ function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {
   return withoutCaller(() => setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS)));
 }
 
-/** A free thread runs a probe within microseconds. The limit is much higher, to allow for a busy CPU. */
+/**
+ * The thread pool counts as blocked if a probe (a trivial job) takes longer than this. A free thread needs only
+ * microseconds, but the limit allows for a busy CPU.
+ */
 const BLOCKED_POOL_MS = 100;
 
-/** When the probe in flight was started. There is at most one, however many operations wait. */
+/** When the probe in flight was started. There is at most one probe, however many operations wait. */
 let probeStartedMs: number | null = null;
 let lastProbeDurationMs = 0;
 

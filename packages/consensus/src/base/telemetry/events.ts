@@ -19,7 +19,9 @@ export type NodeEvent =
       readonly replaced: NodeId | null;
       readonly reason: string;
     }
-  /** A remote caller requested a change. `identity` is `null` if this node did, in order to join again. */
+  /**
+   * A remote caller requested a change. `identity` is `null` if this node itself requested it, in order to join again.
+   */
   | {
       readonly type: 'action-requested';
       readonly action: string;
@@ -28,7 +30,9 @@ export type NodeEvent =
       readonly isLogOnly?: true;
       readonly message: string;
     }
-  /** That change ended. `result` is `OK`, the code of a `ConsensusError`, or `FAILED`. */
+  /**
+   * The change of an `action-requested` event has ended. `result` is `OK`, the code of a `ConsensusError`, or `FAILED`.
+   */
   | {
       readonly type: 'action-completed';
       readonly action: string;
@@ -42,7 +46,10 @@ export type NodeEvent =
   | { readonly type: 'snapshot-pauses-writes'; readonly reason: string }
   | { readonly type: 'snapshot-installed'; readonly lastLogId: LogId; readonly from: NodeId }
   | { readonly type: 'snapshot-failed'; readonly peer: NodeId | null; readonly error: Error }
-  /** `source`, which is `apply` or `command 'NAME'`, threw `error`. Emitted by every running node that applies the entry, but not during replay at startup. */
+  /**
+   * The application threw `error` for a request. `source` is `apply` or `command 'NAME'`. Emitted by every running node
+   * that applies the entry, but not during replay at startup.
+   */
   | {
       readonly type: 'request-failed';
       readonly logId: LogId;
@@ -50,7 +57,7 @@ export type NodeEvent =
       readonly source: string;
       readonly error: unknown;
     }
-  /** An attempt to run an effect failed on this leader. With `isDead`, it was the last one. */
+  /** An attempt to run an effect failed on this leader. With `isDead`, it was the last attempt. */
   | {
       readonly type: 'effect-failed';
       readonly effect: string;
@@ -59,7 +66,7 @@ export type NodeEvent =
       readonly isDead: boolean;
       readonly error: unknown;
     }
-  /** Effects with this name are pending, but this leader's release does not define it. */
+  /** Effects with this name are pending, but this leader's release does not define the effect. */
   | { readonly type: 'effect-unhandled'; readonly effect: string }
   /** This leader could not fire a timer that is due, and will try again. */
   | { readonly type: 'timer-delayed'; readonly key: string; readonly error: unknown }
@@ -119,7 +126,7 @@ export class Events {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Whenever a membership is committed, deletes the entries of all other nodes from these maps. */
+  /** Whenever a membership is committed, deletes the entries of all non-members from these maps. */
   keepOnlyMembers(...maps: readonly Map<NodeId, unknown>[]): void {
     this.listen((event) => {
       if (event.type === 'membership-changed' && event.isCommitted) {

@@ -19,7 +19,10 @@ export interface GaugeSpec<Sample = unknown> extends CommonSpec {
   readonly read: (sample: Sample) => readonly Reading[];
 }
 
-/** A metric that the node accumulates. `measured` is the name that the observer receives; `*` is the label value. */
+/**
+ * A metric that the node accumulates. `measured` is the name that the observer receives; a `*` in it stands for the
+ * label value.
+ */
 export interface MeasuredSpec extends CommonSpec {
   readonly type: 'counter' | 'histogram';
   readonly measured: string;

@@ -14,7 +14,7 @@ export interface ReplicationStatus {
   /** The time since the peer's last response, in ms. */
   readonly contactAgeMs: number;
   readonly isReachable: boolean;
-  /** The peer may have lost entries that it acknowledged, and has not received all of them again. */
+  /** True if the peer may have lost entries that it acknowledged, and has not received all of them again. */
   readonly isRecovering: boolean;
 }
 
@@ -23,7 +23,10 @@ export interface AppStatus {
   readonly pendingTimers: number;
   /** When the earliest timer is due, in ms since 1970 by the log's time; `null` if there is none. */
   readonly nextTimerMs: number | null;
-  /** When the next attempt of an effect is due, in the same way; `null` if none with a handler is pending or failing. */
+  /**
+   * When the next attempt of an effect is due, in ms since 1970 by the log's time; `null` if no effect with a handler
+   * is pending or failing.
+   */
   readonly nextEffectMs: number | null;
   /** Every effect that is defined or has been emitted, sorted by name. */
   readonly effects: readonly EffectStatus[];
@@ -32,11 +35,11 @@ export interface AppStatus {
 /** The number of effects with one name, by stage. */
 export interface EffectStatus {
   readonly name: string;
-  /** Waiting or running, without a failed attempt. */
+  /** The effects that are waiting or running, and have not failed yet. */
   readonly pending: number;
-  /** Failed at least once, and will be retried. */
+  /** The effects that have failed at least once, and will be retried. */
   readonly failing: number;
-  /** Dead letters, which wait for an operator. */
+  /** The effects that are no longer retried (dead letters), and wait for an operator. */
   readonly dead: number;
 }
 
@@ -51,7 +54,7 @@ export interface RaftMetrics {
   readonly votedFor: NodeId | null;
   /** True while this node may have lost entries that it acknowledged; see the health code `LOG_INCOMPLETE`. */
   readonly isRecovering: boolean;
-  /** `shutdown` once the node stopped, whatever the reason. */
+  /** The node's role, or `shutdown` once it has stopped for any reason. */
   readonly state: RoleName | 'shutdown';
   readonly currentLeader: NodeId | null;
   readonly lastLogIndex: LogIndex;
@@ -64,23 +67,26 @@ export interface RaftMetrics {
   readonly committedMembership: StoredMembership;
   /** Leader only: the time since a quorum last responded, in ms; 0 for a sole voter. */
   readonly millisSinceQuorumAck: number | null;
-  /** How far `timeMs` of the log is ahead of this node's wall clock, ms; negative if behind, 0 once stopped. */
+  /** How far `timeMs` of the log is ahead of this node's wall clock, in ms; negative if behind, 0 once stopped. */
   readonly clockSkewMs: number;
-  /** Leader only: all other members. */
+  /** Leader only: the replication progress of each other member. */
   readonly replication: ReadonlyMap<NodeId, ReplicationStatus> | null;
   /** Leader only: the members whose drain has been approved; see `drain`. */
   readonly draining: readonly NodeId[];
   /** The number of proposals on this node that are waiting for their outcome. */
   readonly pendingProposals: number;
-  /** The number of reads that are waiting for a quorum's confirmation. */
+  /** The number of reads that are waiting for a quorum's confirmation, or for entries to be applied. */
   readonly pendingReads: number;
   /** The size of the requests that are queued or not yet applied. */
   readonly uncommittedBytes: number;
   readonly logCacheBytes: number;
   /** The free space on the fullest of the node's disks; `null` if unknown, or if `minFreeDiskBytes` is 0. */
   readonly freeDiskBytes: number | null;
-  /** The size of log and snapshots on disk, up to ten seconds old; `null` as above, and right after startup. */
+  /**
+   * The size of log and snapshots on disk, up to ten seconds old; `null` if unknown, if `minFreeDiskBytes` is 0, and
+   * right after startup.
+   */
   readonly usedDiskBytes: number | null;
-  /** `null` unless the node runs an application of `zlayer-consensus/app`. */
+  /** The timers and effects; `null` unless the node runs an application of `zlayer-consensus/app`. */
   readonly app: AppStatus | null;
 }
