@@ -19,7 +19,7 @@ export interface BatchTag {
   readonly nodeId: NodeId;
   /** A random number that differs for each start of the node. `apply` receives it as `nonce`. */
   readonly startId: number;
-  /** Increases with each batch until the node restarts. */
+  /** A number that increases with each batch until the node restarts. */
   readonly sequence: number;
 }
 

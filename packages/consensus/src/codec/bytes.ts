@@ -165,7 +165,10 @@ export class ByteReader {
   readonly #counterMax: number;
   #offset = 0;
 
-  /** `counterMax` is `COUNTER_MAX` for messages. Stored data has a higher limit, so that it can be read for repair. */
+  /**
+   * `counterMax` is the largest value that `counter` accepts. Pass `COUNTER_MAX` for messages. Stored data has a higher
+   * limit, so that it can be read for repair.
+   */
   constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
     this.#counterMax = counterMax;
     this.#bytes = bytes;

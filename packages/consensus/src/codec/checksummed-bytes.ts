@@ -69,7 +69,8 @@ export function openChecksummed(
   if (foundNumber !== number) {
     throw makeError(`wrong kind ${foundNumber}, expected ${number}`);
   }
-  // The other kinds are parts of a message or a snapshot, whose reader chooses the error.
+  // For these stored kinds, a newer format must not look like corruption. The other kinds are parts of a message or a
+  // snapshot, and get the error of `makeError`.
   if (kind === 'applied state' || kind === 'state checksum' || kind === 'state verdict') {
     rejectNewerFormat(`the ${kind}`, foundVersion, version);
   }

@@ -3,8 +3,8 @@
 import { StorageError } from '../base/errors.ts';
 
 /**
- * Call this once a checksum has shown that `version` is intact. The error is not a `CorruptionError`, because corrupt
- * data is discarded and replaced.
+ * Rejects data of a newer release. Call it once a checksum has shown that `version` is intact. The error is not a
+ * `CorruptionError`, because corrupt data is discarded and replaced.
  * @throws StorageError if `version` is newer than `supported`
  */
 export function rejectNewerFormat(what: string, version: number, supported: number): void {

@@ -1,3 +1,15 @@
+/**
+ * The encoding of a log entry as a *record*, which is the same on disk and on the wire:
+ *
+ * ```text
+ *    0  CRC-32 of all that follows : u32
+ *    4  format version : u8 | kind : u8 | number of indexes - 1 : u16
+ *    8  payload bytes : u32
+ *   12  term : u64 | first index : u64 | timeMs : u64
+ *   36  payload
+ * ```
+ */
+
 import {
   blankEntry,
   type Entry,
@@ -28,7 +40,10 @@ const HIGH_MAX = 0x1f_ffff;
 
 const corruption = corruptionErrorIn('log record');
 
-/** Caches an entry's record. A `WeakMap` would keep the bytes alive for one more garbage collection. */
+/**
+ * The property under which an entry caches its record. A `WeakMap` would keep the bytes alive for one more garbage
+ * collection.
+ */
 const RECORD: unique symbol = Symbol('record');
 
 /** Marks a payload that is preceded by space for a record header. */
@@ -114,7 +129,10 @@ export function entryCountAt(bytes: Uint8Array, offset: number): number {
   return (u32At(bytes, offset + 4) >>> 16) + 1;
 }
 
-/** Returns `null` if the payload has no space for a header, or if an entry of an earlier attempt has used that space. */
+/**
+ * Writes the record's header directly before the payload. Returns `null` if there is no space for it, or if the payload
+ * has already been appended in another entry, whose header occupies that space.
+ */
 function encodeInPlace(entry: Entry): Uint8Array | null {
   const payload: Payload = payloadOf(entry);
   if (payload[HAS_HEADER_SPACE] !== true) {
@@ -240,6 +258,6 @@ function counterAt(record: Uint8Array, at: number, problem: MakeError): number {
   if (high > HIGH_MAX) {
     throw problem('an integer exceeds 2^53 - 1');
   }
-  // Avoids the sum when possible, because V8 would treat it, and everything derived from it, as a double.
+  // Skip the addition if the high half is 0. V8 would treat a sum, and everything derived from it, as a double.
   return high === 0 ? u32At(record, at) : high * TWO_TO_32 + u32At(record, at);
 }

@@ -1,6 +1,6 @@
 /**
- * The buffer into which a node encodes the requests of one step, and which the next step reuses. The requests are
- * spaced as in a batch, so that one copy can move them all there.
+ * The buffer into which a node encodes the requests that it will append or forward together. It is then reused. The
+ * requests have the same spacing as in a batch (`batch.ts`), so that one copy moves them all into the batch.
  */
 
 import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
@@ -9,11 +9,14 @@ import type { ValueCodec } from './value/msgpack-codec.ts';
 import { REQUEST_RULES } from './value/value-format.ts';
 import { ValueWriter } from './value/value-writer.ts';
 
-/** Beyond this size, a new buffer is started. Requests that were already encoded keep the old one. */
+/** Beyond this size, a new buffer is started. Requests that were already encoded stay in the old buffer. */
 const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;
 
 export class RequestBuffer {
-  /** `null` during `encode`, which must be reentrant because a getter in the request may propose another request. */
+  /**
+   * The writer to reuse. It is `null` during `encode`, which must be reentrant because a getter in the request may
+   * propose another request.
+   */
   #writer: ValueWriter | null = null;
   #usedBytes = 0;
 
@@ -34,7 +37,7 @@ export class RequestBuffer {
     this.#usedBytes = end + REQUEST_PREFIX_BYTES;
   }
 
-  /** Frees the buffer, which a burst may have enlarged. Requests that were already encoded keep it. */
+  /** Drops the buffer, which a burst may have enlarged. Requests that were already encoded remain valid. */
   release(): void {
     this.#writer = null;
   }

@@ -1,8 +1,9 @@
 /**
- * Converts between a `Verdict` and the form in which a snapshot store keeps it.
+ * Converts between a `Verdict` (see `base/verdict.ts`) and the form in which a snapshot store keeps it.
  *
- * Version 1, that of release 0.2.0, has one field for both backups of a verdict. Version 2 adds a second, and is written
- * only for a fenced copy whose two backups differ. A rollback of the library can therefore read every other verdict.
+ * A verdict can name two backups, `savedAs` and `originalSavedAs`. Version 1 of the format has one field for both.
+ * Version 2 has two fields, and is written only if a fenced node's state is a copy and the two backups differ. A
+ * release that knows only version 1 can therefore read every other verdict.
  */
 
 import type { StateVerdict } from '../base/ports/snapshot-store.ts';
@@ -38,7 +39,7 @@ export function parseVerdict(json: string): StateVerdict {
   }
 }
 
-/** Returns `null` for a verdict that need not be stored. */
+/** Returns the stored form of a verdict, or `null` for `TRUSTED`, which need not be stored. */
 export function encodeVerdict({ standing, origin }: Verdict): StateVerdict | null {
   const isCopy = origin.type === 'copy';
   const original = isCopy ? origin.originalSavedAs : null;

@@ -7,7 +7,7 @@
  *   response-batch   count : u8 | { id : u32 | body : bytes } ...
  * ```
  *
- * A request omits its method if that is the same as the previous one's.
+ * A request omits its method if the previous request has the same method.
  */
 
 import type { PeerRequest } from '../../base/ports/network.ts';
@@ -18,7 +18,7 @@ export const BATCH_CALLS_MAX = 64;
 
 export interface BatchedRequest {
   readonly id: number;
-  /** Never urgent. */
+  /** The request. Urgent requests are never batched. */
   readonly request: PeerRequest;
 }
 
@@ -49,7 +49,7 @@ export function encodeRequestBatch(items: readonly BatchedRequest[]): Uint8Array
 }
 
 /**
- * The bodies are views of `bytes`.
+ * Decodes a `request-batch`. The bodies are views of `bytes`.
  * @throws ProtocolError
  */
 export function decodeRequestBatch(bytes: Uint8Array): BatchedRequest[] {
@@ -72,7 +72,7 @@ export function encodeResponseBatch(items: readonly BatchedResponse[]): Uint8Arr
 }
 
 /**
- * The bodies are views of `bytes`.
+ * Decodes a `response-batch`. The bodies are views of `bytes`.
  * @throws ProtocolError
  */
 export function decodeResponseBatch(bytes: Uint8Array): BatchedResponse[] {

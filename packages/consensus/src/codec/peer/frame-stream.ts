@@ -4,7 +4,7 @@ import { ByteReader, type MakeError } from '../bytes.ts';
 export const FRAME_LENGTH_BYTES = 4;
 
 export interface FrameRules {
-  /** The number of bytes after the length that it does not count, such as a checksum. */
+  /** The bytes of a frame that follow its length field but are not included in the length, such as a checksum. */
   readonly uncountedBytes: number;
   readonly lengthMax: number;
   readonly makeError: MakeError;

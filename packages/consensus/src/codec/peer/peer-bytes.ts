@@ -19,7 +19,10 @@ import { beginChecksummed, type ChecksummedKind, finishChecksummed, openChecksum
 import { readJson, writeJson } from '../membership-bytes.ts';
 import { readSnapshotMeta, readStoredSnapshot, writeSnapshotMeta, writeStoredSnapshot } from '../store-bytes.ts';
 
-/** This format never changes: a peer with another protocol version must be able to read it to report the mismatch. */
+/**
+ * Encodes an envelope. This format never changes: a peer with another protocol version must be able to read it to
+ * report the mismatch.
+ */
 export function encodeEnvelope(envelope: Envelope): Uint8Array {
   const writer = beginChecksummed('envelope');
   writer.u16(envelope.protocolMin);
@@ -99,7 +102,7 @@ export function encodePeerRequest({ method, body, timeoutMs, isUrgent }: PeerReq
   return finishWithBody(writer, body);
 }
 
-/** The body is a view of `bytes`. */
+/** Decodes a request. The body is a view of `bytes`. */
 export function decodePeerRequest(bytes: Uint8Array): PeerRequest {
   return decodeChecksummed('peer request', bytes, (reader) => ({
     method: reader.string(),
@@ -120,7 +123,7 @@ export function encodePeerResponse(response: PeerResponse): Uint8Array[] {
   return [finishChecksummed(writer)];
 }
 
-/** The body is a view of `bytes`. */
+/** Decodes a response. The body is a view of `bytes`. */
 export function decodePeerResponse(bytes: Uint8Array): PeerResponse {
   return decodeChecksummed('peer response', bytes, (reader) =>
     reader.boolean() ? { type: 'ok', body: reader.bytes() } : { type: 'failed', error: readRemoteFailure(reader) },
@@ -162,7 +165,7 @@ function decodeChecksummed<T>(kind: ChecksummedKind, bytes: Uint8Array, read: (r
 /** The size of an empty string. */
 const STRING_BYTES_MIN = 4;
 
-/** A node ID and an empty string. */
+/** The size of the smallest encoded member: a node ID and an empty string. */
 const MEMBER_BYTES_MIN = 8 + STRING_BYTES_MIN;
 
 export function encodeHandshakeResponse(response: HandshakeResponse): Uint8Array {

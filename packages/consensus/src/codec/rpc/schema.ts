@@ -29,11 +29,11 @@ export interface Schema<T> {
    * this method; the value is then serialized as it is.
    */
   write?(value: T, raw: Uint8Array[]): unknown;
-  /** Applies only if this is the schema of a whole body. */
+  /** A faster encoding than JSON. It is used only if this is the schema of a whole body. */
   readonly compact?: CompactForm<T> | undefined;
 }
 
-/** A binary encoding for the usual values of a body that is so frequent that the cost of JSON matters. */
+/** A binary encoding for a body that is sent so often that the cost of JSON matters. It need not cover every value. */
 export interface CompactForm<T> {
   /** Returns the size of the encoding in bytes, or `null` for a value that needs JSON. */
   sizeOf(value: T): number | null;

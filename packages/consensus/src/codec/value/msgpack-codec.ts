@@ -9,7 +9,7 @@ import { ValueFault, ValueWriter } from './value-writer.ts';
 /** The format version, which is the first byte of every encoded value. */
 const FORMAT = 1;
 
-/** After encoding a larger value, the codec releases its buffer instead of reusing it. */
+/** After encoding a value larger than this, the codec releases its buffer instead of reusing it. */
 const REUSED_BYTES_MAX = 1024 * 1024;
 
 /**
@@ -62,7 +62,10 @@ export function msgpackCodec<Request, Response>(): Codec<Request, Response> {
   return codec;
 }
 
-/** Keyed by object identity, because a codec that is derived from `msgpackCodec` may override its methods. */
+/**
+ * The request encoder of each `msgpackCodec`. It is looked up by object identity, because a codec that is derived from
+ * `msgpackCodec` may override its methods.
+ */
 const requestCodecs = new WeakMap<object, ValueCodec>();
 
 /** Returns the request encoder of a `msgpackCodec`, which can reserve space for a header; `null` for other codecs. */
@@ -78,7 +81,10 @@ export class ValueCodec {
   readonly #what: string;
   readonly #rules: ValueRules;
   readonly #reader: ValueReader;
-  /** `null` during `encode`, which must be reentrant because a getter in the value may encode another value. */
+  /**
+   * The writer to reuse. It is `null` during `encode`, which must be reentrant because a getter in the value may encode
+   * another value.
+   */
   #writer: ValueWriter | null = null;
   readonly #slabs = new ByteSlabs();
 

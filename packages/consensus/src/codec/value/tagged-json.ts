@@ -1,6 +1,7 @@
 /**
- * Converts plain data to JSON in which no two values of the codec look the same. What JSON lacks becomes an object with
- * one field, whose name starts with `$`. The application's own names that start with `$` get a second one.
+ * Converts plain data to JSON, so that different values never look the same. A value that JSON cannot represent becomes
+ * an object with one field, whose name starts with `$`. If one of the application's own field names starts with `$`, it
+ * gets a second `$`.
  */
 
 import { types } from 'node:util';
@@ -11,8 +12,9 @@ import { bytesOf, containerTypeOf, hasHoles, nameOfClass } from './value-format.
 const packedValues = new ValueCodec('value');
 
 /**
- * Fields are sorted, because their order does not count when states are compared. That of a `Map` or `Set` does.
- * @param enclosing The containers around `value`. A reference to one of them is shown as its distance.
+ * Converts a value. The fields of an object are sorted, because their order is ignored when states are compared. The
+ * order of a `Map` or `Set` matters, and is kept.
+ * @param enclosing The containers around `value`. A reference to one of them is shown as the number of levels up to it.
  */
 export function toTaggedJson(value: unknown, enclosing: readonly object[] = []): JsonValue {
   if (typeof value !== 'object' || value === null) {
@@ -76,7 +78,10 @@ function fieldsToJson(object: object, convert: (member: unknown) => JsonValue): 
   return Object.fromEntries(fields);
 }
 
-/** Timers, effects and idempotency keys store encoded values, whose bytes may differ between equal states. */
+/**
+ * Decodes a `$packed` field, or returns `null` if it is invalid. Timers, effects and idempotency keys store encoded
+ * values in such fields, and the bytes may differ between equal states.
+ */
 function tryUnpack(packed: unknown): { readonly value: unknown } | null {
   try {
     return typeof packed === 'string' ? { value: packedValues.decode(Buffer.from(packed, 'latin1')) } : null;
