@@ -1,7 +1,7 @@
 /**
  * The formats and adapters with which `zlayer-consensus-testing` and the benchmarks simulate disks and networks.
  *
- * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ * This API can change in any release. It is meant for the packages of this repository, which are released together.
  *
  * @module zlayer-consensus/test-support
  */
