@@ -36,8 +36,8 @@ export interface Location {
 }
 
 /**
- * The arguments and results of the operations that a host serves through `ConsensusClient.call`. All are idempotent. The
- * argument of the call is `{ operation, ...arguments }`.
+ * The arguments and results of the operations that a host serves through `ConsensusClient.call`. All are idempotent.
+ * The argument of the call is `{ operation, ...arguments }`.
  */
 export interface Operations extends BackupOperations {
   /**

@@ -1,4 +1,6 @@
-/** Saves the state of a replica that is about to be replaced or erased, as a backup that `GroupClient.restore` reads. */
+/**
+ * Saves the state of a replica that is about to be replaced or erased, as a backup that `GroupClient.restore` reads.
+ */
 
 import { join } from 'node:path';
 import { CorruptionError, SnapshotError } from 'zlayer-consensus';

@@ -95,7 +95,9 @@ export class HostLoss {
     this.restate();
   }
 
-  /** Raises the bound if necessary. Must be called in the tick in which a group's hard state is added to the journal. */
+  /**
+   * Raises the bound if necessary. Must be called in the tick in which a group's hard state is added to the journal.
+   */
   cover({ term, promiseMs }: Pick<HardState, 'term' | 'promiseMs'>): void {
     const bound = this.#bound;
     if (term > bound.term || promiseMs > bound.promiseMs) {

@@ -82,7 +82,9 @@ export class ProgressService {
     }
   }
 
-  /** Resolves with the progress of each replica as soon as one differs from what the caller knows, or after `waitMs`. */
+  /**
+   * Resolves with the progress of each replica as soon as one differs from what the caller knows, or after `waitMs`.
+   */
   async poll(queries: readonly ProgressQuery[], waitMs: number, signal: AbortSignal): Promise<Progress[]> {
     const isNew = (query: ProgressQuery): boolean => textOf(this.#progressOf(query)) !== query.known;
     if (!queries.some(isNew)) {

@@ -32,8 +32,8 @@ import type { Access, Router } from './router.ts';
 /** The interface of every group on a host, whatever its kind. */
 export interface GroupReader<View> extends GroupName {
   /**
-   * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so this
-   * works only where a replica is. Named queries work everywhere.
+   * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so
+   * this works only where a replica is. Named queries work everywhere.
    * @throws `NO_GROUP` if the group does not exist
    * @throws NoReplicaError (`NO_REPLICA`), with the addresses of the replicas, if this host has none
    */

@@ -40,8 +40,8 @@ export class StateDriver<
   }
 
   /**
-   * Applies entries whose payload is one encoded request. It is synchronous if the state machine is. As on a node, a call
-   * starts only when the previous one has completed.
+   * Applies entries whose payload is one encoded request. It is synchronous if the state machine is. As on a node, a
+   * call starts only when the previous one has completed.
    */
   apply(entries: readonly Entry[]): Results<Response> | Promise<Results<Response>> {
     const run = (): Results<Response> | Promise<Results<Response>> => this.#apply(entries);
