@@ -18,8 +18,8 @@ const PAUSE_FACTOR = 50;
 export class ConditionWaiters {
   readonly #env: Environment;
   readonly #listeners = new Set<() => void>();
-  #nextMs = Number.NEGATIVE_INFINITY;
-  #lastLatencyMs = 0;
+  #nextPassDueMs = Number.NEGATIVE_INFINITY;
+  #lastPassMs = 0;
   #timer: TimerHandle | null = null;
   #changes = 0;
   #waits = 0;
@@ -105,7 +105,7 @@ export class ConditionWaiters {
       return;
     }
     const { clock, timers, fail } = this.#env;
-    const pauseMs = this.#nextMs - clock.nowMs();
+    const pauseMs = this.#nextPassDueMs - clock.nowMs();
     if (pauseMs <= 0) {
       this.#notify();
       return;
@@ -139,7 +139,7 @@ export class ConditionWaiters {
     }
     const endedMs = clock.nowMs();
     const tookMs = endedMs - startedMs;
-    this.#nextMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastLatencyMs);
-    this.#lastLatencyMs = tookMs;
+    this.#nextPassDueMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastPassMs);
+    this.#lastPassMs = tookMs;
   }
 }

@@ -46,7 +46,12 @@ export class Changes {
     { retain = false, force = false }: ChangeManner,
     options: TimeLimit,
   ): Promise<StoredMembership> {
-    const input = { type: 'change-membership', change: changeAsRead(change), retain, needsMajority: !force } as const;
+    const input = {
+      type: 'change-membership',
+      change: roundTripChange(change),
+      retain,
+      needsMajority: !force,
+    } as const;
     return this.#submit(MEMBERSHIP, options, (id) => ({ ...input, id }));
   }
 
@@ -91,9 +96,9 @@ export class Changes {
  * Round-trips the nodes through their encoding, because a membership entry that cannot be decoded would stop every
  * node.
  */
-function changeAsRead(change: MembershipChange): MembershipChange {
+function roundTripChange(change: MembershipChange): MembershipChange {
   if ('nodes' in change) {
     return { ...change, nodes: frozen(roundTripNodes(change.nodes)) };
   }
-  return 'changes' in change ? { ...change, changes: change.changes.map(changeAsRead) } : change;
+  return 'changes' in change ? { ...change, changes: change.changes.map(roundTripChange) } : change;
 }

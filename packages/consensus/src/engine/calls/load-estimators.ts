@@ -50,7 +50,7 @@ export class ThroughputEstimator {
   #respondedMs = Number.NEGATIVE_INFINITY;
   #busySinceMs = Number.NEGATIVE_INFINITY;
   /** The end of the last stall. Latency is measured from here for proposals that arrived earlier. */
-  #movingSinceMs = Number.NEGATIVE_INFINITY;
+  #stallEndMs = Number.NEGATIVE_INFINITY;
   /** The latency of a proposal that waits for no other. */
   #baselineMs = Number.POSITIVE_INFINITY;
   /** The time since which every response has shown queueing; `null` if the last one did not. */
@@ -106,7 +106,7 @@ export class ThroughputEstimator {
   onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
     const pauseMs = nowMs - this.#respondedMs;
     if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#stallMs) {
-      this.#movingSinceMs = nowMs;
+      this.#stallEndMs = nowMs;
       this.#start(nowMs);
     } else if (pauseMs >= BATCH_GAP_MS && this.#respondedMs - this.#sinceMs >= WINDOW_MS) {
       this.#rotateWindow();
@@ -118,10 +118,10 @@ export class ThroughputEstimator {
     this.#respondedMs = nowMs;
     // Responses at the very start of a window are not counted, because the time spent on them lies before it.
     this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : count;
-    const latencyMs = nowMs - Math.max(sinceMs, this.#movingSinceMs);
+    const latencyMs = nowMs - Math.max(sinceMs, this.#stallEndMs);
     this.#lastLatencyMs = latencyMs;
     this.#lastPerMs = (ahead + count) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
-    if (sinceMs >= this.#movingSinceMs) {
+    if (sinceMs >= this.#stallEndMs) {
       // The baseline can rise, but only to about double per sample, so that a single stall has little effect. The first
       // proposal of a burst cannot raise it: a long queue would then look normal and permit an even longer one.
       const isAlone = ahead === 0 && !isQueued;
@@ -231,8 +231,8 @@ const QUIET_BURSTS = 4;
  */
 export class OverloadDetector {
   readonly #burstMs: number;
-  #firstMs = Number.NEGATIVE_INFINITY;
-  #lastMs = Number.NEGATIVE_INFINITY;
+  #firstRejectionMs = Number.NEGATIVE_INFINITY;
+  #lastRejectionMs = Number.NEGATIVE_INFINITY;
   /** The queue length at the last rejection, and the time since which the queue has been short. */
   #waiting = 0;
   #shortSinceMs = Number.POSITIVE_INFINITY;
@@ -242,8 +242,8 @@ export class OverloadDetector {
   }
 
   onRejection(nowMs: number, waiting: number): void {
-    this.#firstMs = this.#isOver(nowMs) ? nowMs : this.#firstMs;
-    this.#lastMs = nowMs;
+    this.#firstRejectionMs = this.#isOver(nowMs) ? nowMs : this.#firstRejectionMs;
+    this.#lastRejectionMs = nowMs;
     this.#waiting = waiting;
     this.#shortSinceMs = waiting === 0 ? nowMs : Number.POSITIVE_INFINITY;
   }
@@ -258,10 +258,10 @@ export class OverloadDetector {
   }
 
   isSustained(nowMs: number): boolean {
-    return !this.#isOver(nowMs) && this.#lastMs - this.#firstMs > this.#burstMs;
+    return !this.#isOver(nowMs) && this.#lastRejectionMs - this.#firstRejectionMs > this.#burstMs;
   }
 
   #isOver(nowMs: number): boolean {
-    return nowMs - this.#lastMs > QUIET_BURSTS * this.#burstMs || nowMs - this.#shortSinceMs > RELIEF_MS;
+    return nowMs - this.#lastRejectionMs > QUIET_BURSTS * this.#burstMs || nowMs - this.#shortSinceMs > RELIEF_MS;
   }
 }

@@ -54,7 +54,7 @@ export class SnapshotSender {
    * that a retry can resume the same snapshot. The index expires if the peer stops responding, because the peer would
    * otherwise have to apply all requests that were written during its absence.
    */
-  readonly #firstIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
+  readonly #minIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
   readonly #repairs = new Set<AbortController>();
 
@@ -73,20 +73,20 @@ export class SnapshotSender {
    */
   async prepareFor(peer: NodeId): Promise<void> {
     const minIndex = this.#deps.changedIndex();
-    for (const [id, { expiresMs }] of this.#firstIndexes) {
+    for (const [id, { expiresMs }] of this.#minIndexes) {
       if (id === peer || (expiresMs < this.#env.clock.nowMs() && this.#deps.connection(id) === null)) {
-        this.#firstIndexes.delete(id);
+        this.#minIndexes.delete(id);
       }
     }
     if (minIndex === 0) {
       return;
     }
-    this.#firstIndexes.set(peer, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
+    this.#minIndexes.set(peer, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     try {
       await (await this.#latest(minIndex)).close();
       this.#startExpiry(peer);
     } catch (cause) {
-      this.#firstIndexes.delete(peer);
+      this.#minIndexes.delete(peer);
       const reason = isError(cause) ? cause.message : String(cause);
       throw new SnapshotError(
         `node ${peer} must start from a snapshot, which the leader cannot build: ${reason}`,
@@ -98,11 +98,11 @@ export class SnapshotSender {
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
   send(to: NodeId, term: Term, epoch: number, need: Partial<Need> = {}): void {
     const { lacksData = false, prefersCurrent = false } = need;
-    const first = this.#firstIndexes.get(to);
+    const first = this.#minIndexes.get(to);
     let minIndex = first?.index ?? 0;
     if (lacksData && (first === undefined || this.#env.clock.nowMs() >= first.expiresMs)) {
       minIndex = this.#deps.changedIndex();
-      this.#firstIndexes.set(to, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
+      this.#minIndexes.set(to, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     }
     if (prefersCurrent) {
       minIndex = this.#deps.changedIndex();
@@ -132,21 +132,21 @@ export class SnapshotSender {
   }
 
   abortAll(reason: string): void {
-    this.#firstIndexes.clear();
+    this.#minIndexes.clear();
     for (const to of this.#transfers.keys()) {
       this.abort(to, reason);
     }
   }
 
   /**
-   * Lets the peer's entry in `#firstIndexes` expire after an election timeout. If the peer responds, the core begins
+   * Lets the peer's entry in `#minIndexes` expire after an election timeout. If the peer responds, the core begins
    * the next transfer sooner, within a heartbeat interval.
    */
   #startExpiry(peer: NodeId): void {
     const { clock, config } = this.#env;
-    const first = this.#firstIndexes.get(peer);
+    const first = this.#minIndexes.get(peer);
     if (first !== undefined) {
-      this.#firstIndexes.set(peer, { ...first, expiresMs: clock.nowMs() + config.electionTimeoutMaxMs });
+      this.#minIndexes.set(peer, { ...first, expiresMs: clock.nowMs() + config.electionTimeoutMaxMs });
     }
   }
 
@@ -155,7 +155,7 @@ export class SnapshotSender {
     this.#transfers.set(to, controller);
     this.#transfer(transfer)
       .then((message) => {
-        this.#firstIndexes.delete(to);
+        this.#minIndexes.delete(to);
         this.#deps.post({ type: 'message', from: to, message, replyId: 0 });
       })
       .catch((error: unknown) => {

@@ -46,7 +46,7 @@ export class MetricsRegistry implements Observer {
   #leaderId: NodeId | null = null;
   #leaderSinceMs: number | null = null;
   readonly #history: HistoryLine[] = [];
-  #lines = 0;
+  #lastLineNumber = 0;
   /** The members after the last committed membership change; `null` before the first change. */
   #members: ReadonlyMap<NodeId, unknown> | null = null;
 
@@ -122,8 +122,8 @@ export class MetricsRegistry implements Observer {
       // Their lines also name local files, which must not reach a remote reader.
       const line = event.type === 'request-failed' || 'isLogOnly' in event ? null : lineOf(event, node);
       if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
-        this.#lines += 1;
-        this.#history.push({ number: this.#lines, atMs, level: line.level, message: line.message });
+        this.#lastLineNumber += 1;
+        this.#history.push({ number: this.#lastLineNumber, atMs, level: line.level, message: line.message });
       }
       if (this.#history.length > HISTORY_MAX) {
         this.#history.shift();
