@@ -5,7 +5,10 @@ import { request } from 'node:http';
 import { test } from 'node:test';
 import { connect } from '@tursodatabase/serverless';
 import { sql } from '../../src/index.ts';
+import { resolveRemote } from '../../src/remote/options.ts';
 import { BodyOutline } from '../../src/remote/protocol.ts';
+import { Turns } from '../../src/remote/statement-limits.ts';
+import { RemoteTransaction } from '../../src/remote/transaction.ts';
 import { codesOf, pipeline, serveAlone, textsIn } from './support.ts';
 
 const INSERT = 'INSERT INTO item (text) VALUES (?)';
@@ -72,4 +75,15 @@ test('the outline of a body does not depend on its chunks, or on its strings', (
     outline.add(Buffer.of(byte));
   }
   assert.deepEqual([outline.baton, outline.requestCount], ['transaction-1', 2]);
+});
+
+test('a transaction that is rolled back before its time limit reports the real reason', async (t) => {
+  const { database } = await serveAlone(t);
+  const address = '127.0.0.1:0';
+  const config = resolveRemote({ address }, { id: 1, address, peers: [address] }, 'worker');
+  const backend = { database, config, turns: new Turns(), isMigration: false };
+  const transaction = new RemoteTransaction(backend, { role: 'read', enforcesForeignKeys: true });
+  await transaction.startReading();
+  await database.close();
+  assert.throws(() => transaction.assertIntact(), { code: 'TRANSACTION_ABORTED', message: /closed or replaced/ });
 });
