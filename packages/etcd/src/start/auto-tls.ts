@@ -10,7 +10,7 @@ import type { EtcdOptions } from '../wire/options.ts';
 import { CLUSTER_TOKEN, dataDirOf, isLoopback } from './resolve-options.ts';
 
 /** The settings of all generated certificates. They are valid for decades, since they prove no identity anyway. */
-const COMMON = {
+const CERTIFICATE_OPTIONS = {
   keyType: 'ec',
   algorithm: 'sha256',
   notBeforeDate: new Date('2020-01-01'),
@@ -65,7 +65,11 @@ async function peerFiles(options: EtcdOptions): Promise<EtcdOptions> {
   const { generate } = await import('selfsigned');
   const keyPair = keyPairOf(initialClusterToken);
   const extensions = [{ name: 'basicConstraints' as const, cA: true }];
-  const { cert } = await generate([{ name: 'commonName', value: 'peers' }], { ...COMMON, keyPair, extensions });
+  const { cert } = await generate([{ name: 'commonName', value: 'peers' }], {
+    ...CERTIFICATE_OPTIONS,
+    keyPair,
+    extensions,
+  });
   const leaf = await generateLeaf(hosts, { cert, key: keyPair.privateKey });
   const folder = await folderFor('peer', options);
   const write = async (name: string, pem: string): Promise<string> => {
@@ -91,7 +95,11 @@ async function generateLeaf(
     return isIP(ip) === 0 ? { type: 2 as const, value: host } : { type: 7 as const, ip };
   });
   const extensions = [{ name: 'subjectAltName' as const, altNames }];
-  return await generate([{ name: 'commonName', value: 'zlayer-etcd' }], { ...COMMON, extensions, ...(ca && { ca }) });
+  return await generate([{ name: 'commonName', value: 'zlayer-etcd' }], {
+    ...CERTIFICATE_OPTIONS,
+    extensions,
+    ...(ca && { ca }),
+  });
 }
 
 function keyPairOf(token: string): { readonly privateKey: string; readonly publicKey: string } {

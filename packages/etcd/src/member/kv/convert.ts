@@ -118,11 +118,11 @@ function comparisonOf(message: CompareMessage): Comparison {
   const range = { ...keyRange(message), is };
   switch (message.target) {
     case 0:
-      return { ...range, field: 'version', operand: safeOf(message.version) };
+      return { ...range, field: 'version', operand: toSafeInteger(message.version) };
     case 1:
-      return { ...range, field: 'createRevision', operand: safeOf(message.createRevision) };
+      return { ...range, field: 'createRevision', operand: toSafeInteger(message.createRevision) };
     case 2:
-      return { ...range, field: 'modRevision', operand: safeOf(message.modRevision) };
+      return { ...range, field: 'modRevision', operand: toSafeInteger(message.modRevision) };
     case 3:
       return { ...range, field: 'value', operand: message.value ?? EMPTY };
     case 4:
@@ -165,11 +165,11 @@ function checkKey(key: Uint8Array): void {
  * Converts a revision or a limit. As in etcd, a negative value is treated like 0, which means that the field is unset.
  */
 export function revisionOf(value: bigint): number {
-  return Math.max(0, safeOf(value));
+  return Math.max(0, toSafeInteger(value));
 }
 
 /** Clamps to the safe integer range, which no real revision exceeds. */
-function safeOf(value = 0n): number {
+function toSafeInteger(value = 0n): number {
   return Math.min(Math.max(Number(value), Number.MIN_SAFE_INTEGER), Number.MAX_SAFE_INTEGER);
 }
 

@@ -21,7 +21,7 @@ export async function* rangeStream(
   message: RangeMessage,
   signal?: AbortSignal,
 ): AsyncGenerator<object, void, undefined> {
-  checkPlain(message);
+  rejectSortAndFilters(message);
   const request = rangeRequest(message);
   await member.read(message.serializable ? 'stale' : 'linearizable', () => null);
   const read = (key: Uint8Array, limit: number, atRevision: number): Promise<RangeResponse> =>
@@ -46,7 +46,7 @@ export async function* rangeStream(
   yield { rangeResponse: { header, kvs: page.keyValues, more: page.hasMore, count } };
 }
 
-function checkPlain({ sortOrder, sortTarget, ...message }: RangeMessage): void {
+function rejectSortAndFilters({ sortOrder, sortTarget, ...message }: RangeMessage): void {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = message;
   if (sortTarget !== 0 || sortOrder > 1) {
     throw new StatusError(status.UNIMPLEMENTED, 'RangeStream does not support custom sort orders');
