@@ -59,20 +59,20 @@ export class Chain {
     /** The furthest end of a merged segment that can be restored. */
     let mergedTo: Point | null = null;
     for (const segment of segments.toSorted((left, right) => left.from.index - right.from.index)) {
-      const from = routes.has(nameOf(segment.from)) ? segment.from : entryOf(segment, mergedTo);
+      const from = routes.has(nameOf(segment.from)) ? segment.from : startWithin(segment, mergedTo);
       const before = unusable.size > 0 && unusable.has(segmentKey(segment)) ? undefined : routes.get(nameOf(from));
       const route = before === undefined ? null : { snapshot: before.snapshot, last: { segment, before } };
       spans.push({ from, to: segment.to, clockOffsetMs: segment.clockOffsetMs, route });
       if (route !== null && isMerged(segment) && segment.to.index > (mergedTo?.index ?? -1)) {
         mergedTo = segment.to;
       }
-      if (route !== null && startOf(route) > startOf(routes.get(nameOf(segment.to)) ?? null)) {
+      if (route !== null && snapshotIndexOf(route) > snapshotIndexOf(routes.get(nameOf(segment.to)) ?? null)) {
         routes.set(nameOf(segment.to), route);
       }
     }
     // Among spans with the same end, put the route from the latest snapshot last, because it is the shortest.
     this.spans = spans.sort(
-      (left, right) => left.to.index - right.to.index || startOf(left.route) - startOf(right.route),
+      (left, right) => left.to.index - right.to.index || snapshotIndexOf(left.route) - snapshotIndexOf(right.route),
     );
   }
 
@@ -107,11 +107,11 @@ export function segmentsOf(route: Route): readonly Segment[] {
 }
 
 /** Returns `point` if it lies within the segment, and otherwise the beginning of the segment. */
-function entryOf({ from, to }: Segment, point: Point | null): Point {
+function startWithin({ from, to }: Segment, point: Point | null): Point {
   return point !== null && from.index < point.index && point.index < to.index ? point : from;
 }
 
-function startOf(route: Route | null): number {
+function snapshotIndexOf(route: Route | null): number {
   return route?.snapshot.point.index ?? -1;
 }
 

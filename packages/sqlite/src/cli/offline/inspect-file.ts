@@ -85,7 +85,7 @@ export class FileView {
     // The first read creates the WAL and its index if they do not exist.
     this.get('SELECT count(*) FROM sqlite_schema');
     const files = new OpenFiles(path, READING);
-    const end = this.#hold(files);
+    const end = this.#beginRead(files);
     this.pageCount = end.pageCount > 0 ? end.pageCount : files.databaseBytes() / this.pageBytes;
     this.#pages = new PageReader(files, this.pageBytes);
     this.#pages.indexWal(0, end.frameCount);
@@ -147,7 +147,7 @@ export class FileView {
   }
 
   /** Begins a read transaction and returns the commit that it sees. Retries if the node commits concurrently. */
-  #hold(files: OpenFiles): WalEnd {
+  #beginRead(files: OpenFiles): WalEnd {
     for (;;) {
       const before = files.readIndex();
       this.#database.exec('BEGIN');

@@ -327,7 +327,7 @@ class VarintReader {
 
   /** Returns a view of the next `byteCount` bytes. */
   bytes(byteCount: number): Uint8Array {
-    const start = this.#pass(byteCount);
+    const start = this.#advance(byteCount);
     return this.#bytes.subarray(start, this.#offset);
   }
 
@@ -341,12 +341,12 @@ class VarintReader {
   }
 
   #byte(): number {
-    const at = this.#pass(1);
+    const at = this.#advance(1);
     return this.#bytes[at] ?? 0;
   }
 
   /** Advances by `byteCount` bytes and returns the previous offset. */
-  #pass(byteCount: number): number {
+  #advance(byteCount: number): number {
     while (this.#offset + byteCount > this.#bytes.byteLength) {
       if (!this.#load()) {
         throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${this.#offset + byteCount}`);
