@@ -26,7 +26,7 @@ export function checkKeysChangeOnce({ success, failure }: TransactionRequest): v
 type Write = Extract<Operation, { readonly type: 'put' | 'delete' }>;
 
 /** Appends the puts and deletes to `writes`, including those of both branches of nested transactions. */
-function collectWrites(operations: readonly Operation[], writes: Write[]): Write[] {
+export function collectWrites(operations: readonly Operation[], writes: Write[]): Write[] {
   for (const operation of operations) {
     if (operation.type === 'transaction') {
       collectWrites(operation.success, writes);

@@ -4,7 +4,7 @@
  * that `apply` has left out (deferred). Both reads run in steps that yield to the event loop.
  */
 import type { Comparison, DeleteRequest, KeyRange, Operation, OperationResponse } from './requests.ts';
-import { type Head, isSingleKey, isWithin, type KeyText, keyBytes, type Span, spanOf } from './rows.ts';
+import { type Head, isSingleKey, isWithin, keyBytes, overlaps, type Span, sortSpans, spanOf } from './rows.ts';
 import { holdsFor } from './run-operation.ts';
 import { type Part, readRange } from './run-range.ts';
 import type { Cursor, Steps } from './steps.ts';
@@ -94,10 +94,20 @@ export function* withDeferredResults(
  */
 function partsOf(range: KeyRange, written: readonly Span[], revision: number): readonly Part[] {
   const span = spanOf(range);
-  const bounds = written.flatMap(({ from, to }) => [from, to ?? from]).filter((key) => isWithin(key, span));
-  const starts: readonly KeyText[] = [...new Set([span.from, ...bounds])].sort();
-  return starts.map((from, index) => [
-    { from, to: starts[index + 1] ?? span.to },
-    written.some((each) => isWithin(from, each)) ? revision : revision - 1,
-  ]);
+  const parts: Part[] = [];
+  let { from } = span;
+  for (const each of sortSpans(written.filter((other) => overlaps(other, span)))) {
+    if (each.from > from) {
+      parts.push([{ from, to: each.from }, revision - 1]);
+      from = each.from;
+    }
+    if (each.to === null || !isWithin(each.to, span)) {
+      return [...parts, [{ from, to: span.to }, revision]];
+    }
+    if (each.to > from) {
+      parts.push([{ from, to: each.to }, revision]);
+      from = each.to;
+    }
+  }
+  return [...parts, [{ from, to: span.to }, revision - 1]];
 }

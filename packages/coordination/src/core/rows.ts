@@ -85,6 +85,11 @@ export function isWithin(key: KeyText, { from, to }: Span): boolean {
   return key >= from && (to === null || key < to);
 }
 
+/** Returns the spans in the order of their first keys. */
+export function sortSpans(spans: readonly Span[]): readonly Span[] {
+  return spans.toSorted((left, right) => Number(left.from > right.from) - Number(left.from < right.from));
+}
+
 export function overlaps(left: Span, right: Span): boolean {
   return isWithin(left.from, right) || isWithin(right.from, left);
 }

@@ -109,16 +109,16 @@ test('a transaction whose results are too large is applied, and its caller is to
 
 test('a node refuses a transaction that would delete too many keys in one step', async (t) => {
   const { local, remote } = await start(t);
-  await Promise.all(Array.from({ length: 200 }, (_, key) => remote.put(`k/${key}`.padEnd(1900), '')));
+  await Promise.all(Array.from({ length: 2400 }, (_, key) => remote.put(`k/${key}`.padEnd(1900), '')));
   const remove = { ...ALL, type: 'delete' } as const;
-  // Each range counts, so a few keys are enough to reach the limit.
+  // Each range of both branches counts, so fewer keys are enough to reach the limit.
   for (const keys of [local, remote]) {
-    await assert.rejects(keys.txn(txn([txn(Array(100).fill(remove))])), {
+    await assert.rejects(keys.txn({ ...txn([txn(Array(4).fill(remove))]), failure: Array(4).fill(remove) }), {
       code: 'TOO_MANY_OPERATIONS',
       message: /too many keys/,
     });
   }
-  assert.partialDeepStrictEqual((await remote.txn(txn([remove]))).responses, [{ deleted: 201 }]);
+  assert.partialDeepStrictEqual((await remote.txn(txn([remove]))).responses, [{ deleted: 2401 }]);
 });
 
 test('every kind of result counts toward the budget, which changes no write', () => {
