@@ -7,6 +7,7 @@
  */
 export { ChangeQueue } from './client/change-queue.ts';
 export { type CoordinateOptions, coordinate } from './client/coordination.ts';
+export { storeApp } from './client/serve-clients.ts';
 export { checkRequest, KEYS_PER_STEP } from './core/check-request.ts';
 export { accessesOf, type RequestAccess } from './core/request-access.ts';
 export type {
