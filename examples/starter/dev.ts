@@ -12,6 +12,8 @@ try {
 } catch (error) {
   // The library's messages include their remedy. Other errors need their stack.
   if (!ConsensusError.is(error)) throw error;
-  console.error(error.code === 'STORAGE' ? `${error.message}. In development, you can ${RESET}` : error.message);
+  // An error with a cause comes from a request or from the disk, and does not require new data.
+  const isIncompatible = error.code === 'STORAGE' && error.cause === undefined;
+  console.error(isIncompatible ? `${error.message}. In development, you can ${RESET}` : error.message);
   process.exit(1);
 }

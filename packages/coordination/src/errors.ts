@@ -69,6 +69,5 @@ export function rejectionError({ code, message }: Pick<CoordinationError, 'code'
 
 /** Reports corruption of the local state. Unlike a rejection, this error stops the node when `apply` throws it. */
 export function corruptStateError(problem: string): Error {
-  const hint = 'remove this node from the cluster and add it again with an empty directory';
-  return new CorruptionError(`the key-value store of this node is corrupt: ${problem}; ${hint}`);
+  return new CorruptionError(`the key-value store of this node is corrupt: ${problem}`);
 }

@@ -29,7 +29,7 @@ test('an exported error that apply throws fails only the request, unless it repo
   for (const [code, create] of Object.entries(SAMPLE_ERRORS)) {
     for (const error of [create(), new Error('wrapped', { cause: create() })]) {
       if (STOPPING_CODES.includes(code)) {
-        await assert.rejects(applyThrowing(error), code);
+        await assert.rejects(applyThrowing(error), /failed at entry 1:1: .* --skip-entry 1`/s, code);
       } else {
         assert.ok((await applyThrowing(error)) instanceof FailedRequest, code);
       }

@@ -64,6 +64,8 @@ describe('a changed initial state', () => {
       await (how === 'a crash' ? cluster.advance(2000) : cluster.run(cluster.node(1).shutdown()));
       const refusal = await failureOf(deploy(1, release({ refunds: 0 })));
       assert.ok(refusal instanceof ReplayDiffersError);
+      // A request may cause a difference in the replay of entries, on all nodes.
+      assert.equal(/delete/.test(refusal.message), how === 'a graceful stop');
       assert.match(
         refusal.message,
         how === 'a crash' ? /the checksum of the state/ : /because initialState has changed/,

@@ -237,7 +237,7 @@ describe('recoverQuorum', () => {
       await workspace.stop(running);
     }
     const stopped: unknown = await workspace.start(1, { onApply }).catch((error: unknown) => error);
-    const index = Number(/failed at entry \d+:(\d+): unknown request/.exec(String(stopped))?.[1]);
+    const index = Number(/failed at entry \d+:(\d+): unknown request.* --skip-entry \1`/.exec(String(stopped))?.[1]);
 
     const directory = workspace.directory(1);
     await assert.rejects(recoverQuorum({ directory, nodeId: 1, skipEntry: index + 100 }), {
