@@ -64,7 +64,7 @@ async function runShop(project: Project, readme: string): Promise<void> {
 
 async function runEtcd(project: Project, readme: string): Promise<void> {
   const [client = '', peer = ''] = await freeAddresses(2);
-  const server = project.start(lineWith(readme, 'npx zlayer-etcd'), {
+  const server = project.start(lineWith(readme, 'npx --no zlayer-etcd'), {
     ETCD_LISTEN_CLIENT_URLS: `http://${client}`,
     ETCD_INITIAL_CLUSTER: `default=http://${peer}`,
   });

@@ -85,7 +85,9 @@ describe('the shell commands in the documents', () => {
   });
 
   test('pass our programs only commands and flags that their help lists', () => {
-    const calls = commands.flatMap((command) => /^\s*(?:npx (?:--no )?)?(zlayer-\w+ .*)/.exec(command)?.[1] ?? []);
+    const calls = commands.flatMap(
+      (command) => /^\s*(?:npx (?:--no )?(?:-- )?)?(zlayer-\w+ .*)/.exec(command)?.[1] ?? [],
+    );
     assert.ok(calls.length > 0);
     const wrong = calls.filter((call) => {
       const flags: readonly string[] | undefined = helpOf(call)?.match(/--[\w-]+/g) ?? undefined;

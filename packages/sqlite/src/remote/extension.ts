@@ -28,7 +28,7 @@ export function findExtension(): string {
     missing = 'zlayer-sqlite is not in node_modules';
   }
   throw new Error(
-    `remote SQL needs the extension that limits statements on ${PLATFORM}, but ${missing}. Install a zlayer-sqlite that ` +
+    `remote SQL needs the extension that limits statements on ${PLATFORM}, but ${missing}. Install a tarball of zlayer-sqlite that ` +
       'was packed with zig, or with a C compiler on this platform. Or set statementLimitMs to Infinity, which lets one ' +
       'statement block the process for any time, and use no migrationCredentials',
   );
