@@ -47,11 +47,14 @@ export class CoordinationError extends ConsensusError {
 
 /** The error `COMPACTED`, with the revision from which a read or a watch can continue. */
 export class RevisionCompactedError extends CoordinationError {
-  /** The oldest revision that can be read or watched. `null` if a write was rejected, such as a `txn` or a `compact`. */
+  /**
+   * The oldest revision that can be read or watched. It is `null` if the error comes from a write, such as a `txn` or a
+   * `compact`.
+   */
   readonly compactRevision: number | null;
 
   constructor(compactRevision: number | null, message: string) {
-    // Safe: this class adds the field that the code promises.
+    // Safe: the base class excludes `COMPACTED` only because that code needs `compactRevision`, which this class has.
     super('COMPACTED' as never, message);
     this.compactRevision = compactRevision;
   }

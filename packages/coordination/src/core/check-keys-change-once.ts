@@ -41,7 +41,7 @@ export function collectWrites(operations: readonly Operation[], writes: Write[])
 interface IndexedWrite {
   /** The key of a put, or null for a delete. */
   readonly key: KeyText | null;
-  /** The first node of a put is its leaf. */
+  /** The tree nodes that represent the write. For a put, the first node is its leaf. */
   readonly nodes: readonly number[];
 }
 
@@ -49,7 +49,10 @@ class DuplicateFinder {
   readonly #writes: readonly IndexedWrite[];
   /** The position in `#writes` of the next write to visit. */
   #next = 0;
-  /** For each node, the position of the latest visited put, and delete, that has this node; or -1. */
+  /**
+   * For each tree node, the position in `#writes` of the last visited write that has this node, or -1. Puts and deletes
+   * are tracked separately.
+   */
   readonly #latest: Readonly<Record<Write['type'], number[]>>;
 
   constructor(writes: readonly Write[]) {
@@ -63,7 +66,10 @@ class DuplicateFinder {
     this.#latest = { put: new Array(2 * keys.length).fill(-1), delete: new Array(2 * keys.length).fill(-1) };
   }
 
-  /** The error is the result of a log entry, so every release must name the same key if there are several duplicates. */
+  /**
+   * Throws `DUPLICATE_KEY` if the operations change a key twice. Keep the order of the checks: the error is the result
+   * of a log entry, so every release must name the same key if there are several duplicates.
+   */
   checkBranch(operations: readonly Operation[]): void {
     const start = this.#next;
     for (const operation of operations) {

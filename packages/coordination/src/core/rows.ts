@@ -4,7 +4,10 @@ import type { KeyRange, KeyValue } from './requests.ts';
 /** A key as a latin1 string, one character per byte, so that string order equals byte order. */
 export type KeyText = string;
 
-/** "No lease" is the number 0, because decoding a bigint takes as long as decoding all other fields together. */
+/**
+ * The metadata fields of a key. "No lease" is the number 0 instead of `0n`, because decoding a bigint takes as long as
+ * decoding all other fields together.
+ */
 type Metadata = readonly [createRevision: number, modRevision: number, version: number, lease: bigint | 0];
 
 /** The value and metadata of a key. */
@@ -94,7 +97,10 @@ export function overlaps(left: Span, right: Span): boolean {
   return isWithin(left.from, right) || isWithin(right.from, left);
 }
 
-/** Copies the value unless it already is a copy, so that a caller cannot modify the state through it. */
+/**
+ * Converts a row to a `KeyValue`. The value is copied unless `isCopy` is set, so that a caller cannot modify the state
+ * through it.
+ */
 export function keyValueOf(key: KeyText, row: Row, isCopy = false): KeyValue {
   const [value, createRevision, modRevision, version] = row;
   const lease = leaseOf(row);
