@@ -202,7 +202,9 @@ class Overload {
     }
     this.#peakPerMs = Math.max(this.#peakPerMs, this.offeredPerMs + this.#deps.othersPerMs(this));
     for (const { core } of nodes) {
-      this.#backlogMax = Math.max(this.#backlogMax, (core?.log.lastIndex ?? 0) - (core?.applied.index ?? 0));
+      // While a node installs a snapshot, its log starts after its applied index. It never applies the entries between.
+      const backlog = core ? core.log.lastIndex - Math.max(core.applied.index, core.log.purged.index) : 0;
+      this.#backlogMax = Math.max(this.#backlogMax, backlog);
     }
     cluster.timeline.after(this.#action.msPerApply / this.#action.times, () => this.#offer());
   }

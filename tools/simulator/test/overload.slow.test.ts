@@ -40,6 +40,12 @@ test('keeps the leader of an overloaded cluster whose apply is asynchronous', as
   assert.deepEqual([outcome, message], ['ok', null]);
 });
 
+test('does not count the entries of a snapshot that is being installed as a backlog', async () => {
+  // Node 4 joins during an overload, and installs a snapshot of more entries than the limit of the backlog.
+  const { outcome, message } = await runSeed({ seed: 2_714_621 });
+  assert.deepEqual([outcome, message], ['ok', null]);
+});
+
 describe('the backlog of overlapping overloads', () => {
   /** Together they offer 292 writes in twice `maxQueueDelayMs`, and the second alone offers 84. */
   function overlapping(): Promise<SimResult> {
