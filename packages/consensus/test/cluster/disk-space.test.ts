@@ -147,3 +147,31 @@ test('logs once, and reports free space as unknown, while the disk cannot be mea
   );
   assert.equal(leader.runtime.metrics().freeDiskBytes, null);
 });
+
+test('a leader gives up the log that it holds for a snapshot before its disk is full, without a further snapshot', async (t) => {
+  const cluster = await new FakeCluster({ config: { minFreeDiskBytes: MIN_FREE, maxInSnapshotLogToKeep: 0 } }).form();
+  const { time, leader } = cluster;
+  const follower = cluster.followers[0] ?? assert.fail();
+  let freeBytes = 1e9;
+  leader.logStore.freeBytes = async () => freeBytes;
+  Object.defineProperty(leader.runtime.logStore, 'isDurable', { value: true });
+  const writeAndCompact = async (): Promise<void> => {
+    await Promise.all([leader.propose('x'.repeat(1000)), time.advance(200)]);
+    await drive(time, leader.runtime.snapshots.builder.build());
+    await time.advance(500);
+  };
+  const heldCount = (): number => leader.runtime.status.snapshot.index - leader.runtime.status.purged.index;
+  await follower.shutdown();
+  await writeAndCompact();
+  t.mock.method(follower.snapshotStore, 'create', () => new Promise(() => undefined));
+  await cluster.restart(follower.id);
+  await time.advance(1000);
+  await writeAndCompact();
+  await writeAndCompact();
+  assert.equal(heldCount(), 2);
+
+  freeBytes = MIN_FREE + leader.runtime.snapshots.builder.stateBytes + 3000;
+  await time.advance(500);
+  assert.equal(heldCount(), 0);
+  await Promise.all([leader.propose('accepted'), time.advance(200)]);
+});

@@ -52,6 +52,7 @@ export class ReplicaGroup {
           config: this.config,
           observer: new RecordingObserver(),
           isCutOff: () => false,
+          freeDiskBytes: () => null,
           hasDiskSpace: () => !this.fullDisks.has(id),
         }),
       });

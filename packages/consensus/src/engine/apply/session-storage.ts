@@ -146,6 +146,7 @@ export class AppliedSnapshot implements StateSnapshot {
   readonly applied: AppliedState;
   readonly codecId: string;
   readonly pauseReason: string | undefined;
+  readonly stateBytes: number | undefined;
   readonly #inner: StateSnapshot;
   readonly #sessions: readonly SessionState[];
   readonly #others: readonly StateRecord[];
@@ -164,6 +165,7 @@ export class AppliedSnapshot implements StateSnapshot {
     this.codecId = isEmpty ? inner.codecId : formatWithSessions(inner.codecId);
     this.#hasSessions = !isEmpty;
     this.pauseReason = inner.pauseReason;
+    this.stateBytes = inner.stateBytes;
     this.#inner = inner;
     this.#sessions = sessions;
     this.#others = others;

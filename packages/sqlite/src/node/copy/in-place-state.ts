@@ -150,7 +150,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   async snapshot(): Promise<StateSnapshot> {
     await this.#file.persist();
-    return { codecId: IN_PLACE_FORMAT, async *chunks() {}, close: async () => undefined };
+    // The newest pages are only in the write-ahead log.
+    const stateBytes = this.fileBytes() + (statSync(`${this.#path}-wal`, { throwIfNoEntry: false })?.size ?? 0);
+    return { codecId: IN_PLACE_FORMAT, stateBytes, async *chunks() {}, close: async () => undefined };
   }
 
   /**
