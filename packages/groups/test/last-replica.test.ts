@@ -89,7 +89,7 @@ for (const groupCount of [0, 1]) {
   });
 }
 
-test('a forced backup prefers the most recent replica, unless that cannot start', async () => {
+test('a forced backup copies the most recent replica, and an older one only if the operator names it', async () => {
   for (const isBroken of [false, true]) {
     const hosts = await startWithGroups(1, { replicationFactor: 5, hostCount: 5 });
     hosts.crash(1);
@@ -101,8 +101,43 @@ test('a forced backup prefers the most recent replica, unless that cannot start'
     await hosts.restart(1);
     await hosts.restart(2, isBroken ? { kinds: { list: { instantiate: () => assert.fail('broken') } } } : {});
     await hosts.advance(10_000);
-    assert.deepEqual(await salvage(hosts, 1), isBroken ? ['0'] : ['0', 'recent']);
+    if (isBroken) {
+      const deps = hosts.connectForBackups([1]);
+      const advice = /broken.*first stop host 2 and copy its data directory.*--host/;
+      await assert.rejects(hosts.run(backupGroups(deps, { directory, force: true })), advice);
+      assert.equal((await hosts.run(backupGroups(deps, { directory: '/older', host: 1 }))).groupCount, 1);
+    } else {
+      assert.deepEqual(await salvage(hosts, 1), ['0', 'recent']);
+    }
   }
+});
+
+test('a forced backup skips a replica that cannot start if another is as recent', async () => {
+  for (const broken of [1, 2]) {
+    const hosts = await startWithGroups(1);
+    await hosts.stop(broken);
+    await hosts.restart(broken, { kinds: { list: { instantiate: () => assert.fail('broken') } } });
+    hosts.crash(3);
+    await hosts.advance(10_000);
+    assert.deepEqual(await salvage(hosts, 1), ['0']);
+  }
+});
+
+test('a forced backup of all groups fails if the catalogue of a crashed host lacks one that it stores', async () => {
+  const hosts = await startWithGroups(1);
+  await hosts.run(hosts.host(1).group('list', 'new').propose('new'));
+  // No host has stored yet that the creation is committed.
+  for (const id of hosts.ids) {
+    hosts.crash(id);
+  }
+  await hosts.restart(1);
+  await hosts.advance(10_000);
+  const deps = hosts.connectForBackups([1]);
+  await assert.rejects(hosts.run(backupGroups(deps, { directory, force: true })), /would lack groups/);
+  await hosts.run(backupGroups(deps, { directory: '/one', kind: 'list', key: '0', force: true }));
+  await hosts.restart(2);
+  await hosts.until(() => hosts.host(1).parts.catalogue.isRegistered, 'the registration');
+  assert.equal((await hosts.run(backupGroups(deps, { directory, force: true }))).groupCount, 2);
 });
 
 test('a forced backup fails if the remaining replica has never received anything', async () => {

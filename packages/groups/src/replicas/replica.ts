@@ -27,6 +27,12 @@ export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
 /** A view of the whole state, in a format that the state machine's `restore` accepts. */
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
+  /**
+   * For a state that may contain requests after `applied`, as after a crash. It is called before `chunks`, with the later
+   * requests that the backup includes. There are none unless the backup is forced.
+   * @throws SnapshotError if those requests do not confirm the state
+   */
+  readonly verify?: (laterRequests: Iterable<unknown>) => void;
 }
 
 /** The state machine of one replica. */

@@ -49,3 +49,15 @@ export function decodeBatchEntry(entry: Uint8Array): BatchEntry {
   });
   return { before: stateAt(0), after: stateAt(STATE_BYTES), changes: entry.subarray(2 * STATE_BYTES) };
 }
+
+/** The contents of a file whose latest batch has not been seen in the log since a crash. */
+export interface UnverifiedState extends DatabaseState {
+  readonly previousId: string;
+}
+
+/** True if `entry`, found in the log before the file's latest batch, shows that the file has diverged from the log. */
+export function contradicts({ before, changes }: BatchEntry, file: Omit<UnverifiedState, 'checksum'>): boolean {
+  // An entry that builds on a batch that is not in the log is rejected by all other nodes. An entry that builds on the
+  // previous batch has been accepted instead of the latest one.
+  return before.batchId === file.batchId || (before.batchId === file.previousId && isInlineBatch(changes));
+}

@@ -1,10 +1,16 @@
 import assert from 'node:assert/strict';
-import { copyFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { copyFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { GroupClient } from 'zlayer-groups';
+import { temporaryDirectory } from '../../../../test/support/temporary-directory.ts';
 import { until } from '../../../../test/support/until.ts';
+import { sql } from '../../src/index.ts';
+import { type DatabaseState, encodeBatchEntry } from '../../src/replica/batch-entry.ts';
+import { encodeEnvelope } from '../../src/replica/envelope.ts';
+import { isConfirmedBy } from '../../src/tenant/tenant-replica.ts';
 import { insert, Shops, textsOf } from './support.ts';
 
 /** Needs several parts. */
@@ -72,4 +78,76 @@ test('a forced backup of the last replica has the entries that it has not applie
   t.after(() => restorer.close());
   await restorer.restore({ directory });
   assert.deepEqual(await (await restored.open(1, 'a')).read(textsOf), ['committed', 'in the log']);
+});
+
+const TEXTS = ['first', 'second', 'third', 'fourth'];
+
+/**
+ * Leaves only one host running, on the files of a crash after which its database is ahead of the stored commit position.
+ * `change` is called with the tenant's directory before the restart.
+ */
+async function crashAllButOne(t: TestContext, change?: (directory: string) => void): Promise<GroupClient> {
+  const shops = await Shops.start(3, { hibernateAfterMs: 60_000 });
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  await database.run(sql`CREATE TABLE note AS SELECT 'original' AS text`);
+  const { node } = shops.host(1).parts.replicas.awake.get(shops.groupOf('a')) ?? assert.fail();
+  t.mock.method(node.raft.runtime.logStore, 'saveCommitted', async () => undefined);
+  for (const text of TEXTS) {
+    await insert(database, text);
+  }
+  // This also stores the catalogue's commit position.
+  await shops.host(1).parts.logLoss.recordEndNow();
+  await shops.host(1).parts.logLoss.recordEndNow();
+  const [directory, crashed, tenant] = [join(shops.root, '1'), join(shops.root, 'crashed'), shops.directoryOf(1, 'a')];
+  // Closing a file in this process would release SQLite's locks.
+  execFileSync('cp', ['-a', directory, crashed]);
+  await Promise.all(shops.running.map((host) => host.shutdown()));
+  rmSync(directory, { recursive: true });
+  renameSync(crashed, directory);
+  change?.(tenant);
+  await shops.start(1);
+  const client = new GroupClient({ endpoints: shops.peers.slice(0, 1) });
+  t.after(() => client.close());
+  return client;
+}
+
+test("a forced backup verifies a crashed survivor's database against its own log", async (t) => {
+  const directory = temporaryDirectory();
+  await (await crashAllButOne(t)).backup({ directory, force: true });
+  const restored = await Shops.start(3);
+  t.after(() => restored.close());
+  const restorer = new GroupClient({ endpoints: restored.peers });
+  t.after(() => restorer.close());
+  await restorer.restore({ directory });
+  await insert(await restored.open(1, 'a'), 'new');
+  for (const id of [1, 2, 3]) {
+    assert.deepEqual(await (await restored.open(id, 'a')).read(textsOf), [...TEXTS, 'new']);
+  }
+});
+
+test("a forced backup refuses a crashed survivor's damaged database, and says how to keep it", async (t) => {
+  const client = await crashAllButOne(t, (tenant) => {
+    const other = new DatabaseSync(join(tenant, 'db'));
+    other.exec("UPDATE note SET text = 'changed'");
+    other.close();
+  });
+  await assert.rejects(
+    client.backup({ directory: temporaryDirectory(), force: true }),
+    /does not match that host's log.*first stop host 1 and copy its data directory/,
+  );
+});
+
+test('a log confirms a file only if it accepts the latest batch with the same checksum', () => {
+  const stateOf = (digit: string): DatabaseState => ({ batchId: digit.repeat(32), checksum: digit.repeat(16) });
+  const [oldest, previous, latest, other] = [stateOf('1'), stateOf('2'), stateOf('3'), stateOf('4')];
+  const wrap = (batch: Uint8Array) => encodeEnvelope({ sender: '', wantsToken: false, holdsLease: false, batch });
+  const entry = (before: DatabaseState, after: DatabaseState): Uint8Array =>
+    wrap(encodeBatchEntry({ before, after, changes: new Uint8Array(0) }));
+  const confirms = (...entries: Uint8Array[]) => isConfirmedBy(entries, { ...latest, previousId: previous.batchId });
+  assert.ok(confirms(wrap(new Uint8Array(0)), entry(oldest, other), entry(previous, latest), entry(previous, other)));
+  assert.ok(!confirms(entry(oldest, previous)));
+  assert.ok(!confirms(entry(previous, { ...latest, checksum: other.checksum })));
+  assert.ok(!confirms(entry(previous, other), entry(previous, latest)));
+  assert.ok(!confirms(entry(latest, other), entry(previous, latest)));
 });
