@@ -28,8 +28,8 @@ export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
   /**
-   * For a state that may contain requests after `applied`, as after a crash. It is called before `chunks`, with the later
-   * requests that the backup includes. There are none unless the backup is forced.
+   * Checks a state that may already include requests after `applied`, as it can after a crash. It is called before
+   * `chunks`, with the later requests that the backup includes. There are none unless the backup is forced.
    * @throws SnapshotError if those requests do not confirm the state
    */
   readonly verify?: (laterRequests: Iterable<unknown>) => void;
