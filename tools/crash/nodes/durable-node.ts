@@ -1,5 +1,6 @@
 /** A complete node on real files, with short timeouts to keep tests fast. */
 import { join } from 'node:path';
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import type { MemHub } from '../../../packages/consensus/src/adapters/network/memory/index.ts';
 import { openDurableStorage } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
@@ -61,6 +62,7 @@ export async function startDurableNode(options: DurableNodeOptions): Promise<Dur
   }
   const node = await new ConsensusNodeBuilder<LedgerRequest, LedgerResponse>(id, addressOf(id))
     .withConfig(CONFIG)
+    .withLogger(SILENT_LOGGER)
     .buildWith({ logStore: storage.logStore, snapshotStore }, stateMachine, hub.network(addressOf(id)));
   const verify = async (): Promise<unknown> => kind === 'disk' && (await node.raft.trigger().snapshot());
   return { node, rows: () => ledger.rows(), verify };

@@ -1,5 +1,6 @@
 /** Complete nodes in virtual time, with in-memory disks and an application that uses every kind of plain data. */
 
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { MemStateMachine } from '../../../packages/consensus/src/adapters/storage/memory/mem-state-machine.ts';
 import { FileSnapshotStore } from '../../../packages/consensus/src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { FileLogStore } from '../../../packages/consensus/src/adapters/storage/wal/file-log-store.ts';
@@ -140,6 +141,7 @@ export class VirtualCluster {
       .withConfig(CONFIG)
       .withCodec(codec)
       .withPorts({ clock: process, timers: process, random: this.#random.fork(`node-${nodeId}`) })
+      .withLogger(SILENT_LOGGER)
       .buildWith(
         { logStore, snapshotStore },
         stateMachine,

@@ -106,6 +106,7 @@ export class Member {
     const node = await new ConsensusNodeBuilder<Request, Response>(id, addressOf(id))
       .withConfig(CONFIG)
       .withPorts(ports)
+      .withLogger(SILENT)
       .buildWith(this.#disk.openStores(process), state, transport);
     node.raft.runtime.env.events.listen(({ type }) =>
       situations.count('snapshot installed', type === 'snapshot-installed'),

@@ -1,5 +1,6 @@
 /** One machine of the workload `deploy`: a disk, and at most one process that runs some release. */
 
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import type { NodeConfig } from '../../../packages/consensus/src/base/config.ts';
 import { ACCEPT_REPLAY_VARIABLE, ReplayDiffersError } from '../../../packages/consensus/src/base/errors.ts';
 import type { NodeStorage } from '../../../packages/consensus/src/base/ports/node-storage.ts';
@@ -99,6 +100,7 @@ export class DeployMachine {
       const node = await new ConsensusNodeBuilder(this.id, addr)
         .withConfig(withTuning(config))
         .withPorts({ clock: own, timers: own, random: random.fork(`life-${this.#starts}`) })
+        .withLogger(SILENT_LOGGER)
         .buildWith(this.#watch(this.#disk.openStores(own), stateMachine), stateMachine, transport);
       node.raft.runtime.env.events.listen((event) => {
         if (event.type === 'snapshot-installed' || this.has('STATE_DIVERGED')) {

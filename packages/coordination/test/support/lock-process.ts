@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { HttpNetwork, raftService } from 'zlayer-consensus/network/http';
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { coordinate } from '../../src/client/coordination.ts';
 import { diskStateMachine } from '../../src/state-machine/disk-state-machine.ts';
 
@@ -20,7 +21,10 @@ const id = peers.indexOf(own) + 1;
 const state = diskStateMachine({ directory: join(directory, 'state') });
 const storage = await openDurableStorage({ directory: join(directory, 'log') });
 const quick = { electionTimeoutMinMs: 500, electionTimeoutMaxMs: 1000, heartbeatIntervalMs: 100 };
-const node = await new ConsensusNodeBuilder(id, own).withConfig(quick).buildWith(storage, state, new HttpNetwork());
+const node = await new ConsensusNodeBuilder(id, own)
+  .withConfig(quick)
+  .withLogger(SILENT_LOGGER)
+  .buildWith(storage, state, new HttpNetwork());
 const raft = raftService(node.raft);
 raft.attach(createServer(raft).listen(Number(own.split(':')[1]), '127.0.0.1'));
 await node.bootstrapIfNeeded({ peers });

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { ConsensusNodeBuilder, openDurableStorage } from 'zlayer-consensus';
 import { MemHub } from 'zlayer-consensus/network/memory';
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
 import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 
@@ -13,7 +14,7 @@ const state = new SqliteStateMachine(join(directory, 'db'));
 const quick = { electionTimeoutMinMs: 100, electionTimeoutMaxMs: 200, heartbeatIntervalMs: 30 };
 const config = { ...quick, snapshotLogsSinceLast: 20, maxInSnapshotLogToKeep: 0 };
 const builder = new ConsensusNodeBuilder<Uint8Array, ApplyOutcome>(1, 'node-1').withConfig(config);
-const node = await builder.buildWith(storage, state, new MemHub().network('node-1'));
+const node = await builder.withLogger(SILENT_LOGGER).buildWith(storage, state, new MemHub().network('node-1'));
 state.connect(node);
 await node.bootstrapIfNeeded({ peers: [node.address] });
 

@@ -9,7 +9,8 @@ import { systemClock } from '../system/system-ports.ts';
 import { adaptLogger } from './adapt-logger.ts';
 
 const nothing = (): void => undefined;
-const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
+/** Discards all messages. */
+export const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
 export const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
 
 /** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */
@@ -110,6 +111,9 @@ export const consoleLogger: Logger = Object.freeze<Logger>({
   warn: (fields, message) => write('WARN', fields, message),
   error: (fields, message) => write('ERROR', fields, message),
 });
+
+/** The default logger of `ConsensusNodeBuilder` and `Raft.start`: `consoleLogger`, with only warnings and errors. */
+export const WARNING_LOGGER: Logger = Object.freeze({ ...consoleLogger, info: nothing });
 
 const events = channel('zlayer-consensus:event');
 

@@ -1,4 +1,6 @@
 /** A single-node cluster with a counter: adds one, sends the sum to its parent, and waits to be killed. */
+
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
 import { MemHub } from '../../../../src/adapters/network/memory/index.ts';
 import { openDurableStorage } from '../../../../src/adapters/storage/data-directory.ts';
 import { MemStateMachine } from '../../../../src/adapters/storage/memory/index.ts';
@@ -14,6 +16,7 @@ const counter = new MemStateMachine<{ sum: number }, number, number>({
 });
 const node = await new ConsensusNodeBuilder<number, number>(1, 'n1')
   .withConfig({ snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 1 })
+  .withLogger(SILENT_LOGGER)
   .buildWith(storage, counter, new MemHub().network('n1'));
 await node.bootstrapIfNeeded({ peers: [node.address] });
 process.send?.(await node.propose(1));
