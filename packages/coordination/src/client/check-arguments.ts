@@ -31,6 +31,15 @@ export function checkIfRevision(owner: 'put' | 'delete', options: { readonly ifR
   checkOptions(owner, { ifRevision }, { ifRevision: rule('a revision, or 0', isCounter) });
 }
 
+/** @throws TypeError for an explicit `undefined`, such as a variable that is set only while the lock is held */
+export function checkLock(owner: 'put' | 'delete', options: { readonly lock?: unknown }): void {
+  if (options.lock === undefined && 'lock' in options) {
+    throw new TypeError(
+      `${owner}: lock is undefined, which would write without fencing; pass a held lock, or omit the option`,
+    );
+  }
+}
+
 const KEY_RANGE = { key: true, end: true } as const;
 const COMPARISON: OptionRules<Omit<Comparison, 'scanned'>> = { ...KEY_RANGE, field: true, is: true, operand: true };
 

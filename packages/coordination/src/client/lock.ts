@@ -79,8 +79,11 @@ export interface HeldLock {
 
 /** Options of writes. */
 export interface ChangeOptions extends CallOptions {
-  /** Applies the write only if this lock is still held. Otherwise the call fails with `LEASE_ENDED`. */
-  readonly lock?: HeldLock | undefined;
+  /**
+   * Applies the write only if this lock is still held. Otherwise the call fails with `LEASE_ENDED`. An explicit
+   * `undefined` is rejected with a `TypeError`.
+   */
+  readonly lock?: HeldLock;
 }
 
 /** Returns the prefix of a lock's contender keys. It overlaps neither other locks nor application keys. */

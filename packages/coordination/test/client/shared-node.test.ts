@@ -116,6 +116,18 @@ test('txn rejects the fields that it would ignore, and changes nothing', async (
   assert.equal(await keys.get('a'), null);
 });
 
+test('an undefined lock is rejected, and nothing is written', async (t) => {
+  const { keys } = await (await Cluster.start(t)).leader();
+  const revision = await keys.put('a', 'old');
+  // The cast stands for a program that is compiled without `exactOptionalPropertyTypes`.
+  const lock = undefined as never;
+  const expected = { name: 'TypeError', message: /lock is undefined, which would write without fencing/ };
+  await assert.rejects(keys.put('a', 'new', { lock }), expected);
+  await assert.rejects(keys.put('a', 'new', { lock, ttlMs: 5000 }), expected);
+  await assert.rejects(keys.delete('a', { lock }), expected);
+  assert.equal((await keys.get('a'))?.modRevision, revision);
+});
+
 test('an undefined ifRevision is rejected, with the way to create a key', async (t) => {
   const { keys } = await (await Cluster.start(t)).leader();
   // Safe: as above.
