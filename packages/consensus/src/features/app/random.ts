@@ -15,6 +15,18 @@ export interface DeterministicRandom {
  * Returns a generator that is seeded with the context of a request, for a plain `apply`. A command has the same methods
  * on its context. Call it once per request: each generator starts with the same values.
  *
+ * @example
+ * ```ts
+ * const orders = new MemStateMachine({
+ *   initialState: () => new Map<string, string>(),
+ *   apply(items, item: string, context) {
+ *     const id = seededRandom(context).uuid();
+ *     items.set(id, item);
+ *     return id;
+ *   },
+ * });
+ * ```
+ *
  * @param context - The third argument of `apply`.
  */
 export function seededRandom({ logId, timeMs, version, nonce }: ApplyContext): DeterministicRandom {

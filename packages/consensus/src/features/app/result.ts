@@ -1,7 +1,9 @@
 /** The result of a command: as `run` returns it, as the state machine responds, and as the caller receives it. */
 
 import { ApplyFailedError, IndeterminateError, InvalidRequestError, type ThrownError } from '../../base/errors.ts';
+import { isError } from '../../base/realm.ts';
 import type { LogId } from '../../core/ids.ts';
+import type { NoErrorCheck } from './plain-data-checks.ts';
 
 /** A business error: plain data with a `code`, and any other fields. */
 export interface BusinessError {
@@ -20,10 +22,25 @@ export interface Rejection<Reason extends BusinessError = BusinessError> {
  * Creates the value that a command returns to reject its input. The caller receives `{ ok: false, error }`, and the
  * command's timers and effects are discarded. An in-memory state has no rollback, so reject before changing it.
  *
- * @param error - Plain data with a `code`.
+ * @example
+ * ```ts
+ * const { command } = appBuilder(() => ({ stock: 10 }));
+ * const buy = command({
+ *   run(shop, count: number) {
+ *     if (count > shop.stock) return reject({ code: 'SOLD_OUT', status: 409, left: shop.stock });
+ *     shop.stock -= count;
+ *     return shop.stock;
+ *   },
+ * });
+ * ```
+ *
+ * @param error - Plain data with a `code`. An `Error` cannot be sent to the caller, so the compiler and the test kit
+ * refuse it.
  * @returns The rejection, which must be returned and not thrown.
  */
-export function reject<const Reason extends BusinessError>(error: Reason): Rejection<Reason> {
+export function reject<const Reason extends BusinessError>(
+  error: Reason & NoInfer<NoErrorCheck<Reason>>,
+): Rejection<Reason> {
   if (typeof Object(error).code !== 'string') {
     throw new TypeError("reject takes an object with a string 'code'");
   }
@@ -105,6 +122,12 @@ export function responseOf(returned: unknown): AppResponse {
 
 export function isRejected(response: unknown): boolean {
   return typeof response === 'object' && response !== null && 'error' in response;
+}
+
+/** True if the response is a rejection whose reason is an `Error`, or has one as a field. The codec refuses both. */
+export function isRejectedWithError(response: unknown): boolean {
+  const { error } = Object(response);
+  return [error, ...Object.values(Object(error))].some((value) => isError(value));
 }
 
 /** @throws the error of the first call with the same idempotency key, if its outcome was not a result */

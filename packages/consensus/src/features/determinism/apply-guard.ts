@@ -30,6 +30,7 @@ interface Subject<Response> {
   /** If false, the state is a transaction, which rolls back and accepts only plain data. */
   readonly isInMemory: boolean;
   readonly isRejected?: (response: Response) => boolean;
+  readonly isRejectedWithError?: (response: Response) => boolean;
   /** Returns a function that ends the watch, and returns the call of `reject` whose result was dropped, if any. */
   readonly watchRejections?: () => () => Error | undefined;
 }
@@ -52,6 +53,11 @@ export class ApplyGuard {
 
   constructor(options: ApplyGuardOptions) {
     this.#options = options;
+  }
+
+  /** True if the guarded state is in memory, and must be plain data. */
+  get guardsPlainData(): boolean {
+    return this.#guardsPlainData;
   }
 
   wrap<State, Request, Context extends ApplyContext, Response>(
@@ -116,6 +122,10 @@ export class ApplyGuard {
     if (dropped !== undefined) {
       const what = `called ${dropped.message}${atPlaceOf(dropped)}, but did not return the result: add 'return'`;
       this.#fail('dropped rejection', violation(at, what));
+    }
+    if (subject.isRejectedWithError?.(response) === true) {
+      const what = 'passed an Error to reject, which takes plain data: use reject({ code, message: error.message })';
+      this.#fail('Error in a rejection', violation(at, what));
     }
     for (const found of isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX, this.#options.mode === 'strict') : []) {
       if (this.#reportedObjects.has(found.object)) {

@@ -1,0 +1,51 @@
+/** The compile-time checks that an application's state and rejections are plain data. */
+
+/**
+ * Accepts any value if `State` is plain data. Otherwise it is a text that no argument matches, and that appears in the
+ * compiler's message. A class without methods looks like a plain object to the compiler; the test kit refuses it.
+ */
+export type PlainStateCheck<State> =
+  | UnknownUnlessNever<[State] extends [WithoutFunctions<State>] ? true : never>
+  | 'the state must be plain data, without class instances or functions';
+
+/** Like `PlainStateCheck`, but accepts any value unless `Reason` may be an `Error`. */
+export type NoErrorCheck<Reason> =
+  | UnknownUnlessNever<true extends IsError<Reason> ? never : true>
+  | 'reject takes plain data, not an Error';
+
+/** Plain data may have a `name` and a `message` too, so an `Error` is recognized by also having an optional `stack`. */
+type IsError<T> = T extends { readonly stack: unknown }
+  ? false
+  : string extends keyof T
+    ? false
+    : keyof Error extends keyof T
+      ? true
+      : false;
+
+/**
+ * A conditional type that distributes over `never` is `never`. If `T` depends on a type parameter, the compiler accepts
+ * what both branches accept. The branches are equal so that a generic state, such as `Map<string, Value>`, compiles.
+ */
+type UnknownUnlessNever<T> = T extends true ? unknown : unknown;
+
+/** `T` with `never` in place of each function. The compiler expands it lazily, so `T` may be recursive. */
+type WithoutFunctions<T> = unknown extends T
+  ? T
+  : T extends Leaf
+    ? T
+    : T extends (...given: never) => unknown
+      ? never
+      : T extends ReadonlyMap<infer Key, infer Value>
+        ? ReadonlyMap<WithoutFunctions<Key>, WithoutFunctions<Value>>
+        : T extends ReadonlySet<infer Item>
+          ? ReadonlySet<WithoutFunctions<Item>>
+          : T extends readonly (infer Item)[]
+            ? readonly WithoutFunctions<Item>[]
+            : MembersWithoutFunctions<T>;
+
+/** Members with symbol keys are not checked, because types such as `Iterable` use them to describe plain data. */
+type MembersWithoutFunctions<T> = {
+  readonly [Name in keyof T]: Name extends symbol ? T[Name] : WithoutFunctions<T[Name]>;
+};
+
+type Leaf = string | number | bigint | boolean | null | undefined | Date | ArrayBufferLike | ArrayBufferView;
