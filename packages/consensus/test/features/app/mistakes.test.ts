@@ -2,15 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { startNode } from 'zlayer-consensus';
-import { appBuilder, httpStatus } from 'zlayer-consensus/app';
+import { ConsensusNodeBuilder, startNode } from 'zlayer-consensus';
+import { appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { MemStateMachine } from 'zlayer-consensus/storage/memory';
+import { HttpNetwork } from 'zlayer-consensus/network/http';
+import { MemLogStore, MemStateMachine } from 'zlayer-consensus/storage/memory';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
 import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { SILENT } from '../../support/cluster.ts';
-import { failureOf } from './support.ts';
+import { failureOf, startReleases } from './support.ts';
 
 const { command, effect, define } = appBuilder((): string[] => []);
 
@@ -123,4 +124,77 @@ test('a single node names its directory for a changed initial state, and migrate
   const node = await startNode({ ...options, initialState, versions, migrations, logger });
   const audit = await node.read((state) => state.audit, { consistency: 'stale' }).finally(() => node.shutdown());
   assert.deepEqual([audit, errors], [[], []]);
+});
+
+test('an explicit undefined is refused as the directory', async () => {
+  const options = { ...(await alone()), app, directory: undefined as never };
+  await assert.rejects(startNode(options), { name: 'TypeError', message: /startNode: directory is undefined/ });
+});
+
+test('the initial state is a copy that keeps frozen and shared objects', async () => {
+  const items: string[] = [];
+  const empty = { items, sameItems: items, limits: Object.freeze({ max: 1 }) };
+  const machine = new MemStateMachine({ initialState: () => ({ ...empty }), apply: () => null });
+  await machine.open();
+  assert.deepEqual(machine.state, empty);
+  assert.notEqual(machine.state.items, items);
+  assert.equal(machine.state.sameItems, machine.state.items);
+  assert.ok(Object.isFrozen(machine.state.limits));
+});
+
+test('an effect that returns a rejection is retried, and becomes a dead letter', async (t) => {
+  const record = command({ run: (log, _outcome: unknown) => log.push('succeeded') });
+  for (const onResult of [undefined, record]) {
+    const run = t.mock.fn(async () => reject({ code: 'DECLINED' }));
+    const charge = effect({ run, onResult, maxAttempts: 3 });
+    const pay = command({ run: (_log, _input, { emit }) => emit(charge, undefined) });
+    const cluster = await startTestCluster({ app: define({ commands: { pay, record }, effects: { charge } }) });
+    await cluster.run(cluster.node(1).commands.pay());
+    await cluster.advance(5000);
+    const [letter] = await cluster.run(cluster.node(1).deadLetters.list());
+    assert.equal(letter?.error, "the effect returned reject({ code: 'DECLINED' })");
+    assert.deepEqual([run.mock.callCount(), await cluster.agreedState()], [3, []]);
+  }
+});
+
+test('a migration that returns a new state is replayed if its version is already active', async () => {
+  const { command: commandOf, define: defineOf } = appBuilder(() => ({ cents: 1 }));
+  const release = (resultOf: (state: object) => unknown) =>
+    defineOf({
+      commands: { pay: commandOf({ run: (state) => ++state.cents }) },
+      versions: { min: 1, max: 2 },
+      migrations: { 2: (state) => resultOf(Object.assign(state, { cents: 100 })) as undefined },
+    });
+  const { cluster, deploy } = await startReleases(release(() => undefined));
+  await deploy(
+    1,
+    release((state) => ({ ...state, cents: 0 })),
+  );
+  await cluster.run(cluster.node(1).commands.pay());
+  assert.deepEqual(await cluster.agreedState(), { cents: 101 });
+});
+
+test('a node of the builder warns by default that a release can change the results of an unchecked state', async (t) => {
+  const warned = Promise.withResolvers<void>();
+  let log = '';
+  t.mock.method(process.stderr, 'write', (text: string) => {
+    log += text;
+    if (text.includes('cannot compute the checksum')) {
+      warned.resolve();
+    }
+    return true;
+  });
+  const machine = new MemStateMachine({ initialState: () => ({ pattern: /a/ }), apply: addToHistory });
+  const node = await new ConsensusNodeBuilder(1, (await alone()).address).buildWith(
+    new MemLogStore(),
+    machine,
+    new HttpNetwork(),
+  );
+  t.after(() => node.shutdown());
+  await node.bootstrap();
+  await failureOf(node.propose(null));
+  await warned.promise;
+  assert.match(log, /ERROR CHECKSUMS_FAIL: .*a new release can change past results/);
+  assert.match(log, /WARN apply threw/);
+  assert.doesNotMatch(log, / INFO /);
 });
