@@ -23,6 +23,12 @@ export class AppliedRequests {
   /** By log index, which is also the order in which they were first applied. */
   readonly #applied = new Map<number, Applied>();
   readonly #results = new Map<number, { readonly by: string; readonly result: unknown }>();
+  readonly #onMistake: (error: unknown) => void;
+
+  /** @param onMistake The state machines receive it as `Commands.reportMistake`. */
+  constructor(onMistake: (error: unknown) => void) {
+    this.#onMistake = onMistake;
+  }
 
   /** Records the requests of a state machine, and compares its results. `by` names it in messages. */
   observe(machine: AnyStateMachine, by: string): void {
@@ -99,6 +105,7 @@ export class AppliedRequests {
         }
       },
       changedRecords: () => commands.changedRecords(),
+      reportMistake: this.#onMistake,
       reportDifference: (description) => {
         this.difference ??= `${by} differs at entry ${commands.applied.lastApplied.index}: ${description}`;
         commands.reportDifference(description);

@@ -1,0 +1,95 @@
+/**
+ * Detects changes to an in-memory state that are made outside `apply`.
+ *
+ * Comparing the nodes does not find them. If a command stores a constant of the program and then changes it, all nodes of
+ * a test cluster share that object and agree, whereas on a host of groups one group would see the data of another. Each
+ * node therefore compares its state with the one that its own last request has left.
+ */
+
+import type { Commands, StateMachine } from 'zlayer-consensus/ports';
+import { copyOfData, ValueHasher } from 'zlayer-consensus/toolkit';
+import { differenceOf } from '../difference.ts';
+
+/** A state with up to this many values is also copied, so that the error can show what has changed. */
+const COPIED_VALUES_MAX = 1000;
+
+interface Recorded {
+  readonly hash: number | null;
+  /** `undefined` for a large state. */
+  readonly copy: unknown;
+}
+
+export class StateWatch {
+  readonly #machine: StateMachine<unknown, unknown>;
+  readonly #onChange: (error: TypeError) => void;
+  /** `null` while the state is allowed to change, and if it cannot be hashed. */
+  #expected: Recorded | null = null;
+
+  /** Replaces methods of `machine`, which must be a `MemStateMachine` or forward to one. */
+  constructor(machine: StateMachine<unknown, unknown>, onChange: (error: TypeError) => void) {
+    this.#machine = machine;
+    this.#onChange = onChange;
+    const apply = machine.apply.bind(machine);
+    const restore = machine.restore.bind(machine);
+    machine.apply = (commands) => apply(this.#watched(commands));
+    machine.restore = async (...snapshot) => {
+      this.#expected = null;
+      await restore(...snapshot);
+      this.#expected = this.#record();
+    };
+  }
+
+  /** Calls `onChange` if the state has changed since the last request, migration or restore. */
+  check(): void {
+    const expected = this.#expected;
+    const actual = expected && this.#record();
+    if (actual?.hash === expected?.hash) {
+      return;
+    }
+    this.#expected = actual;
+    const difference = actual?.copy && expected?.copy ? differenceOf(actual.copy, expected.copy) : null;
+    const message =
+      'the state changed between two requests. Either it shares an object with the program, such as a constant or a ' +
+      'cache (store a structuredClone of it), or code has changed it later, such as an async helper of a command';
+    this.#onChange(new TypeError(difference === null ? message : `${message}. ${difference}`));
+  }
+
+  /**
+   * A `MemStateMachine` takes commands in one synchronous loop, until `next` returns `null`. No other code can run between
+   * them, so the state is checked only before the first, and recorded after the last.
+   */
+  #watched(commands: Commands<unknown, unknown>): Commands<unknown, unknown> {
+    return {
+      get applied() {
+        return commands.applied;
+      },
+      next: () => {
+        const command = commands.next();
+        if (command === null) {
+          this.#expected ??= this.#record();
+        } else {
+          this.check();
+          this.#expected = null;
+        }
+        return command;
+      },
+      respond: (response) => commands.respond(response),
+      changedRecords: () => commands.changedRecords(),
+      reportDifference: (description) => commands.reportDifference(description),
+    };
+  }
+
+  #record(): Recorded | null {
+    const state = this.#machine.read?.((all) => all);
+    try {
+      const hasher = new ValueHasher(state);
+      const hash = hasher.run(COPIED_VALUES_MAX);
+      return hash === null
+        ? { hash: hasher.run(Number.POSITIVE_INFINITY), copy: undefined }
+        : { hash, copy: copyOfData(state) };
+    } catch {
+      // Only plain data can be hashed. `ApplyGuard` and `agreedState` report anything else, with its path.
+      return null;
+    }
+  }
+}
