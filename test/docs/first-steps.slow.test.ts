@@ -1,4 +1,4 @@
-/** Runs programs of the README and of docs/guide/frameworks.md from the sources, as a new user would change them. */
+/** Runs programs of the README and of the guide from the sources, as a new user would change them. */
 import assert from 'node:assert/strict';
 import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,6 +24,28 @@ test("the crate's Quick Start writes and exits", async (t) => {
   const project = createProject(t);
   project.write('crate.mts', crateQuickStart);
   assert.match(await project.run(`node ${FROM_SOURCE} crate.mts`), /^1$/m);
+});
+
+test("the crate's API adds voters, removes the leader, answers status, and keeps a write after kill -9", async (t) => {
+  const project = createProject(t);
+  const page = readRepositoryFile('docs/guide/coming-from-rust.md').replaceAll(
+    '127.0.0.1:900',
+    await freeAddressPrefix(),
+  );
+  const blocks = findCodeBlocks(page);
+  project.write('member.mts', blocks.find(({ code }) => code.includes('removeMember'))?.code ?? '');
+  const steps = blocks.flatMap(({ language, code }) => (language === 'sh' ? code : [])).join('');
+  const cli = `node ${join(ROOT, 'packages/cli/src/main.ts')}`;
+  project.write('steps.sh', `${steps.replace('npx --no zlayer-consensus', cli)}wait\n`);
+  const shell = project.start('bash -e steps.sh', { NODE_OPTIONS: FROM_SOURCE });
+  await shell.printed(/^hello$.*^hello$/ms);
+  assert.match(shell.output, /node [23] is the leader/);
+  const members = [...shell.output.matchAll(/^ +(\d) +voter/gm)];
+  assert.deepEqual(
+    members.map(([, id]) => id),
+    ['2', '3'],
+    shell.output,
+  );
 });
 
 test('the quick start grows from one node to three with the options that the log names', async (t) => {
