@@ -60,6 +60,8 @@ test('the JavaScript fragments in the documents compile', () => {
     .filter(({ language, path }) => language === 'js' && !EXECUTED.test(path))
     // `runbooks.slow.test.ts` runs this program. Its commands have no types.
     .filter(({ code }) => !code.startsWith('// repair.mjs'))
+    // `common-mistakes.slow.test.ts` runs these pairs. Some of the wrong lines do not compile.
+    .filter(({ code }) => !code.includes('; // wrong\n'))
     .map(({ path, line, code }) => [`${ROOT}${path.replaceAll('/', '-')}-line-${line}.ts`, code] as const);
   assert.ok(fragments.length > 0);
   const files = new Map([[`${ROOT}context.ts`, CONTEXT], ...fragments]);

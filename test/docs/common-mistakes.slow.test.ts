@@ -1,0 +1,200 @@
+/** Runs both lines of each pair in "Common mistakes" of docs/guide/applications.md. */
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { compileFunction } from 'node:vm';
+import { startNode } from 'zlayer-consensus';
+import { appBuilder, type NodeApp, reject } from 'zlayer-consensus/app';
+import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
+import { startTestCluster } from 'zlayer-consensus-testing';
+import { openFixture } from '../../packages/lmdb/test/state/transaction-fixture.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
+
+interface Shop {
+  stock: number;
+  plan: object;
+  orders: string[];
+  left?: number;
+  problem?: string;
+}
+
+class OrderList {
+  readonly orders: string[];
+
+  constructor(orders: string[]) {
+    this.orders = orders;
+  }
+}
+
+const FREE_PLAN = { name: 'free' };
+const builder = appBuilder((): Shop => ({ stock: 5, plan: FREE_PLAN, orders: [] }));
+const { command, query, define } = builder;
+const sell = command({ run: (shop): unknown => --shop.stock });
+const list = query({ run: () => new OrderList([]) });
+const appOf = (run = sell) => define({ commands: { sell: run } });
+
+/** Evaluates a line of the page with these further variables, and returns its value. */
+type Line = <Value = typeof sell>(variables?: object) => Value;
+
+async function nodeOptions<Api>(app: NodeApp<Shop, Api>) {
+  const peers = await freeAddresses(1);
+  // As with NODE_ENV=production.
+  const unguarded = { instantiate: () => app.instantiate({ guardsQueries: false }) };
+  return { id: 1, address: peers.join(), peers, logger: SILENT_LOGGER, app: unguarded };
+}
+
+async function start<Api>(t: TestContext, app: NodeApp<Shop, Api>) {
+  const node = await startNode(await nodeOptions(app));
+  t.after(() => node.shutdown());
+  return node;
+}
+
+/** Runs a command once on a new real node. */
+async function call(t: TestContext, run: typeof sell) {
+  const node = await start(t, appOf(run));
+  return { ...(await node.commands.sell()), stock: await node.read(({ stock }) => stock) };
+}
+
+/** Runs `begin` in the test kit, and lets five seconds pass. */
+async function later(begin: typeof sell.run, definition: object): Promise<Shop> {
+  const cluster = await startTestCluster({
+    app: define({ ...definition, commands: { begin: command({ run: begin }) } }),
+  });
+  await cluster.run(cluster.node(1).commands.begin());
+  await cluster.advance(5000);
+  return await cluster.agreedState();
+}
+
+interface Pair {
+  readonly title: string;
+  /** What `observe` returns for the wrong line, and for the right one. */
+  readonly outcomes: readonly [wrong: unknown, right: unknown];
+  observe(line: Line, t: TestContext): Promise<unknown>;
+}
+
+/** In the order of the page. */
+const PAIRS: readonly Pair[] = [
+  { title: 'a returned state is ignored', outcomes: [5, 0], observe: async (line, t) => (await call(t, line())).stock },
+  {
+    title: 'the result of a migration is ignored',
+    outcomes: [undefined, 5],
+    async observe(line, t) {
+      const node = await start(t, line<ReturnType<typeof appOf>>({ commands: {}, versions: { min: 1, max: 2 } }));
+      assert.equal(node.requestVersion(), 2);
+      return await node.read(({ left }) => left);
+    },
+  },
+  {
+    title: 'an async check always passes',
+    outcomes: [4, 5],
+    observe: async (line, t) => (await call(t, line({ isOpen: () => false, isOpenAsync: async () => false }))).stock,
+  },
+  {
+    title: 'two states share a stored constant',
+    outcomes: [2, 1],
+    async observe(line, t) {
+      const add = line({ EMPTY_CART: { items: [] } });
+      await call(t, add);
+      return (await call(t, add)).value;
+    },
+  },
+  {
+    title: 'the state holds a copy of a constant',
+    outcomes: [false, true],
+    observe: async (line, t) => (await call(t, line({ FREE_PLAN }))).value,
+  },
+  { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
+  {
+    title: 'options in place of the input lose the key',
+    outcomes: [3, 4],
+    async observe(line, t) {
+      const node = await start(t, appOf());
+      await Promise.all([line({ node }), line({ node })]);
+      return await node.read(({ stock }) => stock);
+    },
+  },
+  {
+    title: 'a class instance in a result exposes the state',
+    outcomes: [1, 0],
+    async observe(line, t) {
+      const node = await start(t, define({ commands: {}, queries: { list: line<typeof list>({ OrderList }) } }));
+      (await node.queries.list()).orders.push('local');
+      return await node.read(({ orders }) => orders.length);
+    },
+  },
+  {
+    title: 'a time in seconds fires at once',
+    outcomes: [4, 5],
+    async observe(line) {
+      const begin: typeof sell.run = (_shop, _input, context) =>
+        line({ context, sell, unixSeconds: Math.round(context.timeMs / 1000) + 3600 });
+      return (await later(begin, { internalCommands: { sell } })).stock;
+    },
+  },
+  {
+    title: 'the rejection of a timer leaves no trace',
+    outcomes: [undefined, 'UNPAID'],
+    async observe(line) {
+      const due = line();
+      const begin: typeof sell.run = (_shop, _input, { schedule }) => schedule('due', due, undefined, { afterMs: 1 });
+      return (await later(begin, { internalCommands: { due } })).problem;
+    },
+  },
+  {
+    title: 'an effect with the status 500 is not retried',
+    outcomes: [false, true],
+    async observe(line, t) {
+      const fetch = t.mock.fn(async () => new Response(null, { status: 500 }));
+      const hook = line<never>({ fetch });
+      await later((_shop, _input, { emit }) => emit(hook, 'url'), { effects: { hook } });
+      return fetch.mock.callCount() > 1;
+    },
+  },
+  {
+    title: 'a value from LMDB is a copy',
+    outcomes: [{ sold: 0 }, { sold: 1 }],
+    async observe(line, t) {
+      return await (await openFixture(t)).apply((rows) => {
+        const table = rows.table('items');
+        table.put('pen', { sold: 0 });
+        line({ table });
+        return table.get('pen');
+      });
+    },
+  },
+  {
+    title: 'an undefined tls serves plain HTTP',
+    outcomes: [200, 'TLS is not configured'],
+    async observe(line, t) {
+      const options = await nodeOptions(appOf());
+      try {
+        const node = await line<ReturnType<typeof startNode>>({ startNode, options, settings: {} });
+        t.after(() => node.shutdown());
+        return (await fetch(`http://${node.address}/livez`)).status;
+      } catch (error) {
+        return Object(error).message;
+      }
+    },
+  },
+];
+
+const sections = findSections(readRepositoryFile('docs/guide/applications.md'), 2);
+const blocks = findCodeBlocks(sections.find(({ heading }) => heading === 'Common mistakes')?.text ?? '');
+
+function lineOf(code: string): Line {
+  return (variables) => {
+    const scope = { ...builder, assert, reject, ...variables };
+    return compileFunction(`return ${code}`, Object.keys(scope))(...Object.values(scope));
+  };
+}
+
+test('every pair of the page has a test', () => {
+  assert.equal(blocks.length, PAIRS.length);
+});
+
+for (const [position, { title, outcomes, observe }] of PAIRS.entries()) {
+  test(title, async (t) => {
+    const [, wrong = '', right = ''] = /^(.+) \/\/ wrong\n(.+) \/\/ right\n$/.exec(blocks[position]?.code ?? '') ?? [];
+    assert.deepEqual([await observe(lineOf(wrong), t), await observe(lineOf(right), t)], outcomes);
+  });
+}
