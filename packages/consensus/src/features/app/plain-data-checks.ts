@@ -41,11 +41,18 @@ type WithoutFunctions<T> = unknown extends T
           ? ReadonlySet<WithoutFunctions<Item>>
           : T extends readonly (infer Item)[]
             ? readonly WithoutFunctions<Item>[]
-            : MembersWithoutFunctions<T>;
+            : MembersWithoutFunctions<T> | IfDescribesPrimitive<T>;
 
 /** Members with symbol keys are not checked, because types such as `Iterable` use them to describe plain data. */
 type MembersWithoutFunctions<T> = {
   readonly [Name in keyof T]: Name extends symbol ? T[Name] : WithoutFunctions<T[Name]>;
 };
+
+/** The types `Object`, `String` and `Number` have methods, but programs use them for plain data. */
+type IfDescribesPrimitive<T> = [Extract<string | number | bigint | boolean, T>] extends [never]
+  ? never
+  : 'valueOf' extends keyof T
+    ? T
+    : never;
 
 type Leaf = string | number | bigint | boolean | null | undefined | Date | ArrayBufferLike | ArrayBufferView;

@@ -1,5 +1,6 @@
 /** The mistakes that the compiler refuses, with their messages, and the correct programs that it must accept. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { appBuilder, type BusinessError, reject } from 'zlayer-consensus/app';
 import { problemsOf } from '../../../../../test/docs/compile.ts';
@@ -23,6 +24,7 @@ const MISTAKES: readonly (readonly [code: string, message: RegExp])[] = [
   ['appBuilder(() => new Map<Money, number>())', NOT_PLAIN],
   ['appBuilder((): Record<string, [string, Money]> => ({}))', NOT_PLAIN],
   ['appBuilder<Tree>(() => ({ children: [] }))', NOT_PLAIN],
+  ['appBuilder((): { total?: Money } => ({}))', NOT_PLAIN],
   ['appBuilder(() => ({ pattern: /a/ }))', NOT_PLAIN],
   ['appBuilder(() => ({ format: () => 1 }))', NOT_PLAIN],
   ['reject(new Taken())', /reject takes plain data, not an Error/],
@@ -35,6 +37,8 @@ for (const exactOptionalPropertyTypes of [true, false]) {
   test(`the compiler explains each mistake, with exactOptionalPropertyTypes: ${exactOptionalPropertyTypes}`, () => {
     const source = PRELUDE + MISTAKES.map(([code]) => `${code};\n`).join('');
     const files = new Map([[`${import.meta.dirname}/wrong.ts`, source]]);
+    // The correct programs below must add no problem with this version of the compiler either.
+    files.set(import.meta.filename, readFileSync(import.meta.filename, 'utf8'));
     const problems = problemsOf(files, { exactOptionalPropertyTypes })
       .join('\n')
       .split(/\n(?=\S)/);
@@ -54,6 +58,7 @@ interface Stored {
   binary: [Buffer, Uint8Array, Float64Array, BigInt64Array, DataView, ArrayBuffer, ArrayBufferLike];
   containers: [ReadonlyMap<{ id: number }, Date>, ReadonlySet<Readonly<Date>>, Record<string, readonly number[]>];
   vague: [unknown, object, never[], Iterable<string>, ArrayLike<number>, ReturnType<typeof JSON.parse>];
+  wrappers: [typeof Object.prototype, typeof String.prototype, typeof Number.prototype];
   recursive: [Json, Trie, Expression, Stored?];
   parent?: Stored | null;
 }
