@@ -21,7 +21,10 @@ export function bytesOf(name: 'key' | 'value', given: string | Uint8Array): Buff
   );
 }
 
-/** @throws TypeError also for an explicit `undefined`, which `item?.modRevision` yields for a missing key */
+/**
+ * @throws TypeError if `ifRevision` is invalid. That includes an explicit `undefined`, which `item?.modRevision` yields
+ *   for a missing key.
+ */
 export function checkIfRevision(owner: 'put' | 'delete', options: { readonly ifRevision?: number }): void {
   const { ifRevision } = options;
   if (ifRevision === undefined && 'ifRevision' in options) {
@@ -72,8 +75,8 @@ const FIELDS: {
 };
 
 /**
- * Rejects the fields that the store would ignore, such as the options of `put`. The store itself must accept them,
- * because entries in existing logs may have them.
+ * Rejects unknown fields in an operation of `txn`, such as options that only the method `Keys.put` takes. The store
+ * would ignore them. The store itself must accept them, because entries in existing logs may have them.
  * @param operation Must have passed `checkRequest`.
  * @throws TypeError
  */

@@ -39,8 +39,9 @@ export interface HeldLockOptions extends LockOptions {
 /** Options of `Election.campaign`, shared by locks. */
 export interface CampaignOptions extends HeldLockOptions {
   /**
-   * The longest wait for other holders, in milliseconds; 0 does not wait, and never enters the queue. The call then fails with `LOCK_HELD`. Unlike
-   * `signal`, it has no effect once the lock is held. Requests to the cluster have their usual timeouts. Default: no limit.
+   * The longest wait for the lock, in milliseconds, after which the call fails with `LOCK_HELD`. With 0, the call fails
+   * at once unless the lock is free, and never enters the queue. Unlike `signal`, it has no effect once the lock is
+   * held. Requests to the cluster have their usual timeouts. Default: no limit.
    */
   readonly waitMs?: number;
 }
@@ -48,13 +49,13 @@ export interface CampaignOptions extends HeldLockOptions {
 /** Options of `Keys.lock`. */
 export interface AcquireOptions extends CampaignOptions {
   /**
-   * The number of callers that may hold the lock at a time, which makes it a semaphore. A holder never shares the lock with
-   * more holders than its own value allows. Default 1.
+   * The number of callers that may hold the lock at a time, which makes it a semaphore. If callers pass different
+   * values, the lowest among the holders applies. Default 1.
    */
   readonly permits?: number;
 }
 
-/** The store checks the TTL. */
+/** The rules for `LockOptions`. `ttlMs` is validated later, when the lease is granted. */
 export const LOCK_OPTIONS: OptionRules<LockOptions> = { signal: SIGNAL, ttlMs: true };
 export const HELD_LOCK_OPTIONS: OptionRules<HeldLockOptions> = { ...LOCK_OPTIONS, value: true };
 export const CAMPAIGN_OPTIONS: OptionRules<CampaignOptions> = { ...HELD_LOCK_OPTIONS, waitMs: DURATION };
@@ -148,7 +149,7 @@ export async function acquireLock(deps: LockDeps, name: string, given: AcquireOp
   }
 }
 
-/** Reads the contenders that may be holders. */
+/** Returns the request that reads the oldest `permits` contenders, which are the only possible holders. */
 function oldestOf(prefix: string, permits: number): RangeRequest {
   return { type: 'range', ...prefixRange(prefix), sortBy: 'createRevision', limit: permits, isKeysOnly: true };
 }
@@ -162,12 +163,13 @@ function hasRoom(oldest: RangeResponse, prefix: string, key: string): boolean {
   return new Map(holdersOf(prefix, [...contendersIn(oldest), [key, 0] as const])).has(key);
 }
 
-/** The time in which a caller that does not wait must enter the queue or be refused, like that of any other write. */
+/** The timeout for the writes with which a caller with `waitMs: 0` tries to take the lock. */
 const ENTER_TIMEOUT_MS = 10_000;
 
 /**
  * Creates the contender's key only if that makes it a holder, so that a refused caller never blocks another one. The
- * write succeeds unless another contender has entered since `oldest` was read. Resolves with the token, or with `null`.
+ * write succeeds unless another contender has entered since `oldest` was read. Resolves with the token, or with `null`
+ * if the lock is taken.
  */
 async function enterIfFree(
   { access, clock, timers }: LockDeps,
@@ -268,8 +270,9 @@ export async function abortOnDeletion(
       await nextChange(access, { key, only: 'delete', fromRevision: seen.revision + 1 }, { signal });
     }
   };
-  // Through these retries, a client with too many watches polls the key. A rejected credential may be replaced; if it
-  // is not, the renewals fail as well and the lease expires.
+  // Retry after transient errors. A client that is at its limit of watches gets `BUSY` each time, and so polls the key
+  // instead. Also retry after a rejected credential, which may be replaced. If it is not, the renewals fail as well and
+  // the lease expires.
   const policy = fixedPause(timers, RESTART_MS, transientOr('UNAUTHENTICATED'));
   try {
     await retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, watch);

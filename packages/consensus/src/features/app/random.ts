@@ -30,7 +30,7 @@ export interface DeterministicRandom {
  * @param context - The third argument of `apply`.
  */
 export function seededRandom({ logId, timeMs, version, nonce }: ApplyContext): DeterministicRandom {
-  // The migrations of several versions may run at the same position.
+  // The seed includes the version, because the migrations of several versions may run at the same position.
   const seed = `${logId.term}:${logId.index}:${timeMs}:${version}:${nonce}`;
   let count = 0;
   const next = (): Buffer => {

@@ -48,12 +48,16 @@ export function reject<const Reason extends BusinessError>(
   return unused === null ? rejection : watched(rejection, unused);
 }
 
-/** While rejections are watched: an error with the place of each that nothing has examined yet. */
+/**
+ * One error for each rejection that has been created but not yet read. Its stack shows the call of `reject`. `null`
+ * unless `watchRejections` is active.
+ */
 let unused: Set<Error> | null = null;
 
 /**
- * Watches the calls of `reject` during a synchronous command, until the returned function is called. That returns an error
- * for the first rejection that was neither returned nor examined, as a command that calls another one may do.
+ * Detects a command that calls `reject` but forgets to return the result. The returned function ends the watch, and
+ * returns an error for the first rejection that was neither returned nor read. Reading counts as use, because a command
+ * may call another command and handle its rejection.
  */
 export function watchRejections(): () => Error | undefined {
   const own = new Set<Error>();
@@ -94,7 +98,10 @@ export type CommandResult<Returned> =
       : { readonly ok: true; readonly value: Exclude<Returned, Rejection> })
   | (Returned extends Rejection<infer Reason> ? { readonly ok: false; readonly error: Reason } : never);
 
-/** A primitive value is its own response, because the node passes those to callers without encoding them. */
+/**
+ * The state machine's response to a command. A primitive result is not wrapped in an object, because the node can pass
+ * primitives to callers without encoding them.
+ */
 export type AppResponse =
   | string
   | number
@@ -106,7 +113,7 @@ export type AppResponse =
   | { readonly error: BusinessError }
   | RepeatedFailure;
 
-/** The response to a repeated idempotency key if it is not a result. */
+/** The response to a call with a known idempotency key when no stored result can be returned. */
 type RepeatedFailure =
   | { readonly failure: 'key-reused' }
   | { readonly failure: 'not-retained'; readonly logId: LogId }
@@ -130,7 +137,11 @@ export function isRejectedWithError(response: unknown): boolean {
   return [error, ...Object.values(Object(error))].some((value) => isError(value));
 }
 
-/** @throws the error of the first call with the same idempotency key, if its outcome was not a result */
+/**
+ * Converts the state machine's response to the result that the caller receives.
+ * @throws an error if the call repeats an idempotency key, and the first call threw, had another input, or had a result
+ *   that was not retained
+ */
 export function resultOf(given: unknown, command: string): CommandResult<unknown> | CommandResult<Rejection> {
   // Safe: the state machine of an application responds with nothing else.
   const response = given as AppResponse;

@@ -19,7 +19,10 @@ import { containerTypeOf, nameOfClass } from '../../codec/value/value-format.ts'
 
 /** The checks of a guard. */
 export interface ApplyGuardOptions {
-  /** `report` checks as many requests as its time budget allows, and `off` none. */
+  /**
+   * `strict` checks every request, and fails it on a violation. `report` only reports, and checks as many requests as
+   * its time budget allows. `off` checks nothing.
+   */
   readonly mode: 'strict' | 'report' | 'off';
   readonly clock: Pick<Clock, 'nowMs'>;
   /** Receives each violation; in mode `report` only the first of its kind. */
@@ -27,11 +30,17 @@ export interface ApplyGuardOptions {
 }
 
 interface Subject<Response> {
-  /** If false, the state is a transaction, which rolls back and accepts only plain data. */
+  /**
+   * True if the state consists of in-memory objects. If false, the state is a transaction, which rolls back and accepts
+   * only plain data.
+   */
   readonly isInMemory: boolean;
   readonly isRejected?: (response: Response) => boolean;
   readonly isRejectedWithError?: (response: Response) => boolean;
-  /** Returns a function that ends the watch, and returns the call of `reject` whose result was dropped, if any. */
+  /**
+   * Starts to watch the calls of `reject`. The returned function ends the watch, and returns an error for a call whose
+   * result was dropped, if there was one.
+   */
   readonly watchRejections?: () => () => Error | undefined;
 }
 
@@ -39,7 +48,7 @@ interface Subject<Response> {
 const TIME_SHARE = 0.02;
 const BURST_MS = 50;
 
-/** After a request, only this many values are checked. A snapshot and `agreedState` check all. */
+/** The maximum number of state values that are checked after a request. `checkState` and snapshots check all values. */
 const INSPECTED_VALUES_MAX = 20_000;
 
 export class ApplyGuard {
@@ -48,7 +57,7 @@ export class ApplyGuard {
   readonly #reportedObjects = new WeakSet<object>();
   /** True once `wrap` was called for a state that must be plain data. */
   #guardsPlainData = false;
-  /** The time at which the budget is full again. */
+  /** The time at which the time budget of mode `report` is full again. */
   #refilledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ApplyGuardOptions) {
@@ -98,7 +107,7 @@ export class ApplyGuard {
     const compares = this.#options.mode === 'strict' && isInMemory && isRejected !== undefined;
     const before = compares ? copyOfData(state) : null;
     const uses = new Map<string, TypeError>();
-    // LMDB itself starts a timer when it reads.
+    // Watch timers only for an in-memory state, because LMDB itself starts a timer when it reads.
     const stopWatching = watchGlobals({ watchesTimers: isInMemory }, (name, advice, call) => {
       const error =
         uses.get(name) ?? violation(at, `called ${name}${atPlaceOf(call)}, which differs between nodes: ${advice}`);
@@ -197,7 +206,10 @@ function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): G
   }
 }
 
-/** immer freezes a `Map` or `Set` with methods of its own that throw. A node that has restarted lacks them. */
+/**
+ * Describes an own property of a `Map` or `Set`, or returns `null`. For example, immer freezes them by adding methods
+ * that throw. A snapshot drops those methods, so a node that has restarted would behave differently.
+ */
 function hiddenPropertyOf(object: object): string | null {
   const names = types.isMap(object) || types.isSet(object) ? Reflect.ownKeys(object) : [];
   const hidden = names.find((name) => !isGuard(object, name));
@@ -206,7 +218,10 @@ function hiddenPropertyOf(object: object): string | null {
     : `a ${nameOfClass(object)} with the hidden property '${String(hidden)}' (with immer, call setAutoFreeze(false))`;
 }
 
-/** The methods of the prototypes bypass the guards of copy-on-write, which would copy every member. */
+/**
+ * Yields the members of a container. It calls the prototype's methods, because during a copy-on-write snapshot a Map's
+ * own methods would copy every member.
+ */
 function* membersOf(object: object): Generator<readonly [key: unknown, member: unknown], void> {
   const type = containerTypeOf(object);
   if (type === 'map') {
