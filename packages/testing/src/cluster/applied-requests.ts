@@ -11,16 +11,19 @@ type AnyStateMachine = StateMachine<unknown, unknown>;
 interface Applied {
   readonly position: AppliedState;
   readonly version: number;
-  /** Set when a state machine takes the request. */
+  /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
-  /** Returns a new copy of the request, as this state machine receives it; `null` if it would get none. */
+  /**
+   * Returns a new copy of the request to replay on `machine`. Returns `null` for the activation of a version for which
+   * `machine` has no migration.
+   */
   readonly requestFor: (machine: AnyStateMachine) => { readonly request: unknown } | null;
 }
 
 export class AppliedRequests {
-  /** Describes the first result that differed from an earlier one, or that a state machine reported. */
+  /** Describes the first difference that was found: two results for the same entry, or a call of `reportDifference`. */
   difference: string | null = null;
-  /** By log index, which is also the order in which they were first applied. */
+  /** The recorded requests, by log index and in log order. */
   readonly #applied = new Map<number, Applied>();
   readonly #results = new Map<number, { readonly by: string; readonly result: unknown }>();
   readonly #onMistake: (error: unknown) => void;
@@ -30,7 +33,10 @@ export class AppliedRequests {
     this.#onMistake = onMistake;
   }
 
-  /** Records the requests of a state machine, and compares its results. `by` names it in messages. */
+  /**
+   * Records the requests of a state machine, and compares its results with those of other state machines. `by` names
+   * the state machine in messages.
+   */
   observe(machine: AnyStateMachine, by: string): void {
     const apply = machine.apply.bind(machine);
     const activationRequest = machine.activationRequest?.bind(machine);
@@ -39,7 +45,8 @@ export class AppliedRequests {
       current = commands;
       return apply(this.#observed(commands, by));
     };
-    // Every activation is recorded, because a later release may have a migration for it.
+    // The activation of a request version is recorded even if this release has no migration for it, because a later
+    // release may have one.
     machine.activationRequest = (from, to) => {
       this.#add(current?.applied, to, (other) => {
         const request = other.activationRequest?.(from, to);
@@ -127,7 +134,10 @@ export class AppliedRequests {
   }
 }
 
-/** The wording of an error is not compared, also where an idempotency key repeats it. */
+/**
+ * Returns the form in which a response is compared. All errors become `threw`, so that their wording may differ. That
+ * includes a stored error that is returned for a repeated idempotency key.
+ */
 function comparable(response: unknown): unknown {
   return response instanceof FailedRequest || Object(response).failure === 'threw' ? 'threw' : copyOfData(response);
 }

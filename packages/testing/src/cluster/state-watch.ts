@@ -15,14 +15,14 @@ const COPIED_VALUES_MAX = 1000;
 
 interface Recorded {
   readonly hash: number | null;
-  /** `undefined` for a large state. */
+  /** A copy of the state; `undefined` if the state is large. */
   readonly copy: unknown;
 }
 
 export class StateWatch {
   readonly #machine: StateMachine<unknown, unknown>;
   readonly #onChange: (error: TypeError) => void;
-  /** `null` while the state is allowed to change, and if it cannot be hashed. */
+  /** The state after the last request; `null` while the state is allowed to change, or if it cannot be hashed. */
   #expected: Recorded | null = null;
 
   /** Replaces methods of `machine`, which must be a `MemStateMachine` or forward to one. */
