@@ -1,4 +1,4 @@
-/** `npm run fuzz`: feeds mutated bytes to every decoder. See docs/internals/verification.md. */
+/** `npm run fuzz`: feeds mutated bytes to every decoder, and mutated requests to nodes. See docs/internals/verification.md. */
 import { runCommand } from '../shared/command.ts';
 import { formatRow } from '../shared/table.ts';
 import { parseArguments } from './fuzz-arguments.ts';
@@ -7,7 +7,7 @@ import { TARGETS } from './targets.ts';
 
 const EXIT_FOUND = 2;
 const HEADINGS = ['target', 'rejected', 'accepted', 'seconds', 'peak MiB'];
-const WIDTHS = [7, 10, 10, 7, 11];
+const WIDTHS = [12, 10, 10, 7, 11];
 
 await runCommand(async (argv) => {
   const { targets, ...options } = parseArguments(argv);

@@ -29,9 +29,15 @@ async function tryAll(tryOne: TryFrame, { seed, from, frames, seconds, progress 
     try {
       const outcome = tryOne(random());
       // Await only real promises: an `await` costs as much as a synchronous frame.
-      Atomics.add(progress, PROGRESS[outcome instanceof Promise ? await outcome : outcome], 1);
-    } catch {
-      return await explain(tryOne, random());
+      const result = outcome instanceof Promise ? await outcome : outcome;
+      if (typeof result === 'string') {
+        Atomics.add(progress, PROGRESS[result], 1);
+      } else {
+        Atomics.add(progress, PROGRESS.rejected, result.rejected);
+        Atomics.add(progress, PROGRESS.accepted, result.accepted);
+      }
+    } catch (error) {
+      return await explain(tryOne, random(), error);
     }
     const memoryMib = Math.round(process.resourceUsage().maxRSS / 1024);
     Atomics.store(progress, PROGRESS.memoryMib, memoryMib);
@@ -43,7 +49,7 @@ async function tryAll(tryOne: TryFrame, { seed, from, frames, seconds, progress 
 }
 
 /** Repeats a failed frame with stack traces enabled. */
-async function explain(tryOne: TryFrame, random: SeededRandom): Promise<string> {
+async function explain(tryOne: TryFrame, random: SeededRandom, firstError: unknown): Promise<string> {
   Error.stackTraceLimit = STACK_LINES;
   try {
     await tryOne(random);
@@ -52,5 +58,5 @@ async function explain(tryOne: TryFrame, random: SeededRandom): Promise<string> 
     const stack = cause instanceof Error ? `\n${cause.stack}` : '';
     return `${String(error)}${stack}`;
   }
-  return 'the failure depends on earlier frames: replay from a lower --from';
+  return `${String(firstError)}\nthe failure depends on timing, or on earlier frames: replay from a lower --from`;
 }

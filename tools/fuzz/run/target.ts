@@ -4,8 +4,11 @@ import type { SeededRandom } from '../../../packages/testing/src/seeded-random.t
 /** `rejected`: the input failed with the documented error. `accepted`: it was valid. */
 export type FrameOutcome = 'rejected' | 'accepted';
 
+/** The outcomes of a frame that consists of many inputs. */
+export type FrameCounts = Readonly<Record<FrameOutcome, number>>;
+
 /** Generates one mutated input and tries it. It must draw all its randomness from `random`. */
-export type TryFrame = (random: SeededRandom) => FrameOutcome | Promise<FrameOutcome>;
+export type TryFrame = (random: SeededRandom) => FrameOutcome | Promise<FrameOutcome | FrameCounts>;
 
 export interface FuzzTarget {
   /** Records the corpus from which frames are generated. */

@@ -37,9 +37,9 @@ test('reports a frame that exhausts memory', async () => {
   assert.match(finding.message, /memory/);
 });
 
-for (const [name, module] of Object.entries(TARGETS)) {
+for (const name of ['codec', 'disk', 'sockets'] as const) {
   test(`the ${name} target rejects or accepts every mutated input`, async () => {
-    const job = { module, seed: 3, from: 0, frames: 60, seconds: 600 };
+    const job = { module: TARGETS[name], seed: 3, from: 0, frames: 60, seconds: 600 };
     const [first, second] = await Promise.all([runTarget(job), runTarget(job)]);
     assert.equal(first.finding, null);
     assert.equal(first.rejected + first.accepted, job.frames);

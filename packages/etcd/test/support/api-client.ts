@@ -26,6 +26,11 @@ export class ApiClient {
     return this.#call(descriptionOf(method), request, metadata);
   }
 
+  /** Like `call`, with the metadata as HTTP headers. */
+  callWithHeaders(method: string, request: object, headers: Readonly<Record<string, string>>): Promise<object> {
+    return this.call(method, request, Metadata.fromHttp2Headers(headers));
+  }
+
   /** Like `call`, with a deadline. */
   callWithDeadline(method: string, request: object, timeoutMs: number): Promise<object> {
     return this.#call(descriptionOf(method), request, new Metadata(), { deadline: Date.now() + timeoutMs });
