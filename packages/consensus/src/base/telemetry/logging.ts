@@ -78,7 +78,10 @@ function guard(what: string): (call: () => unknown) => void {
   };
 }
 
-/** Writes one line to stderr. Of the fields, it prints only the cause and the place, unless the message includes them. */
+/**
+ * Writes one line to stderr. Of the fields, it prints only `error` (or else `reason`) and `place`, and only if the
+ * message does not already include them.
+ */
 function write(
   level: string,
   { error, reason, place }: { readonly error?: unknown; readonly reason?: unknown; readonly place?: unknown },
@@ -93,7 +96,7 @@ function write(
   );
 }
 
-/** An application may throw any value. */
+/** Describes a cause, which may be any value that an application has thrown. */
 function textOf(cause: unknown): string | undefined {
   if (isError(cause)) {
     return messageWithCauses(cause);
