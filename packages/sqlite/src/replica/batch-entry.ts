@@ -1,5 +1,6 @@
 /**
- * A batch as it is in the log. It names the state on which it was executed, and the state that it results in.
+ * The encoding of a batch of page changes in the log. An entry names the state of the database on which the batch was
+ * executed, and the state that results from the batch.
  *
  * ```text
  *   0  ID of the previous batch : 16 bytes
@@ -9,7 +10,8 @@
  *  48  page changes: see batch-codec.ts and large-batch.ts
  * ```
  *
- * A part of a large batch has no ID, and leaves the checksum as it is.
+ * A batch that is too large for one entry is sent in parts. The entry of a part has no batch ID of its own, and its two
+ * checksums are equal.
  */
 import { isInlineBatch } from '../file/batch/large-batch.ts';
 import type { Checksum } from '../file/page-checksums.ts';
@@ -36,7 +38,7 @@ export function encodeBatchEntry({ before, after, changes }: BatchEntry): Uint8A
   ]);
 }
 
-/** True unless the entry contains its batch, or is empty. See `Replica.split`. */
+/** True if the entry belongs to a batch that is too large for one entry, and is sent in parts. See `Replica.split`. */
 export function needsParts(entry: Uint8Array): boolean {
   return !isInlineBatch(entry.subarray(2 * STATE_BYTES));
 }

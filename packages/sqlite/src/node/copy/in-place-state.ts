@@ -1,7 +1,7 @@
 /**
- * The state machine that is passed to the library. The database file serves as its own snapshot, so the snapshots that
- * the library stores and sends contain only a log position. A node whose file is behind that position, or corrupt,
- * fetches the differing pages from another member.
+ * The state machine that is passed to the Raft library. The database file serves as its own snapshot, so the snapshots
+ * that the library stores and sends contain only a log position. A node whose file is behind that position, or corrupt,
+ * fetches the differing pages from another member, the *donor*.
  *
  * Such a copy reflects the donor's current state, so the file can be ahead of the local log for a while. Entries that
  * the file already contains are skipped:
@@ -78,8 +78,8 @@ const REBUILD_HINT =
 export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, undefined> {
   readonly isDurable = true;
   /**
-   * `verify` fetches the copy, rather than `restore`, so that the node keeps its log and can vote while no donor is
-   * available.
+   * A received snapshot triggers the copy in `verify` instead of in `restore`, so that the node keeps its log and can
+   * vote while no donor is available.
    */
   readonly snapshotFormat: SnapshotFormat = {
     ids: [IN_PLACE_FORMAT],
@@ -108,7 +108,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   async open(identity: StoreIdentity): Promise<AppliedState> {
     const found = this.#markers.load();
     if (found !== 'intact') {
-      // Refuses a newer format before any file is changed.
+      // Open the metadata first, which rejects a newer format before any file is changed.
       NodeMetadata.open(this.#path, identity);
       this.#markers.markSuspect(found);
       // Without the saved page hashes, `open` hashes the whole file and compares the result with the saved checksum.
@@ -129,7 +129,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   validate(entry: unknown): void {
     checkEntry(entry);
-    // The library decoded this copy only for validation.
+    // Free the entry's memory now, because the library has decoded this copy of it only for validation.
     releaseBuffer(entry);
   }
 
@@ -156,7 +156,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /**
-   * `verify` has normally fetched the copy. The file is behind here only if it was removed or replaced by an older one.
+   * Brings the file to the state of a snapshot. For a snapshot without pages, `verify` has normally done so already,
+   * unless the file has since been removed or replaced by an older file.
    */
   async restore(meta: SnapshotMeta, codecId: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const { load } = this.#deps;
@@ -204,7 +205,10 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     return known === this.#fileIds && found.some((id, at) => id === null || id !== known?.[at]);
   }
 
-  /** Uses `stat`, because opening and closing the files would release SQLite's POSIX locks. */
+  /**
+   * Returns the inodes of the database and its WAL. Uses `stat`, because closing the files would release SQLite's
+   * locks.
+   */
   #readFileIds(): Promise<readonly (string | null)[]> {
     return retryTransient(() => Promise.all([fileId(this.#path), fileId(`${this.#path}-wal`)]));
   }
@@ -235,7 +239,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /**
-   * Makes only one attempt: the files of all nodes may be corrupt, and they would then wait for each other forever.
+   * Replaces a corrupt file with a copy during startup. It makes only one attempt, because if the files of all nodes
+   * are corrupt, retrying nodes would wait for each other forever.
    * @throws StorageError if no copy is available
    */
   async #replaceAtStart(): Promise<void> {

@@ -10,7 +10,7 @@ const MESSAGE =
   'transaction. A SQL function must receive its data as arguments';
 
 export class ReentryGuard {
-  /** Null unless a transaction is running. */
+  /** The running transaction, with the error of its first refused call. Null unless a transaction is running. */
   #running: { refusal: TypeError | null } | null = null;
 
   /** Calls `transaction`. Throws if a call was refused meanwhile, even if the application has caught that error. */
