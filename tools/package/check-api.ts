@@ -38,9 +38,7 @@ for (const config of configs) {
     },
   });
   if (!succeeded) {
-    fail(
-      `the API differs from ${reportFilePath}: if that is intended, run npx node tools/package/check-api.ts --update`,
-    );
+    fail(`the API differs from ${reportFilePath}: if that is intended, run npm run fix`);
   }
   for (const [, line] of readFileSync(reportTempFilePath, 'utf8').matchAll(/^\/\/ .*\(undocumented\)\n(export .*)/gm)) {
     fail(`no docstring: ${line}`);

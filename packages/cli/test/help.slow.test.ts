@@ -36,7 +36,7 @@ describe(PAGE, () => {
     if (process.env['UPDATE_HELP'] === '1') {
       writeFileSync(new URL(`../../../${PAGE}`, import.meta.url), current);
     } else {
-      assert.ok(current === document, `the help in ${PAGE} is outdated: run this test with UPDATE_HELP=1`);
+      assert.ok(current === document, `the help in ${PAGE} is outdated: run npm run fix`);
     }
   });
 
