@@ -40,7 +40,7 @@ export async function* splitFrames(
 }
 
 /** A FIFO queue of bytes. It keeps the pushed chunks without copying them, so they must not be modified. */
-export class ByteQueue {
+class ByteQueue {
   readonly #chunks: Uint8Array[] = [];
   #lengthBytes = 0;
 
