@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
-import { startTestCluster } from 'zlayer-consensus-testing';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { startTestCluster } from '../../testing/src/index.ts';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from '../src/index.ts';
 import { openFixture } from './state/transaction-fixture.ts';
 
