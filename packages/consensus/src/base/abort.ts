@@ -12,7 +12,7 @@ const listeners = new WeakMap<AbortSignal, SharedListener>();
  * distinct `onAbort` function.
  *
  * All registrations on a signal share one event listener. Node.js scans a signal's listeners whenever one is added or
- * removed, which takes minutes when 20,000 calls in flight use the same signal.
+ * removed, so separate listeners would take minutes when 20,000 calls in flight use the same signal.
  */
 export function whenAborted(signal: AbortSignal, onAbort: () => void): () => void {
   const { callbacks, callAll } = listeners.get(signal) ?? listen(signal);

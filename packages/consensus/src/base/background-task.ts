@@ -13,7 +13,9 @@ export class BackgroundTask {
     this.#onError = onError;
   }
 
-  /** Starts `work`, unless a run is in flight or the last run failed less than its `backoffMs` ago. */
+  /**
+   * Starts `work`, unless a run is in flight or a backoff is active. If `work` fails, no run starts for `backoffMs`.
+   */
   run(work: () => Promise<unknown>, backoffMs = 0): void {
     if (this.#clock.nowMs() < this.#nextRunMs) {
       return;

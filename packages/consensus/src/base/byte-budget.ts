@@ -1,7 +1,8 @@
 /**
- * A number of bytes that many users share. A user may take more only while it holds fewer bytes than are still free,
- * like the "dynamic threshold" of a network switch (Choudhury and Hahne, 1998). One user alone gets half of the budget,
- * and each of n busy users gets 1/(n + 1), so a part always remains for the others. An idle user reserves nothing.
+ * A memory budget that is shared by many users, such as caches. A user may take more only while it holds fewer bytes
+ * than are still free, like the "dynamic threshold" of a network switch (Choudhury and Hahne, 1998). One user alone
+ * gets half of the budget, and each of n busy users gets 1/(n + 1), so a part always remains for the others. An idle
+ * user reserves nothing.
  */
 export class ByteBudget {
   readonly #totalBytes: number;

@@ -95,8 +95,8 @@ export class Deadline implements TimeLimit {
 }
 
 /**
- * Runs `work` with one signal that aborts when `limit.signal` does or after `limit.timeoutMs`, for ports that accept only
- * a signal. `work` can also abort that signal itself.
+ * Runs `work` with a signal that aborts when `limit.signal` aborts or `limit.timeoutMs` has passed. Use it for ports
+ * that accept a signal but no timeout. `work` can also abort that signal itself.
  */
 export async function withTimeout<T>(
   timers: Timers,

@@ -1,4 +1,4 @@
-/** The ports and settings of a running node. The other components that a component needs are passed separately. */
+/** The ports and settings of a running node. A component's dependencies on other components are passed separately. */
 
 import type { NodeId } from '../core/ids.ts';
 import type { NodeConfig } from './config.ts';

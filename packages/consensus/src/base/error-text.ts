@@ -8,8 +8,8 @@ import { isError } from './realm.ts';
 const CAUSES_MAX = 4;
 
 /**
- * Returns the message of an error, followed by those of its causes: "fetch failed: connect ECONNREFUSED 127.0.0.1:80".
- * The message of a `ConsensusError` already explains its cause. Never throws.
+ * Returns the message of an error, followed by the messages of its causes: "fetch failed: connect ECONNREFUSED
+ * 127.0.0.1:80". The message of a `ConsensusError` already explains its cause. Never throws.
  */
 export function messageWithCauses(error: unknown): string {
   let text = thrownOf(error).message;

@@ -6,12 +6,15 @@ interface Waiter {
   readonly id: number;
 }
 
-/** Calls that have ended are removed lazily. This many may accumulate before the heap is compacted. */
+/**
+ * The minimum number of calls that are added between two compactions of the heap. Calls that have ended are removed
+ * lazily, at the latest by a compaction.
+ */
 const ENDED_MAX = 1024;
 
 export class IndexQueue {
   readonly #isWaiting: (id: number) => boolean;
-  /** A binary min-heap: the waiter at `slot` precedes those at `2 * slot + 1` and `2 * slot + 2`. */
+  /** A binary min-heap: the waiter at `slot` precedes the waiters at `2 * slot + 1` and `2 * slot + 2`. */
   #heap: Waiter[] = [];
   /** The size at which the heap is next compacted. */
   #sizeMax = ENDED_MAX;

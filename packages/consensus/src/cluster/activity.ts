@@ -15,7 +15,7 @@ export interface ActivitySample {
   readonly entriesPerSecond: number;
   /**
    * The 99th percentile of the time that callers waited, rounded up to a histogram bucket; `null` if no write completed.
-   * It covers the writes of all members while this node is the leader, and otherwise only its own.
+   * It covers the writes of all members while this node is the leader, and otherwise only this node's writes.
    */
   readonly latencyP99Ms: number | null;
 }
@@ -57,7 +57,10 @@ export class Activity {
     return this.#samples;
   }
 
-  /** Counts the writes that a node has completed since its previous `totals`. Its first totals only set the baseline. */
+  /**
+   * Takes a node's cumulative latency counts, and adds their increase since the previous call to the current interval.
+   * The first call for a node only sets the baseline.
+   */
   addLatencies(nodeId: NodeId, totals: readonly number[]): void {
     const before = this.#totals.get(nodeId) ?? totals;
     this.#totals.set(nodeId, totals);

@@ -8,7 +8,7 @@ import type { SnapshotStore } from '../base/ports/snapshot-store.ts';
 /** Used space is measured less often than free space, because that requires the size of every file. */
 const USED_BYTES_INTERVAL_MS = 10_000;
 
-/** The part of `Environment` that `DiskSpace` needs. It is constructed before the rest exists. */
+/** The part of `Environment` that `DiskSpace` needs. `DiskSpace` is constructed before the full environment exists. */
 type DiskSpaceEnvironment = Pick<Environment, 'nodeId' | 'config' | 'clock' | 'logger'>;
 
 /** The last measurement. */

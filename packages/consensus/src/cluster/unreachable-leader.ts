@@ -1,12 +1,12 @@
 /**
  * Replaces a leader to which the other voters cannot connect.
  *
- * Heartbeats and their responses use the leader's own connections, so it keeps its quorum even if its proxy or firewall
- * accepts no connection. No follower or client can then write. The leader notices this because the followers' periodic
- * reports are missing.
+ * Heartbeats and their responses use connections that the leader has opened, so the leader keeps its quorum even if its
+ * proxy or firewall accepts no connection. No follower or client can then write. The leader notices this because the
+ * followers' periodic reports are missing.
  *
  * A transfer ends the leader's term whether or not the successor can win. The leader therefore first looks for a voter
- * that cannot reach the leader, but does reach a quorum. If there is no such voter, it remains the leader.
+ * that cannot reach the leader, but does reach a quorum. If there is no such voter, the leader does not change.
  */
 
 import { BackgroundTask } from '../base/background-task.ts';
@@ -29,7 +29,7 @@ export interface UnreachableLeaderDeps {
   readonly peers: Pick<Peers, 'connection'>;
   readonly reporter: Reporter;
   readonly leaderWork: Pick<LeaderWork, 'handOver'>;
-  /** How much longer than an election timeout the reports may be missing although nothing is wrong. */
+  /** Returns the extra time, beyond an election timeout, for which it is normal to receive no reports. */
   readonly silenceMs: () => number;
 }
 

@@ -167,7 +167,7 @@ export class ByteReader {
 
   /**
    * `counterMax` is the largest value that `counter` accepts. Pass `COUNTER_MAX` for messages. Stored data has a higher
-   * limit, so that it can be read for repair.
+   * limit, so that a store with an excessive value can still be read and repaired.
    */
   constructor(bytes: Uint8Array, makeError: MakeError, counterMax: number = Number.MAX_SAFE_INTEGER) {
     this.#counterMax = counterMax;
@@ -291,7 +291,10 @@ export class ByteReader {
   }
 }
 
-/** Creates the error for invalid bytes. Decoders take it as a parameter, because they serve both peers and disks. */
+/**
+ * Creates the error for invalid bytes. Decoders take it as a parameter, because the same decoder reads both network
+ * data and stored data, which need different errors.
+ */
 export type MakeError = (problem: string, cause?: unknown) => ConsensusError;
 
 /** Reports invalid bytes from a peer as a `ProtocolError`. */

@@ -43,7 +43,10 @@ export function beginChecksummed(kind: ChecksummedKind, capacity = 256): ByteWri
   return writer;
 }
 
-/** Fills in the checksum and returns the bytes. The checksum also covers `tail`, which the caller sends after them. */
+/**
+ * Fills in the checksum and returns the bytes. The checksum also covers `tail`, which the caller sends after the
+ * returned bytes.
+ */
 export function finishChecksummed(writer: ByteWriter, tail: readonly Uint8Array[] = []): Uint8Array {
   const head = writer.finish();
   putU32(head, 0, crcOf(tail, crcIn(head, CRC_BYTES, head.length)));
@@ -69,8 +72,8 @@ export function openChecksummed(
   if (foundNumber !== number) {
     throw makeError(`wrong kind ${foundNumber}, expected ${number}`);
   }
-  // For these stored kinds, a newer format must not look like corruption. The other kinds are parts of a message or a
-  // snapshot, and get the error of `makeError`.
+  // These three kinds are stored on their own. If a newer release wrote one, report that instead of corruption. The
+  // other kinds are parts of a message or a snapshot, so a wrong version gets the error from `makeError`.
   if (kind === 'applied state' || kind === 'state checksum' || kind === 'state verdict') {
     rejectNewerFormat(`the ${kind}`, foundVersion, version);
   }

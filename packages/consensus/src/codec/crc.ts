@@ -1,7 +1,8 @@
 /** CRC-32, as used by zlib and Ethernet, over byte ranges and lists of chunks. */
 import zlib from 'node:zlib';
 
-// A named import of `crc32` would fail on Node.js 18, before the library can report that version as unsupported.
+// Read `crc32` from the module object. A named import would fail on Node.js 18 before the library can report that this
+// version is unsupported.
 const { crc32 } = zlib;
 
 /** Up to this length, a JavaScript loop is faster than creating a view and calling into native code. */

@@ -4,7 +4,7 @@ import { StorageError } from '../base/errors.ts';
 
 /**
  * Rejects data of a newer release. Call it once a checksum has shown that `version` is intact. The error is not a
- * `CorruptionError`, because corrupt data is discarded and replaced.
+ * `CorruptionError`, because the remedy for corruption is to discard the data, and this data is valid.
  * @throws StorageError if `version` is newer than `supported`
  */
 export function rejectNewerFormat(what: string, version: number, supported: number): void {

@@ -63,8 +63,8 @@ export function allocatePayload(size: number): Uint8Array {
 }
 
 /**
- * Returns the record of an entry, which must not be modified. The log and all peers share it: an entry is encoded at
- * most once, and not at all if it comes from `decodeEntries`.
+ * Returns the record of an entry. The record must not be modified, because the log and all peers share it. An entry is
+ * encoded at most once, and not at all if it comes from `decodeEntries`.
  */
 export function recordOf(entry: CachingEntry): Uint8Array {
   return entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
@@ -79,8 +79,8 @@ export function encodeRecord(entry: Entry): Uint8Array {
 }
 
 /**
- * Decodes the record at `offset`. The entry's payload is a view of `bytes`, so it keeps them in memory, and they must
- * not be modified while it is in use.
+ * Decodes the record at `offset`. The entry's payload is a view of `bytes`. While the payload is in use, `bytes` stays
+ * in memory and must not be modified.
  * @throws CorruptionError if the record is truncated or corrupt
  */
 export function decodeRecord(bytes: Uint8Array, offset: number): { entry: Entry; nextOffset: number } {
@@ -152,7 +152,7 @@ function remember(entry: Entry, record: Uint8Array): Uint8Array {
   return record;
 }
 
-/** Allocates uninitialized memory for one batch. Small allocations come from the `Buffer` pool. */
+/** Allocates uninitialized memory for one record. Small allocations come from the `Buffer` pool. */
 function allocate(size: number): Uint8Array {
   const { buffer, byteOffset } = Buffer.allocUnsafe(size);
   return new Uint8Array(buffer, byteOffset, size);

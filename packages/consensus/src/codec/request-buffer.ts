@@ -1,6 +1,6 @@
 /**
- * The buffer into which a node encodes the requests that it will append or forward together. It is then reused. The
- * requests have the same spacing as in a batch (`batch.ts`), so that one copy moves them all into the batch.
+ * A reusable buffer into which a node encodes the requests that it will append or forward together. The requests have
+ * the same spacing as in a batch (`batch.ts`), so that one copy moves them all into the batch.
  */
 
 import { REQUEST_PREFIX_BYTES, type RequestRange } from './batch.ts';
@@ -14,8 +14,8 @@ const REUSED_BYTES_MAX: number = 2 * 1024 * 1024;
 
 export class RequestBuffer {
   /**
-   * The writer to reuse. It is `null` during `encode`, which must be reentrant because a getter in the request may
-   * propose another request.
+   * The writer to reuse. It is `null` during `encode`, so that a nested call gets its own writer. Such a call occurs if
+   * a getter in the request proposes another request.
    */
   #writer: ValueWriter | null = null;
   #usedBytes = 0;

@@ -10,8 +10,9 @@ import type { TimerHandle } from '../base/ports/clock.ts';
 const WAITS_MAX = 65_536;
 
 /**
- * A pass is followed by a pause this many times as long, which bounds the CPU share of a large number of waiters. The
- * shorter of the last two passes counts, because a single pass may have been hit by a stall.
+ * After each pass over the listeners, the next pass waits for this multiple of the pass's duration. That bounds the CPU
+ * share of a large number of waiters. The shorter of the last two passes counts, because a single pass may have been
+ * hit by a stall.
  */
 const PAUSE_FACTOR = 50;
 
@@ -30,7 +31,7 @@ export class ConditionWaiters {
     this.#env = env;
   }
 
-  /** The number of times that the node may have changed. */
+  /** The number of change notifications so far. Not every notification means that something has changed. */
   get changes(): number {
     return this.#changes;
   }
@@ -94,7 +95,7 @@ export class ConditionWaiters {
     if (!results.has(compute)) {
       results.set(compute, compute());
     }
-    // Safe: the value under a function is its result.
+    // Safe: the map stores each function's own result.
     return results.get(compute) as T;
   }
 

@@ -1,7 +1,8 @@
 /**
  * In hibernation, all replicas of an idle group stop until a call wakes them. This file makes everything durable, and
  * then stops the replica. The core decides whether that is safe (`core/handler/hibernate.ts`), and abandons the
- * hibernation when an election begins.
+ * hibernation when an election begins. The *promise* below is a follower's commitment to its leader not to vote for
+ * another node for a certain time.
  *
  * ```text
  *   effect `hibernating`         apply the log, call `beforeHibernate`
@@ -17,7 +18,10 @@ import type { Group } from './group.ts';
 import type { Snapshots } from './snapshot/snapshots.ts';
 
 export interface HibernationHooks {
-  /** Returns false to keep a replica awake, and with it its group. Asked when hibernation begins and before it ends. */
+  /**
+   * Returns false to keep the replica, and therefore its whole group, awake. Called when the hibernation begins, and
+   * again just before the replica stops.
+   */
   canHibernate?: () => boolean;
   /**
    * Awaited when a hibernating replica has applied its whole log, before it drops its promise to the leader not to vote

@@ -25,8 +25,8 @@ export class Watchdog {
   #lateMs = 0;
   #oldestWriteMs: number | null = null;
   /**
-   * The age of the oldest log write in flight, counted in ticks so that time in which the process was suspended is
-   * excluded.
+   * The age of the oldest log write in flight, counted in ticks. Counting ticks excludes any time during which the
+   * process was suspended.
    */
   readonly #writeWait: StorageWait;
 

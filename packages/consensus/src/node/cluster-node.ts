@@ -3,9 +3,9 @@ import type { RaftMetrics } from '../base/telemetry/metrics.ts';
 import type { ConsensusNode } from './consensus-node.ts';
 
 /**
- * The properties and methods of a node that report on its cluster or change the membership. This is the type of `node`
- * on a database, a coordination service, an etcd member and a host of groups. A `ConsensusNode` implements it too. It
- * gives no access to the replicated state.
+ * The properties and methods of a node that report on its cluster or change the membership. A database, a coordination
+ * service, an etcd member and a host of groups each have a `node` property of this type. A `ConsensusNode` implements
+ * it too. The type gives no access to the replicated state.
  */
 export interface ClusterNode<Metrics extends RaftMetrics = RaftMetrics>
   extends Pick<

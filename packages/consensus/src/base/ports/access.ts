@@ -7,8 +7,8 @@ import { type ConsensusError, PermissionDeniedError } from '../errors.ts';
 export const ROLES = ['monitor', 'read', 'write', 'admin', 'peer'] as const;
 
 /**
- * The role of a credential. Each role includes those before it: `monitor` (status and metrics), `read` (queries),
- * `write` (proposals and calls), `admin` (membership and maintenance), `peer` (vote and replicate).
+ * The role of a credential. Each role includes the roles listed before it: `monitor` (status and metrics), `read`
+ * (queries), `write` (proposals and calls), `admin` (membership and maintenance), `peer` (vote and replicate).
  */
 export type Role = (typeof ROLES)[number];
 
@@ -39,8 +39,8 @@ export interface AccessCall {
 }
 
 /**
- * Restricts calls that the caller's role allows. It must be synchronous, and is not called for the role `peer`. Only
- * `true` allows the call: any other result, and an exception, denies it.
+ * A hook that can deny a call even though the caller's role allows it. It must be synchronous, and is not called for
+ * the role `peer`. Only `true` allows the call. Any other result or an exception denies it.
  */
 export type Authorize = (identity: Identity, call: AccessCall) => boolean;
 

@@ -28,7 +28,8 @@ export interface Timers {
   scheduleImmediate(callback: () => void): void;
   /**
    * Probes the thread pool, in which file operations run, with a job that needs no disk. Returns true if the previous probe
-   * has had to wait. A node calls it repeatedly while a storage operation is overdue. Omit it if there is no such pool.
+   * has had to wait. A node calls this method repeatedly while a storage operation is overdue. Omit it if there is no
+   * such pool.
    */
   isThreadPoolBlocked?(): boolean;
 }

@@ -26,7 +26,7 @@ export interface StoreOptions {
   readonly onCleanupFailure?: ((error: unknown) => void) | undefined;
   /**
    * Lets a snapshot store register, during `open`, the removal of data that an older release has left. The node runs
-   * the cleanup once the state has loaded and the log is compacted, and not at all if either fails.
+   * the cleanup once the state has loaded and the log is compacted, and skips it if either of these steps fails.
    */
   readonly deferCleanup?: ((cleanup: () => Promise<void>) => void) | undefined;
 }
@@ -51,9 +51,9 @@ export interface LogStoreState {
   /** The term and the last index of the last entry; equals `lastPurged` when the log is empty. */
   readonly lastLogId: LogId;
   /**
-   * The approximate sizes of consecutive ranges that cover `(lastPurged, lastLogId]`, in ascending order. They count
-   * toward `snapshotLogBytesSinceLast`, each range as a whole. If they are omitted, only the entries that the node
-   * replays count.
+   * The approximate sizes of consecutive ranges that cover `(lastPurged, lastLogId]`, in ascending order. The sizes
+   * count toward `snapshotLogBytesSinceLast`; a range counts either completely or not at all. If this field is omitted,
+   * the node counts only the entries that it replays at startup.
    */
   readonly sizes?: readonly RangeSize[];
   /** A non-fatal problem to report to the operator. */
@@ -77,8 +77,8 @@ export interface LogStore {
    * Opens (or creates) the store. Called once.
    *
    * An incomplete last write looks the same as a write that was acknowledged and then corrupted. A store that discards
-   * such a write must first save a hard state from `withLossMark`, and must not lose an acknowledged term or vote with
-   * it.
+   * such a write must first save a hard state from `withLossMark`, which records that entries may be missing.
+   * Discarding the write must never lose an acknowledged term or vote.
    * @throws IdentityError if the store belongs to another node or cluster name
    * @throws CorruptionError if acknowledged data is missing or corrupt
    */
@@ -86,8 +86,9 @@ export interface LogStore {
   /** Saves the identity after the node has generated or adopted a cluster ID. */
   saveIdentity(identity: StoreIdentity): Promise<void>;
   /**
-   * Durably records that the node's data may from now on need a release with this `PROTOCOL_MAX`, so that earlier
-   * releases refuse it. It is called when the cluster version rises above 1, and again at each later start.
+   * Durably records that the node's data may from now on contain formats of this version. A release whose
+   * `PROTOCOL_MAX` is lower must then refuse to open the data. The node calls this method when the cluster version (the
+   * format version that all members have agreed on) rises above 1, and again at each later start.
    */
   saveFormatVersion?(version: number): Promise<void>;
   /** Saves all fields of the hard state atomically. */
@@ -103,8 +104,8 @@ export interface LogStore {
    */
   append(entries: readonly Entry[]): Promise<void>;
   /**
-   * Removes the entries from `fromIndex` on, which is the first index of an entry or of the log. Does nothing if
-   * `fromIndex` is beyond the end.
+   * Removes the entries from `fromIndex` on. `fromIndex` is always the first index of an entry, or the first index of
+   * the log. Does nothing if `fromIndex` is beyond the end.
    */
   truncate(fromIndex: LogIndex): Promise<void>;
   /**
@@ -118,8 +119,8 @@ export interface LogStore {
    */
   read(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]>;
   /**
-   * Rejects if a restart would not find what is written now, because the store's files were removed or replaced. Writes
-   * to such files still succeed, so the node calls this every heartbeat interval, and stops if it rejects.
+   * Rejects if the store's files were removed or replaced, so that a restart would not find new writes. Writes to such
+   * files still succeed, so the node calls this every heartbeat interval, and stops if it rejects.
    */
   checkFiles?(): Promise<void>;
   /** Returns the free disk space. The node rejects writes before the disk is full. */

@@ -54,11 +54,14 @@ export interface CorruptSnapshot {
  */
 export interface StateVerdict {
   /**
-   * Set while the node is fenced, which means that it serves nothing: the majority's checksum, from which its state
-   * differed, or a placeholder if it was fenced for another reason.
+   * Set while the node is fenced, which means that it serves nothing. The value is the majority's checksum, from which
+   * the node's checksum differed. If the node was fenced for another reason, the value is a placeholder.
    */
   readonly divergedFrom: StateChecksum | null;
-  /** Set while the states differ and no majority agrees (a split): the node's log position when it learned of that. */
+  /**
+   * Set while the states differ and no majority agrees (a split). The value is the node's log position when it learned
+   * of the split.
+   */
   readonly splitAt: LogId | null;
   /** The sets of nodes that had equal states, the largest first; empty if unknown. */
   readonly agreeing: readonly (readonly NodeId[])[];
@@ -70,7 +73,10 @@ export interface StateVerdict {
   readonly source: NodeId | null;
   /** The version of this format. It is present only together with `originalBackup`. */
   readonly version?: 2 | undefined;
-  /** For a fenced node with `isCopy`: the backup of its state before the leader's snapshot, if that is not `backup`. */
+  /**
+   * The location of the backup that the node made before a leader's snapshot replaced its state. It is present only for
+   * a fenced node with `isCopy`, and only if it differs from `backup`.
+   */
   readonly originalBackup?: string | null | undefined;
 }
 
@@ -101,9 +107,9 @@ export interface SnapshotStore {
   /** Returns the corrupt snapshots that the store has retained, oldest first, for error messages. */
   listCorrupt?(): readonly CorruptSnapshot[];
   /**
-   * Replaces the saved checksum of the state, against which the replay after a crash is checked. It is called up to a
-   * few times per second, and need not survive a power cut. `null` removes the checksum, and that removal must be
-   * durable. Calls take effect in order.
+   * Replaces the saved checksum of the state, against which the replay after a crash is checked. This method is called
+   * up to a few times per second, and the checksum need not survive a power cut. `null` removes the checksum, and that
+   * removal must be durable. Calls take effect in order.
    */
   saveChecksum(checksum: StateChecksum | null): Promise<void>;
   /** Returns the last checksum that was saved, or after a crash an earlier one; `null` if there is none. */
@@ -119,8 +125,9 @@ export interface SnapshotStore {
    */
   loadVerdict(): Promise<StateVerdict | null>;
   /**
-   * Durably copies one of this store's snapshots to a new backup of the node `source`, which the store never removes.
-   * Resolves with its location, such as a file path. The node calls it before a state that differs is replaced.
+   * Durably copies one of this store's snapshots to a new backup, and resolves with the backup's location, such as a
+   * file path. `source` identifies the node whose state is saved. The store never removes a backup. The node calls this
+   * method before it replaces a state that differs from other nodes' states.
    */
   saveBackup(snapshot: SnapshotReader, source: StoreIdentity): Promise<string>;
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */

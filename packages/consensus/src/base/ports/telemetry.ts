@@ -1,8 +1,8 @@
 /** The interfaces through which a node reports logs, measurements and traces. */
 
 /**
- * Receives log messages for operators. pino, bunyan, winston and `console` can be passed as they are: each is recognized
- * and called in its own way. If a method throws, the logger is disabled and a process warning is emitted.
+ * Receives log messages for operators. The loggers pino, bunyan, winston and `console` can be passed as they are: each
+ * is recognized and called in its own way. If a method throws, the logger is disabled and a process warning is emitted.
  */
 export interface Logger {
   /** Logs details for troubleshooting. */

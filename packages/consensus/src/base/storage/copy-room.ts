@@ -12,8 +12,8 @@ export interface PlannedCopy {
 }
 
 /**
- * Returns the free space needed to finish a copy. The reserve is capped at the size of the copy, so that a cluster with
- * a small state can add a node even if its disks are nearly full.
+ * Returns the free space needed to finish a copy. The reserve is capped at the size of the copy, so that a small state
+ * can be copied even on a nearly full disk, for example in order to add a node.
  */
 export function neededFreeBytes({ sizeBytes, writtenBytes = 0, reserveBytes }: PlannedCopy): number {
   return sizeBytes - writtenBytes + Math.min(sizeBytes, reserveBytes);
@@ -27,7 +27,10 @@ export function roomProblem(copy: PlannedCopy, freeBytes: number): string | null
     : null;
 }
 
-/** The disk is measured again after this many bytes, which is also what a snapshot store buffers. */
+/**
+ * The free space is measured again each time this many bytes have been written. A snapshot store's write buffer has the
+ * same size.
+ */
 const STEP_BYTES = 256 * 1024;
 
 export interface CopyMeterOptions extends Omit<PlannedCopy, 'sizeBytes'> {
@@ -50,8 +53,8 @@ export class CopyMeter {
   }
 
   /**
-   * Rejects unless the rest of the copy fits. If its size is unknown, the rest counts as `nextBytes` plus twice
-   * `STEP_BYTES`.
+   * Rejects unless the rest of the copy fits. If the copy's size is unknown, the rest is assumed to be `nextBytes` plus
+   * twice `STEP_BYTES`.
    */
   async check(nextBytes = 0): Promise<void> {
     const writtenBytes = this.#writtenBytes;

@@ -13,9 +13,9 @@
  * | was purged up to another entry | `mismatch`                        | `mismatch`   |
  * | was purged beyond it           | `gap`                             | `gap`        |
  *
- * (*) Either a snapshot ends at the last applied entry, so the node stopped while it installed that snapshot, or the
- * log is already marked as having lost entries. In all other cases the log may be an old copy, which has forgotten
- * votes and acknowledged entries.
+ * (*) The state takes precedence in two cases. In the first, a snapshot ends at the last applied entry, which means
+ * that the node stopped while it was installing that snapshot. In the second, the log is already marked as having lost
+ * entries. In all other cases the log may be an old copy, which has forgotten votes and acknowledged entries.
  */
 
 import type { HardState } from '../../core/hard-state.ts';
@@ -33,15 +33,18 @@ export interface RecoveryInput {
   readonly hasCommittedEntry: boolean;
   /** The last entry that the state machine has applied. */
   readonly applied: LogId;
-  /** The term and the last index of the log's entry that contains the index of `applied`; `null` if the log has no such entry. */
+  /**
+   * The log ID at the end of the entry that contains `applied.index` (an entry can span several indexes); `null` if the
+   * log has no such entry.
+   */
   readonly entryAtApplied: LogId | null;
   /** The last entry of the newest intact snapshot. */
   readonly snapshot: LogId | null;
   /** False for an in-memory state, which may legitimately be ahead of the durable log. */
   readonly isStateDurable: boolean;
   /**
-   * The index to which the log must jump (the *bump*), if its last entry is a recovery entry, as `restoreBackup` and
-   * `recoverQuorum` write; otherwise `null`.
+   * If the log ends with a recovery entry, the index to which the log must jump (the *bump*); otherwise `null`.
+   * `restoreBackup` and `recoverQuorum` write such entries.
    */
   readonly bumpIndex: LogIndex | null;
 }

@@ -1,6 +1,6 @@
 /**
- * Decides which `AsyncLocalStorage` context the application's code sees: that of its caller, or none. Work that is queued
- * or shared would otherwise run in the context of whichever caller happened to start it.
+ * Decides which `AsyncLocalStorage` context the application's code sees: the caller's context, or none. Work that is
+ * queued or shared would otherwise run in the context of whichever caller happened to start it.
  */
 import { AsyncResource } from 'node:async_hooks';
 

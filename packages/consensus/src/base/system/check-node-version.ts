@@ -1,6 +1,7 @@
 /**
- * Rejects an unsupported Node.js. Entry points import this module first, because other modules would fail there with an
- * obscure error, some of them only under load. Bun and Deno report the version of Node.js that they implement.
+ * Rejects an unsupported Node.js. Entry points import this module first, because other modules would fail on such a
+ * version with an obscure error, some of them only under load. Bun and Deno report the version of Node.js that they
+ * implement.
  */
 
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);

@@ -1,8 +1,10 @@
 /** The real clock, timers and randomness. No other module of the library accesses them directly. */
 import { randomBytes, randomUUID } from 'node:crypto';
-// Imported because the global `performance` is a getter, and each write reads the clock a dozen times.
+// `performance` is imported because the global of that name is a slower getter, and each write reads the clock a dozen
+// times.
 import { performance } from 'node:perf_hooks';
-// Imported because fake timers replace the globals. A node on real sockets and files must keep running in real time.
+// The timer functions are imported because fake timers replace the globals. A node on real sockets and files must keep
+// running in real time.
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 import { withoutCaller } from './async-context.ts';
@@ -27,7 +29,10 @@ export const systemTimers: Timers = Object.freeze({
   isThreadPoolBlocked,
 });
 
-/** Timers that do not keep the process alive, for network adapters, whose sockets already do. */
+/**
+ * Timers that do not keep the process alive. They are meant for network adapters, whose open sockets already keep it
+ * alive.
+ */
 export const backgroundTimers: Timers = Object.freeze({
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     const timer = startTimer(delayMs, callback).unref();

@@ -26,7 +26,10 @@ export type NodeEvent =
       readonly type: 'action-requested';
       readonly action: string;
       readonly identity: Identity | null;
-      /** Set if the event may name a group, and so is left out of the history that the role `monitor` can read. */
+      /**
+       * Set if the event may contain the name of a group. Such an event is left out of the event history, which callers
+       * with the role `monitor` can read.
+       */
       readonly isLogOnly?: true;
       readonly message: string;
     }

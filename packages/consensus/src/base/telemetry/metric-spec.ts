@@ -28,7 +28,10 @@ export interface MeasuredSpec extends CommonSpec {
   readonly measured: string;
 }
 
-/** A metric. Its name must be unique on a node; see `Extension.metrics` for the exception. */
+/**
+ * A metric. Its name must be unique on a node, except that gauges of extensions may share a name (see
+ * `Extension.metrics`).
+ */
 export type MetricSpec<Sample = unknown> = GaugeSpec<Sample> | MeasuredSpec;
 
 /** Returns the readings of a gauge without a label: none if the value is unknown. */

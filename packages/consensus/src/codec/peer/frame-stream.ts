@@ -53,7 +53,10 @@ class ByteQueue {
     this.#lengthBytes += chunk.byteLength;
   }
 
-  /** Removes and returns the first `length` bytes, which must be queued. Copies only if they span several chunks. */
+  /**
+   * Removes and returns the first `length` bytes, which must be queued. Returns a view if they end before the first
+   * chunk does, and otherwise a copy.
+   */
   take(length: number): Uint8Array {
     this.#lengthBytes -= length;
     const [first] = this.#chunks;

@@ -73,7 +73,9 @@ export function requestCodecOf(codec: object): ValueCodec | null {
   return requestCodecs.get(codec) ?? null;
 }
 
-/** Marks a response that is an `Error`; no value format uses this byte. */
+/**
+ * The first byte of a response that is an `Error`. Other values start with their format version, which is never 0xff.
+ */
 const ERROR_MARK = new Uint8Array([0xff]);
 
 /** Encodes and decodes values in the format of `msgpackCodec`. `what` names the values in error messages. */
@@ -82,8 +84,8 @@ export class ValueCodec {
   readonly #rules: ValueRules;
   readonly #reader: ValueReader;
   /**
-   * The writer to reuse. It is `null` during `encode`, which must be reentrant because a getter in the value may encode
-   * another value.
+   * The writer to reuse. It is `null` during `encode`, so that a nested call gets its own writer. Such a call occurs if
+   * a getter in the value encodes another value.
    */
   #writer: ValueWriter | null = null;
   readonly #slabs = new ByteSlabs();

@@ -80,7 +80,7 @@ function fieldsToJson(object: object, convert: (member: unknown) => JsonValue): 
 
 /**
  * Decodes a `$packed` field, or returns `null` if it is invalid. Timers, effects and idempotency keys store encoded
- * values in such fields, and the bytes may differ between equal states.
+ * values in such fields. The fields are shown decoded, because the encoded bytes may differ between equal states.
  */
 function tryUnpack(packed: unknown): { readonly value: unknown } | null {
   try {

@@ -1,18 +1,22 @@
 /**
- * Detects a backlog that is longer than the callers' timeouts, and that does not drain by itself. No call then gets a
- * response, so the estimators of `load-estimators.ts` have no samples, and the callers' retries sustain the backlog.
+ * Detects a backlog that is longer than the callers' timeouts, and that does not drain by itself. With such a backlog,
+ * every call times out. The estimators in `load-estimators.ts` then have no responses to measure, and the callers'
+ * retries keep the backlog from shrinking.
  */
 import type { ConsensusConfig } from '../../base/config.ts';
 import type { LogId, LogIndex, Term } from '../../core/ids.ts';
 
 type Config = Pick<ConsensusConfig, 'electionTimeoutMaxMs' | 'maxQueueDelayMs'>;
 
-/** A backlog drains by itself while fewer than this many entries arrive for each one that is applied. */
+/**
+ * A backlog is considered to drain by itself while the ratio of arriving entries to applied entries is below this
+ * value.
+ */
 const ARRIVAL_SHARE_MIN = 0.75;
 
 /**
- * A period of measurement. It ends when all entries that were waiting at its start are applied. The next pass covers
- * the entries that have arrived meanwhile.
+ * A *pass* is one period of measurement. It ends when all entries that were waiting at its start are applied. The next
+ * pass covers the entries that have arrived meanwhile.
  */
 interface Pass {
   readonly sinceMs: number;
@@ -25,9 +29,15 @@ interface Pass {
    */
   stallMs: number;
   secondStallMs: number;
-  /** How long entries have been arriving at least about as fast as they are applied, not counting the two stalls. */
+  /**
+   * How long entries have been arriving too fast for the backlog to drain (see `ARRIVAL_SHARE_MIN`), not counting the
+   * two stalls.
+   */
   delayMs: number;
-  /** `delayMs` of the previous pass. It still counts, so that the backlog drains completely. */
+  /**
+   * `delayMs` of the previous pass. This delay is still reported during the current pass, so that rejections continue
+   * until the backlog has drained completely.
+   */
   readonly earlierDelayMs: number;
 }
 
@@ -46,7 +56,7 @@ export class Backlog {
   #lastStall: { readonly durationMs: number; readonly endMs: number } | null = null;
   #pass: Pass | null = null;
   #unconfirmed: UnconfirmedCalls | null = null;
-  /** The last entry whose caller has given up. It may still be on its way from the leader to this node. */
+  /** The last entry whose caller has given up. The entry may still be on its way from the leader to this node. */
   #abandonedIndex: LogIndex = 0;
 
   constructor(term: Term, config: Config) {
@@ -60,7 +70,7 @@ export class Backlog {
     return this.#isBacklog(delayMs, nowMs - this.#appliedMs) ? delayMs : 0;
   }
 
-  /** How long requests wait on their way to the leader, where no log shows them; 0 without a backlog. */
+  /** How long requests wait on their way to the leader, before they are in any log; 0 without a backlog. */
   forwardDelayMs(nowMs: number): number {
     if (this.#unconfirmed === null || this.#explainsUnconfirmed(nowMs - this.#appliedMs)) {
       return 0;
@@ -110,8 +120,9 @@ export class Backlog {
   }
 
   /**
-   * Ends the series of unconfirmed calls if a response is timely, which shows that requests reach the leader. Any
-   * latency below `maxQueueDelayMs` is timely, because the last call may have been rejected or aborted very early.
+   * Ends the series of unconfirmed calls if a response is timely, which shows that requests reach the leader. A
+   * response is timely if it took less than the wait of the last unconfirmed call, or less than `maxQueueDelayMs`. The
+   * second limit is needed because that call may have been rejected or aborted after a very short wait.
    */
   onResponse(latencyMs: number): void {
     if (

@@ -3,8 +3,8 @@
  * applies, whether it leads or not, much as etcd matches entries by request ID:
  *
  * - An entry with the batch's tag is applied: the batch was committed, and its callers get the results.
- * - An entry of a later term is applied first: the batch is lost for certain, because it can be appended only in the
- *   term that it names, and terms never decrease along the log.
+ * - An entry of a later term is applied first: the batch is certainly lost. A batch can be appended only in the term
+ *   for which it was created, and terms never decrease along the log.
  * - A snapshot replaces entries that may include the batch: the outcome is unknown.
  */
 
@@ -153,7 +153,10 @@ export class BatchTracker {
     return { decoded, needsResponses, onResult };
   }
 
-  /** Called when the applier has delivered the results up to `applied`, or has continued from a snapshot there. */
+  /**
+   * Called when the applier has delivered the results up to `applied`, or has continued from a snapshot that ends at
+   * `applied`.
+   */
   onApplied(applied: LogId): void {
     const isSkip = applied.index > this.#claimedIndex;
     const isNewTerm = applied.term !== this.#applied.term;

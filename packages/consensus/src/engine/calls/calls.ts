@@ -35,9 +35,9 @@ export interface CallKind {
 const ignore = (): void => undefined;
 
 /**
- * A pending call. Like the other per-request records, it is a class rather than an object literal. Once objects from a
- * literal survive a collection, V8 allocates later ones in the old generation. There they keep their referents alive,
- * and collections take ten times as long.
+ * A pending call. Like the other per-request records, it is a class rather than an object literal. If the objects from
+ * one literal survive a garbage collection, V8 allocates that literal's later objects in the old generation. From there
+ * they keep everything that they refer to alive, and collections take ten times as long.
  */
 export class Call extends Ticket {
   /** Identifies the call in inputs to the core and in the effects that complete it. `Calls.open` assigns it. */
@@ -74,12 +74,18 @@ export interface CallsDeps {
 
 type Reply = (message: Message) => void;
 
-/** The most unanswered requests of peers that are kept. The core may never respond, so the oldest are forgotten. */
+/**
+ * The maximum number of unanswered peer requests that are tracked. The core may never respond to a request, so the
+ * oldest are dropped at this limit.
+ */
 const PEER_REQUESTS_MAX = 16_384;
 
 const CHANGES_MAX = 1024;
 
-/** The number of pending calls that delay the expiry timer by 1 ms. The delay makes calls expire in batches. */
+/**
+ * The expiry timer pauses for at least `pending calls / SWEPT_PER_MS` ms between two runs. Under load, calls therefore
+ * expire in batches.
+ */
 const SWEPT_PER_MS = 500;
 
 export class Calls {
@@ -171,8 +177,8 @@ export class Calls {
       this.#rejection = { error, promise: Promise.reject(error) };
     }
     this.#env.observer.count('request.failed.BUSY', 1);
-    // Node.js tracks every promise that is rejected before it has a handler. A derived promise rejects later, which
-    // avoids that cost.
+    // Return a derived promise, which rejects only after the caller has attached a handler. That is faster, because
+    // Node.js tracks every promise that rejects without a handler.
     return this.#rejection.promise.then();
   }
 

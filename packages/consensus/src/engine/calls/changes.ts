@@ -28,8 +28,8 @@ export interface ChangeManner {
 }
 
 /**
- * The kinds of these calls. A change may be in the log as soon as it is posted, so its outcome is unknown if the caller
- * stops waiting.
+ * The call kinds for membership changes and leadership transfers. A change may be in the log as soon as it is posted,
+ * so its outcome is unknown if the caller stops waiting.
  */
 const MEMBERSHIP: CallKind = Object.freeze({ what: 'the membership change', mayHaveEffect: true, countedAs: 'change' });
 const TRANSFER: CallKind = Object.freeze({ what: 'the leadership transfer', mayHaveEffect: true, countedAs: 'change' });
@@ -93,8 +93,8 @@ export class Changes {
 }
 
 /**
- * Round-trips the nodes through their encoding, because a membership entry that cannot be decoded would stop every
- * node.
+ * Encodes and decodes the nodes of a change, to detect invalid data before it is appended. A membership entry that
+ * cannot be decoded would stop every node.
  */
 function roundTripChange(change: MembershipChange): MembershipChange {
   if ('nodes' in change) {

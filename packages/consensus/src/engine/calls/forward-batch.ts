@@ -1,9 +1,10 @@
 /**
  * Both sides of the `forward` method, which carries a follower's batch to the leader.
  *
- * The call names a term, and the leader appends the batch in that term or not at all. It decides each batch once, and
- * repeats the decision if the batch arrives again. A follower can therefore resend a batch whose response was lost.
- * If the leader is gone, the follower learns the outcome from the log (`batch-tracker.ts`).
+ * The call names a term, and the leader appends the batch in that term or not at all. The leader decides only once
+ * whether to append a batch, and repeats the decision if the batch arrives again. A follower can therefore resend a
+ * batch whose response was lost. If the leader is gone, the follower learns the outcome from the log
+ * (`batch-tracker.ts`).
  *
  * Many batches may be in flight. Each names its predecessor. The leader rejects a batch as out of order if it has not
  * appended the predecessor, or has already appended a later batch. Kafka orders the batches of an idempotent producer
@@ -104,8 +105,8 @@ export class BatchSender {
     if (!('thrown' in outcome)) {
       this.#onDecision(batch, outcome);
     } else if (isFirst && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
-      // Only on the first attempt does an error prove that the batch was not appended: an earlier attempt may have
-      // arrived.
+      // An error proves that the batch was not appended only if this is the first attempt. After a resend, an earlier
+      // attempt may have reached the leader.
       this.#onRejected(batch, outcome.thrown);
     } else {
       isDecided = false;
@@ -176,7 +177,10 @@ export class BatchSender {
     }
   }
 
-  /** Completes a proposal with the leader's result, once this node has caught up if the caller waits for that. */
+  /**
+   * Completes a proposal with the leader's result. If the caller wants to wait for the local apply, this first waits
+   * until this node has applied `index`.
+   */
   #complete(proposal: Proposal, index: LogIndex, response: unknown): void {
     const { proposals, reads } = this.#deps.group;
     const complete = (): void => proposals.complete(proposal, response);
@@ -215,8 +219,9 @@ interface Decisions {
 const invalidBatch = protocolErrorIn('forwarded batch');
 
 /**
- * A follower is expected to apply its batch itself, and so is sent no results, while its lag is below this share of the
- * entries that the leader retains for it.
+ * The largest lag at which a follower is expected to apply its batch itself, as a fraction of the entries that the
+ * leader retains for lagging followers. A follower with more lag may get a snapshot instead, so the leader sends it the
+ * results.
  */
 const LAG_SHARE_MAX = 0.25;
 
@@ -413,7 +418,8 @@ class ForwardedBatch extends Batch implements QueuedBatch {
     if (error === null) {
       this.onUnknown('the batch was lost in a leader change');
     } else {
-      // Undo `markSubmitted`. The core also rejects all later batches of the same step, so keep the lowest number.
+      // Undo `markSubmitted`. If the core rejects a batch, it also rejects all later batches of the same step. Taking
+      // the minimum restores the value from before the first of them.
       this.#decisions.lastSequence = Math.min(this.#decisions.lastSequence, this.#replacedSequence);
       this.#calls.reject(this.call.id, error);
     }

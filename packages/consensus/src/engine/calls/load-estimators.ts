@@ -17,15 +17,18 @@ const WINDOW_MS = 250;
 const BEST_MS = 1000;
 
 /**
- * The number of pending proposals that count as a queue. Fewer may all be in one batch, so they count as a queue only
- * if their latency is excessive.
+ * The number of pending proposals at which a queue is assumed. A smaller number of proposals may all be in one batch,
+ * so they count as a queue only if their latency is excessive.
  */
 export const QUEUE_MIN = 256;
 
 /** Responses that are closer together than this belong to the same batch. */
 const BATCH_GAP_MS = 1;
 
-/** When `count` proposals arrived, and how many were pending at that time. */
+/**
+ * The arrival of `count` proposals: its time (`sinceMs`), and the number of proposals that were already pending
+ * (`ahead`).
+ */
 interface Arrival {
   readonly count: number;
   readonly sinceMs: number;
@@ -37,7 +40,7 @@ interface Arrival {
  * law).
  *
  * The observed throughput equals the node's capacity only while there is a queue; otherwise it merely reflects the
- * offered load. The estimator therefore also tracks the baseline latency of a proposal that waits for no other, and
+ * offered load. The estimator therefore also tracks the *baseline*, which is the latency without any queueing. It
  * reports no delay until latencies well above that baseline show a queue. Of its recent throughput measurements it uses
  * the highest. Underestimating the capacity would shorten the queue, which makes batches smaller and lowers the
  * throughput further.
@@ -51,7 +54,7 @@ export class ThroughputEstimator {
   #busySinceMs = Number.NEGATIVE_INFINITY;
   /** The end of the last stall. Latency is measured from here for proposals that arrived earlier. */
   #stallEndMs = Number.NEGATIVE_INFINITY;
-  /** The latency of a proposal that waits for no other. */
+  /** The latency of a proposal that does not have to queue. */
   #baselineMs = Number.POSITIVE_INFINITY;
   /** The time since which every response has shown queueing; `null` if the last one did not. */
   #queueSinceMs: number | null = null;
@@ -80,7 +83,9 @@ export class ThroughputEstimator {
     this.#stallMs = stallMs;
   }
 
-  /** The shortest queue, as a delay, that keeps the node busy, even if it responds in infrequent large batches. */
+  /**
+   * The queue delay that is just enough to keep the node busy, even if the node responds in infrequent large batches.
+   */
   get shortQueueMs(): number {
     return Math.max(2 * this.#baselineMs + QUEUE_MS, Math.min(this.#pauseMs, this.#earlierPauseMs));
   }
@@ -116,7 +121,8 @@ export class ThroughputEstimator {
       this.#pauseMs = pauseMs;
     }
     this.#respondedMs = nowMs;
-    // Responses at the very start of a window are not counted, because the time spent on them lies before it.
+    // Responses at the very start of a window are not counted, because the work on them was done before the window
+    // began.
     this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : count;
     const latencyMs = nowMs - Math.max(sinceMs, this.#stallEndMs);
     this.#lastLatencyMs = latencyMs;
@@ -218,11 +224,14 @@ export class ApplyRateEstimator {
   }
 }
 
-/** An overload ends when the queue stays below this share of its length at the last rejection for `RELIEF_MS`. */
+/**
+ * An overload ends once the queue has been short for `RELIEF_MS`. The queue is short if its length is at most this
+ * fraction of its length at the last rejection.
+ */
 const SHORT_SHARE = 0.25;
 const RELIEF_MS = 200;
 
-/** An overload ends after this many times `burstMs` without a rejection. */
+/** An overload also ends after `QUIET_BURSTS * burstMs` without a rejection. */
 const QUIET_BURSTS = 4;
 
 /**

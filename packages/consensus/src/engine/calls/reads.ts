@@ -46,8 +46,8 @@ export class Reads {
   }
 
   /**
-   * Obtains a read position for a follower. The follower's request counts as its confirmation of this leader, so other
-   * reads cannot share the position.
+   * Obtains a read position for a follower. The request itself counts as that follower's confirmation of the
+   * leadership. This confirmation is valid only for the follower's read, so other reads cannot share the position.
    */
   positionFor(peer: NodeId, options: TimeLimit): Promise<ReadPosition> {
     return this.#deps.calls.wait(POSITION, options, ({ id }) => {
@@ -58,7 +58,7 @@ export class Reads {
 
   /**
    * Closes the open batch. Must be called before each step of the core, because a later read must not rely on a
-   * heartbeat round that started before it arrived.
+   * heartbeat round that started before the read arrived.
    */
   onTurn(): void {
     this.#openBatch = null;

@@ -61,7 +61,10 @@ export function explainNonMember<Failure>(node: LeaderView, error: Failure): Fai
 
 type Rejection = ProposalRejection | ReadRejection | MembershipRejection | TransferRejection;
 
-/** The error of every call to a node whose state has diverged. Its code sends a client to another node. */
+/**
+ * The error of every call to a node whose state has diverged. The code is `NOT_LEADER`, so that a client retries on
+ * another node.
+ */
 export function fencedError(nodeId: NodeId): NotLeaderError {
   const message = `node ${nodeId} serves no calls, because its state differs from the majority's (STATE_DIVERGED); use another node`;
   return Object.assign(new NotLeaderError(nodeId, null, null), { message });
@@ -101,8 +104,8 @@ export function rejectionError(rejection: Rejection, nodeId: NodeId): ConsensusE
         `leadership is being transferred to node ${rejection.to}; retry shortly`,
       );
     case 'clock-split': {
-      // This error class is used because followers and clients of all releases retry after it, and report it at the
-      // caller's deadline.
+      // Use `QuorumNotEnoughError`, because followers and clients of every release already handle it as needed: they
+      // retry, and report the error if the caller's deadline passes.
       const responded = [...rejection.earlier, ...rejection.later];
       const message = `writes wait because ${describeClockSplit(rejection, 'node')}`;
       return new QuorumNotEnoughError([...responded, ...rejection.missing], responded, message);

@@ -19,8 +19,8 @@ import type { LogId } from '../../core/ids.ts';
 /** The options of `ConsensusNode.session` and `ConsensusClient.session`. */
 export interface SessionOptions {
   /**
-   * How long the cluster retains an idle session, in ms of log time. It should exceed the timeout of requests, and must
-   * be at least 100. Default 600,000 (ten minutes).
+   * How long the cluster retains an idle session, in ms, measured by the timestamps of log entries. It should exceed
+   * the timeout of requests, and must be at least 100. Default 600,000 (ten minutes).
    */
   readonly ttlMs?: number | undefined;
 }
@@ -68,7 +68,9 @@ interface SessionCall<Options> {
   readonly deadline: Deadline;
 }
 
-/** A registered session. Its requests share the two functions, so that none allocates its own closures. */
+/**
+ * A registered session. All its requests share `toResult` and `recover`, which avoids allocating closures per request.
+ */
 interface Registration<Response, Options> {
   readonly numbers: SequenceNumbers;
   readonly toResult: SessionResultMapper<Response>;
@@ -134,9 +136,9 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   }
 
   /**
-   * Ends the session, so that the cluster discards its cached responses. Await its requests first: those that are still
-   * pending may fail. Idempotent. It waits for at most 500 ms and does not fail if the cluster is unreachable; the
-   * session then expires after its `ttlMs`.
+   * Ends the session, so that the cluster discards its cached responses. Await its requests first: requests that are
+   * still pending may fail. Idempotent. It waits for at most 500 ms and does not fail if the cluster is unreachable;
+   * the session then expires after its `ttlMs`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();

@@ -27,8 +27,8 @@ const READ_BYTES = 4 * 1024 * 1024;
 export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'acceptedReplays' | 'directory'> {
   readonly onStartProgress: (progress: StartProgress) => void;
   /**
-   * Receives each difference that the state machine reports while it restores the snapshot. Without this callback, such
-   * a difference refuses the start.
+   * Receives each difference from an earlier release that the state machine reports while it restores the snapshot.
+   * Without this callback, the start fails on such a difference.
    */
   readonly onRestoreDifference?: ((description: string) => void) | undefined;
   /** The result of `logStore.open`. */
@@ -137,8 +137,8 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
   purged = await runCleanups(deps, purged, snapshotId);
   const { sizes = [] } = logState;
-  // Add up the applied entries after the snapshot from the store's sizes. The replay does not measure all of them,
-  // because a durable state replays only its last entries.
+  // Compute the size of the applied entries after the snapshot from the sizes that the log store reports. The replay's
+  // own count may be too low, because a durable state replays only its last entries.
   const storedBytes = sizes
     .filter(({ lastIndex }) => lastIndex > snapshotId.index && lastIndex <= lastApplied.index)
     .reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
@@ -161,9 +161,10 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
 }
 
 /**
- * Runs the snapshot store's deferred removals of obsolete data, and returns the last purged position. If there are any,
- * the surplus entries that an older release has kept before the snapshot are purged first. Then neither a new member
- * nor a start without the snapshot can apply those entries, even after a crash between the two steps.
+ * Runs the snapshot store's deferred removals of obsolete data, and returns the last purged position. An older release
+ * may have kept more entries below the snapshot's index than `maxInSnapshotLogToKeep`. If there is obsolete data to
+ * remove, these surplus entries are purged first. Even after a crash between the two steps, they then cannot be applied
+ * again, whether by a new member or by a start without the snapshot.
  */
 async function runCleanups(deps: RecoveryDeps, purged: LogId, snapshot: LogId): Promise<LogId> {
   const { config, logStore, cleanups = [] } = deps;

@@ -1,7 +1,7 @@
 /**
- * Refuses a start whose replay differs from what the previous process did, as Temporal does for a workflow's history.
- * A difference is seen if the state does not have the checksum that the previous process saved last, or if the state
- * machine reports one (`Commands.reportDifference`).
+ * Refuses to start the node if replaying the log gives a different result than the previous process got. Temporal
+ * checks a workflow's history in the same way. A difference is detected in two ways: the state does not match the last
+ * checksum that the previous process saved, or the state machine calls `Commands.reportDifference`.
  */
 
 import { ReplayDiffersError } from '../../base/errors.ts';
@@ -32,13 +32,19 @@ export interface ReplayCheckDeps {
 
 export class ReplayCheck {
   /**
-   * The last entry to replay. It may be after the saved commit index, because a saved checksum proves that its entry
-   * was committed.
+   * The last entry to replay. It may lie beyond the saved commit index, because a saved checksum proves that the entry
+   * at the checksum's position was committed.
    */
   readonly upTo: LogId;
-  /** The saved checksum; `null` if the replay does not pass its position. */
+  /**
+   * The checksum that the previous process saved; `null` if there is none, or if its entry is not among the entries to
+   * replay.
+   */
   readonly expected: StateChecksum | null;
-  /** True if the replay differs, and the operator has accepted that. */
+  /**
+   * True if the replay differs, but the start continues. That happens if the operator has accepted the replay, if
+   * `acceptedReplays` is absent, or if the state machine reports the difference after a discarded request.
+   */
   isOverridden = false;
   readonly #deps: ReplayCheckDeps;
   readonly #from: LogId;
@@ -65,7 +71,10 @@ export class ReplayCheck {
     this.upTo = expected !== null && expected.at.index > committed.index ? expected.at : committed;
   }
 
-  /** Compares the state's checksum with `expected`, at whose position the state must be. See `onDifference`. */
+  /**
+   * Compares the state's checksum with `expected`, and calls `onDifference` if they differ. Call it when the replay has
+   * reached exactly `expected.at`.
+   */
   async compare(refuse: (error: ReplayDiffersError) => void): Promise<void> {
     const { expected } = this;
     // The previous process could compute a checksum here, so a failure to do so is a difference too.
@@ -84,8 +93,9 @@ export class ReplayCheck {
   }
 
   /**
-   * Handles a call of `Commands.reportDifference`. Once the replay has passed a request that an operator has discarded,
-   * differences are intended: the log may, for example, have the outcome of an effect that is no longer emitted.
+   * Handles a call of `Commands.reportDifference`. If an operator has discarded an earlier request in the log,
+   * differences are expected, and are only logged. For example, the discarded request may have emitted an effect. The
+   * replay no longer emits that effect, but a later entry still records its outcome.
    */
   onReported(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void): void {
     if (this.#deps.stateMachine.hasPassedDiscarded) {
@@ -95,7 +105,10 @@ export class ReplayCheck {
     }
   }
 
-  /** Calls `refuse` unless the operator has accepted this replay. For `isRestore`, see `ReplayDiffersError`. */
+  /**
+   * Handles a difference by calling `refuse`. If the operator has accepted this replay, or `acceptedReplays` is absent,
+   * the difference is only logged. For `isRestore`, see `ReplayDiffersError`.
+   */
   onDifference(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void, isRestore = false): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
     const override = this.#override();
@@ -115,8 +128,9 @@ export class ReplayCheck {
   }
 
   /**
-   * Returns the value with which an operator accepts this replay. It is derived from the store and the range of
-   * entries, and does not depend on the result, which may be different in each attempt if `apply` is not deterministic.
+   * Returns the value with which an operator accepts this replay. The value is derived from the store's ID and the
+   * range of entries. It does not depend on the resulting state, which may differ in each attempt if `apply` is not
+   * deterministic.
    */
   #override(): string {
     const { nodeId, instanceId } = this.#deps.logState.identity;

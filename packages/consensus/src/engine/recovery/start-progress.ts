@@ -6,7 +6,10 @@ import type { NodeId } from '../../core/ids.ts';
 
 /** The progress of a node that is starting. */
 export interface StartProgress {
-  /** The node first restores the newest snapshot, if its state is behind it, and then replays the entries after it. */
+  /**
+   * The node first restores the newest snapshot, if its state is older than the snapshot. It then replays the later log
+   * entries.
+   */
   readonly step: 'restore' | 'replay';
   /** The completed part of the step: bytes for `restore`, entries for `replay`. */
   readonly done: number;

@@ -45,8 +45,8 @@ export class DiskRoom {
   readonly #env: Environment;
   readonly #deps: DiskRoomDeps;
   /**
-   * The running call of `#removeOutdated`. It reads the whole state, so a leader may offer its snapshot again
-   * meanwhile. Such calls share this promise.
+   * The running call of `#removeOutdated`. That call reads the whole state, which can take so long that the leader
+   * offers its snapshot again. Concurrent calls of `makeRoom` therefore share this promise.
    */
   #removing: Promise<void> | null = null;
 
@@ -99,8 +99,8 @@ export class DiskRoom {
   }
 
   /**
-   * Warns if the node could not install a snapshot of its state's size. With less than `minFreeDiskBytes` free,
-   * `NO_SPACE` is reported elsewhere instead.
+   * Warns if the node lacks the space to install a snapshot as large as its current state. With less than
+   * `minFreeDiskBytes` free, `NO_SPACE` is reported elsewhere instead.
    */
   updateHealth(stateBytes: number, otherCopyBytes: number, freeBytes: number | null): void {
     const { config } = this.#env;
@@ -141,8 +141,8 @@ export class DiskRoom {
   }
 
   /**
-   * Deletes the stored snapshot if that frees `missingBytes`, and if the state on disk can take its place, which
-   * requires an `InPlaceSnapshot`. Backups are never deleted.
+   * Deletes the stored snapshot if that frees `missingBytes`, and if the state on disk makes the snapshot unnecessary.
+   * That is possible only for a state machine with an `InPlaceSnapshot`. Backups are never deleted.
    */
   async #removeOutdated(missingBytes: number): Promise<void> {
     const { nodeId, logger } = this.#env;

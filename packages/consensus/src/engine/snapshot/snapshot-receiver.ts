@@ -47,7 +47,10 @@ export interface SnapshotReceiverDeps {
   readonly saveState: () => Promise<unknown>;
   /** Awaited once nothing is being applied, before the state changes. */
   readonly beforeReplace: (purpose: SnapshotHeader['purpose']) => Promise<void>;
-  /** Returns why this node cannot take the state of `from` as of `lastLogId` and keep its log; `null` if it can. */
+  /**
+   * Returns why this node cannot replace its state with the state of node `from` at `lastLogId` while keeping its own
+   * log; `null` if it can.
+   */
   readonly repairProblem: (from: NodeId, lastLogId: LogId) => string | null;
   readonly onRepaired: (snapshot: StoredSnapshot, from: NodeId) => void;
   /** Lets the node serve again, once its new state has applied the entries up to `index`. */
@@ -72,7 +75,10 @@ export class SnapshotReceiver {
   readonly #inbox: SnapshotInbox;
   /** A complete and verified transfer that is waiting for the core's decision. */
   #received: Transfer | null = null;
-  /** The last snapshot that this node could not read. The leader keeps offering it, and need not transfer it again. */
+  /**
+   * The last snapshot that this node could not read. The leader keeps offering that snapshot, and these offers are
+   * rejected without another transfer.
+   */
   #unreadable: { readonly id: string; readonly error: SnapshotError } | null = null;
   readonly #stopping = new AbortController();
 
@@ -189,7 +195,7 @@ export class SnapshotReceiver {
     }
     this.#received = transfer;
     const response = await this.#callCore<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
-    // The core responded without installing the snapshot, so it no longer needs it.
+    // The core responded without installing the snapshot, so the snapshot is no longer needed.
     if (this.#received === transfer) {
       this.#received = null;
       await discard(transfer);

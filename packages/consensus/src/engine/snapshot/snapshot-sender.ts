@@ -22,7 +22,8 @@ export interface SnapshotSenderDeps {
   readonly rebuild: () => Promise<unknown>;
   /**
    * Returns the index up to which the log may be purged. A stored snapshot that ends before it is useless, because the
-   * log does not continue from it. That is usual for a state that is flushed instead of copied.
+   * log does not continue from it. The stored snapshot is usually that old if the node compacts its log by flushing its
+   * state instead of building snapshots.
    */
   readonly snapshotIndex: () => LogIndex;
   /** See `ReplicatedState.changedIndex`. */
@@ -112,8 +113,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Sends the newest snapshot to a peer that an operator has told to take it, and resolves once the peer has installed
-   * it. The core is not involved, so the epoch is unused.
+   * Sends the newest snapshot to a peer whose state an operator is replacing (`replaceState`), and resolves once the
+   * peer has installed it. The core is not involved, so the epoch is unused.
    */
   async sendState(to: NodeId, term: Term, signal: AbortSignal): Promise<void> {
     const controller = new AbortController();

@@ -17,8 +17,8 @@ export interface Action {
 /** The arguments in an event are truncated to this many characters. */
 const ARGUMENTS_LENGTH_MAX = 200;
 /**
- * The maximum length of the arguments in an event with `isLogOnly`. It has room for the longest key of a group, even if
- * escaped.
+ * The maximum length of the arguments in an event with `isLogOnly`. The limit fits the longest key of a group in
+ * `zlayer-groups`, even after JSON escaping.
  */
 const LOG_ONLY_LENGTH_MAX = 2000;
 

@@ -18,7 +18,10 @@ export class EventLog {
   readonly #env: Environment;
   readonly #deps: EventLogDeps;
   readonly #lines: LineLimiter;
-  /** Since when the node has had no leader, and when it next logs that. */
+  /**
+   * The time at which the leader was first found missing, and the time of the next warning; `null` while there is a
+   * leader.
+   */
   #leaderless: { readonly sinceMs: number; dueMs: number } | null = null;
 
   constructor(env: Environment, deps: EventLogDeps) {
