@@ -128,6 +128,15 @@ test('an undefined lock is rejected, and nothing is written', async (t) => {
   assert.equal((await keys.get('a'))?.modRevision, revision);
 });
 
+test('an undefined lease is rejected, unless the key has a time to live', async (t) => {
+  const { keys } = await (await Cluster.start(t)).leader();
+  // The cast stands for a program that is compiled without `exactOptionalPropertyTypes`.
+  const lease = undefined as never;
+  await assert.rejects(keys.put('a', '', { lease }), { name: 'TypeError', message: /lease is undefined/ });
+  assert.equal(await keys.get('a'), null);
+  assert.ok((await keys.put('a', '', { lease, ttlMs: 5000 })) > 0);
+});
+
 test('an undefined ifRevision is rejected, with the way to create a key', async (t) => {
   const { keys } = await (await Cluster.start(t)).leader();
   // Safe: as above.
