@@ -74,6 +74,7 @@ export class AppliedRequests {
         next: () => queue.pop() ?? null,
         respond: () => undefined,
         changedRecords: () => [],
+        reportMistake: this.#onMistake,
         reportDifference: () => undefined,
       });
     }
