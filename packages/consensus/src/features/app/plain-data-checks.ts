@@ -23,8 +23,10 @@ type IsError<T> = T extends { readonly stack: unknown }
       : false;
 
 /**
- * A conditional type that distributes over `never` is `never`. If `T` depends on a type parameter, the compiler accepts
- * what both branches accept. The branches are equal so that a generic state, such as `Map<string, Value>`, compiles.
+ * `never` if `T` is `never`, and otherwise `unknown`.
+ *
+ * The two branches are equal on purpose. For a generic state, such as `Map<string, Value>`, the compiler cannot evaluate
+ * the condition, and accepts only what both branches accept. With `never` in one branch, no generic state would compile.
  */
 type UnknownUnlessNever<T> = T extends true ? unknown : unknown;
 
