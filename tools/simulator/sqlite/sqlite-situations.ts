@@ -17,6 +17,8 @@ export const SQLITE_SITUATIONS = [
   'error under a lease that is older than its call',
   'error that rolls back the whole SQLite transaction',
   'error of a stale attempt withheld',
+  'function not applied after it had run',
+  'functions rolled back together',
   'SQLITE_BUSY',
   'commit of a deferred transaction',
   'unknown outcome that was applied',

@@ -1,5 +1,10 @@
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { test } from 'node:test';
+import { StoppedError } from 'zlayer-consensus';
+import { sql, type Transaction } from '../../src/index.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
+import { flipBit } from '../support/damage.ts';
 import { insert, Shops, textsOf } from './support.ts';
 
 test("a tenant's transaction refuses every handle of that tenant, and none of another", async (t) => {
@@ -15,4 +20,62 @@ test("a tenant's transaction refuses every handle of that tenant, and none of an
     }
   }
   assert.deepEqual(await first.transaction((transaction) => [textsOf(transaction), textsOf(other)]), [[], ['b']]);
+});
+
+test('functions on three hosts consume their iterators once', async (t) => {
+  const shops = await Shops.start(3);
+  t.after(() => shops.close());
+  const handles = await Promise.all([1, 2, 3].map((id) => shops.open(id, 'a')));
+  const counts = handles.map((handle) => {
+    const texts = ['a', 'b'].values();
+    return handle.transaction((transaction) => {
+      for (const text of texts) {
+        transaction.run(sql`INSERT INTO item (text) VALUES (${text})`);
+      }
+      return textsOf(transaction).length;
+    });
+  });
+  assert.deepEqual((await Promise.all(counts)).sort(), [2, 4, 6]);
+});
+
+test('a function that aborts its own signal is not reported as not applied', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const [database, controller] = [await shops.open(1, 'a'), new AbortController()];
+  const call = database.transaction(() => controller.abort(), { signal: controller.signal });
+  await assert.rejects(call, { code: 'INDETERMINATE' });
+});
+
+test('a function is not called again if the host repeats the call of a replica that has stopped', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  const { transaction: original } = SqliteStateMachine.prototype;
+  const runAndStop: typeof original = async function (this: SqliteStateMachine, run, options) {
+    const stopped = new StoppedError(1);
+    const rolledBack = original.bind(this)((writer) => {
+      run(writer);
+      throw stopped;
+    }, options);
+    await assert.rejects(rolledBack, stopped);
+    await shops.host(1).parts.replicas.whileStopped(shops.groupOf('a'));
+    throw stopped;
+  };
+  t.mock.method(SqliteStateMachine.prototype, 'transaction', runAndStop, { times: 1 });
+  const run = t.mock.fn((transaction: Transaction) => transaction.exec('INSERT INTO item DEFAULT VALUES'));
+  await assert.rejects(database.transaction(run), { code: 'TIMEOUT', message: /not applied.*restarted/ });
+  assert.deepEqual([run.mock.callCount(), await database.transaction(textsOf)], [1, []]);
+});
+
+test('a function is not called again after the repair of a page that it has changed', async (t) => {
+  const shops = await Shops.start(3);
+  t.after(() => shops.close());
+  const database = await shops.open(1, 'a');
+  await insert(database, 'intact');
+  await shops.untilScrubbed(1);
+  await shops.untilHibernated('a');
+  flipBit(join(shops.directoryOf(1, 'a'), 'db'), (file) => file.indexOf('intact'));
+  const run = t.mock.fn((transaction: Transaction) => transaction.exec('INSERT INTO item DEFAULT VALUES'));
+  await assert.rejects(database.transaction(run), { code: 'TIMEOUT', message: /not applied.*repaired/ });
+  assert.deepEqual([run.mock.callCount(), await database.transaction(textsOf)], [1, ['intact']]);
 });
