@@ -35,3 +35,12 @@ test('a statement that depends on the state of a lost stream fails, and so does 
   assert.deepEqual(codesOf(await pipeline(url, [insert('b')], reply)), ['OK']);
   assert.deepEqual(await textsIn(database), ['a', 'b']);
 });
+
+test('PRAGMA foreign_keys is described with the column that it returns, and describing it sets nothing', async (t) => {
+  const { url } = await serveAlone(t);
+  const described = ['PRAGMA foreign_keys', 'PRAGMA foreign_keys = off'].map((sql) => ({ type: 'describe', sql }));
+  const { results = [] } = await pipeline(url, [...described, 'PRAGMA foreign_keys']);
+  const [query, setting, executed] = results.map(({ response }) => response?.result);
+  assert.deepEqual([query?.cols, setting?.cols], [[{ name: 'foreign_keys', decltype: null }], []]);
+  assert.deepEqual([executed?.cols, executed?.rows], [query?.cols, [[{ type: 'integer', value: '1' }]]]);
+});
