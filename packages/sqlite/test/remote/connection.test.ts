@@ -44,3 +44,35 @@ test('PRAGMA foreign_keys is described with the column that it returns, and desc
   assert.deepEqual([query?.cols, setting?.cols], [[{ name: 'foreign_keys', decltype: null }], []]);
   assert.deepEqual([executed?.cols, executed?.rows], [query?.cols, [[{ type: 'integer', value: '1' }]]]);
 });
+
+test('a write fails if its request closes the stream without ending the transaction', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const script = (text: string) => ({ type: 'sequence', sql: text });
+  const lost = insert('lost');
+  for (const [requests, expected] of [
+    [[lost], 'SQL_REJECTED'],
+    [[lost, `${lost} RETURNING id`, 'CREATE TABLE new (id)', 'SELECT 1'], 'SQL_REJECTED SQL_REJECTED SQL_REJECTED OK'],
+    [[script(`${lost}; SELECT 1`)], 'SQL_REJECTED'],
+    [[lost, script(`ROLLBACK; BEGIN; ${lost}`)], 'OK SQL_REJECTED'],
+    [[insert('a'), 'COMMIT', insert('b'), 'BEGIN', lost], 'OK OK OK OK SQL_REJECTED'],
+    [[lost, 'ROLLBACK'], 'OK OK'],
+    [[script(`${insert('c')}; COMMIT`)], 'OK'],
+  ] as const) {
+    const reply = await pipeline(url, [...requests, CLOSE], await pipeline(url, ['BEGIN']));
+    assert.equal(codesOf(reply).join(' '), `${expected} OK`);
+  }
+  assert.deepEqual(await textsIn(database), ['a', 'b', 'c']);
+});
+
+test('a step of a batch fails if the request discards it, with the error of a later step if there is one', async (t) => {
+  const { url, database } = await serveAlone(t);
+  const send = async (...texts: string[]): Promise<string> => {
+    const steps = texts.map((text) => ({ stmt: { sql: text } }));
+    const { results } = await pipeline(url, [{ type: 'batch', batch: { steps } }, CLOSE]);
+    const batch = Object(results?.[0]?.response?.result);
+    return texts.map((_, at) => (batch.step_results[at] === null ? batch.step_errors[at].code : 'OK')).join(' ');
+  };
+  assert.equal(await send(insert('a'), 'BEGIN', insert('lost'), 'SELECT 1'), 'OK OK SQL_REJECTED OK');
+  assert.equal(await send('BEGIN', insert('lost'), 'SELECT missing'), 'OK SQLITE_ERROR SQLITE_ERROR');
+  assert.deepEqual(await textsIn(database), ['a']);
+});
