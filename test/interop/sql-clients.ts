@@ -52,14 +52,17 @@ const LANGUAGES = {
   },
   python: {
     fixture: 'same_write.py',
+    // The last package requires an older SQLAlchemy than the one that is tested.
     install: `python3.12 -m venv . && bin/pip install --quiet --no-compile libsql==0.1.11 aiolibsql==0.3.0 \
-      turso-serverless==0.1.0 sqlalchemy==2.1.10 sqlalchemy-libsql==0.2.0 sqlalchemy-libsql-native==0.1.0`,
+      turso-serverless==0.1.0 sqlalchemy==2.1.10 sqlalchemy-libsql==0.2.0 && \
+      bin/pip install --quiet --no-deps sqlalchemy-libsql-native==0.1.0`,
     program: ['bin/python', 'same_write.py'],
     clients: ['libsql', 'aiolibsql', 'turso-serverless', 'sqlalchemy-libsql', 'sqlalchemy-libsql-native'],
   },
   go: {
     fixture: 'same-write.go',
-    install: 'go mod init same-write; go get github.com/tursodatabase/libsql-client-go@v0.0.0-20260528064733-9d5d30a29a60 && go mod tidy',
+    install:
+      'go mod init same-write; go get github.com/tursodatabase/libsql-client-go@v0.0.0-20260528064733-9d5d30a29a60 && go mod tidy',
     program: ['go', 'run', 'same-write.go'],
     clients: ['libsql-client-go'],
   },

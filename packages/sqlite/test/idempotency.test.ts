@@ -35,6 +35,8 @@ describe('an id', () => {
     await database.exec(
       'CREATE TABLE zlayer_done (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, result BLOB NOT NULL)',
     );
+    // This call adds the column, and its failure removes it again.
+    await assert.rejects(database.exec('DELETE FROM missing', { id: 'failed' }), /no such table/);
     for (const id of ['before the column is added', 'afterwards']) {
       await database.run(sql`INSERT INTO zlayer_done (id, result) VALUES (${id}, ${bytes})`);
       assert.deepEqual(await database.run(INSERT, { id }), result);
