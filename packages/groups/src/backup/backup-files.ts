@@ -49,8 +49,8 @@ export class BackupFiles {
   }
 
   /**
-   * Returns a meter that stops the backup before it fills the disk, which a host may be using too. Use one meter for
-   * all groups, so that many small files are counted together.
+   * Returns a meter, which counts the written bytes and stops the backup before the disk is full. A host may be using
+   * the same disk. Use one meter for all groups, so that many small files are counted together.
    */
   createMeter(): CopyMeter {
     return new CopyMeter({
@@ -60,7 +60,10 @@ export class BackupFiles {
     });
   }
 
-  /** Lets `fill` write the file of a group. The file is removed if that fails, or if `meter` finds no room for it. */
+  /**
+   * Lets `fill` write the file of a group. The file is removed if `fill` fails, or if `meter` finds too little free
+   * space.
+   */
   async writeSnapshot<T>(number: number, meter: CopyMeter, fill: (file: GroupFile) => Promise<T>): Promise<T> {
     return await this.#write(this.#pathOf(number), (file) =>
       fill({

@@ -10,13 +10,13 @@ import type { GroupsStatus } from '../status/status.ts';
 import type { DivergedGroup, ReplacedGroup, ReplaceRequest } from '../upkeep/diverged-groups.ts';
 import type { BackupOperations } from './protocol.ts';
 
-/** The remote method that wraps a `propose` or `query` call for a group. Its response is that of the wrapped call. */
+/** The remote method that wraps a `propose` or `query` call for a group. It returns the wrapped call's response. */
 export const GROUP_REQUEST = 'group-request';
 
 export interface GroupRequest extends GroupName {
   /**
-   * The ID of the group, or `null` for whichever group has the name. `propose` requires an ID, because its client
-   * session is not valid in a later group with the same name.
+   * The ID of the group, or `null` for whichever group has the name. `propose` requires an ID, because a client session
+   * belongs to one group, and is not valid in a later group with the same name.
    */
   readonly id: number | null;
   readonly request: PeerRequest;

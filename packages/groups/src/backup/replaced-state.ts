@@ -12,9 +12,9 @@ import { BackupFiles } from './backup-files.ts';
 import type { SnapshotInfo } from './protocol.ts';
 
 /**
- * Resolves with the backup's directory, once it is durable and has been read back.
+ * Resolves with the backup's directory, once the backup is durable and has been read back.
  * @param id - Unique to this backup.
- * @param tail - The encoded entries that follow the snapshot, or the whole log if there is none.
+ * @param tail - The encoded entries that follow the snapshot, or the whole log if there is no snapshot.
  * @throws CorruptionError only if the replica's own snapshot is corrupt
  */
 export async function saveReplacedState(

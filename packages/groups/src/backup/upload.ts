@@ -9,7 +9,7 @@ import { PART_BYTES, type WritePart } from './protocol.ts';
 
 type Writer = Parameters<ReplicaSource['fill']>[0];
 
-/** Passes parts, which arrive in separate calls, to one call of `Replicas.restore`. */
+/** Receives the parts of a snapshot in separate calls, and feeds them to a single call of `Replicas.restore`. */
 export class Upload {
   readonly #node: NodeHandle;
   readonly #replicas: Replicas;

@@ -1,4 +1,4 @@
-/** Lists the groups of the catalogue in pages, and decides whose names a caller may see. */
+/** Lists the groups of the catalogue in pages, and decides which groups a caller may see. */
 
 import { type CallOptions, ConsensusError, type NodeId } from 'zlayer-consensus';
 import {
@@ -46,7 +46,7 @@ export interface GroupPage {
   readonly next: number | null;
 }
 
-/** The maximum number of groups that are examined for one page, and thus of calls to the `authorize` hook. */
+/** The maximum number of groups that are examined for one page. It also limits the calls to the `authorize` hook. */
 const PAGE_GROUPS_MAX = 1000;
 
 const QUERY_RULES: OptionRules<ListQuery> = {

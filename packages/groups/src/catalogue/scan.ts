@@ -10,7 +10,8 @@ export const NOTABLE_MAX = 10;
 const STEP_GROUPS = 2000;
 
 /**
- * How long the result of a scan is reused. This limits the time that a host spends on scans, however often it is asked.
+ * How long the result of a scan is reused. This limits the time that a host spends on scans, however often its status
+ * is requested.
  */
 const RESULT_MAX_AGE_MS = 10_000;
 
@@ -63,7 +64,7 @@ export async function* inSteps<T>(items: Iterable<T>, timers: Timers): AsyncGene
   yield step;
 }
 
-/** Returns the first `count` items by descending `value`. */
+/** Returns the `count` items with the highest `value`, in descending order. */
 export function top<T>(items: Iterable<T>, count: number, value: (item: T) => number): T[] {
   return [...items].sort((a, b) => value(b) - value(a)).slice(0, count);
 }

@@ -1,4 +1,4 @@
-/** `GroupClient.replaceState`: ends the differences between the replicas of one group, or of all groups. */
+/** `GroupClient.replaceState`: repairs one group, or all groups, whose replicas have different states. */
 
 import type { CallOptions, NodeId } from 'zlayer-consensus';
 import {

@@ -11,7 +11,7 @@ import type { BackupOptions, BatchDeps } from './batch.ts';
 
 /** The options of `GroupClient.upgrade`. */
 export interface UpgradeOptions extends Pick<BackupOptions, 'signal' | 'onProgress'> {
-  /** The most groups that are woken in one second. Default 50. */
+  /** The maximum number of groups that are woken in one second. Default 50. */
   readonly groupsPerSecond?: number | undefined;
   /**
    * The time limit of each call to a host, in ms. The upgrade also fails if no further group finishes for this long.
@@ -73,8 +73,8 @@ async function listPending({ operate }: UpgradeDeps, newDeadline: () => Deadline
 }
 
 /**
- * Wakes the groups at a limited rate, and returns the errors of those that failed. It continues after a failure, unless
- * the whole cluster is unavailable.
+ * Wakes the groups at a limited rate, and returns the errors of the calls that failed. It continues after a failure,
+ * unless the whole cluster is unavailable.
  */
 async function wakeAll(
   { clock, timers, operate }: UpgradeDeps,

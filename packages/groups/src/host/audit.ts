@@ -21,8 +21,8 @@ const LOGGED_FIELDS = [
 ];
 
 /**
- * The operations that are recorded in the node's event history as well as logged. They name no group, and are not
- * repeated for each group.
+ * The operations that are recorded in the node's event history as well as logged. These operations concern the whole
+ * cluster rather than a single group.
  */
 const IN_HISTORY: ReadonlySet<keyof Operations> = new Set(['drain', 'read-names', 'begin-pause', 'end-pause']);
 

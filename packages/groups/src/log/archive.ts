@@ -28,8 +28,8 @@ import { FORMAT_VERSION } from './journal-format.ts';
 const BLOCK_HEADER_BYTES = 9;
 
 /**
- * A block occupies one index of the store for every so many bytes. The size of the archive can thus be estimated from
- * its first and last index, without reading it.
+ * A block occupies one index of the store for every `BYTES_PER_POSITION` bytes of its size. The size of the archive can
+ * thus be estimated from its first and last index, without reading it.
  */
 export const BYTES_PER_POSITION = 64;
 
@@ -45,7 +45,7 @@ export function positionCountOf(sizeBytes: number): number {
   return Math.min(Math.ceil((BLOCK_HEADER_BYTES + sizeBytes) / BYTES_PER_POSITION), MAX_ENTRY_COUNT);
 }
 
-/** Reads may run at any time. Writes must not overlap. */
+/** Reads and writes the blocks. Reads may run at any time, but only one write may be in progress. */
 export class Archive {
   readonly #store: LogStore;
   #lastPurged: number;
@@ -72,7 +72,7 @@ export class Archive {
     return this.#lastPurged < position && position <= this.#last;
   }
 
-  /** Adds a block with the concatenation of `parts`. Nothing may refer to it before `seal` has resolved. */
+  /** Adds a block with the concatenation of `parts`. Nothing may refer to the block before `seal` has resolved. */
   async add(group: GroupId, parts: readonly Uint8Array[]): Promise<BlockRef> {
     const block = this.#enqueue(group, parts);
     if (this.#unwrittenBytes >= TRANSFER_BYTES) {
@@ -82,8 +82,8 @@ export class Archive {
   }
 
   /**
-   * Makes all blocks durable, and then writes an empty block. At a restart, a store discards its last write if that is
-   * corrupt. The empty block ensures that this cannot silently remove real blocks.
+   * Makes all blocks durable, and then writes an empty block. At a restart, a store discards its last write if that
+   * write is corrupt. With the empty block as the last write, no real block can be discarded silently.
    */
   async seal(): Promise<void> {
     await this.#write();
@@ -95,8 +95,8 @@ export class Archive {
   async purge(position: number): Promise<void> {
     this.#lastPurged = position;
     await this.#store.purge(logId(STORE_TERM, position));
-    // The purge must not be the store's last write, which a restart may discard. The store would then expect segment
-    // files that it has already removed.
+    // `seal` adds a write after the purge, because a restart may discard the store's last write. If the purge were
+    // discarded, the store would expect segment files that it has already removed.
     await this.seal();
   }
 
@@ -109,7 +109,9 @@ export class Archive {
     return contentOf(entry, group, block);
   }
 
-  /** @throws CorruptionError if the block is missing or corrupt, or has other entries */
+  /**
+   * @throws CorruptionError if the block is missing or corrupt, or holds different entries than the extent describes
+   */
   async readExtent(group: GroupId, extent: Extent): Promise<readonly Entry[]> {
     const content = await this.read(group, extent);
     const entries: Entry[] = [];

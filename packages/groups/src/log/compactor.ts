@@ -22,23 +22,23 @@ import type { Journal } from './journal.ts';
 export const EXTENT_BYTES: number = 256 * 1024;
 
 /**
- * The minimum number of small extents that are merged at once. Merging keeps the number of reads low when a group wakes
- * that has often hibernated.
+ * The minimum number of small extents that are merged at once. Each hibernation of a group can add a small extent.
+ * Without merging, waking the group would take more and more reads.
  */
 const MERGE_COUNT = 3;
 
-/** The delay before closed groups are archived. Those that close within it share the writes. */
+/** The delay before closed groups are archived. All groups that close during the delay are archived together. */
 const ARCHIVE_DELAY_MS = 1000;
 
-/** The assumed size of a head until the first checkpoint has measured them. */
+/** The assumed size of a head until the first checkpoint has measured the heads. */
 const HEAD_BYTES = 256;
 
-/** Writes wait once the journal exceeds the size that triggers a checkpoint by this factor. */
+/** Writes wait once the journal is larger than `LIMIT_FACTOR` times the size that triggers a checkpoint. */
 const LIMIT_FACTOR = 4;
 
 /**
- * A checkpoint syncs the journal after every so many bytes of heads, so that other writes never queue behind a large
- * batch.
+ * A checkpoint syncs the journal whenever it has added this many bytes of heads, so that other writes never queue
+ * behind a large batch.
  */
 const RESTATE_BYTES: number = 512 * 1024;
 
@@ -113,8 +113,8 @@ export class Compactor {
   }
 
   /**
-   * The size of the journal that triggers a checkpoint. It grows with the heads, which every checkpoint rewrites, so
-   * that heads make up at most half of what is written.
+   * The size of the journal that triggers a checkpoint. Every checkpoint rewrites all heads. The threshold therefore
+   * grows with their size, so that heads make up at most half of what is written.
    */
   get #checkpointAtBytes(): number {
     return this.#deps.checkpointBytes + 2 * this.#headBytes;
@@ -218,7 +218,8 @@ export class Compactor {
 
   /**
    * Copies a group's in-memory entries and snapshot to the archive. Returns a function to call once the copies are
-   * durable. It records their positions in the journal, except for copies that have become obsolete meanwhile.
+   * durable. That function records the copies' positions in the journal, except for copies that have become obsolete
+   * meanwhile.
    */
   async #copy(group: GroupId, image: GroupImage): Promise<() => void> {
     const { archive, table } = this.#deps;
@@ -243,8 +244,8 @@ export class Compactor {
   }
 
   /**
-   * Returns the entries to archive: those of the small extents that are due to be merged, followed by the entries that
-   * are not archived yet. The merged entries always fit into the first new extent.
+   * Returns the entries to archive: the entries of the small extents that are due to be merged, followed by the entries
+   * that are not archived yet. The merged entries always fit into the first new extent.
    */
   async #entriesToCopy(group: GroupId, image: GroupImage): Promise<readonly Entry[]> {
     const tail = image.tailEntries();
@@ -264,8 +265,8 @@ export class Compactor {
   }
 
   /**
-   * Runs one step of a cleaning, which copies about twice `checkpointBytes` at most. That is enough to keep up with
-   * what checkpoints add to the archive, and does not delay the next checkpoint for long.
+   * Runs one step of a cleaning, which copies at most about `2 * checkpointBytes`. That is enough to keep up with what
+   * checkpoints add to the archive, and does not delay the next checkpoint for long.
    */
   async #clean(): Promise<void> {
     const { archive, journal, table, checkpointBytes } = this.#deps;
@@ -332,9 +333,10 @@ export class Compactor {
 }
 
 /**
- * Selects the extents to merge with `tailBytes` of new entries. Going back from the newest extent, it takes each one
- * that is at most twice as large as all newer data together, while the total fits into one extent. An entry is thus
- * copied a logarithmic number of times, and a group has a logarithmic number of extents that are not full.
+ * Selects the extents to merge with `tailBytes` of new entries. Going back from the newest extent, it takes each extent
+ * that is at most twice as large as all newer data together. It stops before the total would exceed `EXTENT_BYTES`. An
+ * entry is thus copied a logarithmic number of times, and a group has a logarithmic number of extents that are not
+ * full.
  */
 function extentsToMerge(extents: readonly Extent[], tailBytes: number): readonly Extent[] {
   let totalBytes = tailBytes;

@@ -38,7 +38,8 @@ export type SnapshotLocation =
   | { readonly type: 'large'; readonly sizeBytes: number };
 
 /**
- * Describes what a replica replays when it starts, and thus what a release of the application must support to start it.
+ * Describes the part of the log that a replica replays when it starts. A release of the application can start the
+ * replica only if it supports the requests in that part.
  */
 export interface SavedState {
   /** The oldest request version that the log may contain. */
@@ -52,20 +53,23 @@ export interface SavedState {
 
 /** The timers and effects of a replica that need an operator. */
 export interface StuckWork {
-  /** For each effect that has dead letters (runs that have used up their attempts), their number. */
+  /** The number of dead letters of each effect that has any. A dead letter is a run that has used up its attempts. */
   readonly deadLetters: readonly { readonly effect: string; readonly count: number }[];
   /** Why pending work cannot run; otherwise `null`. */
   readonly blockedBy: 'handler-missing' | 'migration-failed' | 'max-bytes' | null;
 }
 
-/** The metadata of a group: everything except its entries and its snapshot, for which it holds the locations. */
+/**
+ * The metadata of a group: everything except the contents of its entries and its snapshot. The head records where these
+ * contents are stored.
+ */
 export interface GroupHead {
   instanceId: string;
   clusterId: string | null;
   hardState: HardState;
   /**
-   * A host numbers the occasions on which it may have lost writes. This is the last such number that `hardState`
-   * accounts for. See `host-loss.ts`.
+   * The number of the last loss that `hardState` accounts for. A loss is an occasion on which the host may have lost
+   * writes, and the host numbers its losses. See `host-loss.ts`.
    */
   lossNumber: number;
   committed: LogId;
@@ -99,7 +103,10 @@ export type GroupChange =
   /** A block has a new position in the archive. */
   | { readonly type: 'move'; readonly from: number; readonly to: number };
 
-/** Mirrors a group's records in the journal. Writes and recovery update it through `apply`, so they cannot disagree. */
+/**
+ * Mirrors a group's records in the journal. Both a live write and its replay after a restart go through `apply`, so
+ * both have the same result.
+ */
 export class GroupImage {
   readonly head: GroupHead;
   /**
@@ -138,7 +145,7 @@ export class GroupImage {
     return this.logBytes + (snapshot?.type === 'journal' ? snapshot.bytes.byteLength : (snapshot?.sizeBytes ?? 0));
   }
 
-  /** The size of the entries, including purged ones that share an extent with others. */
+  /** The size of the entries, including purged entries in an extent that is still needed. */
   get logBytes(): number {
     const tailBytes = this.tailEntries().reduce((sum, entry) => sum + entryBytes(entry), 0);
     return this.head.extents.reduce((sum, { sizeBytes }) => sum + sizeBytes, tailBytes);
@@ -146,7 +153,7 @@ export class GroupImage {
 
   /**
    * The checksum that the state must have after the log is replayed. It is `null` if no checksum is stored, or if the
-   * snapshot already covers all requests before the checksum.
+   * snapshot already covers all requests up to the index at which the checksum was computed.
    */
   get replayChecksum(): StateChecksum | null {
     const { checksum, saved } = this.head;

@@ -170,7 +170,7 @@ export class GroupLogStore implements LogStore {
     const group = await this.#deps.open(options);
     this.#group = group;
     const { lastLogId, head } = group.image;
-    // Reads the last entry, which every start needs, so that `open` fails if that entry is corrupt.
+    // Reads the last entry so that `open` fails if that entry is corrupt. A replica cannot start without it.
     await this.#read(group, lastLogId.index, lastLogId.index + 1, 0);
     const { hardState, committed, lastPurged } = head;
     return { identity: group.identity, hardState, committed, lastPurged, lastLogId, sizes: group.image.sizes() };
@@ -190,7 +190,7 @@ export class GroupLogStore implements LogStore {
         this.#adding = this.#adding === settled ? null : this.#adding;
       }
     }
-    // Every write ends with this one wait, so that the promises resolve in call order.
+    // All writes end by waiting here, so that the promises resolve in call order.
     await group.journal.acknowledge();
   }
 

@@ -1,6 +1,6 @@
 /**
- * The in-memory index of the shared log: the current state of every group. It always equals the result of replaying the
- * journal, to which every change is written. A group's *head* is its metadata (`GroupHead`).
+ * The in-memory index of the shared log: the current state of every group. Every change is also written to the journal,
+ * so replaying the journal always rebuilds this index. A group's *head* is its metadata (`GroupHead`).
  */
 
 import { CorruptionError } from 'zlayer-consensus';
@@ -50,7 +50,10 @@ export class GroupTable {
     return this.#unpacked;
   }
 
-  /** The groups whose replica is fenced or part of a split, because the states of the replicas differ. */
+  /**
+   * The groups whose local replica is known to differ from other replicas: it is fenced (outvoted by a majority) or
+   * part of a split (no majority agrees).
+   */
   get disputed(): ReadonlySet<GroupId> {
     return this.#disputed;
   }

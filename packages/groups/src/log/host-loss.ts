@@ -1,6 +1,6 @@
 /**
- * Tracks which groups may have lost writes when the journal, which all groups of a host write to, may have lost some.
- * Such a group gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
+ * Handles the possible loss of writes from the journal, to which all groups of a host write. A group that may be
+ * affected gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
  *
  * After a loss, any group may lack entries, a term, a vote or a promise not to vote. A group may even have vanished
  * from the journal entirely. However, the store under the journal never loses its own hard state. That hard state is
@@ -19,7 +19,8 @@ import type { Journal } from './journal.ts';
 import { encodeRecord, type HostRecord, type Loss } from './journal-format.ts';
 
 /**
- * The bound's term is raised in steps of this size. Raising it costs an extra write, which most elections thus avoid.
+ * The bound's term is raised in steps of this size. Raising the bound costs an extra write, and large steps spare most
+ * elections that write.
  */
 const TERM_STEP = 64;
 
@@ -30,8 +31,8 @@ export class HostLoss {
   #bound: HardState;
   #last: Loss = { number: 0, term: 0, promiseMs: 0, isConfirmed: false, isCleared: true };
   /**
-   * The groups that are absent from the journal, and are confirmed to have lost nothing. The set is not stored: a
-   * restart makes these groups suspect again, which is safe.
+   * The groups that are absent from the journal, and are confirmed to have lost nothing. The set is kept only in
+   * memory: a restart makes these groups suspect again, which is safe.
    */
   readonly #confirmedAbsent = new Set<GroupId>();
   #stamp = 0;
@@ -132,8 +133,8 @@ export class HostLoss {
   }
 
   /**
-   * Returns a hard state in which the vote of the current term is used up. This prevents a second vote, because even
-   * the other replicas cannot tell whether this replica has lost a first vote.
+   * Returns a hard state in which the vote of the current term is used up. The replica may have voted in this term and
+   * lost the record of that vote, which even the other replicas cannot rule out. It must not vote a second time.
    */
   assumeVoted(hardState: HardState): HardState {
     return hardState.term === 0 ? hardState : { ...hardState, votedFor: hardState.votedFor ?? this.#nodeId };

@@ -107,7 +107,10 @@ export class Journal {
     }
   }
 
-  /** Adds a record to the next batch, without starting a write. Records that are added in one tick are atomic. */
+  /**
+   * Adds a record to the next batch, without starting a write. Records that are added in the same tick are written
+   * atomically.
+   */
   add(record: EncodedRecord): void {
     this.#next.records.push(record);
   }
@@ -131,9 +134,9 @@ export class Journal {
   }
 
   /**
-   * Like `sync`, and then writes an empty batch. At a restart, a store discards its last write if that is corrupt. The
-   * empty batch ensures that this cannot remove real records. Call it before deleting data that those records have made
-   * obsolete.
+   * Like `sync`, and then writes an empty batch. At a restart, a store discards its last write if that write is
+   * corrupt. With the empty batch as the last write, no real record can be discarded. Call this method before deleting
+   * data that the added records have made obsolete.
    */
   async seal(): Promise<void> {
     await this.sync();
@@ -153,8 +156,8 @@ export class Journal {
     await this.sync();
     await this.#deps.store.purge(logId(STORE_TERM, index));
     this.#sizeBytes -= sizeBytes;
-    // The purge must not be the store's last write, which a restart may discard. The store would then expect segment
-    // files that it has already removed.
+    // `seal` adds a write after the purge, because a restart may discard the store's last write. If the purge were
+    // discarded, the store would expect segment files that it has already removed.
     await this.seal();
   }
 
@@ -171,7 +174,7 @@ export class Journal {
     }
   }
 
-  /** Rejects all writes that have not begun, now and later. */
+  /** Rejects the writes that have not begun, and all future writes. */
   fail(error: unknown): void {
     if (this.#failure === null) {
       this.#failure = { error };

@@ -37,8 +37,8 @@ export interface SharedLogOptions extends StoreOptions {
   /** Called once if a write fails after the log was opened. All later writes fail, so the host must stop. */
   readonly onFailure: (error: unknown) => void;
   /**
-   * The bytes of writes after which the journal is compacted, at least 1024. It bounds the entries in memory and the
-   * work of a start. Default 4 MiB.
+   * The journal is compacted whenever this many bytes have been written to it. The minimum is 1024. The value limits
+   * the entries that are kept in memory, and how much a start must replay. Default 4 MiB.
    */
   readonly checkpointBytes?: number | undefined;
 }

@@ -63,7 +63,7 @@ const CHECKPOINT_BYTES_MIN = 1024;
 
 /**
  * The default size of a segment file. Opening a shared log reads the last segment of both the journal and the archive,
- * so the segments are smaller than those of a standalone node.
+ * so the segments are smaller than on a standalone node.
  */
 const SEGMENT_BYTES = 4 * 1024 * 1024;
 
@@ -108,7 +108,10 @@ export interface GroupSummary {
   readonly needsReplay: boolean;
   /** See `SharedLog.isSuspect`. */
   readonly isSuspect: boolean;
-  /** True if the group's hard state has a loss mark, which only a leader or an election clears. */
+  /**
+   * True if the group's hard state has a loss mark: a note that the replica may have lost entries, which restricts its
+   * vote. Only a leader or an election clears the mark.
+   */
   readonly hasLossMark: boolean;
   /** True if data of the group was found to be missing or corrupt. The group cannot be opened. */
   readonly isCorrupt: boolean;
@@ -129,8 +132,8 @@ export class SharedLog {
   /** Groups in which a read found corruption since the shared log was opened. */
   readonly #corrupt = new Set<GroupId>();
   /**
-   * For each group, the last operation that `scrub` or `erase` has queued on its large snapshots, until that operation
-   * ends. Opening the group waits for it. These promises never reject.
+   * The pending work of `scrub` and `erase` on the large snapshots of each group. The promise resolves when the last
+   * queued operation has ended, and opening the group waits for it. These promises never reject.
    */
   readonly #busy = new Map<GroupId, Promise<unknown>>();
   #free: { readonly atMs: number; readonly bytes: Promise<number> } | null = null;
@@ -167,7 +170,7 @@ export class SharedLog {
     }
   }
 
-  /** True once acknowledged writes may have been lost, until `clearLossMark`. */
+  /** True if acknowledged writes may have been lost. It stays true until `clearLossMark` is called. */
   get mayHaveLostWrites(): boolean {
     return !this.#parts.loss.last.isCleared;
   }
@@ -249,7 +252,7 @@ export class SharedLog {
     };
   }
 
-  /** The groups whose replica is fenced or part of a split. */
+  /** The groups whose local replica is known to differ from other replicas. See `GroupTable.disputed`. */
   get disputed(): ReadonlySet<GroupId> {
     return this.#parts.table.disputed;
   }
@@ -326,13 +329,14 @@ export class SharedLog {
 
   /**
    * Records that a suspect group has lost nothing that matters; does nothing for any other group. The caller must have
-   * learned, since this log was opened, that *all* other replicas are closed and have the same term and last LogId.
+   * verified that *all* other replicas are closed, and have the same term and last LogId as this replica. That check
+   * must have been made after this log was opened.
    */
   async confirm(group: GroupId): Promise<void> {
     const { table, loss, journal } = this.#writable('confirm');
     const head = table.get(group)?.head;
     if (!loss.isSuspect(group, head)) {
-      // An earlier call may not be durable yet.
+      // Waits anyway, because the record of an earlier `confirm` may not be durable yet.
       return await journal.acknowledge();
     }
     if (head === undefined) {

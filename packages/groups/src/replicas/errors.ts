@@ -1,4 +1,4 @@
-/** The errors that groups add to those of the library. docs/reference/errors.md explains each code. */
+/** The errors that groups add to the errors of `zlayer-consensus`. docs/reference/errors.md explains each code. */
 import { ConsensusError } from 'zlayer-consensus';
 import { declareRemoteError } from 'zlayer-consensus/extension';
 import { schema as is } from 'zlayer-consensus/toolkit';

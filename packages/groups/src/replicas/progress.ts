@@ -11,13 +11,13 @@ import type { Replicas } from './replicas.ts';
 import type { ReplicaId } from './shared-network.ts';
 
 /**
- * The maximum number of groups that one host can watch. It also limits a poll, which lists every watched group that has
- * a replica on the polled host.
+ * The maximum number of groups that one host can watch. It also limits the size of a poll, which lists every watched
+ * group that has a replica on the polled host.
  */
 export const WATCHED_GROUPS_MAX = 10_000;
 
 export interface Progress {
-  /** The applied index of a replica that is awake; otherwise the end of its log, which may not be committed. */
+  /** For an awake replica, its applied index. For any other replica, its last log index, which may not be committed. */
   readonly index: LogIndex;
   /** An index after which no applied entry has changed the state. `null` while the replica hibernates. */
   readonly changedIndex: LogIndex | null;
@@ -83,7 +83,8 @@ export class ProgressService {
   }
 
   /**
-   * Resolves with the progress of each replica as soon as one differs from what the caller knows, or after `waitMs`.
+   * Resolves with the progress of each replica as soon as any replica's progress differs from what the caller knows, or
+   * after `waitMs`.
    */
   async poll(queries: readonly ProgressQuery[], waitMs: number, signal: AbortSignal): Promise<Progress[]> {
     const isNew = (query: ProgressQuery): boolean => textOf(this.#progressOf(query)) !== query.known;

@@ -28,9 +28,10 @@ export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
   /**
-   * Checks a state that may already include requests after `applied`, as it can after a crash. It is called before
-   * `chunks`, with the later requests that the backup includes. There are none unless the backup is forced.
-   * @throws SnapshotError if those requests do not confirm the state
+   * Checks the state before `chunks` is called. After a crash, the state may already contain the changes of requests
+   * that come after `applied`. `laterRequests` are the requests after `applied` that the backup includes. Only a forced
+   * backup includes any.
+   * @throws SnapshotError if `laterRequests` do not account for such changes
    */
   readonly verify?: (laterRequests: Iterable<unknown>) => void;
 }
@@ -51,15 +52,18 @@ export class Replica implements ReplicaId {
   readonly comparison: StateComparison;
   /** True if the state was above its `maxBytes` when it was last measured. */
   readonly isFull: () => boolean;
-  /** The applied index at which the replica last tried to build a snapshot before stopping for lack of a leader. */
+  /**
+   * A replica without a leader tries to build a snapshot before it stops. This field is the applied index at the last
+   * such attempt.
+   */
   saveAttemptIndex: LogIndex = 0;
   /** The time at which the group must be woken for its timers, as last written to the shared log. */
   wakeAtMs: number | null = null;
   /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
   lastUsedMs: number;
   /**
-   * When a leader last sent a message, or else when the replica began to expect one. `null` while the replica has
-   * neither received a message nor campaigned.
+   * The time of the last message from a leader. Before the first message, it is the time at which the replica began to
+   * wait for a leader. `null` while the replica has neither received a message nor campaigned.
    */
   lastContactMs: number | null = null;
   #userCount = 0;
@@ -139,8 +143,8 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * Records a heartbeat or an append. If the leader is still sending these long after this replica was last used, it
-   * probably has callers of its own, so the group counts as used by calls.
+   * Records a heartbeat or an append. If such messages still arrive long after this replica was last used, the leader
+   * is probably serving calls. The replica then no longer counts as used only for maintenance.
    */
   onLeaderMessage(): void {
     const { clock, config } = this.handle.env;
@@ -183,7 +187,7 @@ export class Replica implements ReplicaId {
   /**
    * Waits until the replica runs the active request version of its kind. After a limited time it returns anyway, so
    * that reads continue even if the leader cannot append the entry that activates the version. Writes do not depend on
-   * this wait: a leader that knows of the new version rejects them until it is activated.
+   * this wait: a leader that knows of the new version rejects writes until that version is activated.
    * @throws ConsensusError (`MIGRATION_FAILED`)
    */
   async waitForVersion({ signal, timeoutMs }: TimeLimit): Promise<void> {
@@ -226,7 +230,10 @@ export class Replica implements ReplicaId {
     await handle.changeMembership({ type: 'set-nodes', nodes: new Map(sealed) }, deadline.rest);
   }
 
-  /** Handles the `propose` or `query` call of a client that a host has checked and authorized, and returns the response. */
+  /**
+   * Handles a client's `propose` or `query` call, and returns the response. A host has already validated and authorized
+   * the call.
+   */
   async handleCall(request: PeerRequest, identity: Identity, limit: TimeLimit): Promise<Uint8Array> {
     const { handle } = this;
     const deadline = this.#deadline(limit);

@@ -1,7 +1,8 @@
 /**
- * Decides what a replica saves before it hibernates, stops or is erased, and when its request version has changed.
+ * Decides what a replica must save. A replica saves before it hibernates, stops or is erased. It also saves after its
+ * request version has changed.
  *
- * A state is *disputed* if it was found to differ from that of other replicas. A *split* is a dispute in which no
+ * A state is *disputed* if it was found to differ from the states of other replicas. A *split* is a dispute in which no
  * majority agrees.
  */
 
@@ -13,7 +14,8 @@ import type { GroupId, SharedLog } from '../log/shared-log.ts';
 
 /**
  * A replica that hibernates builds a snapshot if more entries than this follow its last snapshot, which bounds the
- * replay when it wakes. It is also the most entries that a group retains before its snapshot.
+ * replay when it wakes. The constant also caps `maxInSnapshotLogToKeep`, the number of entries that stay in the log
+ * although a snapshot covers them.
  */
 export const HIBERNATED_ENTRIES_MAX = 64;
 
@@ -37,7 +39,7 @@ export interface SaveFacts {
     readonly hasUnsavedRequests: boolean;
     /** True if the replica has already tried to save its unsaved requests on the occasion `no-leader`. */
     readonly hasTriedToSave: boolean;
-    /** True if its request version is newer than the one that the shared log has recorded. */
+    /** True if the replica's request version is newer than the version that the shared log has recorded. */
     readonly hasNewVersion: boolean;
   } | null;
 }
@@ -68,23 +70,24 @@ export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Oc
         ...NOTHING,
         snapshot: isLong || isLarge || isDisputed(verdict) || awake.hasUnsavedRequests,
         // After a purge, a replica that was down catches up from the snapshot, instead of applying old requests with
-        // code that may be newer. During a split, a small log is kept so that such a replica computes its own state,
-        // because a copied state does not count toward a majority.
+        // code that may be newer. During a split, however, the log is purged only if it is large. The returning replica
+        // then computes its own state from the log, and its checksum can help to form a majority of equal states. The
+        // checksum of a state that was copied from a snapshot would not count.
         purge: isLarge || (awake.hasChecksum && standingOf(verdict) !== 'split'),
       };
     }
     case 'no-leader':
       return { ...NOTHING, snapshot: awake?.hasUnsavedRequests === true && !awake.hasTriedToSave };
     case 'version':
-      // The old entries are purged, because a new replica would receive them, and its release may no longer support
-      // their version.
+      // The entries of the old request version are purged. Otherwise they would be sent to a new replica, whose release
+      // may no longer support that version.
       return awake?.hasNewVersion === true ? { ...NOTHING, snapshot: true, purge: true } : NOTHING;
   }
 }
 
 /**
  * Calls `save` with the snapshot of a stopped replica and the encoded entries that follow it. If the replica is
- * corrupt, it only logs an error.
+ * corrupt, this function logs an error instead of throwing.
  */
 export async function saveStoredReplica(
   { nodeId, config, logger }: Environment,

@@ -1,6 +1,8 @@
 /**
  * Tracks the lifecycle of the replicas on a host. A *slot* holds the lifecycle state of one replica, and its queue of
- * operations that must not overlap. A replica that hibernates, or does not exist, has no slot.
+ * operations that must not overlap. A replica that hibernates, or does not exist, has no slot. The table lists the
+ * transitions that change the state. `fail` and `forget` on a starting replica only update its `failure`, and `forget`
+ * on a stopping replica does nothing.
  *
  * ```text
  *   from                         transition    to
@@ -79,8 +81,8 @@ export class Slots {
   }
 
   /**
-   * Records that a replica is starting. The code behind `starting` must call `awaken` if it succeeds. Returns a promise
-   * for all callers that wait for this start.
+   * Records that a replica is starting. If the start succeeds, the caller must call `awaken` before the promise
+   * `starting` resolves. Returns a promise for all callers that wait for this start.
    */
   start(group: GroupId, starting: Promise<Replica>): Promise<Replica> {
     this.#require(group, 'start', [null, 'stopping', 'failed']);

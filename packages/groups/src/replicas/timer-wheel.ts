@@ -1,7 +1,7 @@
 /**
  * The timers of all replicas of a host, on one real timer. Deadlines are rounded up, and timers with the same rounded
- * deadline share a *slot*, so the process wakes once for many groups, and their heartbeats share one write to each
- * peer.
+ * deadline share a *slot*. The process thus wakes once for many groups, and the groups' heartbeats share one write to
+ * each peer.
  */
 
 import type { Clock, TimerHandle, Timers } from 'zlayer-consensus/ports';
@@ -116,7 +116,10 @@ interface Slot {
 
 class WheelTimer implements TimerHandle {
   readonly #slot: Slot;
-  /** The callback. `cancel` clears it, so that it can be garbage-collected even if the caller keeps this handle. */
+  /**
+   * The callback. `cancel` clears it, so that the callback can be garbage-collected even if the caller keeps this
+   * handle.
+   */
   #callback: (() => void) | null;
 
   constructor(slot: Slot, callback: () => void) {

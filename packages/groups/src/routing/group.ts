@@ -33,9 +33,9 @@ import type { Access, Router } from './router.ts';
 export interface GroupReader<View> extends GroupName {
   /**
    * Runs a function on this host's replica, like `ConsensusNode.read`. A function cannot be sent to another host, so
-   * this works only where a replica is. Named queries work everywhere.
+   * this works only on a host that has a replica. Named queries work everywhere.
    * @throws `NO_GROUP` if the group does not exist
-   * @throws NoReplicaError (`NO_REPLICA`), with the addresses of the replicas, if this host has none
+   * @throws NoReplicaError (`NO_REPLICA`) if this host has no replica. The error lists the addresses of the replicas.
    */
   read<T>(query: (view: DeepReadonly<View>) => T, options?: ReadOptions): Promise<T>;
 }
@@ -224,8 +224,8 @@ export function accessOf({ consistency, maxAgeMs }: { consistency?: unknown; max
 }
 
 /**
- * Fails a read if the group turns out to be sealed, which is the step that closes it for deletion. Such a read may have
- * begun after the deletion was acknowledged, and so must not return data.
+ * Fails a read if the group turns out to be sealed, that is, closed for its deletion. Such a read may have begun after
+ * the deletion was acknowledged, and so must not return data.
  */
 function unlessSealed<T>(replica: Replica, reading: Promise<T>): Promise<T> {
   return reading.finally(() => replica.assertNotSealed());

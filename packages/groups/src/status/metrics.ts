@@ -1,11 +1,11 @@
-/** The metrics that a host adds to those of its node. docs/reference/metrics.md lists them. */
+/** The metrics that a host adds to the metrics of its node. docs/reference/metrics.md lists them. */
 
 import { type MetricSpec, one } from 'zlayer-consensus/extension';
 
 /** The values of a host's gauges. `GAUGES` below has their descriptions. */
 export interface GroupMetrics {
   readonly groupCount: number;
-  /** The number of groups that lack a working, up-to-date replica; `null` until they have been counted. */
+  /** The number of groups with too few working, up-to-date replicas; `null` until they have been counted. */
   readonly underReplicatedCount: number | null;
   readonly moveCount: number;
   readonly restorePause: 0 | 1;

@@ -108,8 +108,8 @@ function examine(
   if (2 * problems.length >= voters.length) {
     return { ...worst, reason: 'no-quorum' };
   }
-  // A replica that may have lost writes can also cost the quorum. Its vote counts only if the group has other voters,
-  // and all of them vote too.
+  // A replica that may have lost writes can also cost the quorum. Its vote counts only in a unanimous election, and
+  // only if the group has other voters.
   const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
   const mayBeUnanimous = problems.length === 0 && voters.length > 1;
   if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {

@@ -86,7 +86,8 @@ export class Deletion {
       return;
     }
     const erasures: Promise<void>[] = [];
-    // A replica that is starting, or has failed to start, may not be in the shared log, so these groups are added.
+    // A replica that is starting, or has failed to start, may not be in the shared log, so the loop covers these
+    // replicas separately.
     for (const group of [...log.groups(), ...replicas.starting, ...replicas.failures.keys()]) {
       // Skips the groups that have never moved, which have no removed replica. Their `settledIndex` still equals their
       // ID.

@@ -38,8 +38,8 @@ export class LogLoss {
   }
 
   /**
-   * Compares the log's stamp with the stamp in the local copy of the catalogue. If the log's is lower, marks all
-   * replicas on this host as possibly having lost writes, and stops those that are running.
+   * Compares the log's stamp with the stamp in the local copy of the catalogue. If the log's stamp is lower, marks all
+   * replicas on this host as possibly having lost writes, and stops the replicas that are running.
    */
   async check(): Promise<void> {
     const { node, log, replicas, repair } = this.#deps;
@@ -54,9 +54,9 @@ export class LogLoss {
     const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
     // `term` must be at least every term that a replica may have lost. The log stores such a bound, but that value was
-    // rolled back too. The recorded stamp is at least every term that was used before it was written. For later terms,
-    // the current time in ms serves as the bound. The time of the catalogue's log is included because this host's clock
-    // may have been reverted together with its disk.
+    // rolled back too. The recorded stamp is at least every term that was used before the stamp was written. For later
+    // terms, the current time in ms since 1970 serves as the bound, as terms rise far more slowly than that number. The
+    // time of the catalogue's log is included because this host's clock may have been reverted together with its disk.
     const marking = log.markRolledBack(recorded, {
       term: Math.ceil(Math.max(recorded, clock.wallMs(), node.logTimeMs())),
       promiseMs: config.electionTimeoutMinMs,
@@ -80,8 +80,8 @@ export class LogLoss {
   async recordEndNow(): Promise<void> {
     const { node, log, catalogue, replicas } = this.#deps;
     const { nodeId, clock, config } = node.env;
-    // Checks for a rollback first, because a new stamp could hide it. The check at startup is not enough: a virtual
-    // machine that is reverted together with its memory does not restart the process.
+    // Checks for a rollback first, because a new stamp could hide the rollback. The check at startup is not enough: a
+    // virtual machine that is reverted together with its memory does not restart the process.
     await catalogue.sync(catalogue.newDeadline());
     await this.check();
     replicas.closing.throwIfAborted();

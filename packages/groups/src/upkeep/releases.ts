@@ -128,8 +128,8 @@ export class Releases {
     const isHeldBack = rolloutProblem(catalogue.state) !== null;
     const hosts = [...catalogue.state.replicaCounts.keys()].filter((host) => catalogue.isMember(host));
     const pages = await Promise.all(hosts.map((host) => this.#fetchPending(host, after, deadline)));
-    // An incomplete rollout is an error only if no group is pending. During a rollout, an operator may run an upgrade
-    // just to make the replicas with requests to replay save their states under the previous release.
+    // An incomplete rollout is an error only if no group is pending. An upgrade is useful during a rollout too: it lets
+    // replicas replay their unsaved requests and save their states while their hosts still run the previous release.
     if (isHeldBack && after === 0 && pages.flat().length === 0) {
       await this.#waitForRollout(deadline);
       return await this.listPending(after, deadline);

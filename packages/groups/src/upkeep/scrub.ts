@@ -68,8 +68,8 @@ export class Scrub {
   }
 
   /**
-   * Verifies the local replica of a group. If it is corrupt, records that in the catalogue, which causes its
-   * replacement, and returns false.
+   * Verifies the local replica of a group. If the replica is corrupt, returns false and marks the replica in the
+   * catalogue, so that it will be replaced.
    */
   async #verify(group: number): Promise<boolean> {
     const { node, log, catalogue } = this.#deps;
