@@ -14,8 +14,8 @@ interface Applied {
   /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
   /**
-   * Returns a new copy of the request to replay on `machine`. Returns `null` for the activation of a version for which
-   * `machine` has no migration.
+   * Returns a new copy of the request to replay on `machine`. Returns `null` if the entry activates a request version,
+   * and `machine` has no migration to that version.
    */
   readonly requestFor: (machine: AnyStateMachine) => { readonly request: unknown } | null;
 }
@@ -28,14 +28,17 @@ export class AppliedRequests {
   readonly #results = new Map<number, { readonly by: string; readonly result: unknown }>();
   readonly #onMistake: (error: unknown) => void;
 
-  /** @param onMistake The state machines receive it as `Commands.reportMistake`. */
+  /**
+   * @param onMistake Called when a state machine detects a programming error in the application. The state machines
+   *   receive this function as `Commands.reportMistake`.
+   */
   constructor(onMistake: (error: unknown) => void) {
     this.#onMistake = onMistake;
   }
 
   /**
-   * Records the requests of a state machine, and compares its results with those of other state machines. `by` names
-   * the state machine in messages.
+   * Records the requests of a state machine, and compares its results with the results of other state machines. `by`
+   * names the state machine in messages.
    */
   observe(machine: AnyStateMachine, by: string): void {
     const apply = machine.apply.bind(machine);
@@ -136,8 +139,8 @@ export class AppliedRequests {
 }
 
 /**
- * Returns the form in which a response is compared. All errors become `threw`, so that their wording may differ. That
- * includes a stored error that is returned for a repeated idempotency key.
+ * Returns the form in which a response is compared. Every error is replaced by the string `threw`, so that two releases
+ * may word their errors differently. This includes a stored error that is returned for a repeated idempotency key.
  */
 function comparable(response: unknown): unknown {
   return response instanceof FailedRequest || Object(response).failure === 'threw' ? 'threw' : copyOfData(response);

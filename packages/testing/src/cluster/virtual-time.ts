@@ -16,8 +16,8 @@ export class VirtualTime {
   #isMoving = false;
 
   /**
-   * Advances time until `isOver` returns true, for at most `limitMs`, and resolves with its last result. Several waits
-   * may be in progress at once.
+   * Advances time until `isOver` returns true, for at most `limitMs`, and resolves with the last result of `isOver`.
+   * Several waits may be in progress at once.
    */
   wait(limitMs: number, isOver: () => boolean): Promise<boolean> {
     return new Promise((resolve, reject) => {
@@ -49,7 +49,7 @@ export class VirtualTime {
   async #move(): Promise<void> {
     this.#isMoving = true;
     // Yields first, so that the caller's pending promises can schedule their events. If `timeline.run` were called
-    // outside a microtask, its first step would run before them.
+    // outside a microtask, its first step would run before those promises.
     await Promise.resolve();
     try {
       for (this.#settle(); this.#waits.size > 0; this.#settle()) {

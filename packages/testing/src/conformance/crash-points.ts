@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { markHandled } from './expect.ts';
 
-/** The limit on crash points, which is more disk operations than any store needs for one case. */
+/** The maximum number of crash points to try. No store should need this many disk operations for one case. */
 const POINTS_MAX = 2000;
 
 /** Each crash point is tried with several seeds, because the seed selects which unsynced writes are lost. */

@@ -19,7 +19,7 @@ const READS: readonly OperationType[] = ['list', 'read'];
 
 /**
  * The faults of one fixture. Pass the switch to every disk created for the fixture, and delegate the fixture's fault
- * methods to it. Call `thaw` in `crash`, after detaching in-flight operations from the disk.
+ * methods to it. The fixture's `crash` must first detach the operations in flight from the disk, and then call `thaw`.
  */
 export class FaultSwitch
   implements DiskFaults, Required<Pick<Fixture<unknown>, 'failNext' | 'clearFaults' | 'freezeAfter'>>

@@ -46,7 +46,7 @@ export interface Fixture<Store> {
   clearFaults?(): void;
 }
 
-/** The identity of the log that snapshot stores and state machines belong to in the suites. */
+/** The identity of the node's log, with which the suites open snapshot stores and state machines. */
 export const LOG_IDENTITY: StoreIdentity = Object.freeze({
   nodeId: 1,
   instanceId: 'log-1',
@@ -58,7 +58,8 @@ export const LOG_IDENTITY: StoreIdentity = Object.freeze({
 export const OTHER_LOG_IDENTITY: StoreIdentity = Object.freeze({ ...LOG_IDENTITY, instanceId: 'log-2' });
 
 /**
- * A disk error to inject. If the fixture is a database that only exposes commits, all three make its next commit fail.
+ * A disk error to inject. If the fixture is a database that only exposes commits, all three faults make its next commit
+ * fail.
  */
 export type FixtureFault = 'write' | 'sync' | 'full';
 
@@ -66,9 +67,10 @@ export type FixtureFault = 'write' | 'sync' | 'full';
  * A fault that a fixture can inject, or an optional guarantee of the store.
  *
  * - `crash`: the fixture can kill the current store, as a power failure would (`Fixture.crash`).
- * - `crash-points`: it can do so at any single disk operation (`Fixture.freezeAfter`). Requires `crash`.
- * - `faults`: it can make disk operations fail (`Fixture.failNext` and `Fixture.clearFaults`).
- * - `corruption`: it can corrupt stored data (the fixture's `corrupt` method).
+ * - `crash-points`: the fixture can kill the store at any single disk operation (`Fixture.freezeAfter`). Requires
+ *   `crash`.
+ * - `faults`: the fixture can make disk operations fail (`Fixture.failNext` and `Fixture.clearFaults`).
+ * - `corruption`: the fixture can corrupt stored data (the fixture's `corrupt` method).
  * - `lock`: an open store prevents a second store from opening the same data.
  */
 export type FixtureCapability = 'crash' | 'crash-points' | 'faults' | 'corruption' | 'lock';

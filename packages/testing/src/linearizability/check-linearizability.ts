@@ -65,12 +65,13 @@ export function checkLinearizability<Input, Output, State>(
   return new Check(operations, model, { ...DEFAULT_CHECK_LIMITS, ...limits }).run();
 }
 
-/** The step limit of the first search of a partition, and the factor by which it grows in each later round. */
+/** The step limit of the first search of a partition, and the factor by which the limit grows in each later round. */
 const FIRST_ROUND_STEPS = 500_000;
 const ROUND_GROWTH = 4;
 /**
- * How many times more steps the approximate search gets than the exact search (see `Check.#decide`). It runs after the
- * exact search has found no order within its limit, which makes a violation the more likely outcome.
+ * The approximate search (see `Check.#decide`) gets this many times the steps of the exact search. It deserves more
+ * steps because it looks for a violation, which is the more likely outcome once the exact search has found no order
+ * within its limit.
  */
 const APPROXIMATE_FACTOR = 4;
 
@@ -161,8 +162,8 @@ class Check<Input, Output, State> {
 
   /**
    * Decides whether one partition is linearizable. Most histories need only a few steps per operation, and are decided
-   * by the first search. If that search reaches its limit, `#guess` examines the operations at which it got stuck.
-   * After that, two searches alternate with growing step limits:
+   * by the first search. If that search reaches its limit, `#guess` examines the operations at which the search got
+   * stuck. After that, two searches alternate with growing step limits:
    * - The *exact* search can find a valid order, or prove that there is none.
    * - The *approximate* search uses a simplified history. It can only prove that there is no order, but does so faster.
    */
@@ -209,7 +210,10 @@ class Check<Input, Output, State> {
     }
   }
 
-  /** Tests whether a few operations around one of the suspects are a violation on their own. */
+  /**
+   * Tests whether a few operations around one of the `suspects` are a violation on their own. The suspects are the
+   * operations at which a search got stuck.
+   */
   #guess(
     partition: Partition<Input, Output>,
     suspects: readonly Item<Input, Output>[],

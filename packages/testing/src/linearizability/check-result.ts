@@ -16,7 +16,8 @@ export interface ShownOperation<Input, Output> {
    * - `placed`: part of the conflict, and included in the longest valid order.
    * - `stuck`: part of the conflict, and impossible to add to that order.
    * - `context`: not part of the conflict, but included in that order.
-   * - `assumed`: like `context`, but possibly placed after its return. Even that relaxation yields no valid order.
+   * - `assumed`: like `context`, but the order may place the operation later than it really returned. Even with this
+   *   freedom, no order includes the whole conflict.
    */
   readonly role: 'placed' | 'stuck' | 'context' | 'assumed';
 }
@@ -51,7 +52,7 @@ export interface ShownViolation<Input, Output> {
   readonly conflict: number;
   /**
    * True if no operation can be removed from the conflict. The rest of the partition is then irrelevant: no valid order
-   * would exist even if each other operation took effect at any time after its call, or never.
+   * would exist even if every operation outside the conflict could take effect at any time after its call, or never.
    */
   readonly isMinimal: boolean;
 }

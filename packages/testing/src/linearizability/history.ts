@@ -34,7 +34,7 @@ export function formatHistory(events: readonly HistoryEvent<unknown, unknown>[])
 
 /**
  * Parses the output of {@link formatHistory}. An unterminated last line is ignored, because a killed recorder may leave
- * one. The types of inputs and outputs are not validated.
+ * such a line. The types of inputs and outputs are not validated.
  *
  * @throws SyntaxError with the line number if any other line is not an event.
  */

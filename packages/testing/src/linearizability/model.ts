@@ -21,7 +21,7 @@ export interface StateParts<Input, Output, State> {
    * must commute, and an operation on several parts must be read-only.
    */
   partOf(input: Input): string | null;
-  /** For a read of several parts, returns those whose value in `state` differs from `output`. */
+  /** For a read of several parts, returns the parts whose value in `state` differs from `output`. */
   differences(state: State, input: Input, output: Output): readonly string[];
 }
 
@@ -36,9 +36,9 @@ export interface HeldValue {
 export type Precision = 'exact' | 'approximate';
 
 /**
- * Describes the values that operations write and read, for models in which these values do not depend on the state.
- * With this description, the search backtracks as soon as it overwrites a value that still has to be read and cannot be
- * written again.
+ * Describes the values that operations write and read. A model can provide it if these values follow from an
+ * operation's input and output alone. With this description, the search backtracks as soon as it overwrites a value
+ * that still has to be read and cannot be written again.
  */
 export interface StateValues<Input, Output, State> {
   /** Returns the value that the operation writes if it takes effect, or `null` if it never writes. */
@@ -67,8 +67,8 @@ export interface Model<Input, Output, State> {
   /** Returns a cache key. Two states must have the same key if and only if no operation can distinguish them. */
   key(state: State): string | number;
   /**
-   * True if an operation with this output never changes the state. Such operations are dropped if their outcome is
-   * unknown, and otherwise linearized as early as possible.
+   * True if an operation with this output never changes the state. The checker drops such an operation if its outcome
+   * is unknown, and otherwise linearizes it as early as possible.
    */
   isReadOnly(input: Input, output: Output | undefined): boolean;
   /**
@@ -82,17 +82,18 @@ export interface Model<Input, Output, State> {
   readonly values?: StateValues<Input, Output, State>;
   /**
    * Returns the time at which the service reports having applied the operation, or `null` if the output has none.
-   * `step` must reject an operation that follows one with a later time. Optional: it lets the search skip orders that
-   * contradict these times.
+   * `step` must reject an operation if the previous operation has a later time. Optional: it lets the search skip
+   * orders that contradict these times.
    */
   appliedAt?(input: Input, output: Output): number | null;
   /**
-   * Returns a function that replaces inputs with equivalent inputs, where none of `operations` could observe the
-   * difference. For example, all written values that were never read can be replaced by a single value. Optional: it
-   * makes unobserved operations with unknown outcomes interchangeable.
+   * Returns a function that maps each input to an equivalent input. Two inputs are equivalent if none of `operations`
+   * could observe the difference. For example, all written values that were never read can be replaced by a single
+   * value. Optional: it makes unobserved operations with unknown outcomes interchangeable.
    *
    * With `approximate`, the mapping may also lose information, provided that a linearizable history stays linearizable.
-   * A violation is then conclusive, but a valid order is not. This is tried when the exact search is too expensive.
+   * A violation is then conclusive, but a valid order is not. The checker uses `approximate` when the exact search is
+   * too expensive.
    */
   simplify?(operations: readonly Operation<Input, Output>[], precision: Precision): (input: Input) => Input;
   /**
@@ -101,8 +102,9 @@ export interface Model<Input, Output, State> {
    */
   partition?(operations: readonly Operation<Input, Output>[]): readonly Partition<Input, Output>[];
   /**
-   * Returns weaker histories that must be linearizable if the partition is. They are checked first, because they are
-   * cheaper to check and their violations are easier to read.
+   * Returns simpler histories that are derived from the partition. If the partition is linearizable, each of these
+   * histories must be linearizable too. They are checked first, because they are cheaper to check and their violations
+   * are easier to read.
    */
   weaken?(partition: Partition<Input, Output>): Iterable<Partition<Input, Output>>;
   /** Describes an operation in a few words. `output` is `undefined` if the outcome is unknown. */

@@ -68,7 +68,7 @@ const FAR_INDEX = 2 ** 40;
 
 /** A log store under test and its fixture. */
 export class LogStoreContext extends StoreContext<LogStore, LogStoreState, LogStoreFixture> {
-  /** The state that `open` returned, or that of a new store before the first `open`. */
+  /** The state that `open` returned. Before the first `open`, it is the state of a new store. */
   state: LogStoreState = PRISTINE_STATE;
   /** Seed of the random histories. */
   readonly seed: number;

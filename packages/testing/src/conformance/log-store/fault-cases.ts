@@ -10,8 +10,8 @@ import { expectOneOf, IssuedWrites, writeAll } from './context.ts';
 import { describeWrite, issueWrite, type LogModel, type LogWrite } from './log-model.ts';
 
 /**
- * The writes that the cases make fail. Each changes the store even after the earlier writes in this list, and so must
- * access the disk.
+ * The writes into which the cases inject a disk error. None of them is a no-op, even after the earlier writes in this
+ * list, so each must access the disk.
  */
 const WRITES: readonly LogWrite[] = [
   { type: 'append', entries: sampleEntries(2, 12, 20, 500) },
@@ -96,7 +96,8 @@ async function failsOne(context: LogStoreContext, fault: FixtureFault, write: Lo
   const outcome = await outcomeOf(issueWrite(context, write));
   assert.ok(outcome !== null, `${describeWrite(write)} resolved although the disk failed`);
   expectCode(outcome, 'STORAGE');
-  // The store must keep rejecting writes after the disk has recovered, because it no longer knows what is on the disk.
+  // The store must keep rejecting writes after the disk has recovered, because the store no longer knows what is on the
+  // disk.
   context.clearFaults();
   for (const later of WRITES) {
     await expectRejection(() => issueWrite(context, later), 'STORAGE');

@@ -1,4 +1,4 @@
-/** Runs random sequences of writes against a log store, and compares it with an array model after each step. */
+/** Runs random sequences of writes against a log store, and compares the store with an array model after each step. */
 import assert, { AssertionError } from 'node:assert/strict';
 import type { Entry } from 'zlayer-consensus/ports';
 import { SeededRandom } from '../../seeded-random.ts';
@@ -40,7 +40,10 @@ const OPERATIONS_MAX = 14;
 
 const CRASH_TICKS_OF_STEP = CRASH_TICKS.filter((ticks) => ticks <= 100);
 
-/** Runs one history. Each step issues several concurrent writes and reads, ends as `options.end` says, and compares. */
+/**
+ * Runs one history. Each step issues several concurrent writes and reads, ends as `options.end` says, and then compares
+ * the store with the model.
+ */
 async function runLogHistory(context: LogStoreContext, options: LogHistoryOptions): Promise<void> {
   const history = new LogHistory(context, options);
   for (let step = 1; step <= options.steps; step += 1) {
@@ -193,7 +196,7 @@ class LogHistory {
   }
 }
 
-/** True if `page` is a prefix of `range`, and is empty only if `range` is. */
+/** True if `page` is a prefix of `range`. An empty `page` is accepted only if `range` is empty too. */
 function isPrefix(page: readonly Entry[], range: readonly Entry[]): boolean {
   return (
     (page.length > 0 || range.length === 0) &&

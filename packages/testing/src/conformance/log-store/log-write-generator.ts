@@ -93,7 +93,10 @@ export class LogWriteGenerator {
     );
   }
 
-  /** Picks the start of one of the last entries that are not committed, or an index past the end of the log. */
+  /**
+   * Picks an index to truncate from: the first index of a recent, uncommitted entry, or an index past the end of the
+   * log.
+   */
   #truncateFrom({ lastCommitted, lastPurged, lastLogId, entries }: LogModel): LogIndex {
     const starts = entries.slice(-10).map(({ logId: { index } }) => Math.max(index, lastPurged.index + 1));
     const uncommitted = starts.filter((index) => index > lastCommitted.index);

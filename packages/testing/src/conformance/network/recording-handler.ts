@@ -73,7 +73,7 @@ export class RecordingHandler implements InboundHandler {
   readonly refused: Journal<Envelope> = new Journal();
   readonly messages: Journal<ReceivedMessage> = new Journal();
   readonly requests: Journal<ReceivedRequest> = new Journal();
-  /** The callers that handshakes asked this node to call back. */
+  /** The peers that have asked, in a handshake, to be called back by this node. */
   readonly callers: Journal<Peer> = new Journal();
   /** Called for each message, for example to reply to it. */
   onMessage: ((received: ReceivedMessage) => void) | null = null;

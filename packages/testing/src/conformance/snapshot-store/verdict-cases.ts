@@ -1,6 +1,6 @@
 /**
  * Snapshot store cases for the data that is kept beside the snapshots: backups, the checksum of the state, and the
- * *verdict*, which records whether the node's state was found to differ from that of other nodes.
+ * *verdict*, which records whether the node's state was found to differ from the states of other nodes.
  */
 import assert from 'node:assert/strict';
 import type { SnapshotReader, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
@@ -105,8 +105,8 @@ export const verdictCrashChecks: Checks<SnapshotStoreContext> = {
   'does not return a removed checksum after a crash': async (context) => {
     for (let seed = 1; seed <= 6; seed += 1) {
       await context.store.saveChecksum(checksumAt(100 + seed));
-      // A snapshot is published to sync the store. A lazily written checksum may thus reach the disk before it is
-      // removed.
+      // Publishing a snapshot syncs the store. This gives a lazily written checksum the chance to reach the disk, so
+      // that the removal below has to be durable too.
       await publishSnapshot(context.store, sampleSnapshot(10 + seed, 100));
       await context.store.saveChecksum(null);
       await context.crashAndReopen(seed);

@@ -220,8 +220,8 @@ async function failsToApply(context: Context, fault: FixtureFault): Promise<void
   subject.failNext(fault);
   await subject.apply(history.slice(20, 30)).catch(() => {});
   subject.clearFaults();
-  // Applies another batch. If the previous batch was rejected, this leaves a gap, which must not end up in the stored
-  // state.
+  // Applies another batch. If the previous batch was rejected, its entries are missing. The state machine must then not
+  // store the new batch, because its state would have skipped entries.
   await subject.apply(history.slice(30, 40)).catch(() => {});
   await subject.makeNext().catch(() => subject.makeNext());
   await subject.open();

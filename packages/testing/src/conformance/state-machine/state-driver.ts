@@ -40,8 +40,8 @@ export class StateDriver<
   }
 
   /**
-   * Applies entries whose payload is one encoded request. It is synchronous if the state machine is. As on a node, a
-   * call starts only when the previous one has completed.
+   * Applies entries whose payload is one encoded request. The call is synchronous if the state machine's `apply` is
+   * synchronous. As on a node, a call starts only when the previous one has completed.
    */
   apply(entries: readonly Entry[]): Results<Response> | Promise<Results<Response>> {
     const run = (): Results<Response> | Promise<Results<Response>> => this.#apply(entries);
@@ -70,7 +70,7 @@ export class StateDriver<
   #apply(entries: readonly Entry[]): Results<Response> | Promise<Results<Response>> {
     const firstIndex = this.applied().lastApplied.index + 1;
     const parts = entries.map((entry) => ({ entry: batched(entry), from: 0, to: 1, decoded: null }));
-    // Safe: without client sessions, the results are those of the state machine.
+    // Safe: without client sessions, the results come directly from the state machine.
     const select = (results: readonly unknown[]): Results<Response> =>
       entries.map(({ logId }) => results[logId.index - firstIndex]) as Results<Response>;
     const results = this.replicated.apply(parts, (response) => response);

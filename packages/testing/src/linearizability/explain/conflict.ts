@@ -49,8 +49,8 @@ const REDUCED_MAX = 512;
  */
 const GUESS_SHARE = 0.2;
 /**
- * The maximum number of writes that `#byRelevance` ranks first because they may have produced the output of the
- * window's last operation.
+ * `#byRelevance` gives priority to the writes that may have produced the output of the window's last operation. This is
+ * the maximum number of such writes.
  */
 const SOURCES_MAX = 8;
 
@@ -76,9 +76,9 @@ export interface ConflictOptions {
 }
 
 /**
- * The shortest prefix of a history that is a violation. Operations that returned within the prefix are required, those
- * still in flight are open, and later ones are omitted. This is sound because every prefix of a linearizable history is
- * linearizable.
+ * The shortest prefix of a history that is a violation. Operations that returned within the prefix are required,
+ * operations still in flight are open, and later operations are omitted. This is sound because every prefix of a
+ * linearizable history is linearizable.
  */
 export class ConflictWindow<Input, Output, State> {
   readonly #history: readonly Operation<Input, Output>[];
@@ -158,7 +158,7 @@ export class ConflictWindow<Input, Output, State> {
   /**
    * Sorts operations by how likely they are to be in the conflict. First comes the operation that ends the window, and
    * then the writes that may have produced its output. The rest follow latest first, alternating between operations
-   * that precede it and operations that overlap it.
+   * that precede the window's last operation and operations that overlap it.
    */
   #byRelevance(required: readonly Operation<Input, Output>[], endAt: number): readonly Operation<Input, Output>[] {
     const last = required.filter((operation) => returnOf(operation) === endAt);
@@ -174,7 +174,7 @@ export class ConflictWindow<Input, Output, State> {
   /**
    * Finds the end of the shortest violating prefix by exponential and then binary search. The end is `blockedAt`, or
    * slightly later if the outputs of in-flight operations matter. An aborted search counts as a violation, because the
-   * prefix up to `blockedAt` nearly always is one.
+   * prefix up to `blockedAt` is nearly always a violation.
    */
   #findEnd(blockedAt: number): number {
     const returns = [...new Set(this.#returnedBy(Number.POSITIVE_INFINITY).map(returnOf))]
@@ -239,7 +239,8 @@ export class ConflictWindow<Input, Output, State> {
 
   /**
    * The recursion of QuickXplain. Given that `background` and `candidates` together are a violation, returns the
-   * candidates that are needed for it. `isGrown` is true if `background` has grown since it was last tested alone.
+   * candidates that are needed for the violation. `isGrown` is true if `background` has grown since it was last tested
+   * alone.
    */
   #needed(
     background: readonly Operation<Input, Output>[],

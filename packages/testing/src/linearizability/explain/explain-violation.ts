@@ -2,7 +2,7 @@
  * Selects the operations to show for a violation, and finds the longest valid order of them.
  *
  * The *conflict* is a set of operations whose results cannot all be correct. Each of them is either *placed* in that
- * order, or *stuck* because it cannot be added to it.
+ * order, or *stuck* because it cannot be added to the order.
  */
 
 import type { ShownOperation, ShownStep, ShownViolation } from '../check-result.ts';
@@ -75,8 +75,8 @@ function inContext<Input, Output, State>(
 
 /**
  * Finds the longest valid order in which only the conflict's operations must match their recorded outputs and return
- * times. If an equally long order exists in which the other operations match too, it is preferred, because a reader can
- * verify it more easily.
+ * times. If an equally long order exists in which the other operations match too, that order is preferred, because a
+ * reader can verify it more easily.
  */
 function inIsolation<Input, Output, State>(
   window: ConflictWindow<Input, Output, State>,

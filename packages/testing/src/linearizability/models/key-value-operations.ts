@@ -35,12 +35,14 @@ type KeyValueOperation = Operation<KeyValueInput, KeyValueOutput>;
 type KeyValuePartition = Partition<KeyValueInput, KeyValueOutput>;
 
 /**
- * The maximum number of single-key reads into which `weakenLists` splits the lists. Above it, only the whole partition
- * is checked.
+ * `weakenLists` splits each list into one read per key. If that could produce more reads than this, it yields nothing,
+ * and only the whole partition is checked.
  */
 const WEAKENED_READS_MAX = 2_000_000;
 
-/** Gives each key its own partition, except that keys covered by the same list, or by overlapping lists, share one. */
+/**
+ * Gives each key its own partition. Keys that are covered by the same list, or by overlapping lists, share a partition.
+ */
 export function partitionKeys(operations: readonly KeyValueOperation[]): readonly KeyValuePartition[] {
   const groups = new Groups();
   const keys = new Set(operations.flatMap((operation) => keysOf(operation)));

@@ -80,7 +80,7 @@ const RELATIONS_MAX = 4;
 
 /**
  * Describes how the conflicting operations are ordered in real time. Each operation that cannot be linearized (`stuck`)
- * is compared with each one that could (`placed`).
+ * is compared with each operation that could be linearized (`placed`).
  */
 function describeTimes({ operations }: ShownViolation<unknown, unknown>, timeUnit: string): string {
   const stuck = operations.filter(({ role }) => role === 'stuck');
@@ -176,7 +176,7 @@ code{background:#1d232c}
 
 /**
  * Describes a violation in one line, for terminals, logs and assertion messages. It names the operations that cannot be
- * linearized and those that they conflict with:
+ * linearized and the operations that they conflict with:
  *
  * `key "x", 9 operations: 'read → 1' (client 2, from 13 to 15) conflicts with 'write 2' (client 1, from 6 to 12)`
  */

@@ -29,8 +29,8 @@ export interface ItemOptions<Input, Output> {
 }
 
 /**
- * Successful operations become required items, and those with an unknown outcome become open items. Failed operations
- * and open read-only operations are dropped.
+ * Successful operations become required items, and operations with an unknown outcome become open items. Failed
+ * operations and open read-only operations are dropped.
  */
 export function itemsOf<Input, Output>(
   operations: readonly Operation<Input, Output>[],
@@ -63,7 +63,10 @@ export function itemsOf<Input, Output>(
   });
 }
 
-/** An operation, and in `as` the form in which the search treats it: unchanged, or with its outcome made unknown. */
+/**
+ * An operation of the history. `as` is the form in which the search treats the operation: either unchanged, or with its
+ * outcome made unknown.
+ */
 interface Opened<Input, Output> {
   readonly operation: Operation<Input, Output>;
   readonly as: Operation<Input, Output>;

@@ -1,9 +1,9 @@
 /**
  * The moves available to the search, and the partial-order reduction that limits them to some parts of the state.
  *
- * A move *places* an operation: it appends it to the order. *Required* operations must be placed. *Open* operations
- * have an unknown outcome and may be left out; those with equal inputs form a *class*. A *part* is an independent piece
- * of the state, such as one key.
+ * A move *places* an operation, which means appending the operation to the order. *Required* operations must be placed.
+ * *Open* operations have an unknown outcome and may be left out. Open operations with equal inputs form a *class*. A
+ * *part* is an independent piece of the state, such as one key.
  */
 import type { Target } from './open-operations.ts';
 import type { Transitions } from './transitions.ts';
@@ -17,14 +17,17 @@ export interface Move {
   /** The state after the move. */
   readonly stateId: number;
   /**
-   * The ID of the state before an open operation, if the next move must depend on that operation; otherwise `null`. A
-   * move depends on it if the move would be impossible, or have another result, in this earlier state. Any other move
-   * would make the open operation unnecessary.
+   * Set if this move places an open operation that is only useful if the next move depends on it; otherwise `null`. The
+   * value is the ID of the state before the open operation. The next move *depends* on the open operation if, in that
+   * earlier state, the next move would be impossible or have a different result.
    */
   readonly neededSince: number | null;
 }
 
-/** A required operation that real time allows to come next: it was called before any unplaced operation returned. */
+/**
+ * A required operation that may come next without violating the real-time order: it was called before any unplaced
+ * operation returned.
+ */
 export interface Candidate<Input, Output> {
   readonly index: number;
   readonly target: Target<Input, Output>;
@@ -52,12 +55,12 @@ export interface Position<Input, Output> {
  * Chooses the parts of the state whose operations the search tries next. Returns `null` for all parts, and `'none'` if
  * `urgent`, the candidate that returns first, can never be placed.
  *
- * Operations on the other parts cannot affect those on the chosen parts, and so can be tried later (the result is a
- * "stubborn set"). The chosen parts are:
+ * Operations on the other parts cannot affect operations on the chosen parts, and so can be tried later (the result is
+ * a "stubborn set"). The chosen parts are:
  * - The part of `urgent`.
  * - For each candidate that reads several parts, one part that does not match its output yet. Every such read is
- *   considered, because an operation on a chosen part may invalidate it. One part is enough, because the read cannot be
- *   placed until all its parts match.
+ *   considered, because an operation on a chosen part may invalidate the read. One part is enough, because the read
+ *   cannot be placed until all its parts match.
  */
 export function chooseParts<Input, Output, State>(
   { candidates, urgent, stateId }: Position<Input, Output>,

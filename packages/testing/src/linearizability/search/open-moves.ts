@@ -2,16 +2,17 @@
  * Selects the open operations that are worth placing next in the order.
  *
  * An *open* operation has an unknown outcome, and may take effect at any time after its call, or never. Open operations
- * with equal inputs form a *class*. A *part* is an independent piece of the state, such as one key.
+ * with equal inputs form a *class*. A *part* is an independent piece of the state, such as one key. An *overwrite* sets
+ * its part to a value that does not depend on the previous value.
  */
 import type { Move, Position } from './moves.ts';
 import type { OpenClass, OpenOperations, Target } from './open-operations.ts';
 import { NO_STATE, type PartTable, SEVERAL_PARTS, type Transitions } from './transitions.ts';
 
 /**
- * Proposes an open operation only if another operation can follow at once that *depends* on it: one that would
- * otherwise be impossible, or have a different result. No linearization is lost, because an open operation on which the
- * next operation on its part does not depend can be left out of the order.
+ * Proposes an open operation only if a *dependent* operation can follow immediately. An operation is dependent if,
+ * without the open operation, it would be impossible or have a different result. This rule loses no linearization: if
+ * the next operation on the same part is not dependent, the open operation can simply be left out of the order.
  *
  * Reads of several parts are the exception. Such a read need not follow at once, because it may have to wait for
  * operations on other parts.

@@ -4,10 +4,11 @@
  * linearization:
  *
  * - Operations with equal inputs are interchangeable, so they are used in call order.
- * - An open operation is only useful if the next operation on its part of the state depends on it. Which overwrites
- *   make an operation possible does not depend on the state, and so is computed only once.
- * - Of two orders that differ only in their open operations and reach the same state, the order that uses a subset of
- *   them is never worse (see `Visited`).
+ * - An open operation is only useful if the next operation on the same part of the state (such as the same key) depends
+ *   on it. An *overwrite* has the same effect in every state, so the overwrites that make a given operation possible
+ *   are computed only once.
+ * - Suppose that two orders place the same other operations and reach the same state. If the first order uses a subset
+ *   of the second order's open operations, the second order need not be explored (see `Visited`).
  */
 import type { Model } from '../model.ts';
 import type { Item } from './item.ts';
@@ -80,7 +81,10 @@ export class OpenOperations<Input, Output, State> {
     return this.#bits.slice();
   }
 
-  /** Returns the overwriting classes after which the target can produce its output, or none if it always can. */
+  /**
+   * Returns the classes of overwrites after which the target can produce its output. The list is empty if the target is
+   * itself an overwrite, and so is possible in every state.
+   */
   enablersOf(target: Target<Input, Output>): readonly number[] {
     let enablers = this.#enablers.get(target);
     if (enablers === undefined) {

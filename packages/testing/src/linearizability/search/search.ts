@@ -1,7 +1,7 @@
 /**
  * Searches for an order of operations that the model accepts and that respects real time. This is the algorithm of Wing
- * and Gong, with Lowe's cache of configurations. It places one operation at a time, choosing among those called before
- * any remaining operation returned, and backtracks when none fits.
+ * and Gong, with Lowe's cache of configurations. It places one operation at a time, choosing among the operations that
+ * were called before any remaining operation returned, and backtracks when none fits.
  *
  * - A *required* operation must be placed. An *open* operation has an unknown outcome, and may be left out.
  * - The *trail* is the list of the operations placed so far.
@@ -265,8 +265,8 @@ class Search<Input, Output, State> {
 
   /**
    * Places every read that matches the state. Placing such a read at once never rules out a valid order. A write that
-   * happens to change nothing is not placed, because it may be needed later. Returns the remaining candidates, or
-   * `null` if everything is placed.
+   * happens to leave the current state unchanged is not treated like a read, because its effect may be needed later.
+   * Returns the remaining candidates, or `null` if everything is placed.
    */
   #placeMatchingReads(): Position<Input, Output> | null {
     const events = this.#events;

@@ -74,7 +74,10 @@ function countBits(word: number): number {
   return Math.imul((n + (n >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
 }
 
-/** A search state: the required operations placed, the resulting model state, and the open operations used. */
+/**
+ * A state of the search. It consists of the placed required operations, the resulting state of the model, and the open
+ * operations that were used.
+ */
 export interface Configuration {
   readonly hash: number;
   /** See `PlacedSet.wordsFrom`. */

@@ -22,7 +22,7 @@ import { MemFileSystem } from './mem-file-system.ts';
 
 /**
  * Wraps a file system so that its calls never settle once the process has died. Code of a dead process may still run
- * until its next await, and must not see errors that a real process never would.
+ * until its next await, and must not see errors that a real process would never see.
  */
 function processFileSystem(inner: FileSystem, process: SimProcess, conditions: DiskConditions): FileSystem {
   const alive: WhileAlive = async (call) => {
@@ -134,8 +134,8 @@ export class SimDisk<State = never> {
   }
 
   /**
-   * True if the log's high-water mark, the file that records how far the log was written, cannot be decoded, for
-   * example after a short write.
+   * True if the log's high-water mark cannot be decoded, for example after a short write. The high-water mark is a file
+   * that records how far the log was written.
    */
   isHighWaterMarkCorrupt(): boolean {
     const path = this.#fileSystem.filePaths().findLast((each) => each.endsWith('.log'));
@@ -148,7 +148,8 @@ export class SimDisk<State = never> {
 
   /**
    * Corrupts or removes the last writes to the log, in a way that the log can detect. For `drop`, the log's high-water
-   * mark must therefore show that the writes were made. Returns false if there are no suitable writes.
+   * mark must already cover the writes, because nothing else reveals that they are missing. Returns false if there are
+   * no suitable writes.
    */
   corruptTail(fault: TailFault, directory: string = LOG_DIRECTORY): boolean {
     const path = this.#fileSystem.filePaths().findLast((each) => each.startsWith(directory) && each.endsWith('.log'));

@@ -63,8 +63,8 @@ class Exchange<T> {
   }
 
   /**
-   * Ends the exchange when the caller's own endpoint closes. If the caller's process has died, it gets no error, and
-   * only the remote side is notified.
+   * Ends the exchange when the caller's own endpoint closes. If the caller's process has died, the caller gets no
+   * error, and only the remote side is notified.
    */
   #onOwnEnd(): void {
     const { own } = this.#options;

@@ -26,9 +26,9 @@ export interface VirtualNetworkDeps {
   /** The maximum time to detect that a peer is unreachable. */
   readonly detectionMaxMs: number;
   /**
-   * The probability that a connection calls `PeerEvents.onGone`, the hint that its peer's process has ended. It applies
-   * when the process really ends, and also when a fault of the link begins, where the hint is false. Default 0, as if
-   * every crash took down the whole machine.
+   * The probability that a connection calls `PeerEvents.onGone`, the hint that its peer's process has ended. The
+   * probability applies when the process really ends. It also applies when a link fault begins, in which case the hint
+   * is a false alarm. Default 0, as if every crash took down the whole machine, which then sends no hint.
    */
   readonly goneHintRate?: number;
   /** Called for every message when it is sent. */
@@ -155,7 +155,7 @@ export class VirtualNetwork {
     }
   }
 
-  /** True if the node's process is listening, at `addr` if that is given. */
+  /** True if the node's process is listening. If `addr` is given, the process must be listening at that address. */
   isListening(nodeId: NodeId, addr?: string): boolean {
     const endpoint = this.#endpoints.get(nodeId);
     return endpoint?.isOpen === true && (addr ?? endpoint.addr) === endpoint.addr;

@@ -32,7 +32,10 @@ export class LivelockError extends Error {
 /** The resolution of virtual time, in ticks per millisecond. A power of two keeps times exact in floating point. */
 const TICKS_PER_MS = 1024;
 
-/** Livelock thresholds: steps at a single instant, steps per second on average, and an allowance for startup. */
+/**
+ * The limits above which a `LivelockError` is thrown: the steps at a single instant, the average steps per virtual
+ * second, and the extra steps that are allowed for startup.
+ */
 const STEPS_AT_ONE_TIME_MAX = 100_000;
 const STEPS_PER_SECOND_MAX = 40_000;
 const STEPS_FOR_A_START = 500_000;
