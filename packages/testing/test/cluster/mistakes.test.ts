@@ -89,7 +89,11 @@ describe('a state that changes between two requests', () => {
 
 test('an Error in a rejection fails the command', async () => {
   const error: BusinessError = Object.assign(new Error('taken'), { code: 'TAKEN' });
-  for (const reason of [error, { code: 'TAKEN', cause: error }]) {
+  for (const reason of [
+    error,
+    { code: 'TAKEN', cause: error },
+    { code: 'TAKEN', bySeat: new Map([['A1', [error]]]) },
+  ]) {
     const app = define({ commands: { book: command({ run: () => reject(reason) }) } });
     const cluster = await startTestCluster({ app, nodes: 1 });
     const message = /passed an Error to reject/;

@@ -38,12 +38,17 @@ type WithoutFunctions<T> = unknown extends T
     : T extends (...given: never) => unknown
       ? never
       : T extends ReadonlyMap<infer Key, infer Value>
-        ? ReadonlyMap<WithoutFunctions<Key>, WithoutFunctions<Value>>
+        ? ReadonlyMap<WithoutFunctions<Key>, WithoutFunctions<Value>> & AddedMembers<T, Map<Key, Value>>
         : T extends ReadonlySet<infer Item>
-          ? ReadonlySet<WithoutFunctions<Item>>
+          ? ReadonlySet<WithoutFunctions<Item>> & AddedMembers<T, Set<Item>>
           : T extends readonly (infer Item)[]
-            ? readonly WithoutFunctions<Item>[]
-            : MembersWithoutFunctions<T> | IfDescribesPrimitive<T>;
+            ? readonly WithoutFunctions<Item>[] & AddedMembers<T, Item[]>
+            : T extends Date
+              ? Date & AddedMembers<T, Date>
+              : MembersWithoutFunctions<T> | IfDescribesPrimitive<T>;
+
+/** Checks the members that a subclass adds to `Base`. */
+type AddedMembers<T, Base> = keyof T extends keyof Base ? unknown : MembersWithoutFunctions<Omit<T, keyof Base>>;
 
 /** Members with symbol keys are not checked, because types such as `Iterable` use them to describe plain data. */
 type MembersWithoutFunctions<T> = {
@@ -57,4 +62,4 @@ type IfDescribesPrimitive<T> = [Extract<string | number | bigint | boolean, T>] 
     ? T
     : never;
 
-type Leaf = string | number | bigint | boolean | null | undefined | Date | ArrayBufferLike | ArrayBufferView;
+type Leaf = string | number | bigint | boolean | null | undefined | ArrayBufferLike | ArrayBufferView;

@@ -1,5 +1,6 @@
 /** The result of a command: as `run` returns it, as the state machine responds, and as the caller receives it. */
 
+import { types } from 'node:util';
 import { ApplyFailedError, IndeterminateError, InvalidRequestError, type ThrownError } from '../../base/errors.ts';
 import { isError } from '../../base/realm.ts';
 import type { LogId } from '../../core/ids.ts';
@@ -131,10 +132,21 @@ export function isRejected(response: unknown): boolean {
   return typeof response === 'object' && response !== null && 'error' in response;
 }
 
-/** True if the response is a rejection whose reason is an `Error`, or has one as a field. The codec refuses both. */
+/** True if the response is a rejection whose reason is an `Error`, or contains one. The codec refuses both. */
 export function isRejectedWithError(response: unknown): boolean {
-  const { error } = Object(response);
-  return [error, ...Object.values(Object(error))].some((value) => isError(value));
+  // The iterator of a Set also visits what is added meanwhile.
+  const values = new Set<unknown>([Object(response).error]);
+  for (const value of values) {
+    if (isError(value)) {
+      return true;
+    }
+    if (typeof value === 'object' && value !== null && !ArrayBuffer.isView(value)) {
+      for (const member of types.isMap(value) || types.isSet(value) ? value : Object.values(value)) {
+        values.add(member);
+      }
+    }
+  }
+  return false;
 }
 
 /**

@@ -25,6 +25,9 @@ const MISTAKES: readonly (readonly [code: string, message: RegExp])[] = [
   ['appBuilder((): Record<string, [string, Money]> => ({}))', NOT_PLAIN],
   ['appBuilder<Tree>(() => ({ children: [] }))', NOT_PLAIN],
   ['appBuilder((): { total?: Money } => ({}))', NOT_PLAIN],
+  ...['Map<string, number>', 'Set<string>', 'Array<string>', 'Date'].map(
+    (base) => [`appBuilder(() => ({ part: new (class extends ${base} { reset(): void {} })() }))`, NOT_PLAIN] as const,
+  ),
   ['appBuilder(() => ({ pattern: /a/ }))', NOT_PLAIN],
   ['appBuilder(() => ({ format: () => 1 }))', NOT_PLAIN],
   ['reject(new Taken())', /reject takes plain data, not an Error/],
