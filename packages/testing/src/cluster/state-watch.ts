@@ -42,12 +42,12 @@ export class StateWatch {
   /** Calls `onChange` if the state has changed since the last request, migration or restore. */
   check(): void {
     const expected = this.#expected;
-    const actual = expected && this.#record();
-    if (actual?.hash === expected?.hash) {
+    if (expected === null || this.#record({ needsCopy: false })?.hash === expected.hash) {
       return;
     }
+    const actual = this.#record();
     this.#expected = actual;
-    const difference = actual?.copy && expected?.copy ? differenceOf(actual.copy, expected.copy) : null;
+    const difference = actual?.copy && expected.copy ? differenceOf(actual.copy, expected.copy) : null;
     const message =
       'the state changed between two requests. Either it shares an object with the program, such as a constant or a ' +
       'cache (store a structuredClone of it), or code has changed it later, such as an async helper of a command';
@@ -79,14 +79,14 @@ export class StateWatch {
     };
   }
 
-  #record(): Recorded | null {
+  #record({ needsCopy } = { needsCopy: true }): Recorded | null {
     const state = this.#machine.read?.((all) => all);
     try {
       const hasher = new ValueHasher(state);
       const hash = hasher.run(COPIED_VALUES_MAX);
       return hash === null
         ? { hash: hasher.run(Number.POSITIVE_INFINITY), copy: undefined }
-        : { hash, copy: copyOfData(state) };
+        : { hash, copy: needsCopy ? copyOfData(state) : undefined };
     } catch {
       // Only plain data can be hashed. `ApplyGuard` and `agreedState` report anything else, with its path.
       return null;
