@@ -1,9 +1,10 @@
 /**
  * Detects changes to an in-memory state that are made outside `apply`.
  *
- * Comparing the nodes does not find them. If a command stores a constant of the program and then changes it, all nodes of
- * a test cluster share that object and agree, whereas on a host of groups one group would see the data of another. Each
- * node therefore compares its state with the one that its own last request has left.
+ * Comparing the nodes with each other does not find such changes. Suppose that a command puts a constant object of the
+ * program into the state, and a later command modifies that object. All nodes of a test cluster run in one process, so
+ * they share the object and still agree. On a host with many groups, however, one group would see the data of another.
+ * Each node therefore compares its current state with the state after its own last request.
  */
 
 import type { Commands, StateMachine } from 'zlayer-consensus/ports';
@@ -25,7 +26,7 @@ export class StateWatch {
   /** The state after the last request; `null` while the state is allowed to change, or if it cannot be hashed. */
   #expected: Recorded | null = null;
 
-  /** Replaces methods of `machine`, which must be a `MemStateMachine` or forward to one. */
+  /** Replaces methods of `machine`, which must be a `MemStateMachine` or a wrapper around one. */
   constructor(machine: StateMachine<unknown, unknown>, onChange: (error: TypeError) => void) {
     this.#machine = machine;
     this.#onChange = onChange;
@@ -55,8 +56,8 @@ export class StateWatch {
   }
 
   /**
-   * A `MemStateMachine` takes commands in one synchronous loop, until `next` returns `null`. No other code can run between
-   * them, so the state is checked only before the first, and recorded after the last.
+   * A `MemStateMachine` takes commands in one synchronous loop, until `next` returns `null`. No other code can run
+   * between these commands, so the state is checked only before the first command, and recorded after the last.
    */
   #watched(commands: Commands<unknown, unknown>): Commands<unknown, unknown> {
     return {
