@@ -16,7 +16,8 @@ const MEMBERS = [
 ];
 
 /**
- * Resolves when all members have exited. Killing a member leaves the others running; a member that fails stops them.
+ * Runs the members, and resolves when all of them have exited. If one member is killed, the others keep running. If a
+ * member exits with an error, the others are stopped too.
  */
 export async function runDemo(print: (line: string) => void): Promise<void> {
   const cluster = MEMBERS.map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`).join(',');

@@ -30,8 +30,8 @@ export async function listenOn(server: Server, endpoint: Endpoint): Promise<stri
 }
 
 /**
- * True if `path` is a Unix socket on which nothing listens, as a killed process leaves behind. Anything else at the
- * path must be kept, and makes `listen` fail.
+ * True if `path` is a Unix socket on which nothing listens. A killed process leaves such a socket behind. Any other
+ * file at the path must not be deleted, even though it makes `listen` fail.
  */
 async function isAbandoned(path: string): Promise<boolean> {
   const stats = await lstat(path).catch(() => null);

@@ -81,8 +81,8 @@ export class GrpcServer {
     if (timeoutMs <= TIMER_MS_MAX) {
       // Enforce the deadline here too. Clients normally cancel the call, but a proxy or a disconnected client may not.
       const expire = (): void => reader.reject(new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded'));
-      // Add 1 ms, because a timer can fire that much early, and the Go client resends a write that the server expires
-      // before the client's own deadline.
+      // Add 1 ms, because a timer can fire that much early. If the server ended the call before the client's own
+      // deadline, the Go client would send its write again.
       stream.on('close', after(timeoutMs + 1, expire));
     }
     return reader;
@@ -108,7 +108,7 @@ export class ShortCalls {
   #count = 0;
   readonly #waiting = new Set<() => void>();
 
-  /** Counts a short call until its response has been sent. */
+  /** Counts a call until its response has been sent, unless the call is a stream or a lock wait. */
   add(
     { path, isResponseStream }: MethodDescription,
     response: { on(event: 'close', listener: () => void): unknown },

@@ -114,7 +114,10 @@ export function statusOf(error: unknown): StatusError {
   }
 }
 
-/** As in etcd, a write that timed out and was definitely not applied fails with DEADLINE_EXCEEDED. */
+/**
+ * Converts the error of a write to a gRPC status. It differs from `statusOf` in one case, as etcd does: a write that
+ * timed out and was definitely not applied fails with DEADLINE_EXCEEDED.
+ */
 export function statusOfWrite(error: unknown): StatusError {
   const usual = statusOf(error);
   const isLate = usual.details === TIMED_OUT && usual.code === status.UNAVAILABLE;

@@ -3,7 +3,7 @@
  * voter that is not running could cost the cluster its quorum. The member joins as a learner, and the leader promotes
  * it.
  *
- * Each change starts with a linearizable read, so that it has the same outcome through every member.
+ * Each change starts with a linearizable read, so that it has the same outcome whichever member receives it.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { ConsensusError, MembershipError } from 'zlayer-consensus';
@@ -79,7 +79,8 @@ export async function updateMember(member: Member, id: bigint, peerUrls: readonl
 
 /** @throws StatusError if there is no such member, or if the cluster would lose its quorum */
 export async function removeMember(member: Member, id: bigint): Promise<void> {
-  // A member that has joined keeps its record, and thus its ID, in case the removal is rejected.
+  // Delete the record now only if the member has never started. A member that has joined keeps its record, which holds
+  // its ID, because Raft may still reject the removal.
   const before = await changeRecords(member, (members) =>
     recordsOf(findMember(members, id).node === null ? members.filter(({ ID }) => ID !== id) : members),
   );
@@ -146,7 +147,7 @@ async function completeOnce(member: Member): Promise<void> {
     await changeRecords(member, recordsOf);
   }
   const waiting = member.members().filter(({ node, isLearner, record }) => node && isLearner && record?.shouldVote);
-  // Start all promotions at once, so that a learner that is down does not keep the others from voting.
+  // Start all promotions at once, so that a learner that is down does not delay the promotion of the other learners.
   const outcomes = await Promise.allSettled(waiting.map(({ ID }) => promoteMember(member, ID)));
   const failure = outcomes.find((outcome) => outcome.status === 'rejected');
   if (failure !== undefined) {

@@ -1,10 +1,10 @@
 /**
  * Builds etcd's member list from the Raft membership and the replicated member records.
  *
- * `MemberAdd` has to return an ID before the new member runs, but Raft adds only running nodes, whose node ID derives
- * from their name. `MemberAdd` therefore stores a record with a new ID. The record is matched to the node that joins at
- * its peer URL, and from then on is linked to the instance ID of that node's data directory. A member without a record,
- * such as an initial member, is listed under its node ID.
+ * `MemberAdd` has to return an ID before the new member runs, but the Raft node ID is not known at that time: it
+ * derives from the member's name, and Raft adds only running nodes. `MemberAdd` therefore stores a record with a new
+ * ID. When a node joins at the record's peer URL, the record is linked to the instance ID of that node's data
+ * directory. A member without a record, such as an initial member, is listed under its node ID.
  */
 
 import type { BasicNode, JsonValue, RaftMetrics } from 'zlayer-consensus';
@@ -26,7 +26,8 @@ export interface MemberRecord {
   /** True if the member was added as a voter, so that it is promoted without `MemberPromote`. */
   readonly shouldVote: boolean;
   /**
-   * The instance ID of the member's data, and its address when it joined or was updated; `null` until it has joined.
+   * The instance ID of the member's data directory, and the address that the member had when it joined or at the last
+   * `MemberUpdate`. `null` until the member has joined.
    */
   readonly joined: Pick<BasicNode, 'instanceId' | 'addr'> | null;
 }
@@ -41,7 +42,10 @@ export function metadataOf({ name, clientUrls, peerScheme }: MemberMetadata): Js
   return { name, clientUrls: [...clientUrls], peerScheme };
 }
 
-/** Returns the committed members and those that have not started, ordered by ID. Omits records of removed members. */
+/**
+ * Returns the members of the committed Raft membership, and the members that were added but have not started, ordered
+ * by ID. Records of removed members are omitted.
+ */
 export function membersOf(
   { committedMembership }: Pick<RaftMetrics, 'committedMembership'>,
   records: readonly MemberRecord[],

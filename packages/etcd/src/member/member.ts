@@ -44,7 +44,8 @@ export interface Caller {
   readonly signal?: AbortSignal;
   /**
    * Checks the request again, against this member's current users and roles.
-   * @param message What to check in place of the request, if the method's rule depends on what the call finds.
+   * @param message A message to check instead of the request. A handler passes it if the required permission depends on
+   * the keys or leases that the handler has found.
    * @throws StatusError if it is denied
    */
   readonly authorize?: ((message?: object) => void) | undefined;
@@ -74,7 +75,8 @@ export class Member {
   readonly node: ConsensusNode<Request, Response>;
   readonly space: DatabaseSpace;
   /**
-   * For each node ID, how many of the once-per-second samples found this member leading and unable to reach that node.
+   * For each node ID, the number of seconds in which this member was the leader and could not reach that node. It is
+   * sampled once per second.
    */
   readonly sendFailures: Map<number, number> = new Map();
   /** The monotonic time at which this member started, or was last seen without a leader. */
@@ -106,15 +108,17 @@ export class Member {
   /**
    * Applies a write at most once, even if it is retried across leader changes. After a timeout, the write may or may
    * not have been applied. The caller's signal cancels a write that is still waiting for a leader: the client may have
-   * switched to another member, and a late write could overwrite what it wrote there.
+   * switched to another member, and a late write could overwrite what the client has written through that member.
    *
-   * A caller's write is applied only under the permissions and alarms that admitted it. If they have changed by then,
-   * perhaps because this member lags, the write is checked again.
+   * Permissions and alarms are checked before a caller's write is proposed. If they are different when the write's
+   * entry is applied, perhaps because this member lagged, the store rejects the entry. The write is then checked and
+   * proposed again.
    * @throws StatusError if the write is rejected or times out
    */
   async change<R extends SingleRequest>(request: R, { signal, authorize }: Caller = {}): Promise<ResponseTo<R>> {
     if (signal !== undefined) {
-      // Wait for a leader before the write joins a batch, which is cancelled only when all of its callers have aborted.
+      // Wait for a leader before the write joins a batch. After that, this caller alone can no longer cancel the write:
+      // a batch is cancelled only when all of its callers have aborted.
       await this.whenLeaderKnown(signal);
     }
     for (;;) {
@@ -142,8 +146,8 @@ export class Member {
   }
 
   /**
-   * Replaces a setting atomically. `compute` runs after a linearizable read, and again whenever another change of the
-   * setting came first. An unchanged value is not written.
+   * Replaces a setting atomically. `compute` runs after a linearizable read, and runs again if a concurrent change of
+   * the setting is applied first. An unchanged value is not written.
    * @throws StatusError if the write times out, and the errors of `compute`
    */
   async changeSetting<Name extends keyof Settings>(name: Name, compute: () => Settings[Name]): Promise<void> {
@@ -166,7 +170,8 @@ export class Member {
   }
 
   /**
-   * Extends an auth token's lifetime in the background. Tokens that become due during that write share the next write.
+   * Extends an auth token's lifetime with a replicated write in the background. Extensions that are requested during
+   * that write are combined into the next write.
    */
   extendToken(id: string): void {
     const isIdle = this.#dueTokens.size === 0;
@@ -227,7 +232,7 @@ export class Member {
     }
   }
 
-  /** Runs a query linearizably, or with `stale` on this member's current state. */
+  /** Runs a query on this member's state. With `linearizable`, the member first catches up with the leader. */
   async read<T>(consistency: 'linearizable' | 'stale', query: (state: CoordinationStateMachine) => T): Promise<T> {
     // `node.read` copies a result that is plain data, but not a class instance. `Box` avoids that unneeded copy.
     const options = { consistency, timeoutMs: this.times.requestMs };

@@ -28,7 +28,8 @@ export function leaseService(member: Member): Service {
       const lease = await member.read('linearizable', (state) => state.lease(ID));
       const leased: Uint8Array[] = [];
       for await (const page of keys ? scanLeasedKeys(member.state, ID) : []) {
-        // Authorize each page now. The check before the response would miss these keys if the lease is revoked by then.
+        // Authorize the keys of each page now. The guard checks the lease's keys again before the response, but it
+        // would find none if the lease has been revoked by then.
         caller.authorize?.({ ID, keys, found: page });
         leased.push(...page);
       }
@@ -60,7 +61,8 @@ async function renewLease(member: Member, id: bigint): Promise<number> {
   if (!(await member.keys.renewLease(id, member.times.requestMs))) {
     return 0;
   }
-  // This member may not have applied the grant yet, and a TTL of 0 would make the client give up its lease.
+  // If this member does not know the lease, it may not have applied the grant yet, so catch up and look again. A TTL of
+  // 0 would make the client give up its lease.
   const lease = member.state.lease(id) ?? (await member.read('linearizable', (state) => state.lease(id)));
   return lease?.ttlMs ?? 0;
 }

@@ -1,6 +1,7 @@
 /**
- * Writes a database in etcd's storage format, bbolt, sequentially, with little of it in memory. The meta pages come
- * first and point to the root, so the layout is planned from the value sizes before any value is read.
+ * Writes a database in bbolt, etcd's storage format. The file is produced from start to end, and little of it is in
+ * memory at a time. The meta pages come first but must point to the root page, so the whole layout is planned from the
+ * sizes of the values before any value is read.
  */
 import { KEYS_PER_STEP } from 'zlayer-coordination/store';
 import { nextTurn } from '../wire/system/timers.ts';
@@ -106,7 +107,10 @@ async function planBucket(bucket: Bucket, allocate: Allocate): Promise<PlannedBu
   return levels;
 }
 
-/** Packs rows into pages, in steps. An oversized row gets overflow pages. An empty level still has one page. */
+/**
+ * Packs rows into pages, and yields to the event loop at intervals. An oversized row gets overflow pages. An empty
+ * level still has one page.
+ */
 async function planLevel(rows: Rows, allocate: Allocate): Promise<PlannedPage[]> {
   const pages: PlannedPage[] = [];
   let from = 0;

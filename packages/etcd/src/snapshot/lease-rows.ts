@@ -66,7 +66,7 @@ export class LeaseRows {
     }
   }
 
-  /** Returns the index of the first scanned lease whose unsigned ID is at least that of `lease`. */
+  /** Returns the position in `#scanned` at which `lease` is, or would have to be inserted. */
   #indexOf(lease: bigint): number {
     let [low, high] = [0, this.#scanned.length];
     while (low < high) {

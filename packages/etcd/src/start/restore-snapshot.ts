@@ -44,9 +44,10 @@ const ENTRY_MAX = { rows: 1000, bytes: 512 * 1024 };
 /**
  * Restores a snapshot of etcd or of `zlayer-etcd` as a cluster with one member. Keys keep their revisions, versions and
  * leases, and every lease starts its TTL again. Users and roles are restored, and so is whether authentication is
- * enabled. History, alarms and members are not.
- * @returns What was restored. No member starts on the data directory until it is complete.
- * @throws StorageError if the data directory is in use, or contains anything but `lost+found`, or the file's format is newer
+ * enabled. History, alarms and members are not restored.
+ * @returns What was restored. No member starts on the data directory until the restore is complete.
+ * @throws StorageError if the data directory is in use, or contains anything but `lost+found`, or the file's format is
+ * newer
  * @throws CorruptionError if the file is damaged or is not a snapshot
  * @throws CoordinationError `KEY_TOO_LONG` if a key exceeds the limit of this package
  */
@@ -135,7 +136,8 @@ async function importAll(node: ConsensusNode<Request, Response>, bolt: BoltReade
 }
 
 /**
- * Finds the last put of each existing key. Returns their row numbers in the `key` bucket, and the snapshot's revision.
+ * Finds the last put of each existing key. Returns the row numbers of these puts in the `key` bucket, and the
+ * snapshot's revision.
  */
 function findCurrentVersions(bolt: BoltReader): {
   readonly positions: ReadonlySet<number>;

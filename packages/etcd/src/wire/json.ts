@@ -36,7 +36,8 @@ export function jsonToBinary({ type }: MessageCodec, text: string): Buffer {
   // Protobuf also accepts an integer as a string, which keeps all 64 bits.
   const exact = replacing((digits) => `"${digits}"`);
   if (exact !== text) {
-    // Quoting would make a number valid in a string field, so check the field types with unquoted numbers first.
+    // A number in a string field is an error, but quoting the number would hide it. So check the field types first, on
+    // a copy in which the long numbers are replaced with 0.
     const withSmallNumbers = replacing(() => '0');
     protojson.fromJsonString(type, withSmallNumbers, OPTIONS);
   }

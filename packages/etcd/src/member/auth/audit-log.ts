@@ -1,4 +1,4 @@
-/** Logs who made which administrative call, from where and with what result, and the calls that were rejected. */
+/** Logs each administrative call with its user, client address and result. Rejected calls are logged too. */
 import { types } from 'node:util';
 import type { Logger } from 'zlayer-consensus';
 import { systemClock } from 'zlayer-consensus/toolkit';

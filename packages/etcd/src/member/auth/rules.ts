@@ -29,8 +29,8 @@ export interface Rule<Message = never> {
   /** True if the call changes nothing. Its permissions are then checked again before each response. */
   readonly isRead?: (message: Message) => boolean;
   /**
-   * True if the member must catch up with the leader before it checks the call. This is for changes whose permissions
-   * are not checked again when they are applied.
+   * True if the member must catch up with the leader before it checks the call. Set it for a method that makes a change
+   * without checking the permissions again when the change is applied.
    */
   readonly needsCurrentState?: (message: Message) => boolean;
   /** True if the call changes a lease. The member then catches up first, so that `allows` sees all keys of the lease. */
@@ -45,7 +45,8 @@ interface LockMessage {
 }
 
 /**
- * A `LeaseTimeToLive` request. The handler authorizes it again for each page of the lease's keys, passed as `found`.
+ * A `LeaseTimeToLive` request. The handler reads the lease's keys in pages, and authorizes the request again for each
+ * page. `found` then holds the keys of that page.
  */
 interface LeasedKeysMessage extends LeaseTimeToLiveMessage {
   readonly found?: readonly Uint8Array[];
@@ -144,7 +145,7 @@ function mayWatch(access: Access, { createRequest }: WatchMessage): boolean {
 
 /**
  * True if the message only cancels a watch or requests progress. These messages are never denied, because a denial
- * would end the call with all of its watches, which the Go client does not resume.
+ * would end the call and all of its watches. The Go client would not resume those watches.
  */
 function controlsOpenWatches({ createRequest, cancelRequest, progressRequest }: WatchMessage): boolean {
   return createRequest === undefined && (cancelRequest ?? progressRequest) !== undefined;

@@ -23,7 +23,8 @@ export interface Tokens {
    */
   userOf(auth: AuthState, token: string, wallMs: number, extensions?: TokenExtensions): AuthUser;
   /**
-   * If a token that is used at `wallMs` needs a longer lifetime, returns its key in `TokenExtensions`, or else `null`.
+   * Checks whether a token that is used at `wallMs` is due for a longer lifetime. Returns the token's key in
+   * `TokenExtensions` if so, and `null` otherwise.
    */
   idToExtend?(token: string, wallMs: number, extensions: TokenExtensions): string | null;
 }
@@ -54,7 +55,8 @@ const JWT_TTL_MS = 300_000;
 
 /**
  * The default tokens. They are signed with a replicated key, so every member accepts them until they expire or the
- * user's password changes. Using a token in the second half of its lifetime extends it, with a replicated write.
+ * user's password changes. If a token is used in the second half of its lifetime, the member extends that lifetime with
+ * a replicated write.
  */
 export const OWN_TOKENS: Tokens = {
   issue: (auth, user, wallMs) => ownToken(auth, user, Math.floor(wallMs) + LIFETIME_MS),

@@ -153,7 +153,8 @@ export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
 }
 
 /**
- * Rejects an empty key. The store would too, but checking early gives etcd's error for a request with several faults.
+ * Rejects an empty key. The store would reject it too. Checking it early means that a request with several invalid
+ * fields gets the same error as in etcd.
  */
 function checkKey(key: Uint8Array): void {
   if (key.byteLength === 0) {

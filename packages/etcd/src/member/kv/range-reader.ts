@@ -29,7 +29,7 @@ export class RangeReader {
   }
 
   /**
-   * Returns what `state.range` returns with `withCount` at the time of this call.
+   * Reads the range as of the time of this call. The result is the same as from `state.range` with `withCount` set.
    * @throws CoordinationError as `state.range` does
    */
   async read(request: RangeRequest, signal?: AbortSignal): Promise<RangeResponse> {
@@ -53,7 +53,8 @@ export class RangeReader {
   }
 
   /**
-   * Counts the keys in `[read.key, end)`. The page that was read shows that `read.count` of them precede `read.next`.
+   * Counts the keys in `[read.key, end)`. `read` describes the page that was just read: it has `read.count` keys, and
+   * covers `[read.key, read.next)`.
    */
   async #countAll(
     read: KnownCount & { readonly next: Uint8Array },
@@ -90,7 +91,10 @@ export class RangeReader {
   }
 }
 
-/** True if the request returns the first keys of its range, so that it can be continued after the last of them. */
+/**
+ * True if the request reads its range in ascending key order and without filters. A client can then request the next
+ * page by starting after the last key that it has received.
+ */
 function isPage({ sortBy = 'key', isDescending = false, isCountOnly = false, ...request }: RangeRequest): boolean {
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
   const isFiltered = Boolean(minModRevision || maxModRevision || minCreateRevision || maxCreateRevision);

@@ -7,7 +7,7 @@ import { nextTurn } from '../../wire/system/timers.ts';
 
 const ZERO = Uint8Array.of(0);
 
-/** A page of keys and values ends with the pair that reaches this size. */
+/** The size limit of a page of keys and values. The pair that reaches the limit is the last pair of the page. */
 export const PAGE_BYTES: number = 1024 * 1024;
 
 /** Returns the smallest key that is greater than `key`. */

@@ -1,4 +1,6 @@
-/** Prometheus metrics under etcd's names: those of the alerts and the dashboard in etcd's `contrib/mixin`. */
+/**
+ * Prometheus metrics under etcd's names. They cover what the alerts and the dashboard in etcd's `contrib/mixin` use.
+ */
 
 import { handleOf } from 'zlayer-consensus/extension';
 import { Histogram, histogramLines, labelText } from 'zlayer-consensus/toolkit';
@@ -27,7 +29,7 @@ const gauge = metricOf('gauge');
 const counter = metricOf('counter');
 const histogram = metricOf('histogram');
 
-/** Returns all metrics in Prometheus's text format. `methods` are those of the client API. */
+/** Returns all metrics in Prometheus's text format. `methods` are the gRPC methods of the client API. */
 export async function metricsText(member: Member, methods: readonly Method[]): Promise<string> {
   const all = [
     ...serverMetrics(member),

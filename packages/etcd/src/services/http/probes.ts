@@ -9,9 +9,9 @@ type Check = (member: Member) => Promise<string | null> | string | null;
 const serializableRead: Check = (member) => failureOfRead(member, 'stale');
 
 /**
- * Checks that a linearizable read succeeds, which requires a quorum. If the member is still ready, the read waits for
- * an election in progress. The node's health must be ready too, because a read can also succeed on a member that should
- * get no traffic.
+ * Checks that a linearizable read succeeds, which requires a quorum. If there is no leader but the node still reports
+ * itself as ready, the read waits for the election. The node must also report itself as ready after the read, because a
+ * read can succeed on a member that should get no traffic.
  */
 const linearizableRead: Check = async (member) => {
   const isLeaderless = member.node.leaderId() === null && !member.node.health().ready;
@@ -54,8 +54,8 @@ export function isProbe(path: string): boolean {
 }
 
 /**
- * Runs the checks at or below a path, except those named by `?exclude`. The text lists each check's result if any has
- * failed, or with `?verbose`.
+ * Runs the checks at or below a path, except those named by `?exclude`. The text lists each check's result if a check
+ * has failed or `?verbose` is given.
  */
 export async function probe(
   member: Member,

@@ -27,8 +27,8 @@ export async function nextTurn(): Promise<void> {
 }
 
 /**
- * Calls `callback` after all pending I/O was handled. `process.nextTick` is too early: HTTP/2 runs it after each
- * request.
+ * Calls `callback` after all pending I/O has been handled. `process.nextTick` would be too early, because Node.js runs
+ * its callbacks after each HTTP/2 request.
  */
 export function afterThisTick(callback: () => void): void {
   globalThis.setImmediate(callback);
