@@ -6,8 +6,9 @@
  * must begin at exactly the index and checksum of that state. So a chain never joins two different histories, and the
  * order in which objects are listed does not matter.
  *
- * The exception is a segment that begins inside a merged segment (merge.ts), whose name lacks the checksums of its
- * inner states. Only the part after the end of the merged segment is used, and the restore verifies that it fits there.
+ * The exception is a segment that begins in the middle of a merged segment (merge.ts). The checksum at its beginning
+ * cannot be compared, because the name of a merged segment has only the first and the last checksum. A restore uses
+ * only the part of that segment that comes after the merged segment, and verifies that this part fits.
  */
 import { isMerged, type Point, type Segment, type Snapshot, segmentKey, snapshotKey } from './format.ts';
 
@@ -30,7 +31,10 @@ export interface Span {
   readonly route: Route | null;
 }
 
-/** The objects that restore a state: a snapshot, and the segments after it as a linked list from the last backward. */
+/**
+ * The objects that restore a state: a snapshot and the segments after it. The segments form a linked list that starts
+ * with the last segment.
+ */
 export interface Route {
   readonly snapshot: Snapshot;
   readonly last: { readonly segment: Segment; readonly before: Route } | null;

@@ -12,7 +12,9 @@ import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
 import { type BackupSource, Uploader } from './uploader.ts';
 
-/** The longest time between two checks of the leadership. It bounds what a failover adds to the lag. */
+/**
+ * The longest time between two checks of the leadership. It limits how long a new leader takes to continue the backup.
+ */
 const POLL_INTERVAL_MAX_MS = 250;
 
 export interface ContinuousBackupDeps {

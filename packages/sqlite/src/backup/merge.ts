@@ -1,6 +1,7 @@
 /**
  * Merges consecutive small segments of the backed-up log into larger segments, as the compaction levels of Litestream
- * do. The number of objects in a backup then depends mostly on how much was written, and not on for how long.
+ * do. The number of objects in a backup then depends mostly on how much was written, and not on how long the backup has
+ * been running.
  *
  * A merged segment is an ordinary segment with all the batches of its inputs, so every moment stays restorable. The
  * inputs are deleted only after the merged segment has been read back. So every stored entry is always in some segment,
@@ -30,8 +31,8 @@ export const MERGE_COUNT = 64;
 /** A segment of this size is not merged again. */
 export const LARGE_BYTES: number = SEGMENT_BYTES / 4;
 /**
- * How much the clock offsets of segments may differ for them to be merged. A merged segment has only one offset, but
- * the measured offset varies slightly even if no clock is adjusted.
+ * Segments are merged only if their clock offsets differ by at most this much, because a merged segment has only one
+ * offset. A tolerance is needed because the measured offset varies slightly even if no clock is adjusted.
  */
 const OFFSET_TOLERANCE_MS = 10;
 const DOWNLOADS_MAX = 8;
@@ -98,7 +99,8 @@ export async function storeMerged(
   if (first === undefined || last === undefined || hasGap) {
     throw new RangeError('a run must consist of consecutive segments');
   }
-  // With the largest offset, a restore by time never includes a later transaction because of the merge.
+  // Use the largest offset of the inputs, so that no transaction appears earlier than it did before the merge. A
+  // restore up to a given time could otherwise include a later transaction.
   const clockOffsetMs = Math.max(...inputs.map((each) => each.clockOffsetMs));
   const merged = { ...first, to: last.to, id: newSegmentId(bytes >= LARGE_BYTES ? 2 : level), clockOffsetMs };
   await putObject(store, segmentKey(merged), encodeBatches(batches.flat()), signal);

@@ -3,7 +3,7 @@ import { checkOptions, type OptionRules, POSITIVE } from 'zlayer-consensus/toolk
 import { checkTime } from '../replica/waiting-transaction.ts';
 import { type BackupStore, resolveStore } from './store.ts';
 
-/** Options of continuous backup. Use the same on all nodes. */
+/** Options of continuous backup. Use the same values on all nodes. */
 export interface BackupOptions {
   /**
    * A directory that all nodes share, or a store such as `s3Store` of `zlayer-sqlite/s3`. Each database needs its own
@@ -14,7 +14,10 @@ export interface BackupOptions {
   readonly intervalMs?: number | undefined;
   /** How often the whole database is stored while it changes, in milliseconds. Default: 86,400,000 (one day). */
   readonly snapshotIntervalMs?: number | undefined;
-  /** How far back the database can be restored, at least, in milliseconds. Default: 604,800,000 (seven days). */
+  /**
+   * The minimum time for which past states of the database stay restorable, in milliseconds. Default: 604,800,000
+   * (seven days).
+   */
   readonly retentionMs?: number | undefined;
 }
 
@@ -26,8 +29,9 @@ export interface BackupConfig {
 }
 
 /**
- * The default of `maxInSnapshotLogToKeep` with continuous backup. The log is the backup's only queue, so it must still
- * have the entries after an outage of the store, or a failover. `snapshotLogBytesSinceLast` limits their size.
+ * The default of `maxInSnapshotLogToKeep` with continuous backup. The log is the backup's only queue, so it must keep
+ * the entries that could not be uploaded during an outage of the store or a failover. `snapshotLogBytesSinceLast`
+ * limits the total size of the kept entries.
  */
 export const BACKUP_LOG_ENTRIES = 1_000_000;
 

@@ -12,7 +12,7 @@ import { findDifferences, type Inspection, inspectFile } from './offline/inspect
 import { addServeCommand } from './serve.ts';
 import { runShell, type ShellOptions } from './shell/shell.ts';
 
-/** The exit codes, which match those of the `zlayer-consensus` command. */
+/** The exit codes, which are the same as for the `zlayer-consensus` command. */
 const EXIT_CODES = { ok: 0, failed: 1, corrupt: 2, usage: 64 } as const;
 
 type ExitCode = (typeof EXIT_CODES)[keyof typeof EXIT_CODES];

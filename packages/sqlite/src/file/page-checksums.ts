@@ -1,12 +1,12 @@
 /**
- * The checksum of a database's contents: the XOR of a 64-bit hash of the number and contents of each page that SQLite
- * uses. A commit therefore updates it from its own pages alone, as in the LTX format of LiteFS and Litestream
- * (https://github.com/superfly/ltx).
+ * The checksum of a database's contents. Each page that SQLite uses has a 64-bit hash of its number and its bytes, and
+ * the checksum is the XOR of these hashes. A commit can therefore update the checksum by hashing only the pages that it
+ * writes, as in the LTX format of LiteFS and Litestream (https://github.com/superfly/ltx).
  *
  * The hashes of the pages are saved in `db-checksums`, 8 little-endian bytes each, before every checkpoint. That file
  * is therefore up to date for all pages that are not in the WAL. The pages in the WAL are hashed when the database is
- * opened. The file is only a cache, and normally needs no sync: the log and the metadata file `db-node` record the
- * expected checksum, and if the saved hashes do not match it, they are recomputed from the pages.
+ * opened. `db-checksums` is only a cache, and normally needs no sync. The log and the metadata file `db-node` record
+ * the expected checksum. If the saved hashes do not result in that checksum, they are recomputed from the pages.
  */
 import { closeSync, constants, fdatasyncSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { fileModeFor } from 'zlayer-consensus/toolkit';
@@ -37,8 +37,8 @@ export interface HashedState {
 
 export class PageChecksums implements HashedState {
   /**
-   * The hash of each page, at the index of its number minus 1. The array does not shrink with the database, because
-   * undoing a batch brings back the pages that the batch truncated.
+   * The hashes of the pages, with page 1 at index 0. The array does not shrink with the database, because undoing a
+   * batch brings back the pages that the batch truncated.
    */
   #hashes: BigUint64Array;
   #sum = 0n;
@@ -220,9 +220,9 @@ const C3 = 0x38b34ae5;
 const C4 = 0xa1e38b93 | 0;
 
 /**
- * The first 64 bits of MurmurHash3_x86_128 (https://github.com/aappleby/smhasher), for a multiple of 16 bytes. Node.js
- * has no fast 64-bit hash: SHA-256 takes several times as long, and with a CRC, which is linear, the same flipped bit in
- * two pages would cancel out.
+ * The first 64 bits of MurmurHash3_x86_128 (https://github.com/aappleby/smhasher), for input whose length is a multiple
+ * of 16 bytes. Node.js has no fast 64-bit hash: SHA-256 takes several times as long, and with a CRC, which is linear,
+ * the same flipped bit in two pages would cancel out.
  */
 function murmurHash(bytes: Uint8Array, seed: number): bigint {
   const aligned = bytes.byteOffset % 4 === 0 ? bytes : new Uint8Array(bytes);

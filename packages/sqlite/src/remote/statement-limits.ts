@@ -16,11 +16,11 @@ export interface Limits {
 }
 
 /**
- * Calls `run`. Its statements fail with SQLITE_INTERRUPT after `limitMs`, and with SQLITE_TOOBIG for a longer value than
- * `valueBytesMax`. When SQLite interrupts a write, it rolls back the whole transaction.
+ * Calls `run`. Its statements fail with SQLITE_INTERRUPT after `limitMs`, and with SQLITE_TOOBIG for a value that is
+ * longer than `valueBytesMax`. When SQLite interrupts a write, it rolls back the whole transaction.
  */
 export function withLimits<T>(connection: Connection, { limitMs, valueBytesMax }: Limits, run: () => T): T {
-  // Without a time limit, the extension may not be loaded.
+  // Without a time limit, the extension might not have been loaded.
   if (!Number.isFinite(limitMs)) {
     return run();
   }
@@ -61,7 +61,7 @@ export class Turns {
   #next: Promise<void> | null = null;
   /** The callers of `repeat` that were refused because a turn was used up, in the order of their refusal. */
   readonly #refused = new Set<TryRun>();
-  /** The caller that may run in this turn even if it is used up, because it has waited longest. */
+  /** The caller that has waited longest. It may run in this turn even if `TURN_MS` is used up. */
   #preferred: TryRun | undefined;
 
   /** Repeats `attempt` in later turns until its result is not null. `isFirst` is true for the first attempt. */
@@ -94,8 +94,8 @@ export class Turns {
     this.#next ??= pause(0).then(() => {
       this.#usedMs = 0;
       this.#next = null;
-      // Prefer a different caller in each turn. The preferred caller may not use its turn, because a write can wait for
-      // a long time before its next attempt.
+      // Prefer a different caller in each turn, even if the previous preferred caller has not run. A write can wait for
+      // a long time before its next attempt, and must not keep the preference meanwhile.
       [this.#preferred] = this.#refused;
       if (this.#preferred !== undefined) {
         this.#refused.delete(this.#preferred);

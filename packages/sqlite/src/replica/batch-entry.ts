@@ -52,14 +52,21 @@ export function decodeBatchEntry(entry: Uint8Array): BatchEntry {
   return { before: stateAt(0), after: stateAt(STATE_BYTES), changes: entry.subarray(2 * STATE_BYTES) };
 }
 
-/** The contents of a file whose latest batch has not been seen in the log since a crash. */
+/**
+ * The state of a database file after a crash, until its latest batch has been found in the log. A node executes its own
+ * batches before the log confirms them, so that batch may never have been committed.
+ */
 export interface UnverifiedState extends DatabaseState {
   readonly previousId: string;
 }
 
-/** True if `entry`, found in the log before the file's latest batch, shows that the file has diverged from the log. */
+/**
+ * True if this log entry shows that the file has diverged from the log. Call it only while the file's latest batch has
+ * not been found in the log.
+ */
 export function contradicts({ before, changes }: BatchEntry, file: Omit<UnverifiedState, 'checksum'>): boolean {
-  // An entry that builds on a batch that is not in the log is rejected by all other nodes. An entry that builds on the
-  // previous batch has been accepted instead of the latest one.
+  // There are two cases. If the entry builds on the file's latest batch, all other nodes reject the entry, because that
+  // batch is not in the log. If the entry builds on the batch before it, the other nodes have accepted this entry in
+  // place of the file's latest batch.
   return before.batchId === file.batchId || (before.batchId === file.previousId && isInlineBatch(changes));
 }

@@ -3,9 +3,10 @@
  *
  * The new log starts at index 1, but applications may remember positions from the old cluster, and a watch that resumed
  * from an old position would skip all changes until the new log reached that position. So the import stores an offset
- * that is added to every log index. The offset is the current time in microseconds, which is also the index at which a
- * cluster continues after a disaster recovery. A later recovery therefore moves the log's own index past the offset,
- * and from then on the offset is no longer added.
+ * that is added to every log index. The offset is the current time in microseconds.
+ *
+ * A disaster recovery also uses the clock: the log continues at an index equal to the current time in microseconds. A
+ * later recovery therefore moves the log index past the offset, and from then on the offset is no longer added.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { LogIndex } from 'zlayer-consensus';

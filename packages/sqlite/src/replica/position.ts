@@ -1,7 +1,7 @@
 /**
- * The position of a database in the replicated log. It is stored in one row that every batch of page changes updates as
- * part of its own SQLite transaction, so the position stays consistent with the data when a batch is undone or the tail
- * of the WAL is lost.
+ * The position of a database in the replicated log. The position is stored in one row of the database. Every batch of
+ * page changes updates that row in the same SQLite transaction as the data. The position therefore stays consistent
+ * with the data when a batch is undone or the tail of the WAL is lost.
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Checksum } from '../file/page-checksums.ts';
@@ -20,7 +20,10 @@ export interface Position {
    * it depends on the contents of this row.
    */
   readonly previousChecksum: Checksum;
-  /** The encoded applied state of the writing node when it executed the batch; null before the first batch. */
+  /**
+   * How far the writing node had applied the log when it executed the latest batch, as an encoded `AppliedState`. Null
+   * before the first batch.
+   */
   readonly appliedBefore: Uint8Array | null;
 }
 

@@ -18,7 +18,7 @@ const TUNING_PRAGMAS: ReadonlySet<string> = new Set([
   'threads',
   'wal_autocheckpoint',
 ]);
-/** Pragmas that perform maintenance even when no value is given. They have no current value to return instead. */
+/** Pragmas that perform maintenance even when no value is given. They are ignored and return nothing. */
 export const MAINTENANCE_PRAGMAS: ReadonlySet<string> = new Set(['optimize', 'shrink_memory', 'wal_checkpoint']);
 
 /** Captures the name and value of a pragma in its usual spellings. Other spellings are left to check-statement.ts. */
@@ -35,8 +35,8 @@ const CLEARS_OFFSET = /^(?:drop\s+table(?:\s+if\s+exists)?|delete\s+from)\s+["`[
 const PREPARES_SEQUENCE =
   /^(?:pragma\s+writable_schema\s*=\s*\w+|create table if not exists sqlite_sequence\(name,seq\))\s*(?:;|$)/i;
 /**
- * Matches the statements with which a dump restores samples for the query planner. Only a SQLite that was built with
- * STAT4 has their table, and the SQLite of Node.js was not.
+ * Matches the statements with which a dump restores samples for the query planner. The table `sqlite_stat4` exists only
+ * if SQLite was built with STAT4, and the SQLite in Node.js is built without it.
  */
 const RESTORES_SAMPLES = /^INSERT INTO sqlite_stat4 VALUES\((?:'[^']*'|[\w,])*\)\s*(?:;|$)/;
 

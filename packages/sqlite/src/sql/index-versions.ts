@@ -1,12 +1,12 @@
 /**
- * Records which versions of SQLite have computed the entries of an index on an expression or a virtual column. Versions
- * can differ in the result, for example in the text of a fraction: https://sqlite.org/staleexpridx.html. A node then
- * misses rows that another node has indexed.
+ * Records which versions of SQLite have computed the entries of an index on an expression or a virtual column. Two
+ * versions can compute different values for the same expression, for example when they convert a floating-point number
+ * to text: https://sqlite.org/staleexpridx.html. A node then misses rows that another node has indexed.
  *
- * The replicated table `zlayer_index` has a row for each such index, unless its version is unknown. Creating or
- * rebuilding the index sets the row to the writer's version. A write by a different version adds that version to the
- * row, so the index is still reported after all nodes have returned to the first version. Each change of the table also
- * changes the schema version, which tells connections to read the table again.
+ * The replicated table `zlayer_index` has a row for each such index, unless it is unknown which version wrote the
+ * index. Creating or rebuilding the index sets the row to the writer's version. A write by a different version adds
+ * that version to the row, so the warning about the index remains even after all nodes have returned to the first
+ * version. Each change of the table also changes the schema version, which tells connections to read the table again.
  */
 import { quoteName } from './sql.ts';
 import { DatabaseSync } from './system/node-sqlite.ts';
@@ -140,7 +140,7 @@ function isIntact(database: DatabaseSync, table: string): boolean {
   try {
     return database.prepare(`PRAGMA main.integrity_check(${quoteName(table)})`).get()?.['integrity_check'] === 'ok';
   } catch (error) {
-    // The check fails like this if this version cannot evaluate the index's expression for an existing row.
+    // SQLITE_ERROR means that this version cannot evaluate the index's expression for an existing row.
     if (Object(error).errcode === SQLITE_ERROR) {
       return false;
     }

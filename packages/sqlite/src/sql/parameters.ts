@@ -86,7 +86,10 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
   return [Object.fromEntries([...entries, ...numbered]), ...values.filter((_, index) => isByPosition(index))];
 }
 
-/** True if Node.js binds positional values to parameters such as `?1`. Early releases of 22 and 24 skip those. */
+/**
+ * True if Node.js binds positional values to parameters such as `?1`. Early releases of 22 and 24 skip these
+ * parameters.
+ */
 const NUMBERED_BIND_BY_POSITION = bindsNumberedByPosition();
 
 function bindsNumberedByPosition(): boolean {

@@ -1,6 +1,6 @@
 /**
- * Gives SQLite's errors the `code` that better-sqlite3 gives them, instead of ERR_SQLITE_ERROR, and a stack that shows
- * their caller.
+ * Adapts SQLite's errors. They get the same `code` as in better-sqlite3, instead of ERR_SQLITE_ERROR, and a stack that
+ * shows their caller.
  */
 
 import { isError } from 'zlayer-consensus/toolkit';
@@ -35,8 +35,8 @@ export function withSqliteCode(error: unknown): unknown {
 }
 
 /**
- * Adds the current stack to that of a statement's error, and returns `error`. A write runs later, from the queue, so
- * its own stack does not show the caller. Call this function in the `catch` block of an `await`.
+ * Appends the current stack to the stack of a statement's error, and returns `error`. A write is queued and runs later,
+ * so the original stack of its error does not show the caller. Call this function in the `catch` block of an `await`.
  */
 export function appendCallerStack(error: unknown): unknown {
   // Change only the error of a statement. Other error objects may be shared by several callers.

@@ -24,7 +24,7 @@ export function withoutDefenses<T>(database: DatabaseSync, run: () => T): T {
 }
 
 /**
- * Calls `run`. If the schema cannot be parsed, calls it again while SQLite skips the objects that it cannot parse:
+ * Calls `run`. If the schema cannot be parsed, calls `run` again while SQLite skips the objects that it cannot parse:
  * https://sqlite.org/pragma.html#pragma_writable_schema. `run` must not write to the application's tables, whose
  * indexes may be among the skipped objects.
  * @param onError called with the schema error before `run` is repeated

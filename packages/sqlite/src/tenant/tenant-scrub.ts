@@ -12,7 +12,8 @@ import type { TenantFile } from './tenant-file.ts';
 
 /**
  * Verifies the file, reading one chunk per turn of the event loop. Ends early if the replica wakes or hibernates
- * meanwhile, and skips a file that was not closed cleanly, whose last batch may not be in the log.
+ * meanwhile. A hibernating replica's file is skipped if it was not closed cleanly, because its last writes may not be
+ * in the log.
  * @throws CorruptionError if the files are missing, unreadable or damaged, or were found corrupt before
  */
 export async function scrubTenant(file: TenantFile, isAwake: boolean, signal: AbortSignal): Promise<void> {

@@ -34,7 +34,7 @@ export class TenantWatch {
     this.changes = withEndCallback(this.#follow(), this.end);
   }
 
-  /** Ends the iterator. It throws if the signal has aborted, and otherwise finishes normally. Idempotent. */
+  /** Ends the iterator. The iterator throws if the signal has aborted, and otherwise finishes normally. Idempotent. */
   readonly end = (): void => {
     this.#hasEnded = true;
     this.#stopListening?.();
@@ -69,7 +69,8 @@ export class TenantWatch {
         yield change;
       }
     } catch (error) {
-      // Ignore a fatal error of the replica. The next subscription either restarts it, or reports why it cannot.
+      // Ignore a fatal error of the replica. The next subscription either restarts the replica, or reports why that is
+      // impossible.
       if (!ConsensusError.is(error) || error.code !== 'FATAL') {
         throw error;
       }

@@ -104,8 +104,8 @@ export class FileView {
   }
 
   /**
-   * Compares the hashes of all pages of this view with what its node has recorded, and describes the difference. Returns
-   * null if there is none, or if the file is not in the directory of a node.
+   * Checks the hashes `found`, computed from this view's pages, against the checksum or hashes that the node has saved.
+   * Returns a description of the damage. Returns null if they match, or if the file is not in the directory of a node.
    */
   findDamage(found: PageChecksums): string | null {
     const expected = this.#savedChecksum();
@@ -120,7 +120,8 @@ export class FileView {
     const latest = new PageReader(this.#files, this.pageBytes);
     let end = this.#files.readIndex();
     for (; end === null; end = this.#files.readIndex()) {
-      // The header of the WAL index is being written, or is damaged. A read through SQLite waits for it or repairs it.
+      // The header of the WAL index is being written, or is damaged. A read through SQLite waits for that write, or
+      // repairs the header.
       const other = new DatabaseSync(this.#path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
       other.exec('SELECT count(*) FROM sqlite_schema');
       other.close();
@@ -135,7 +136,10 @@ export class FileView {
     return null;
   }
 
-  /** Returns the checksum that the node has saved for exactly this state, as it does when it stops, or else null. */
+  /**
+   * Returns the checksum that the node has saved, if it belongs to exactly the state of this view, and otherwise null.
+   * A node saves the checksum of its latest state when it stops, for example.
+   */
   #savedChecksum(): Checksum | null {
     const saved = nodeFs.existsSync(`${this.#path}-node`) ? NodeMetadata.readPosition(this.#path) : null;
     return saved?.batchId === this.batchId ? saved.checksum : null;

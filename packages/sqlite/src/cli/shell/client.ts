@@ -42,7 +42,7 @@ export class ShellClient {
   readonly #urls: readonly string[];
   readonly #headers: Readonly<Record<string, string>>;
   /**
-   * The stream of the open transaction, or null. It is `lost` from a failed request until the user ends the
+   * The stream of the open transaction, or null. After a failed request, the value is `lost` until the user ends the
    * transaction.
    */
   #stream: { readonly url: string; readonly baton: string | null } | 'lost' | null = null;
@@ -78,8 +78,8 @@ export class ShellClient {
       const [setting] = pragma.response?.result.rows[0] ?? [];
       this.#enforcesForeignKeys = setting?.type === 'integer' ? setting.value === '1' : this.#enforcesForeignKeys;
       this.#stream = { url, baton: reply.baton };
-      // Check the baton instead of `get_autocommit`, because only the baton still shows a transaction that SQLite has
-      // rolled back and the user has not ended.
+      // Use the baton instead of `get_autocommit` to tell whether a transaction is open. If SQLite has rolled a
+      // transaction back but the user has not ended it yet, only the baton still shows that transaction.
       if (!isInTransaction(reply.baton)) {
         await this.close();
       }
@@ -109,7 +109,10 @@ export class ShellClient {
     this.#stream = null;
   }
 
-  /** Rejects statements until the user ends a lost transaction, so that its rest is not committed piece by piece. */
+  /**
+   * Rejects statements until the user ends a lost transaction, so that its remaining statements are not committed one
+   * by one.
+   */
   async #runAfterLoss([first = '', ...others]: readonly string[]): Promise<Outcome> {
     const { type } = parseStatement(first).command;
     this.#stream = type === 'commit' || type === 'rollback' ? null : 'lost';

@@ -1,7 +1,7 @@
 /**
- * The file that `zlayer-sqlite restore` leaves in a node's directory. It contains a row with the digest of its source,
- * which is imported along with the data. A node deletes the file only after finding the same digest in the cluster's
- * database.
+ * The file that `zlayer-sqlite restore` leaves in a node's directory. It contains a row with the digest of the backup
+ * from which it was restored. The cluster imports that row along with the data. A node deletes the file only after
+ * finding the same digest in the cluster's database.
  */
 import { IdentityError } from 'zlayer-consensus';
 import { DatabaseSync } from '../../sql/system/node-sqlite.ts';

@@ -47,7 +47,8 @@ export interface PageSource {
 /**
  * Encodes a batch. `usedPages` is the page count in SQLite's header before the batch. The file can be longer, because
  * imports and large batches temporarily store pages beyond that count.
- * @returns the encoding in chunks. Each is valid until the next is read, and all but the last exceed `ENTRY_BYTES_MAX`.
+ * @returns the encoding in chunks. Each chunk is valid until the next chunk is read. Every chunk except the last is
+ * larger than `ENTRY_BYTES_MAX`.
  */
 export function* encodeBatch(
   { written, replaced }: Batch,

@@ -1,8 +1,8 @@
 /**
  * Splits a batch that is too large for one log entry. The batch is sent in parts, which every node *stages*: it stores
  * them in pages beyond the end of the database, where SQLite ignores them. A final entry, the *reference*, points to
- * the staged bytes and applies them. Staged pages belong to the file like all others, so restarts, copies and backups
- * between two parts keep them.
+ * the staged bytes and applies them. Staged pages are stored in the database file like any other page. They therefore
+ * survive a restart between two parts, and are included in copies and backups.
  *
  * ```text
  *   part       0  2 : u8
@@ -88,7 +88,10 @@ export class SplitBatch {
     }
   }
 
-  /** Yields the parts. Each must be appended at least once, in any order, and is valid only until the next is read. */
+  /**
+   * Yields the parts. Each part must be appended to the log at least once, in any order. A part's buffer is valid only
+   * until the next part is read.
+   */
   *parts(): Generator<Uint8Array, void> {
     const part = new Uint8Array(PART_HEAD_BYTES + ENTRY_BYTES_MAX);
     part[0] = PART;
@@ -131,8 +134,8 @@ export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource
 }
 
 /**
- * True if the entry contains a complete batch. Only such an entry is guaranteed to be accepted when it follows the
- * latest batch.
+ * True if the entry contains a complete batch, as opposed to a part or a reference. A complete batch is always accepted
+ * if it builds on the latest batch, whereas a reference also needs its staged parts.
  */
 export function isInlineBatch(bytes: Uint8Array): boolean {
   return !isPart(bytes) && !isReference(bytes);

@@ -1,7 +1,7 @@
 /**
  * The state machine that is passed to the Raft library. The database file serves as its own snapshot, so the snapshots
- * that the library stores and sends contain only a log position. A node whose file is behind that position, or corrupt,
- * fetches the differing pages from another member, the *donor*.
+ * that the library stores and sends contain only a log position. If a node's file is behind that position or is
+ * corrupt, the node fetches the differing pages from another member, the *donor*.
  *
  * Such a copy reflects the donor's current state, so the file can be ahead of the local log for a while. Entries that
  * the file already contains are skipped:
@@ -64,7 +64,10 @@ export interface InPlaceDeps {
   readonly logger: Logger;
   /** Returns the other members that may serve a copy. It must work while the node is starting. */
   readonly connect: (membership: Membership) => readonly DonorConnection[];
-  /** Replaces the file with a snapshot that contains its pages, as the backup of a tenant does. */
+  /**
+   * Replaces the file with the contents of a snapshot that does contain the database's pages, such as a tenant's
+   * backup.
+   */
   readonly load?: StateMachine<Uint8Array, ApplyOutcome>['restore'];
 }
 
@@ -111,7 +114,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
       // Open the metadata first, which rejects a newer format before any file is changed.
       NodeMetadata.open(this.#path, identity);
       this.#markers.markSuspect(found);
-      // Without the saved page hashes, `open` hashes the whole file and compares the result with the saved checksum.
+      // Delete the saved page hashes, so that `open` hashes the whole file and compares the result with the saved
+      // checksum.
       rmSync(checksumsPathOf(this.#path), { force: true });
     }
     await this.#file.open(identity);
@@ -122,8 +126,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
       await this.#replaceAtStart();
     }
     this.#markers.markInUse();
-    // If the file may be ahead of the log, report nothing as applied. The library then resumes from its snapshot,
-    // whereas it would reject a state that is ahead of its log.
+    // If the file may be ahead of the log, report nothing as applied. The library then resumes from its snapshot. It
+    // would reject the file's real position if that is ahead of the log.
     return this.#markers.isAhead ? NOTHING_APPLIED : this.#file.applied;
   }
 
@@ -170,8 +174,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   /**
-   * Detects a removed or replaced file. Writes to an unlinked file succeed, so the log would otherwise be compacted
-   * although the data is lost at the next restart.
+   * Throws if the database file or its WAL has been removed or replaced. Writes to an unlinked file still succeed, but
+   * are lost at the next restart. Without this check, the log entries with those writes would be compacted too.
    */
   async checkFiles(): Promise<void> {
     if (await this.#hasLostFiles()) {

@@ -72,7 +72,10 @@ export function refreshFunctions(options: Credentialed, send: (outcomes: Outcome
   return () => cancelTimer();
 }
 
-/** Returns one function per option, which returns or throws as the original did according to `latest`. */
+/**
+ * Returns a stand-in for each option that is a function. The stand-in returns or throws the outcome that `latest` has
+ * for that option.
+ */
 export function standIns(latest: () => Outcomes): Record<string, () => unknown> {
   return Object.fromEntries(Object.keys(latest()).map((name) => [name, () => repeat(latest()[name])]));
 }

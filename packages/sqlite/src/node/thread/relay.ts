@@ -11,12 +11,13 @@ import { LIMIT_MAX_MS } from '../../replica/write-token.ts';
 import type { Call } from './thread-rpc.ts';
 
 /**
- * The name of the peer method that relays a request. Requests are relayed only to a node that has put its ID into the
- * token of a client's stream (remote/batons.ts), so a release without this method never receives it.
+ * The name of the peer method that relays a request. A node whose release lacks this method never receives such a
+ * request. Requests are relayed only to a node that has put its ID into a client's stream token (remote/batons.ts),
+ * which those releases do not do.
  */
 export const RELAY_METHOD = 'sqliteRelay1';
 
-/** The call of the consensus thread to the server for remote SQL. Its result is null if there is no server. */
+/** The call from the consensus thread to the remote SQL server. Its result is null if there is no server. */
 export interface RelayedCalls {
   runRelayed(request: string): string | null;
 }
@@ -31,7 +32,7 @@ export interface Relay {
 
 /**
  * Sends a request to node `to`. Resolves with the response, or with null if the request certainly did not run. After an
- * error, it may have run.
+ * error, the request may have run.
  */
 export async function sendRelayed(
   node: NodeHandle,
