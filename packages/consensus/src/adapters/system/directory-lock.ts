@@ -45,8 +45,9 @@ export interface LockOptions {
    */
   readonly lockTimeoutMs?: number | undefined;
   /**
-   * Continues without a lock if the file system cannot hold one (a Unix socket). You must then ensure that only one
-   * process uses the directory: two corrupt the data. A directory that is locked is still rejected. Default `false`.
+   * Continues without a lock if the file system does not support Unix sockets, which the lock needs. You must then
+   * ensure that only one process uses the directory, because two processes would corrupt the data. A directory that is
+   * locked is still rejected. Default `false`.
    */
   readonly allowUnlocked?: boolean | undefined;
 }
@@ -57,7 +58,10 @@ export const LOCK_OPTIONS: OptionRules<LockOptions> = { lockTimeoutMs: DURATION,
 export interface DirectoryLock {
   /** The reason why the directory is not really locked; set only with `allowUnlocked`. */
   readonly warning?: string;
-  /** @throws StorageError if the lock no longer protects the path, because it or the directory was removed or replaced */
+  /**
+   * @throws StorageError if the lock no longer protects the path, because the lock's socket or the directory was
+   * removed or replaced
+   */
   check(): Promise<void>;
   /** Releases the lock. Idempotent. */
   release(): Promise<void>;
@@ -175,7 +179,9 @@ async function checkSocket(path: string, id: string): Promise<void> {
   }
 }
 
-/** Delays the result of a probe until the owner releases the lock, `waitMs` have passed, or `signal` aborts. */
+/**
+ * Makes `hasOwner` and `isListening` wait until the owner releases the lock, `waitMs` have passed, or `signal` aborts.
+ */
 interface Wait {
   readonly waitMs: number;
   readonly signal?: AbortSignal | undefined;

@@ -1,6 +1,7 @@
 /**
- * The permissions of files with a node's data. They are private to their owner, except in a shared directory: one that
- * its group may read and that has the setgid bit, which is how Unix marks a directory whose files belong to a group.
+ * The permissions of files with a node's data. The files are private to their owner, unless their directory is
+ * *shared*. A directory is shared if its group may read it and it has the setgid bit. That bit is how Unix marks a
+ * directory whose files belong to a group.
  */
 import { statSync } from 'node:fs';
 import { chmod, lstat, readdir, stat } from 'node:fs/promises';
@@ -37,7 +38,7 @@ export function fileModeFor(path: string): number {
 
 /**
  * Makes a data directory private, or shares it and its content with its group. Does nothing if the directory belongs to
- * another user, as a mounted volume may, or has the sticky bit, as `/tmp` does.
+ * another user (for example, a mounted volume) or has the sticky bit (for example, `/tmp`).
  */
 export async function setDirectoryAccess(directory: string, isShared: boolean): Promise<void> {
   const { mode, uid } = await stat(directory);
@@ -47,7 +48,8 @@ export async function setDirectoryAccess(directory: string, isShared: boolean): 
   if (isShared && modesIn(mode) !== SHARED) {
     await shareContent(directory);
   }
-  // Change the directory's own mode last, so that the next start shares the remaining content after an interruption.
+  // Change the directory's own mode last. After an interruption the directory is then still private, so the next start
+  // calls `shareContent` again.
   await chmod(directory, (isShared ? SHARED : PRIVATE).directory);
 }
 

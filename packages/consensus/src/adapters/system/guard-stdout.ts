@@ -1,8 +1,8 @@
 import { fstatSync, writeFileSync } from 'node:fs';
 
 /**
- * Makes a command-line program report a failed write to standard output, and exit with code 1 instead of 0. A pipe
- * whose reader has exited, as `head` does, is not a failure. The process keeps running in both cases.
+ * Makes a command-line program report a failed write to standard output, and exit with code 1 instead of 0. It is not a
+ * failure if the reader of a pipe, such as `head`, has exited. Neither kind of write error ends the process.
  */
 export function guardStdout(command: string): void {
   const { stdout, stderr } = process;

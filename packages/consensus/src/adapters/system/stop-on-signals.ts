@@ -22,8 +22,8 @@ const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 const KEEP_ALIVE_DRAIN_MS = 1000;
 
 /**
- * A signal within this time of the first one is ignored as a duplicate. The terminal sends Ctrl-C to all processes of a
- * job, and `node --watch`, `tsx watch` and npm also forward it to their child.
+ * A signal within this time of the first signal is ignored as a duplicate. One Ctrl-C can arrive twice: the terminal
+ * sends it to all processes of a job, and `node --watch`, `tsx watch` and npm also forward it to their child.
  */
 const FORWARDED_SIGNAL_MS = 500;
 
@@ -38,14 +38,14 @@ export interface Service {
 /** The options of `stopOnSignals`. */
 export interface StopOnSignalsOptions {
   /**
-   * The application's HTTP or HTTPS server, whose requests finish first. The node may be mounted in it. A server of
-   * `node:http2` is refused at run time. The type allows it only because Hono's `serve` declares that it may return
-   * one.
+   * The application's HTTP or HTTPS server. Its requests in flight finish before the node stops. The node's
+   * `raftService` may be mounted in this server. A server of `node:http2` is refused at run time. The option's type
+   * allows such a server only because the return type of Hono's `serve` includes it.
    */
   readonly server?: NetServer | undefined;
   /** How long to keep serving after the signal, so that a load balancer notices the failing probe. Default 0. */
   readonly delayMs?: number | undefined;
-  /** The longest wait for requests in flight, since event streams never end. Default 10,000. */
+  /** The longest wait for requests in flight. A limit is needed because event streams never end. Default 10,000. */
   readonly requestTimeoutMs?: number | undefined;
 }
 
@@ -63,12 +63,14 @@ const RULES: OptionRules<StopOnSignalsOptions> = {
  * and ends the process as the signal normally would. A second signal ends the process immediately. Signals in the first
  * 500 ms are ignored, because tools such as `node --watch` forward a copy of the first signal. After SIGINT, the
  * shutdown waits at least those 500 ms. If the application has its own listener for the signal, the application decides
- * when the process exits. Process 1 of a container, which no such signal can end, exits with code 130 or 143.
+ * when the process exits. Process 1 of a container cannot be ended by these signals, so it exits with code 130 or 143
+ * instead.
  *
  * If the node of `target` stops with a fatal error, the same happens without `delayMs`, and the process exits with code 1
  * so that its supervisor restarts it.
  *
- * From the signal on, each response closes its connection. Clients with an idle connection get one second to use it.
+ * Once the signal has arrived, the server closes each connection after its next response. A client with an idle
+ * connection has one second to send another request.
  *
  * Call this once per process, before the server listens. If a peer or a client has connected to a node that is mounted in
  * the server, the server stays open until `target` has stopped, because the node needs its peers to complete writes and to
@@ -116,8 +118,9 @@ export function stopOnSignals(
     }
     server?.close().closeAllConnections();
   };
-  // After Ctrl-C, delay the shutdown until signals are no longer ignored. A second Ctrl-C can then end the process even
-  // if the shutdown blocks the event loop.
+  // After Ctrl-C, delay the shutdown by at least `FORWARDED_SIGNAL_MS`, the time in which further signals are ignored.
+  // That time ends with a timer. If the shutdown began earlier and blocked the event loop, a second Ctrl-C could not
+  // end the process.
   onFirstSignal((signal) => shutDown(signal === 'SIGINT' ? Math.max(delayMs, FORWARDED_SIGNAL_MS) : delayMs));
   const onStarted = (service: Service): void => {
     stop = () => service.shutdown();
@@ -182,7 +185,8 @@ function ignoreForwardedSignals(): void {
 function stopIgnoringSignals(): void {
   for (const signal of SIGNALS) {
     if (process.pid === 1) {
-      // Process 1 needs a listener for a second signal, because the kernel drops signals that it does not handle.
+      // Process 1 needs a listener to react to a second signal. The kernel drops signals for which process 1 has no
+      // handler.
       process.on(signal, endProcess);
     }
     process.off(signal, ignoreSignal);
@@ -206,8 +210,8 @@ function endProcess(signal: (typeof SIGNALS)[number]): void {
 const connections = new Map<Socket, ServerResponse>();
 
 /**
- * Makes `stopOnSignals` ask the clients of this server to disconnect before it stops anything. A client that sends a write
- * just as the server closes its connection cannot know whether the write was applied.
+ * Makes `stopOnSignals` ask the clients of this server to disconnect before it stops anything. Simply closing the
+ * connections would be unsafe: a client that was just sending a write could not know whether the write was applied.
  */
 export function drainOnSignals(server: Server): void {
   server.prependListener('request', ({ socket }, response) => {
@@ -235,8 +239,8 @@ async function drainConnections(): Promise<void> {
 }
 
 /**
- * Responds with 503 to requests that may write, except those of peers. GET and HEAD requests are still served: probes
- * need them, and an `EventSource` never reconnects after an error status.
+ * Responds with 503 to requests that may write, unless they come from a peer. GET and HEAD requests are still served:
+ * probes need them, and an `EventSource` never reconnects after an error status.
  */
 function rejectWrites(server: Server): void {
   const listeners = server.listeners('request');

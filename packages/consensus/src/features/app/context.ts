@@ -65,7 +65,8 @@ export class Context implements CommandContext {
     this.#registry = registry;
   }
 
-  // These are getters, so that a command can destructure its context, and pays only for the functions that it uses.
+  // `random` and the following functions are getters that return closures. A command can therefore destructure its
+  // context, and only the closures that it uses are created.
 
   get random(): CommandContext['random'] {
     return this.#seeded().random;

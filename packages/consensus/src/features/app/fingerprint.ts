@@ -6,8 +6,8 @@ import { prototypeOf } from '../../base/realm.ts';
 import { bytesOf, containerTypeOf } from '../../codec/value/value-format.ts';
 
 /**
- * The text of an object is replaced by its hash above this length, so that the text stays small even if the object is
- * referenced many times.
+ * If the text that represents an object is longer than this, its hash is used instead. That keeps the text of the whole
+ * input small, even if the input refers to the object many times.
  */
 const TEXT_LENGTH_MAX = 256;
 

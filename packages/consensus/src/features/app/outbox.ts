@@ -28,8 +28,8 @@ interface Found {
 }
 
 /**
- * The minimum number of recently removed effects whose keys are remembered. An outcome that is older than all of these
- * removals, and matches no effect, is assumed to be a duplicate.
+ * The minimum number of recently removed effects whose keys are remembered. If an outcome matches no effect, and its
+ * attempt began before all remembered removals, the outcome is assumed to be a duplicate.
  */
 const REMOVALS_MIN = 10_000;
 
@@ -55,8 +55,9 @@ export class Outbox {
   }
 
   /**
-   * Sets an effect's count of unfinished attempts. A leader raises it before an attempt, and resets it to withdraw the
-   * attempt. Returns false if the effect no longer awaits the attempt.
+   * Sets an effect's count of unfinished attempts. The count reveals an effect that crashes leaders: a leader raises it
+   * before an attempt, and resets it if the attempt is interrupted without a crash. Returns false if the effect no
+   * longer awaits the attempt.
    */
   attempt(tables: Tables, request: System<'attempt'>, { timeMs }: ApplyContext): boolean {
     const { effect, key, id, unfinished, retryAfterMs } = request;
@@ -125,8 +126,8 @@ export class Outbox {
 
   /**
    * Returns the effect to which an outcome belongs, or `undefined` for a duplicate outcome. If this replica emitted the
-   * effect under another name or position, reports the difference and returns the closest match. A node that keeps
-   * running then does not run the effect again.
+   * effect under another name or position, reports the difference and returns the closest match. The outcome is then
+   * applied to that match, so this node does not run the effect again.
    */
   #match(tables: ReadTables, { effect, key, seenAt }: EffectOutcome): Found | undefined {
     const exact = find(tables, key, [effect]);

@@ -11,7 +11,10 @@ export const BACKOFF_MS = 100;
 /** The pause before an address that has not responded is probed again, while calls succeed elsewhere. */
 const PROBE_INTERVAL_MS = 2000;
 
-/** For this long after a node was unreachable or isolated, the client prefers the others, which may be electing a leader. */
+/**
+ * For this long after a node was unreachable or isolated, the client prefers the other nodes, which may be electing a
+ * leader.
+ */
 const ELECTION_MS = 3000;
 
 /**
@@ -137,7 +140,8 @@ export class NodeSelector {
   }
 
   /**
-   * Moves an address to the end of the list. If its node is merely a slow leader, the next response leads back to it.
+   * Moves an address to the end of the list. If that node is the leader and was merely slow, the next response names it
+   * as the leader, and calls return to it.
    */
   demote(address: string): void {
     this.#addresses = [...this.#addresses.filter((other) => other !== address), address];

@@ -5,9 +5,11 @@ import type { Deadline } from '../../base/deadline.ts';
 import type { TimerHandle, Timers } from '../../base/ports/clock.ts';
 
 /**
- * Like `withTimeout`, for several calls. A signal and a timer cost more than a small query, and `HttpNetwork` sends the
- * requests that share a signal in one frame. Calls share them only if they would be aborted together anyway: they have
- * the same signal from their caller or none, and their deadlines are in the same millisecond, the resolution of timers.
+ * Like `withTimeout`, but shared by several calls. Sharing helps in two ways: creating a signal and a timer costs more
+ * than a small query, and `HttpNetwork` sends requests with the same signal in one frame.
+ *
+ * Calls share a timeout only if they would be aborted together anyway. Their callers must have passed the same signal,
+ * or no signal, and their deadlines must fall in the same millisecond.
  */
 export class SharedTimeout {
   /** Aborts with the caller's signal or at the deadline. */

@@ -3,8 +3,9 @@
  * randomness or timers, putting anything but plain data into the state, changing the state before a rejection, and not
  * returning a rejection.
  *
- * A strict guard, which the test kit uses, fails the request. On a host of groups a guard only reports, because
- * the hosts may differ in `NODE_ENV` and must still compute the same outcomes.
+ * A strict guard, which the test kit uses, fails the request. On a host of groups, a guard only reports the mistake.
+ * `NODE_ENV` decides whether that guard is active, and may differ between hosts, so failing the request would make the
+ * replicas diverge.
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
@@ -25,7 +26,7 @@ export interface ApplyGuardOptions {
    */
   readonly mode: 'strict' | 'report' | 'off';
   readonly clock: Pick<Clock, 'nowMs'>;
-  /** Receives each violation; in mode `report` only the first of its kind. */
+  /** Called for each violation. In mode `report`, it is called only for the first violation of each kind. */
   readonly onViolation: (error: TypeError) => void;
 }
 
@@ -176,8 +177,9 @@ interface Unsavable {
 }
 
 /**
- * Yields what is not plain data among the first `valuesMax` values of a state. It calls no code of the application.
- * @param isStrict Also yields a `Map` or `Set` with hidden properties, which a snapshot stores without them.
+ * Checks the first `valuesMax` values of a state, and yields each value that is not plain data. It calls no code of the
+ * application.
+ * @param isStrict Also yields a `Map` or `Set` with hidden properties, because a snapshot would drop those properties.
  */
 function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): Generator<Unsavable, void> {
   // A Map's iterator also visits what is added meanwhile.
@@ -207,8 +209,8 @@ function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): G
 }
 
 /**
- * Describes an own property of a `Map` or `Set`, or returns `null`. For example, immer freezes them by adding methods
- * that throw. A snapshot drops those methods, so a node that has restarted would behave differently.
+ * Describes an own property of a `Map` or `Set`, or returns `null`. For example, immer freezes a `Map` or `Set` by
+ * adding methods that throw. A snapshot drops those methods, so a node that has restarted would behave differently.
  */
 function hiddenPropertyOf(object: object): string | null {
   const names = types.isMap(object) || types.isSet(object) ? Reflect.ownKeys(object) : [];

@@ -54,7 +54,9 @@ export interface InspectedEntry {
   readonly kind: EntryKind;
   /** The leader's timestamp, in milliseconds since 1970. */
   readonly timeMs: number;
-  /** The size of the encoded record, or the request's share of it. */
+  /**
+   * The size of the encoded entry. If the entry has several requests, this is the part that belongs to this request.
+   */
   readonly sizeBytes: number;
   /** The encoded request of a `normal` entry. The library's own requests start with their type. */
   readonly payload: Uint8Array;
@@ -258,8 +260,8 @@ export async function verifyStorage(options: VerifyOptions): Promise<VerifyRepor
   const stateRowCount = content.state === null ? null : await verifyState(content.state.path, progress, stateOptions);
   const scan = analyze({ ...content, snapshots, fileIssues: [...content.fileIssues, ...found] });
   const issues = listIssues(scan);
-  // Report the next start only if all corrupt files are snapshots. The plan allows for those, because a start sets them
-  // aside, but it cannot predict the effect of other corrupt files.
+  // Report the next start only if all corrupt files are snapshots. A start sets corrupt snapshots aside, and the plan
+  // takes that into account. The plan cannot predict the effect of other corrupt files.
   const snapshotPaths = [...content.corruptSnapshotPaths, ...content.snapshots.map(({ path }) => path)];
   const isCovered = scan.fileIssues.filter(isCorruption).every(({ file }) => snapshotPaths.includes(file));
   return {
@@ -274,7 +276,10 @@ export async function verifyStorage(options: VerifyOptions): Promise<VerifyRepor
   };
 }
 
-/** Returns the snapshots that are not corrupt. That includes any that a running node has removed since the listing. */
+/**
+ * Returns the snapshots that are not corrupt. A snapshot that a running node has removed in the meantime does not count
+ * as corrupt.
+ */
 async function verifySnapshots(
   snapshots: readonly SnapshotStatus[],
   progress: ProgressTracker,

@@ -33,7 +33,7 @@ export function checkNode(nodeId: NodeId, address: string): void {
 
 /**
  * The highest term that is carried over into a new cluster. Ordinary elections never reach a higher term, and a cluster
- * that kept one could run out of terms.
+ * that started with such a term could run out of terms.
  */
 const TERM_MAX = COUNTER_MAX / 2;
 
@@ -77,9 +77,11 @@ export interface RecoveredEnd {
 }
 
 /**
- * Computes the position of the entries that a recovery appends after `last`. Their term is higher than that of `last`,
- * and higher than `term` unless that exceeds `TERM_MAX`. The term is raised along with the index, by default to the
- * time in milliseconds, since applications use terms as fencing tokens, too.
+ * Computes the position of the entries that a recovery appends after `last`. Their term is higher than `last.term`. It
+ * is also higher than `term`, unless `term` exceeds `TERM_MAX`.
+ *
+ * Applications use terms as fencing tokens too, so the term jumps ahead like the index does. By default it jumps to the
+ * current time in milliseconds.
  * @throws RangeError if `bumpIndex` is out of range
  */
 export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): RecoveredEnd {

@@ -12,7 +12,7 @@ export interface OfflineOptions {
   readonly onProgress?: ((progress: OfflineProgress) => void) | undefined;
   /**
    * Reads the state of an `LmdbStateMachine`: pass `openStateReader` from `zlayer-consensus-lmdb`. It is required if
-   * the data directory has such a state: without it, all functions except those for backups reject with `STORAGE`.
+   * the data directory has such a state: without it, all functions except the backup functions reject with `STORAGE`.
    */
   readonly openStateReader?: OpenStateReader | undefined;
 }

@@ -103,10 +103,11 @@ export interface RecoverQuorumOptions extends OfflineOptions, BumpOptions {
   /** The `host:port` at which other nodes will reach the survivor. Default: its address in the membership. */
   readonly address?: string | undefined;
   /**
-   * Discards the request at this index, and its retries. It is only for a request that stops every node that applies
-   * it, and is refused if the newest snapshot, `state/` or the saved checksum reaches the entry. A request may have
-   * been applied even if that check passes, so first confirm that a restart fails at the request. If the state is
-   * stored outside the data directory, link it as `state/` so that the check sees it.
+   * Discards the request at this index, and its retries. Use this option only for a request that stops every node that
+   * applies it. The option is refused if the request is known to have been applied: if the newest snapshot, the state
+   * in `state/` or the saved state checksum includes the entry. A request may have been applied even if that check
+   * passes, so first confirm that a restart fails at the request. If the state is stored outside the data directory,
+   * link it as `state/` so that the check sees it.
    */
   readonly skipEntry?: LogIndex | undefined;
   /** Called with the plan while the directory is locked. Nothing is changed if it returns false. Default: proceed. */
@@ -123,7 +124,10 @@ export interface RecoverQuorumPlan {
   readonly after: RecoveryState;
   /** The index after which the log continues once the node has started; 0 if it continues after `after.lastLogId`. */
   readonly bumpIndex: LogIndex;
-  /** The entries `[fromIndex, toIndex)` that were not known to be committed and become so; `null` if there are none. */
+  /**
+   * The entries `[fromIndex, toIndex)` that the recovery commits although they were not known to be committed. `null`
+   * if there are none.
+   */
   readonly resurrected: { readonly fromIndex: LogIndex; readonly toIndex: LogIndex } | null;
   /** The other members of the old cluster. They are excluded, and entries that only they have are lost. */
   readonly lostMembers: readonly NodeId[];
@@ -132,10 +136,10 @@ export interface RecoverQuorumPlan {
   /** The request at `skipEntry`; `null` without that option, or if it is already discarded. */
   readonly skipped: SkippedEntry | null;
   /**
-   * The result of comparing the survivor's state with those of the other members. `split` means that the states
-   * differed without a majority. `fenced` means that the node had stopped serving, because a majority disagreed with
-   * its state or that state was being replaced. In both cases the state may be wrong. The recovery clears the verdict,
-   * so the node serves its state, and runs its pending effects and timers.
+   * The result of comparing the survivor's state with the states of the other members. `split` means that the states
+   * differed and no majority agreed on one state. `fenced` means that the node had stopped serving, because a majority
+   * disagreed with its state or that state was being replaced. In both cases the state may be wrong. The recovery
+   * clears the verdict, so the node serves its state, and runs its pending effects and timers.
    */
   readonly verdict: 'trusted' | 'split' | 'fenced';
   /**
@@ -177,9 +181,10 @@ const RECOVER_OPTIONS: OptionRules<RecoverQuorumOptions> = {
 const VERDICT_RANKS = { trusted: 0, split: 1, fenced: 2 } as const;
 
 /**
- * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares the
- * last entries by term and then by index. Among equal logs, it prefers a node that is not fenced. It reads each node's
- * newest snapshot, its state on disk and the log after them, and changes nothing.
+ * Finds the survivor to pass to `recoverQuorum`: the one that is most up to date by the rule of §5.4.1, which compares
+ * the last entries by term and then by index. Among equal logs, it prefers a node whose state is not in doubt (see
+ * `RecoverQuorumPlan.verdict`). It reads each node's newest snapshot, its state on disk and the log after them, and
+ * changes nothing.
  * @throws IdentityError if the directories belong to different clusters
  * @throws StorageError if a directory is not a data directory, or cannot be read
  */
@@ -235,10 +240,11 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * first copies the original data. At its first start the node continues its log after `bumpIndex`, so that no log index
  * or fencing token of the old cluster is used again.
  *
- * A fenced node serves its state again, which may be wrong: see `RecoverQuorumPlan.verdict`.
+ * A node that had stopped serving because its state differed from the majority's serves that state again, although the
+ * state may be wrong: see `RecoverQuorumPlan.verdict`.
  *
- * If several nodes survive, recover the one that `compareStorages` names. It has every write that was acknowledged by a
- * majority that included a survivor, unless that survivor has lost entries (`mayHaveLostEntries`).
+ * If several nodes survive, recover the one that `compareStorages` names. That node has a write if any survivor was
+ * part of the majority that acknowledged the write, unless that survivor has since lost entries (`mayHaveLostEntries`).
  * @throws StorageError if the directory is in use, or cannot be read or written
  * @throws CorruptionError if the node could not start from the directory
  * @throws IdentityError if the directory belongs to another node
@@ -350,7 +356,8 @@ async function scanSurvivor(paths: StoragePaths, view: LogView, options: Offline
 
 /** Describes the corruption that prevents a start, and therefore a recovery; `null` if there is none. */
 function describeCorruption(scan: StorageScan): string | null {
-  // A snapshot or state that cannot be opened matters only if it leaves a gap, and is then listed as the cause.
+  // A corrupt snapshot, or a state that cannot be opened, matters only if the log lacks the entries to replace it (a
+  // gap). The corrupt file is then listed as the cause of the gap.
   const hasGap = scan.plan.problems.some(({ type }) => type === 'gap');
   const hasCorruptRows = scan.fileIssues.some((issue) => isCorruption(issue) && issue.file === scan.state?.path);
   const issues = hasGap || hasCorruptRows ? listIssues(scan).filter(isCorruption) : listLogCorruption(scan);
@@ -382,9 +389,10 @@ function checkRecoverable(
     hardState.lostUpTo?.isConfirmed !== true &&
     skipEntry === undefined &&
     standingOf(verdict) === 'trusted';
-  // Refuse only if `bumpIndex` is 0. Even the only voter may need a recovery: its directory may be an old copy, which
-  // must skip the indexes that the original has used since. A bump that is still pending in the copy does not help,
-  // because the original made the same bump.
+  // A node that is already the only voter is refused only if `bumpIndex` is 0. With a bump, the recovery is still
+  // useful: the directory may be an old copy, and must then skip the log indexes that the original node has used since.
+  // If the copy has a pending bump from an earlier recovery, that does not help, because the original node made the
+  // same bump.
   if (canRun && bumpIndex === 0 && configs.flat().every((id) => id === nodeId)) {
     throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
   }
@@ -404,7 +412,8 @@ function createPlan(
   }
   checkNode(nodeId, address);
   const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
-  // Throws unless `bumpIndex` also exceeds that of an earlier recovery after which the node has not started yet.
+  // An earlier recovery may have left a bump pending, if the node has not started since. Throw unless `bumpIndex`
+  // exceeds that bump too.
   recoveryIndex({ lastIndex: scan.plan.bumpTo?.index ?? 0, bumpIndex: options.bumpIndex });
   if (lastLogId.term >= COUNTER_MAX) {
     throw new CorruptionError(
@@ -412,8 +421,9 @@ function createPlan(
     );
   }
   const { instanceId, clusterId } = identity;
-  // A cluster ID records only a few of its predecessors. When `skipEntry` is used repeatedly, leave out the IDs of the
-  // clusters that never started, so that the ID that clients and old members know stays on record.
+  // The ID of a recovered cluster records the IDs of its last few predecessors. Repeated use of `skipEntry` creates
+  // clusters that never start. Leave their IDs out, so that they do not displace the ID that clients and old members
+  // know.
   const formerId =
     options.skipEntry !== undefined && clusterId !== null && endsWithRecovery(scan)
       ? predecessorOf(clusterId)
@@ -437,8 +447,8 @@ function createPlan(
 }
 
 /**
- * True if the log ends with the entries of a recovery, so that no start has succeeded since. Only a recovery begins a
- * term with a membership entry; a leader begins it with a blank entry.
+ * True if the log ends with the entries of a recovery, which means that no start has succeeded since. Only a recovery
+ * begins a term with a membership entry; a leader begins it with a blank entry.
  */
 function endsWithRecovery({ plan, membership, log, end }: StorageScan): boolean {
   return (

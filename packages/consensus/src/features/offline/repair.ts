@@ -34,7 +34,7 @@ export interface SetAddressReport {
   readonly directory: string;
   readonly member: NodeId;
   readonly address: string;
-  /** The member's address in the node's membership. */
+  /** The member's previous address, as recorded in the node's membership. */
   readonly loggedAddress: string;
 }
 

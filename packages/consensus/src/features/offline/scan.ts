@@ -125,7 +125,7 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
 }
 
 /**
- * Recognizes the directories whose data these tools cannot read: those of replicated SQLite, and those of a host of
+ * Recognizes the two kinds of directory whose data these tools cannot read: a node of replicated SQLite, and a host of
  * groups. A host's `log` and `snapshots` hold only its catalogue, which is the list of its groups.
  */
 export async function findOwningPackage({ directory }: StoragePaths): Promise<'sqlite' | 'groups' | null> {
@@ -140,7 +140,7 @@ export async function catalogueMark(paths: StoragePaths): Promise<{ readonly isC
   return (await findOwningPackage(paths)) === 'groups' ? { isCatalogue: true } : {};
 }
 
-/** @throws StorageError if the directory is that of a host, whose snapshots contain none of its groups */
+/** @throws StorageError if the directory belongs to a host of groups. A host's snapshots contain no group's data. */
 export function rejectBackupOfHost(directory: string): void {
   if (existsSync(join(directory, 'groups', 'journal'))) {
     throw new StorageError(
@@ -213,7 +213,8 @@ export function analyze(content: StorageContent): StorageScan {
     applied: base.lastApplied,
     entryAtApplied: log.entryEndAt(base.lastApplied.index),
     snapshot: snapshots[0]?.snapshot.meta.lastLogId ?? null,
-    // A running node's state was read after its log, and may have moved past it in the meantime.
+    // Do not count a running node's state as durable. The state was read after the log, so it may be ahead of the log
+    // as it was read.
     isStateDurable: state !== null && !isInUse,
     bumpIndex: log.bumpIndex,
   });
@@ -261,8 +262,8 @@ export function listIssues(scan: StorageScan): readonly StorageIssue[] {
 }
 
 /**
- * Returns the corruption in the log, including contradictions with the snapshot or state. An exhausted term is not
- * included, because `recoverQuorum` is the remedy for it.
+ * Returns the corruption in the log, including contradictions with the snapshot or state. A term that has reached its
+ * maximum value is not listed, because `recoverQuorum` is the remedy for it.
  */
 export function listLogCorruption({ paths, fileIssues, plan }: StorageScan): readonly StorageIssue[] {
   return [

@@ -33,11 +33,14 @@ export interface SkippedEntry {
   /** The encoded request. */
   readonly payload: Uint8Array;
   /**
-   * The later retries of the request, by session or idempotency key. They are discarded too, because the first of them
-   * would otherwise run in its place.
+   * The indexes of later retries of the request, which are recognized by their session or idempotency key. They are
+   * discarded too, because the first of them would otherwise run in its place.
    */
   readonly retryIndexes: readonly LogIndex[];
-  /** The new directory that receives a copy of the log and, unless the state is in `state/`, of the snapshots. */
+  /**
+   * The new directory that receives a copy of the log. The snapshots are copied too, unless the node stores its state
+   * in `state/`.
+   */
   readonly originalDirectory: string;
 }
 
@@ -62,9 +65,9 @@ const files = checkedFileSystem(systemFileSystem);
 const requestCodec = new ValueCodec('request');
 
 /**
- * Plans the log writes that discard the request at `index`. The log is append-only, so they truncate it at the request,
- * and append the rest again. Returns `null` if the request is already discarded, so that an interrupted recovery can be
- * repeated.
+ * Plans the log writes that discard the request at `index`. The log is append-only, so the writes truncate the log at
+ * the request, and then append the entries again with a no-op in its place. Returns `null` if the request is already
+ * discarded, so that an interrupted recovery can be repeated.
  * @throws RangeError if the entry is not a request, or the node is known to have applied it
  * @throws CorruptionError if the log, the newest snapshot or the state is corrupt
  */
@@ -198,7 +201,10 @@ function idempotencyOf(request: Uint8Array): { readonly key?: string; readonly r
   return Object(Object(tryDecode(requestIn(request))).idempotency);
 }
 
-/** Returns `null` for a malformed request, which may be the one at which every node stops. */
+/**
+ * Decodes a request's wrapper. Returns `null` instead of throwing if the request is malformed, because a malformed
+ * request may be the very reason for the recovery.
+ */
 function tryUnwrap(request: Uint8Array): WrappedRequest | null {
   try {
     return unwrap(request);
@@ -218,7 +224,7 @@ function tryDecode(request: Uint8Array | null): unknown {
 
 /**
  * Chooses the directory for the copy of the original data. An existing directory is never reused, because an operator
- * may have moved its files back.
+ * may have moved files out of it to undo an earlier recovery.
  */
 async function nameOriginal({ paths, end }: StorageScan): Promise<string> {
   const names = await files.list(paths.directory);

@@ -1,6 +1,6 @@
 /**
- * Splits a state into rows, so that a comparison of two states by lines shows where they differ. Equal states give equal
- * rows, whichever of their objects are shared.
+ * Splits a state into rows, so that a line-by-line diff of two states shows where they differ. Equal states give equal
+ * rows, regardless of which objects are shared within each state.
  */
 
 import { types } from 'node:util';

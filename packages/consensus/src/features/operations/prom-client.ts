@@ -1,4 +1,7 @@
-/** Adds metrics to a registry of prom-client. The application passes it in, so the library does not depend on it. */
+/**
+ * Adds metrics to a registry of prom-client. The application passes the registry in, so the library does not depend on
+ * prom-client.
+ */
 
 import { type ClusterNode, localNode } from '../../node/cluster-node.ts';
 import type { ConsensusNode } from '../../node/consensus-node.ts';
@@ -27,7 +30,8 @@ export interface PromClientRegistry {
  * ```
  *
  * @returns A function that removes the node's metrics.
- * @throws TypeError if the registry has a different metric with one of the names. Nothing is added then.
+ * @throws TypeError if the registry already has another metric with the name of one of these metrics. Nothing is added
+ * then.
  */
 export function registerMetrics(target: ClusterNode, registry: PromClientRegistry): () => void {
   const node = localNode('registerMetrics', target);

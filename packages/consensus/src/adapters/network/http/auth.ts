@@ -72,8 +72,8 @@ export function authenticateServer(socket: Duplex, config: AuthConfig, expected:
   }
   requireNode(certified, expected.nodeId);
   if (certified === null && needsCertificate(config) && !isLocal(socket)) {
-    // A socket that was reset just after it connected has no address. Report the reset in that case, because the server
-    // may well be on this machine.
+    // A socket that was reset just after it connected has no address. Report the reset instead of an authentication
+    // failure, because the server may be on this machine and need no certificate.
     throw addressOf(socket) === undefined
       ? Object.assign(new Error('the connection was reset'), { code: 'ECONNRESET' })
       : unauthenticated('a server on another machine', socket);

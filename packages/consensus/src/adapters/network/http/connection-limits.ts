@@ -1,4 +1,7 @@
-/** Limits the number, the duration and the input of a server's connections whose callers are not yet authenticated. */
+/**
+ * Limits the connections of a server that are not yet authenticated: how many there are, how long they stay open, and
+ * how many bytes they send.
+ */
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Timers } from '../../../base/ports/clock.ts';
@@ -23,8 +26,8 @@ interface Waiting {
   /** The TCP socket at first, and the TLS socket once a TLS handshake is complete. */
   socket: Socket;
   /**
-   * How long the connection has been unauthenticated. Each check adds its interval, so that time in which the process
-   * was suspended is excluded.
+   * How long the connection has been unauthenticated. Each check adds `CHECK_INTERVAL_MS` instead of reading the clock,
+   * so the time during which the process was suspended does not count.
    */
   waitedMs: number;
 }

@@ -2,10 +2,10 @@
  * Both ends of connection setup, which has two steps:
  *
  * 1. The handshake: `POST /handshake` returns 200 and the node's identity. It is a plain request, so it passes any
- * proxy. That distinguishes a peer that is down from a proxy that blocks upgrades, and it lets the peer's service
- * discover the server that it is mounted in.
+ *    proxy. Its result therefore distinguishes a peer that is down from a proxy that blocks upgrades. The request also
+ *    lets the peer's `raftService` find the HTTP server in which it is mounted.
  * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
- * without identities only tests whether upgrades get through.
+ *    without identities only tests whether upgrades get through.
  */
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
@@ -69,15 +69,16 @@ export async function requestHandshake(attempt: Attempt, caller: Peer | null): P
   }
 }
 
-/** The errors from a closed port, and from a TCP proxy in front of one. */
+/** The error codes of a connection to a closed port, either directly or through a TCP proxy. */
 const GONE_CODES: ReadonlySet<string> = new Set(['ECONNREFUSED', 'ECONNRESET', 'EPIPE']);
 
 /** The responses of an HTTP proxy in front of a closed port, and of a server whose node has stopped. */
 const GONE_STATUSES: ReadonlySet<number> = new Set([502, 503]);
 
 /**
- * Tries one handshake, and resolves with true if no node seems to run at the peer's address. A timeout, and a problem
- * with DNS, certificates or tokens, say nothing about the peer's process. Never rejects.
+ * Tries one handshake, and resolves with true if no node seems to run at the peer's address. Resolves with false after
+ * a timeout or a problem with DNS, certificates or tokens, because these say nothing about the peer's process. Never
+ * rejects.
  */
 export async function isPeerGone({ config, peer, identity }: ConnectionDeps, signal: AbortSignal): Promise<boolean> {
   try {
@@ -101,7 +102,10 @@ export async function isPeerGone({ config, peer, identity }: ConnectionDeps, sig
   }
 }
 
-/** Returns this node's handshake response, after calling the sender back if it requested that. */
+/**
+ * Returns this node's handshake response. If the sender has requested a call back, this node first checks that it can
+ * reach the sender.
+ */
 export async function handleHandshake(
   headers: IncomingHttpHeaders,
   nodeFor: NodeFor,
@@ -116,7 +120,7 @@ export async function handleHandshake(
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
-  // Without the members' addresses, a client keeps to the endpoints that it was given.
+  // With `clientsOnly`, omit the members' addresses, so that a client uses only the endpoints that it was given.
   return encodeHandshakeResponse({ ...inbound.handshakeResponse(), ...(clientsOnly && { addresses: [] }) });
 }
 
@@ -173,7 +177,10 @@ export async function openSecondStream(
   return (await upgrade({ config, addr: peer.addr, expected, signal }, envelopeTo(peer, own))).socket;
 }
 
-/** Requests the upgrade. The handshake has just succeeded, so a failure that is not a rejection points to a proxy. */
+/**
+ * Requests the upgrade. The handshake has just succeeded, so a proxy is the likely cause of any failure other than an
+ * explicit rejection.
+ */
 export async function upgrade(attempt: Attempt, envelope: Envelope | null): Promise<Upgraded> {
   const explain = (reason: string): string =>
     `it responds to requests, but the upgrade to a stream failed (${reason}). ${PROXY_HINT}`;

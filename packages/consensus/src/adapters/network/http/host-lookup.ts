@@ -1,9 +1,9 @@
 /**
  * Resolves host names with the system's resolver, and uses the last result while a lookup is slow.
  *
- * Node.js runs only two lookups at a time per process, and cannot cancel one. An unresponsive DNS server blocks each for up
- * to a minute, so the application's lookups of other domains can delay ours. Concurrent callers share one lookup, so that
- * reconnection attempts do not delay the application's lookups in turn.
+ * Node.js runs only two lookups at a time per process, and cannot cancel one. An unresponsive DNS server blocks a
+ * lookup for up to a minute, so the application's lookups of other domains can delay ours. Concurrent callers share one
+ * lookup, so that reconnection attempts do not delay the application's lookups in turn.
  */
 
 import { ADDRCONFIG, type LookupAddress, lookup } from 'node:dns';
@@ -17,8 +17,8 @@ import { parseAddress } from './peer-address.ts';
 const SLOW_LOOKUP_MS = 50;
 
 /**
- * How often a followed host name is resolved again. Followers do not connect to each other, so without a refresh they
- * would keep an old address until a failover.
+ * How often a host name that was passed to `followHost` is resolved again. Raft followers do not connect to each other,
+ * so without a refresh they would not notice a changed address until a failover.
  */
 const REFRESH_INTERVAL_MS = 15_000;
 
@@ -47,8 +47,8 @@ interface Host {
 const hosts = new Map<string, Host>();
 
 /**
- * The names that are due for a lookup in the background. They are resolved one at a time, so that the application can
- * use the other of the two concurrent lookups that Node.js allows.
+ * The names that are due for a lookup in the background. Node.js allows two concurrent lookups. These names are
+ * resolved one at a time, which leaves one lookup for the application.
  */
 const refreshQueue = new Map<string, Host>();
 
@@ -91,8 +91,8 @@ function queueRefresh(name: string, host: Host): void {
 }
 
 /**
- * Starts the next queued lookup. If it fails, the last result is kept, and the error is left for a connection that
- * needs the name to report.
+ * Starts the next queued lookup. If the lookup fails, the last result is kept and the error is ignored. A connection
+ * that needs the name makes its own lookup, and reports any error.
  */
 function refreshNext(): void {
   for (const [name, host] of refreshQueue) {

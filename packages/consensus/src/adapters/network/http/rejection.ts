@@ -58,7 +58,8 @@ export class HttpRejection extends Error {
   readonly error: Error;
 
   constructor(kind: RejectionKind, error: Error, status: number = STATUSES[kind], headers: HttpHeaders = {}) {
-    // The cause of a denial is the exception of the application's hook, which belongs in the log only.
+    // For `forbidden`, `cause` is the exception that the application's `authorize` hook threw. Add it to this message,
+    // which is logged but not sent to the caller.
     super(kind === 'forbidden' && error.cause !== undefined ? `${error.message}: ${error.cause}` : error.message);
     this.kind = kind;
     this.status = status;

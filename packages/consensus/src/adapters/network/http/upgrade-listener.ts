@@ -5,9 +5,9 @@
  * Node.js calls every `upgrade` listener for every upgrade, and most listeners assume that they are the only one: a
  * WebSocket server would write a 400 into a peer's stream. The service's upgrades are therefore never emitted.
  *
- * Once a server has an `upgrade` listener, it also emits the upgrades that it used to serve as plain requests. If no
- * other listener exists, they must remain plain requests. From Node.js 24.9 on, `shouldUpgradeCallback` prevents their
- * upgrade; on earlier versions they are fed back to the server without the upgrade headers.
+ * A server without an `upgrade` listener serves upgrade requests as plain requests. Adding our listener must not change
+ * that for the application's requests. From Node.js 24.9 on, `shouldUpgradeCallback` keeps them from being upgraded. On
+ * earlier versions, they are fed back to the server without the upgrade headers.
  */
 import type { IncomingMessage, Server } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -31,7 +31,7 @@ interface SwitchedServer extends Server {
   shouldUpgradeCallback?: (request: IncomingMessage) => boolean;
 }
 
-/** Routes the server's upgrades for this service to it. Idempotent. */
+/** Routes the upgrade requests that `service` handles from `server` to `service`. Idempotent. */
 export function listenForUpgrades(server: SwitchedServer | null, service: UpgradeService): void {
   if (server !== null && !service.signal.aborted) {
     server[SWITCH] ??= new UpgradeSwitch(server);
@@ -54,7 +54,10 @@ export function serverOf({ socket }: IncomingMessage): Server | null {
 class UpgradeSwitch {
   readonly #server: SwitchedServer;
   readonly #services = new Set<UpgradeService>();
-  /** Node.js upgrades only if there is a listener. This one serves unclaimed upgrades as plain requests. */
+  /**
+   * The `upgrade` listener, which is needed because Node.js performs no upgrades without one. It receives the upgrades
+   * that no service has taken. If the server has no other listener, it serves them as plain requests.
+   */
   readonly #listener: OnUpgrade = (request, socket, head) => {
     if (this.#isOnlyListener) {
       this.#serveAsRequest(request, socket, head);

@@ -17,7 +17,7 @@ export interface MessagePacket {
   readonly deliver: () => void;
 }
 
-/** A request, a handshake or the response to one, between two addresses. */
+/** A request, a handshake or a response on its way from one address to another. */
 export interface CallPacket {
   readonly from: string;
   readonly to: string;

@@ -8,10 +8,10 @@
  * The order of a `Map` or `Set` counts. A circular reference is hashed as the number of levels up to the container that
  * it refers to.
  *
- * The value of a property named `$packed` is skipped. The library's own rows keep encoded data there, whose bytes
- * depend on the details that the hash must ignore (see `features/app/tables.ts`).
+ * The value of a property named `$packed` is skipped. The library stores encoded values under that name (see
+ * `features/app/tables.ts`). Their bytes depend on details that the hash must ignore, such as the order of properties.
  *
- * The mixing function is that of MurmurHash3. It detects accidents, not attacks.
+ * The mixing function is taken from MurmurHash3. It detects accidents, not attacks.
  */
 
 import { types } from 'node:util';
@@ -54,7 +54,8 @@ const SHORT_STRING_LENGTH_MAX = 128;
 const BYTES_PER_STEP = 64;
 
 /**
- * A container of at most this many primitives is hashed again wherever it occurs, which is cheaper than remembering it.
+ * The hash of a container is not cached if the container has only primitives, and at most this many. Hashing such a
+ * container again is cheaper than caching its hash.
  */
 const FLAT_MEMBERS_MAX = 16;
 
@@ -67,7 +68,10 @@ interface Visit {
   depth: number;
   hash: number;
   members: readonly unknown[];
-  /** The names of the members; `null` if their order counts instead. */
+  /**
+   * The property names of the members. `null` for a container whose members are identified by their order, such as an
+   * array.
+   */
   names: readonly string[] | null;
   /** The number of members that `hash` covers. */
   count: number;
@@ -362,7 +366,7 @@ class EncodedHasher {
     if (end > bytes.length) {
       return UNSUPPORTED;
     }
-    // A UTF-16 code unit takes at most three bytes, so a string of this size is certainly a long string.
+    // A UTF-16 code unit takes at most three bytes, so this string is certainly longer than `SHORT_STRING_LENGTH_MAX`.
     if (length > 3 * SHORT_STRING_LENGTH_MAX) {
       return mix(SEED.string, crcIn(bytes, start, end));
     }
@@ -431,7 +435,8 @@ function hashOfText(text: string): number {
 }
 
 /**
- * Adds a 32-bit word to a hash. The final avalanche of MurmurHash3 follows each word, because hashes are also summed.
+ * Adds a 32-bit word to a hash. MurmurHash3's finalizer runs after every word, not only at the end, because
+ * intermediate hashes are summed and must already be well mixed.
  */
 function mix(hash: number, word: number): number {
   let mixed = (Math.imul(hash, 0xcc9e_2d51) + 0xe654_6b64) ^ word;

@@ -178,7 +178,7 @@ export class FileSnapshotStore implements SnapshotStore {
     try {
       await this.#exclusive(() => writeChecksum(this.#checksumFile('saveChecksum'), checksum));
     } catch (error) {
-      // If the directory was removed, that is the more useful error.
+      // The write may have failed because the directory was removed. `checkFiles` then throws a more useful error.
       await this.checkFiles();
       throw error;
     }
@@ -196,7 +196,10 @@ export class FileSnapshotStore implements SnapshotStore {
     return this.#exclusive(() => readVerdict(this.#checksumFile('loadVerdict')));
   }
 
-  /** Writes `replaced-INDEX-NUMBER.backup` into the store's directory. It appears once it is synced and read back. */
+  /**
+   * Writes `replaced-INDEX-NUMBER.backup` into the store's directory. The file gets that name only after it has been
+   * synced and read back.
+   */
   async saveBackup(reader: SnapshotReader, source: StoreIdentity): Promise<string> {
     const fileSystem = this.#fileSystem;
     const { snapshot } = reader;
@@ -233,7 +236,8 @@ export class FileSnapshotStore implements SnapshotStore {
   async checkFiles(): Promise<void> {
     const newest = this.#retained.newest();
     const path = newest?.path ?? this.#directory;
-    // The store itself removes or renames a snapshot only after it has ceased to be the newest.
+    // Ignore a missing file if the newest snapshot has changed during the check, because the store itself may then have
+    // removed or renamed the file.
     if (!(await this.#fileSystem.exists(path)) && this.#isOpen && this.#retained.newest() === newest) {
       throw new StorageError(`${path} was removed or replaced while in use`);
     }
@@ -282,7 +286,7 @@ export class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Reserves a sequence number and a path for a backup. Sequence numbers can repeat after a restart, so those that
+   * Reserves a sequence number and a path for a backup. Sequence numbers can repeat after a restart, so numbers that
    * would overwrite an earlier backup are skipped.
    */
   async #nameBackup({ lastLogId }: SnapshotMeta): Promise<{ sequence: number; path: string }> {

@@ -73,7 +73,10 @@ export class RetainedSnapshots {
     return new FileSnapshotReader(retained, this.#deps.onCorruption);
   }
 
-  /** Renames a corrupt file so that it is neither used nor removed. It stays unused even if the rename fails. */
+  /**
+   * Renames a corrupt file so that it is neither used nor removed. The store stops using the file even if the rename
+   * fails.
+   */
   async quarantine(retained: RetainedSnapshot): Promise<void> {
     if (retained.corruption !== null) {
       await this.#quarantine(retained.sequence, retained.corruption.message, retained);

@@ -76,7 +76,7 @@ export interface VerifiedFile {
 export interface SnapshotFiles {
   /** The files with a valid header, trailer and size. Their blocks have not been checked. */
   readonly snapshots: readonly ListedSnapshotFile[];
-  /** The files that fail those checks, or were quarantined earlier. */
+  /** The files with an invalid header, trailer or size, and the files that were quarantined earlier. */
   readonly corrupt: readonly { readonly path: string; readonly problem: string }[];
   /** The paths of the files that were not completely written. */
   readonly unfinished: readonly string[];

@@ -1,6 +1,6 @@
 /**
  * The file in a snapshot directory that holds the `StateVerdict`, if there is one. A verdict is what the node has
- * concluded from comparing its state with those of the other nodes. The format is:
+ * concluded from comparing its state with the states of the other nodes. The format is:
  *
  * ```text
  *   checksummed: owner : string | the verdict as JSON : string

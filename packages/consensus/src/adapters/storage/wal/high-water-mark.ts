@@ -1,9 +1,10 @@
 /**
  * A small file next to the segments that records the number of the last batch and a second copy of the hard state.
  *
- * The log alone cannot reveal a write that the disk acknowledged and then dropped: the previous end marker is still
- * there. The log also cannot restore a term and vote that were in a corrupt last batch. The batch number is written
- * lazily, so appends do not wait for it. A new hard state is written here before it is acknowledged.
+ * The batch number reveals a batch that the disk acknowledged and then dropped. The log alone would look intact,
+ * because it would still end with the previous batch's end marker. The copy of the hard state preserves the term and
+ * the vote if the last batch is corrupt. The batch number is written lazily, so appends do not wait for it. A new hard
+ * state is written here before it is acknowledged.
  *
  * ```text
  *    0  CRC-32 of bytes 4 to 63, seeded with the CRC-32 of the store name : u32

@@ -78,7 +78,7 @@ const SUCCESSOR_BYTES = 12;
 
 interface SegmentHeader {
   readonly number: number;
-  /** Detects files that belong to another store. */
+  /** The CRC-32 of the log store's name. It reveals segment files that belong to another store. */
   readonly storeCrc: number;
   readonly firstBatch: number;
 }
@@ -200,7 +200,7 @@ const TWO_TO_32 = 0x1_0000_0000;
 /** Batches up to this size are assembled in a reused buffer. Larger batches get their own allocation. */
 const REUSED_BYTES_MAX: number = 4 * 1024 * 1024;
 
-/** Offsets within a segment must fit in a u32. */
+/** The maximum size of a batch. It is limited because offsets within a segment must fit in a u32. */
 const BATCH_BYTES_MAX: number = 2 ** 31;
 
 export interface ParsedBatch {
@@ -209,7 +209,7 @@ export interface ParsedBatch {
   readonly start: number;
   /** The offset of the next batch. */
   readonly end: number;
-  /** True if the batch is complete, and its checksum and those of its frames match. */
+  /** True if the batch is complete, and its checksum and the checksums of its frames match. */
   readonly isIntact: boolean;
 }
 
@@ -344,8 +344,8 @@ export function* batchesFrom(
 }
 
 /**
- * Searches from `offset`, skipping unreadable bytes, for a batch that is intact or has a number greater than `number`.
- * Returns its offset, or `null` if there is none.
+ * Searches from `offset` for a valid batch header, skipping unreadable bytes. The batch must either be intact, or have
+ * a number greater than `number`. Returns its offset, or `null` if there is none.
  */
 export function findBatch(bytes: Buffer, offset: number, crc: number, number: number): number | null {
   let markAt = bytes.indexOf(MARK, offset + MARK_AT);

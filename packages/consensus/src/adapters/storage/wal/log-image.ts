@@ -183,9 +183,9 @@ export interface EntryPosition {
 const SPACING_BYTES = 128 * 1024;
 
 /**
- * A sparse index from log index to file position. The entries from one position up to the index of the next position
- * are stored consecutively in one segment, and are found by scanning. Any further records before the next position were
- * truncated.
+ * A sparse index from log index to file position. Only some entries have a position. Any other entry is found by
+ * scanning forward from the preceding position, which is always in the same segment. A scan must stop at the log index
+ * of the next position, because the records that follow in the file may belong to truncated entries.
  */
 export class LogPositions {
   readonly #positions: EntryPosition[];
@@ -204,8 +204,8 @@ export class LogPositions {
   }
 
   /**
-   * Records an appended entry, and indexes it if it is the first in a segment or after a truncation, or is far enough
-   * from the last position.
+   * Records an appended entry. The entry gets a position if it is the first in a segment, the first after a truncation,
+   * or at least `SPACING_BYTES` after the last position.
    */
   add(index: LogIndex, segment: number, offset: number): void {
     const last = this.#positions.at(-1);

@@ -26,7 +26,10 @@ export class LogReader {
   readonly #directory: string;
   /** The open segment files, keyed by segment number, most recently used last. */
   readonly #files = new Map<number, Promise<OpenFile>>();
-  /** The segment of each read in progress. Its file stays open, even if that exceeds `OPEN_FILES_MAX`. */
+  /**
+   * The segment number of each read in progress. The files of these segments stay open, even if more than
+   * `OPEN_FILES_MAX` files are then open.
+   */
   readonly #reading: number[] = [];
 
   constructor(fileSystem: FileSystem, directory: string) {
@@ -35,8 +38,8 @@ export class LogReader {
   }
 
   /**
-   * Reads the entries that overlap `range`, which must be within the log: at least one, and more while the records fit
-   * in `maxBytes`.
+   * Reads the entries that overlap `range`, which must be within the log. Returns as many entries as fit in `maxBytes`,
+   * but at least one.
    * @throws CorruptionError if an entry is missing or corrupt
    */
   async read(positions: LogPositions, range: Range, maxBytes: number): Promise<readonly Entry[]> {
@@ -78,7 +81,7 @@ export class LogReader {
     this.#files.delete(number);
     await file?.then(
       (opened) => opened.close(),
-      // The read that tried to open the file has thrown this error.
+      // Ignore a failure to open the file. The read that tried to open it has already thrown that error.
       () => undefined,
     );
   }

@@ -61,7 +61,10 @@ export class LogView {
     }
   }
 
-  /** Yields the records from the one that contains `index` on. After corruption, it resumes at an indexed position. */
+  /**
+   * Yields the records, starting with the record that contains `index`. After a corrupt record, the scan resumes at the
+   * next entry whose file position is known.
+   */
   async *from(index: LogIndex): AsyncGenerator<readonly ScannedRecord[], void> {
     const { bounds, positions } = this.log.image;
     const runs = positions.all.slice(positions.slotOf(index));

@@ -107,7 +107,7 @@ export class OpenedLog {
     const [entry] = await this.#reader
       .read(positions, { fromIndex: index, toIndex: index + 1 }, 0)
       .catch((error: unknown) => {
-        // A corrupt entry must remain removable.
+        // Skip the check if the entry is corrupt, so that a truncation can still remove it.
         if (error instanceof CorruptionError) {
           return [];
         }
@@ -203,9 +203,11 @@ function warningOf({ directory }: SegmentWriterDeps, recovered: RecoveredLog | n
 }
 
 /**
- * Prepares a recovered log for new writes. Doing so overwrites the evidence of lost writes. The hard state, whose loss
- * mark records that entries may be lost, is therefore saved in the high-water file first, and in the log afterwards.
- * After a crash in between, the next start finds the loss mark in the high-water file.
+ * Prepares a recovered log for new writes.
+ *
+ * If recovery found that entries may be lost, it has noted that in the hard state as a *loss mark*. Preparing the log
+ * overwrites the evidence of the loss. The hard state is therefore saved in the high-water file first, and in the log
+ * afterwards. After a crash in between, the next start finds the loss mark in the high-water file.
  */
 async function repair(files: LogFiles, deps: SegmentWriterDeps, recovered: RecoveredLog): Promise<void> {
   const { segments, highWater } = files;
@@ -222,10 +224,11 @@ async function repair(files: LogFiles, deps: SegmentWriterDeps, recovered: Recov
 }
 
 /**
- * Positions the writer at the end of the recovered log, and makes the recovered data durable before it is reported.
- * After a failed write, the page cache may still show the data, and the next sync may succeed without writing it. The
- * last write is therefore repeated: the last batch or, if that is the first batch of its segment, the creation of that
- * segment.
+ * Positions the writer at the end of the recovered log, and makes the recovered data durable before the node uses it.
+ *
+ * A sync would not be enough: after a failed write, the page cache may still show the data, and the next sync may
+ * succeed without writing it. The last batch is therefore written again. If that batch is the first of its segment, the
+ * whole segment is created again.
  */
 async function resumeWriting(
   { segments, highWater }: LogFiles,

@@ -114,9 +114,9 @@ export class LogRecovery {
   }
 
   /**
-   * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a higher high-water
-   * mark. Returns a description of the evidence, or `null`. Also adds a loss mark to the image's hard state, unless the
-   * lost batch is known not to have extended the log.
+   * Looks for evidence that writes after the last valid batch were lost: a missing end marker, or a high-water mark
+   * that names a later batch. Returns a description of the evidence, or `null`. Also adds a loss mark to the image's
+   * hard state, unless the lost batch is known not to have extended the log.
    */
   #markLoss(
     image: LogImage,
@@ -177,7 +177,8 @@ export class LogRecovery {
     if (batchNumber === header.firstBatch) {
       throw this.#corrupt(number, `the index of the log, at byte ${offset}, is corrupt or missing`);
     }
-    // Batches are written one at a time. A later batch proves that this one was complete, so it is not a torn write.
+    // Batches are written one at a time. If a later batch exists, the unreadable batch was once complete. It is then
+    // corrupt, and not merely a torn write.
     if (findBatch(bytes, offset, header.crc, batchNumber) !== null) {
       const nextIndex = image.bounds.last.index + 1;
       throw this.#corrupt(
@@ -234,8 +235,9 @@ export class LogRecovery {
   }
 
   /**
-   * Checks that the segments that are about to be dropped belong to this log. If the newest segments were copied in
-   * from another log, the older ones may be the node's real data. Corrupt headers are ignored.
+   * Checks that the segments that are about to be dropped belong to this log. If someone has copied segments with
+   * higher numbers from another log, the node's real segments look obsolete and must not be dropped. Corrupt headers
+   * are ignored.
    */
   async #checkUnneeded(
     numbers: readonly number[],
