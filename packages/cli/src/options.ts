@@ -10,8 +10,8 @@ export class UsageError extends Error {
 }
 
 /**
- * Parses a path or a name. commander takes whatever follows an option as its value, so without the check for a dash
- * `--to --dry-run` would silently drop `--dry-run`.
+ * Parses a path or a name. A leading dash is rejected because commander takes whatever follows an option as its value:
+ * `--to --dry-run` would otherwise treat `--dry-run` as a path.
  */
 export function parseText(value: string): string {
   if (value === '' || value.startsWith('-')) {

@@ -67,7 +67,9 @@ function reportError(context: Context, commandName: string, error: unknown): num
   return code === 'CORRUPTION' ? EXIT_CODES.corrupt : EXIT_CODES.failed;
 }
 
-/** Returns the error's message, followed by that of its cause unless it already includes it. */
+/**
+ * Returns the error's message. The message of the cause is appended, unless the error's message already contains it.
+ */
 function describeError(error: unknown): string {
   if (!(error instanceof Error)) {
     return String(error);

@@ -33,7 +33,7 @@ type Extensions = NonNullable<NonNullable<Parameters<typeof import('selfsigned')
 const DAY_MS = 86_400_000;
 const AUTHORITY_DAYS = 3650;
 
-/** Certificates are valid from a little earlier, for machines whose clocks are behind. */
+/** How long before its creation a certificate becomes valid. This allows for machines whose clocks are behind. */
 const BACKDATE_MS = 5 * 60_000;
 
 /** The tags of alternative names (RFC 5280 §4.2.1.6). */
