@@ -52,8 +52,8 @@ export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly
 }
 
 /**
- * Returns the action that builds a snapshot. `nodeId` must be the node that serves the page, which receives the
- * request.
+ * Returns the action that builds a snapshot. `nodeId` must be the node that serves the page, because the request is
+ * sent to that node.
  */
 export function snapshotAction(nodeId: number): Action {
   return {

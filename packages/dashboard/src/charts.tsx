@@ -20,7 +20,7 @@ interface ChartsProps {
 
 export function Charts({ samples, nowMs, isCurrent }: ChartsProps) {
   const last = samples.at(-1);
-  // An idle cluster records no samples, so its last one still applies.
+  // An idle cluster records no samples, so its last sample still applies.
   const isIdle = last?.entriesPerSecond === 0 && last.latencyP99Ms === null;
   const points = asSteps(inTimeOrder(isIdle ? [...samples, { ...last, atMs: nowMs }] : samples));
   const seconds = points.map(({ atMs }) => atMs / 1000);

@@ -29,7 +29,10 @@ export interface MemberState {
   readonly name: keyof typeof STATES;
   readonly level: Level;
   readonly label: string;
-  /** Completes a sentence that starts with the node; `null` if there is nothing to report. */
+  /**
+   * The rest of a sentence that starts with the node's name, such as "is catching up". `null` if there is nothing to
+   * report.
+   */
   readonly phrase: string | null;
 }
 
@@ -56,12 +59,15 @@ export function stateOf({ health, isReachable, details, ...member }: MemberStatu
 
 type Latest = Pick<StatusUpdate, 'status' | 'leader' | 'leaderError'>;
 
-/** True if the node has no leader and cannot reach some voters. Its own view then says more than the last leader's. */
+/**
+ * True if the node has no leader and cannot reach some voters. The node's own status is then more useful than the last
+ * status from a leader.
+ */
 export function isCutOff({ status, leaderError }: Latest): boolean {
   return leaderError !== null && status.members.some(({ isReachable }) => isReachable === false);
 }
 
-/** Summarizes the cluster's health from the leader's status if that is current, and otherwise from this node's own. */
+/** Summarizes the cluster's health. Uses the leader's status if it is current, and otherwise this node's own status. */
 export function summarize({ status, leader, leaderError }: Latest, isAnswering: boolean): Summary {
   const { state, nodeId, health } = status;
   if (state === 'shutdown' || !isAnswering) {

@@ -18,7 +18,7 @@ const NOTHING: Recorded = { history: [], samples: [] };
 
 /**
  * Adds a line of the stream to what has been received.
- * @param before `null` for the first line of a stream, which has everything that the nodes have retained
+ * @param before `null` for the first line of a stream. That line contains everything that the nodes have retained
  */
 export function accumulate(before: Watched | null, latest: StatusUpdate): Watched {
   const isSameLeader = before !== null && before.latest.leader?.status.term === latest.leader?.status.term;
