@@ -35,9 +35,9 @@ interface DataFileCheckOptions {
 const PAGES_MAX = 1024;
 
 /**
- * A partial check also ends once it has collected this many page references for each page that it may read. The first
- * pages of a large tree are all branches with over a hundred references each, so the check would otherwise take much
- * longer than for a small tree. The background scrub (`row-sums.ts`) reads the remaining pages later.
+ * A partial check also ends once it has collected `REFERENCES_PER_PAGE * PAGES_MAX` page references. The first pages of
+ * a large tree are all branches with over a hundred references each, so the check would otherwise take much longer than
+ * for a small tree. A background scan of all rows (see `row-sums.ts`) reads the remaining pages later.
  */
 const REFERENCES_PER_PAGE = 8;
 
@@ -64,7 +64,8 @@ export async function checkDataFile(
     if (newest === null) {
       throw corrupt(path, 'its meta pages are invalid');
     }
-    // A short file is rare, and valid if the missing pages are free. Only a check of all pages can confirm that.
+    // In rare cases the file ends before its last page. That is valid if the missing pages are free, which only a check
+    // of all pages can confirm.
     const hasAllPages = size >= (newest.lastPage + 1) * newest.pageSize;
     const problem = await findPageProblem(file, newest, hasAllPages && pages === 'first' ? PAGES_MAX : undefined);
     if (problem !== null) {
