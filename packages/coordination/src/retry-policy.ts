@@ -8,12 +8,12 @@ export const REQUEST_RETRY_MS = 100;
 /** The pause before a task or a background loop starts again. */
 export const RESTART_MS = 1000;
 
-/** Returns a predicate for transient errors and for the codes that one caller can also recover from. */
+/** Returns a predicate that accepts transient errors, and errors with one of the given codes. */
 export function transientOr(...codes: readonly ErrorCode[]): (error: unknown) => boolean {
   return (error) => isTransient(error) || (ConsensusError.is(error) && codes.includes(error.code));
 }
 
-/** Logs the failures of a periodic task on the leader, once for each run of failures with the same code. */
+/** Logs the failures of a periodic task on the leader. Consecutive failures with the same code are logged only once. */
 export class FailureLog {
   readonly #logger: Pick<Logger, 'warn'>;
   readonly #task: string;

@@ -1,7 +1,7 @@
 /**
  * The key-value store below the API of this package: its state machines, requests and watches. `zlayer-etcd` is built on it.
  *
- * It can change in any release: the packages of this repository, which import it, are all released with one version.
+ * This module can change in any release. It is meant for the packages of this repository, which are released together.
  *
  * @module zlayer-coordination/store
  */

@@ -13,9 +13,12 @@ export interface BatcherDeps<Request, Response> {
   readonly sizeOf: (request: Request) => number;
   readonly timers: Timers;
   /**
-   * The maximum number of batches in flight. If it is set, the next batch is also held back while it has fewer requests
-   * than are in flight. A batch that is held back keeps collecting requests, and is sent after at most `LINGER_MS` or
-   * when it is full.
+   * Makes batches larger under load, by holding the next batch back so that it collects more requests. A batch is held
+   * back while this many batches are in flight, or while it has fewer requests than the batches in flight have
+   * together.
+   *
+   * The limit is soft: a batch is sent regardless when it is full, when `flush` is called, or after `LINGER_MS`.
+   * Without this option, no batch is held back.
    */
   readonly inFlightMax?: number;
 }
@@ -27,8 +30,8 @@ export interface BatcherDeps<Request, Response> {
 const LINGER_MS = 50;
 
 /**
- * A request that would take a batch beyond this size starts the next one. Without a bound, large values would be
- * combined into an entry that delays all other writes, or that is encoded only to be rejected as too large.
+ * A request that would take a batch beyond this size starts a new batch. Without a bound, large values would be
+ * combined into one large entry. That entry would delay all other writes, or be rejected as too large.
  */
 const BATCH_BYTES_MAX = 1024 * 1024;
 

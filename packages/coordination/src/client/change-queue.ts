@@ -10,7 +10,7 @@ import { Batcher } from './batcher.ts';
 const REQUESTS_MAX = 128;
 
 /**
- * While this many entries are in flight, new requests are collected for the next one. Without a limit, writes that
+ * While this many entries are in flight, new requests are collected for the next entry. Without a limit, writes that
  * arrive one by one would each get an entry. With a limit of 1, the disks would be idle while a response is on its way.
  */
 const IN_FLIGHT_MAX = 2;
@@ -83,7 +83,7 @@ function hasSmallResponse(request: SingleRequest): boolean {
 
 /**
  * Each operation or comparison of a transaction counts as this many extra bytes. The size limit of a batch then also
- * limits it to about a thousand operations.
+ * limits the batch to about a thousand operations.
  */
 const OPERATION_BYTES = 1024;
 

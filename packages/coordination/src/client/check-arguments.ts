@@ -76,7 +76,7 @@ const FIELDS: {
 
 /**
  * Rejects unknown fields in an operation of `txn`, such as options that only the method `Keys.put` takes. The store
- * would ignore them. The store itself must accept them, because entries in existing logs may have them.
+ * would silently ignore such fields. It cannot reject them itself, because entries in existing logs may contain them.
  * @param operation Must have passed `checkRequest`.
  * @throws TypeError
  */

@@ -5,8 +5,8 @@ import type { KeyValue } from '../core/requests.ts';
 import { itemOf } from './items.ts';
 
 /**
- * A function that parses the stored string, or a schema (such as Zod's) that parses its JSON. Either throws to reject a
- * value.
+ * Parses a stored value. It is either a function that receives the stored string, or a schema (such as Zod's) that
+ * receives the string parsed as JSON. Both reject a value by throwing.
  */
 export type ConfigSchema<T> = ((text: string) => T) | { parse(json: unknown): T };
 

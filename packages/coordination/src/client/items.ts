@@ -13,7 +13,10 @@ export interface Item extends Omit<KeyValue, 'key' | 'value'> {
 
 /** The result of `Keys.list`: an array in key order, with two further properties that are not enumerable. */
 export interface ItemList extends ReadonlyArray<Item> {
-  /** The revision that the items show. Watch from the next one, or read further pages at this one. */
+  /**
+   * The store's revision at which the items were read. To see later changes, watch from `revision + 1`. To read further
+   * pages of the same state, pass this revision to `list`.
+   */
   readonly revision: number;
   /** True if `limit` has cut off further keys. */
   readonly hasMore: boolean;
@@ -83,7 +86,7 @@ function textOf(key: Uint8Array): string {
   return Buffer.from(key).toString();
 }
 
-/** The prefix of internal keys, such as those of locks. The empty prefix does not match them. */
+/** The prefix of internal keys, such as the keys that implement locks. The empty prefix does not match them. */
 export const INTERNAL_PREFIX = '\0';
 const FIRST_APPLICATION_KEY = Uint8Array.of(1);
 const NO_END = Uint8Array.of(0);

@@ -1,6 +1,7 @@
 /**
  * A fair distributed lock, following etcd's recipe. Each contender creates a key with a lease and waits until all older
- * keys of the lock are deleted, so a release wakes exactly one contender. A semaphore admits the oldest few instead.
+ * keys of the lock are deleted, so a release wakes exactly one contender. A semaphore with n permits admits the n
+ * oldest contenders.
  */
 import type { CallOptions } from 'zlayer-consensus';
 import { Deadline, DURATION, fixedPause, type OptionRules, POSITIVE, retry, SIGNAL } from 'zlayer-consensus/toolkit';
@@ -64,9 +65,9 @@ export const ACQUIRE_OPTIONS: OptionRules<AcquireOptions> = { ...CAMPAIGN_OPTION
 /** A lock that this process holds. */
 export interface HeldLock {
   /**
-   * The fencing token, which is greater than that of every earlier holder. External systems should reject a token lower
-   * than the highest one they have seen. Nothing else stops a holder that was paused and does not know yet that it lost
-   * the lock. The holders of a semaphore have different tokens, in the order of their requests.
+   * The fencing token, which is greater than the token of every earlier holder. External systems should reject a token
+   * lower than the highest one they have seen. Nothing else stops a holder that was paused and does not know yet that
+   * it lost the lock. The holders of a semaphore have different tokens, in the order of their requests.
    */
   readonly token: number;
   /**
@@ -167,9 +168,9 @@ function hasRoom(oldest: RangeResponse, prefix: string, key: string): boolean {
 const ENTER_TIMEOUT_MS = 10_000;
 
 /**
- * Creates the contender's key only if that makes it a holder, so that a refused caller never blocks another one. The
- * write succeeds unless another contender has entered since `oldest` was read. Resolves with the token, or with `null`
- * if the lock is taken.
+ * Takes the lock without queueing. The contender's key is created only if the contender then holds the lock, so a
+ * refused caller never blocks another caller. The write succeeds unless another contender has entered since `oldest`
+ * was read. Resolves with the token, or with `null` if the lock is taken.
  */
 async function enterIfFree(
   { access, clock, timers }: LockDeps,
@@ -189,7 +190,8 @@ async function enterIfFree(
     // Safe: a response has the type of its request.
     const { succeeded, revision, responses } = response as TransactionResponse;
     seen = responses[0] as RangeResponse;
-    // After an unknown outcome, the retry finds the key that the first attempt has created.
+    // If an earlier attempt succeeded but its response was lost, the retry fails its comparison and finds the
+    // contender's own key.
     const token = succeeded ? revision : new Map(contendersIn(seen)).get(key);
     if (token !== undefined) {
       return token;
@@ -246,9 +248,9 @@ export interface HeldKey {
 }
 
 /**
- * Watches a key that can be lost while its lease is alive: it can be deleted, or overwritten with another lease that
- * then expires. Aborts the lease with `LEASE_ENDED` when the key is deleted, or with the error that prevents watching
- * it.
+ * Watches a key that is attached to a lease. The key can disappear while the lease is alive: someone may delete the
+ * key, or attach it to another lease that then expires. Aborts the lease with `LEASE_ENDED` when the key is deleted, or
+ * with the error that prevents watching it.
  */
 export async function abortOnDeletion(
   { access, clock, timers }: HeldKeyDeps,
@@ -270,9 +272,9 @@ export async function abortOnDeletion(
       await nextChange(access, { key, only: 'delete', fromRevision: seen.revision + 1 }, { signal });
     }
   };
-  // Retry after transient errors. A client that is at its limit of watches gets `BUSY` each time, and so polls the key
-  // instead. Also retry after a rejected credential, which may be replaced. If it is not, the renewals fail as well and
-  // the lease expires.
+  // Retry after transient errors. A client that is at its limit of watches gets `BUSY` each time, so its retries amount
+  // to polling the key. Also retry after a rejected credential, which may be replaced. If the credential is not
+  // replaced, the renewals fail as well and the lease expires.
   const policy = fixedPause(timers, RESTART_MS, transientOr('UNAUTHENTICATED'));
   try {
     await retry(new Deadline(clock, { signal }, Number.POSITIVE_INFINITY), policy, watch);

@@ -46,8 +46,8 @@ export const WATCH_OPTIONS: OptionRules<WatchOptions> = { signal: SIGNAL };
 
 /**
  * Starts a watch that throws the signal's reason when `given` aborts, and ends normally when its node or client stops.
- * The signal passed to `start` aborts with `given` and on `return()`, which therefore takes effect immediately.
- * Normally `return()` waits for a pending `next()`, which for a watch may never settle.
+ * The signal passed to `start` aborts when `given` aborts, and also when the caller calls `return()`. Without that
+ * abort, `return()` would wait for a pending `next()`, which for a watch may never settle.
  * @throws the reason why the node or client has stopped
  */
 export function startWatch<T>(

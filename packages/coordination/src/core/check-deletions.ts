@@ -1,4 +1,7 @@
-/** Limits the keys that a request deletes in one step, because every node holds their changes in memory at once. */
+/**
+ * Limits how many keys a request may delete in one step, because every node holds all changes of a step in memory at
+ * once.
+ */
 import { CoordinationError } from '../errors.ts';
 import type { Request } from './requests.ts';
 import { KEY_OVERHEAD_BYTES, RESULT_BYTES_MAX, ResultBudget } from './result-budget.ts';
@@ -21,7 +24,7 @@ function deletedRanges(request: Request): readonly Span[] {
   return request.type === 'delete' && request.end !== undefined ? [spanOf(request)] : [];
 }
 
-/** @throws CoordinationError `TOO_MANY_OPERATIONS` if the keys of the spans would not fit into the results of a write */
+/** @throws CoordinationError `TOO_MANY_OPERATIONS` if the keys in the spans need more memory than `RESULT_BYTES_MAX` */
 export function checkDeletions(state: StateReader, spans: readonly Span[]): void {
   const budget = new ResultBudget(RESULT_BYTES_MAX);
   for (const span of spans) {

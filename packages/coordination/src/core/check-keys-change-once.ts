@@ -11,7 +11,8 @@ import { type KeyText, keyText, type Span, spanOf } from './rows.ts';
 
 /**
  * Checks that a transaction changes no key twice. As in etcd, deletes may overlap, and so may the two branches of a
- * nested transaction. Unlike etcd, this also rejects a nested transaction that deletes a key put by an earlier one.
+ * nested transaction. Unlike etcd, this also rejects a nested transaction that deletes a key that an earlier nested
+ * transaction has put.
  * @throws CoordinationError `DUPLICATE_KEY`
  */
 export function checkKeysChangeOnce({ success, failure }: TransactionRequest): void {
@@ -67,8 +68,8 @@ class DuplicateFinder {
   }
 
   /**
-   * Throws `DUPLICATE_KEY` if the operations change a key twice. Keep the order of the checks: the error is the result
-   * of a log entry, so every release must name the same key if there are several duplicates.
+   * Throws `DUPLICATE_KEY` if the operations change a key twice. Do not reorder the checks: the error is the result of
+   * a log entry, so every release must name the same key if there are several duplicates.
    */
   checkBranch(operations: readonly Operation[]): void {
     const start = this.#next;

@@ -1,11 +1,13 @@
 /**
- * A deletion that has taken effect, but whose rows have not all been written yet.
+ * A deletion that readers already see, but that has not been carried out for all of its keys yet.
  *
  * Deleting 100,000 keys in one step would block every node for seconds. A large deletion therefore gets its revision at
- * once and is recorded in the counters. Reads hide the keys that it covers, and later steps write their changes under
- * that revision. A put first completes the deletion of its key, so each key's history stays in order. Until all of its
- * changes are written, the revision is neither removed by a compaction nor delivered to the watchers of the remaining
- * keys.
+ * once, and is only recorded in the store's `Counters`. Reads hide the keys that it covers. Later steps delete those
+ * keys, and add each deletion to the history under the original revision.
+ *
+ * A put of such a key first completes the key's deletion, so the key's history stays in order. Until the whole deletion
+ * is complete, a compaction does not remove its revision, and the watchers of the remaining keys do not receive that
+ * revision.
  */
 import { type Head, isWithin, type KeyText, leaseOf, type Span } from './rows.ts';
 
@@ -15,7 +17,10 @@ export interface DeferredDeletion {
   readonly span: Span;
   /** For a revocation, the lease whose keys are deleted; otherwise `null`. */
   readonly lease: bigint | null;
-  /** The number of changes that the revision has so far, including those of other operations of a transaction. */
+  /**
+   * The number of changes that have been written under `revision` so far. If the deletion is part of a transaction, the
+   * changes of the other operations count too.
+   */
   readonly changeCount: number;
 }
 

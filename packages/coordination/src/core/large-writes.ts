@@ -45,7 +45,7 @@ function* withScannedPart<Range extends Comparison | DeleteRequest>(
 }
 
 /**
- * Returns the response to an applied operation with its deferred results.
+ * Completes the response to an applied operation, by reading the results that `apply` has deferred.
  * @param written The keys that the earlier operations of the same transaction have changed. This function appends the
  *   keys that `operation` changes.
  * @throws RevisionCompactedError if the revision before the operation is compacted
@@ -88,9 +88,10 @@ export function* withDeferredResults(
 }
 
 /**
- * Splits a range into parts, each with the revision at which an operation within a transaction saw it. Keys in
- * `written`, which earlier operations changed, are read at the transaction's revision, and all other keys at the
- * revision before. That is exact because a transaction changes each key at most once.
+ * Splits a range into parts, each with a revision to read it at. Together the parts show the range as an operation in
+ * the middle of a transaction saw it. Keys in `written`, which earlier operations changed, are read at the
+ * transaction's revision, and all other keys at the revision before. That is exact because a transaction changes each
+ * key at most once.
  */
 function partsOf(range: KeyRange, written: readonly Span[], revision: number): readonly Part[] {
   const span = spanOf(range);

@@ -1,5 +1,5 @@
 /**
- * Requests and responses of the key-value store. Their semantics are those of etcd's v3 API.
+ * Requests and responses of the key-value store. They have the same semantics as etcd's v3 API.
  *
  * Revisions and versions increase by one and are safe integers. Lease IDs are 64-bit numbers chosen by clients, so they
  * are bigints.
@@ -27,10 +27,11 @@ export interface KeyRange {
 }
 
 /**
- * Marks the start of a range as already scanned by the proposing node, so that applying the request does not block
- * every node. As of `revision`, the keys before `key` do not matter: for a delete there are none, and for a comparison
- * they all satisfy it. In that part of the range, `apply` visits only the keys that have changed since.
- * `StepwiseReader.prepare` sets it.
+ * The first part of a range, which the proposing node has already scanned. The part ends before `key`, and was read at
+ * `revision`. For a delete, the part had no keys. For a comparison, all of its keys satisfied the comparison.
+ *
+ * Within that part, `apply` visits only the keys that have changed since `revision`, so a long scan does not block
+ * every node. `StepwiseReader.prepare` adds a `ScannedPart` to a request.
  */
 export interface ScannedPart {
   readonly revision: number;
@@ -47,7 +48,10 @@ export interface RangeRequest extends KeyRange {
   readonly revision?: number;
   /** The maximum number of keys to return. Default: no limit. */
   readonly limit?: number;
-  /** Ends the result with the key at which keys and values reach this many bytes, and sets `hasMore`. Default: no limit. */
+  /**
+   * Limits the total size of the returned keys and values, in bytes. The key that reaches the limit is still included,
+   * and `hasMore` is set if further keys match. Default: no limit.
+   */
   readonly limitBytes?: number;
   /** Default `'key'`. Ties are returned in key order. */
   readonly sortBy?: SortField;
@@ -83,9 +87,9 @@ export interface DeleteRequest extends KeyRange {
   readonly withPrevious?: boolean;
   /**
    * If the range has more keys than this, the deletion is deferred: it takes effect at once and atomically, but only
-   * this many rows are removed now, and the rest by `SweepRequest`s. Watchers receive its revision when that is done.
-   * The requests of a batch share the limit. Within a transaction, this field is ignored, and the transaction's
-   * `keysPerStep` applies. Default: no limit.
+   * this many rows are removed now, and the rest by `SweepRequest`s. Watchers receive the deletion once all of its rows
+   * are removed. The requests of a batch share the limit. Within a transaction, this field is ignored, and the
+   * transaction's `keysPerStep` applies. Default: no limit.
    */
   readonly keysPerStep?: number;
   readonly scanned?: ScannedPart;
@@ -190,7 +194,8 @@ export interface CheckpointRequest {
    */
   readonly term: number;
   /**
-   * The remaining time of each lease. A lease that is no longer in its `period` is left unchanged. See `RevokeRequest`.
+   * The remaining time of each lease. A lease is left unchanged if it has been renewed through the log since, which
+   * gives it a new `period`. See `RevokeRequest.period`.
    */
   readonly leases: readonly { readonly lease: bigint; readonly period: number; readonly leftMs: number }[];
 }
@@ -201,7 +206,8 @@ export interface RevokeRequest {
   readonly lease: bigint;
   /**
    * Revokes the lease only if it is still in this period. Each grant and each replicated renewal starts a period with a
-   * new number. Expiry sets this field, so that it cannot revoke a lease whose renewal was already in flight.
+   * new number. The leader sets this field when it revokes an expired lease, so that the revocation fails if a renewal
+   * is applied first.
    */
   readonly period?: number;
   /** See `DeleteRequest`. Default `KEYS_PER_STEP`. */
@@ -213,7 +219,7 @@ export interface RevokeRequest {
  * and no watch event.
  */
 export interface Setting {
-  /** The number of times that it was set. */
+  /** The number of times that the setting has been written. */
   readonly version: number;
   /** Plain data; `null` if it was never set. */
   readonly value: unknown;
@@ -239,9 +245,9 @@ export type SingleRequest = (
   | SettingRequest
 ) & {
   /**
-   * Rejects the request with `SETTING_CHANGED` unless the store still has this `settingsVersion`. A server sets it
-   * after checking the request against its settings, such as permissions, so that the request fails if those have
-   * changed since.
+   * Rejects the request with `SETTING_CHANGED` unless the store still has this `settingsVersion`. A server sets this
+   * field after checking the request against settings such as permissions. The request then fails if the settings have
+   * changed since the check.
    */
   readonly settingsVersion?: number;
 };
@@ -265,7 +271,7 @@ export interface RangeResponse {
   readonly keyValues: readonly KeyValue[];
   /** The number of keys in the range before filters and `limit`; `null` unless requested. */
   readonly count: number | null;
-  /** True if `limit` cut off further keys. */
+  /** True if `limit` or `limitBytes` cut off further keys. */
   readonly hasMore: boolean;
   /** Set if a transaction has deferred the read. The result is then empty; see `StepwiseReader.complete`. */
   readonly isDeferred?: true;

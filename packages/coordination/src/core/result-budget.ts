@@ -52,7 +52,8 @@ export class ResultBudget {
   /**
    * Limits the results of overlapping ranges in a read outside the log. Disjoint ranges may have any size, because they
    * cannot exceed the store itself. Call it before reading each range of a transaction.
-   * @throws PayloadTooLargeError if this range overlaps an earlier one, and such ranges already exceed `RESULT_BYTES_MAX`
+   * @throws PayloadTooLargeError if this range overlaps an earlier range, and the results of overlapping ranges already
+   * exceed `RESULT_BYTES_MAX`
    */
   assertRoom(span: Span): void {
     this.#overlappingBytes += this.#usedBytes - (this.#overlapStartBytes ?? this.#usedBytes);

@@ -13,7 +13,10 @@ type Metadata = readonly [createRevision: number, modRevision: number, version: 
 /** The value and metadata of a key. */
 export type Row = readonly [value: Uint8Array, ...Metadata];
 
-/** The metadata of a key. Its value is stored in the change at `[modRevision, subRevision]`. */
+/**
+ * The metadata of a key. The key's value is stored in the `Change` at `[modRevision, subRevision]`. The sub-revision is
+ * the position of that change within its revision.
+ */
 export type Head = readonly [subRevision: number, ...Metadata];
 
 /** One write to a key. It is a deletion if `value` is `null`, and a creation if `before` equals `NO_HEAD`. */

@@ -16,7 +16,10 @@ type Found = readonly [key: KeyText, head: Head, row?: Row];
 
 const EMPTY = new Uint8Array(0);
 
-/** Reading this many value bytes, or this many comparisons in a sort, costs as much as reading one row. */
+/**
+ * Work is measured in rows read. One row costs as much as reading `BYTES_PER_ROW` bytes of a value, or as
+ * `COMPARISONS_PER_ROW` comparisons in a sort.
+ */
 const BYTES_PER_ROW = 4096;
 const COMPARISONS_PER_ROW = 32;
 
@@ -30,7 +33,7 @@ export function runRange(state: StateReader, request: RangeRequest, results?: Re
 
 /**
  * Reads a range as if the store were at `revision`.
- * @param parts The range in key order, if its keys are not all read at one revision.
+ * @param parts The parts of the range in key order, each with its revision. Needed only if the revisions differ.
  * @throws CoordinationError `FUTURE_REVISION` or `COMPACTED`
  */
 export function* readRange(

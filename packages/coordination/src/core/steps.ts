@@ -1,6 +1,6 @@
 /**
- * Reads that can pause, so that a large one does not block the event loop. They are generators over a `Cursor`. The
- * same code runs in one step, with a cursor that has no limit.
+ * Reads that can pause, so that a large read does not block the event loop. Such a read is a generator that counts its
+ * work in a `Cursor`. With a cursor that has no limit, the same generator runs without pausing.
  */
 
 import { ResultBudget } from './result-budget.ts';
@@ -60,7 +60,7 @@ export class Cursor {
     this.state.checkRevision(this.revision);
   }
 
-  /** Passes the keys of a span to `accept` in order. It stops early if that returns false. */
+  /** Passes the keys of a span to `accept` in order. It stops early if `accept` returns false. */
   *scan({ from, to }: Span, revision: number, accept: (key: KeyText, head: Head) => boolean): Steps<ScanEnd> {
     for (let first = from; ; yield* this.pause()) {
       let next: KeyText | null = null;

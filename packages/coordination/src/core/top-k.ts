@@ -12,8 +12,8 @@ export class TopK<T> {
   #last: T | undefined;
 
   /**
-   * Items that compare equal keep the order in which they were added, as do all items if `order` is `null`. `limit`
-   * must be at least 1.
+   * Items that compare equal keep the order in which they were added. If `order` is `null`, all items keep that order.
+   * `limit` must be at least 1.
    */
   constructor(order: ((left: T, right: T) => number) | null, limit: number) {
     this.#order = order;

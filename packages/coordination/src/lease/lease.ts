@@ -15,7 +15,10 @@ export interface LeaseDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly renewals: Renewals;
 }
 
-/** The holder gives up this fraction of the TTL early, because clocks run at different rates and timers fire late. */
+/**
+ * The holder treats its lease as lost when this fraction of the TTL is still left, because clocks run at different
+ * rates and timers fire late.
+ */
 const TTL_SAFETY_MARGIN = 0.1;
 
 /**
@@ -180,7 +183,8 @@ export class Lease {
     this.#failure = undefined;
     this.#expiry?.cancel();
     this.#scheduleExpiry();
-    // Renew a third of the TTL after the request. Counted from a slow response, the renewal could miss the deadline.
+    // Renew when a third of the TTL has passed since the request was sent. Counting from the response instead could
+    // miss the deadline if the response was slow.
     this.#renewIn(Math.max(0, requestedAtMs + this.ttlMs / 3 - this.#deps.clock.nowMs()));
   }
 

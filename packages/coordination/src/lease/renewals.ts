@@ -46,8 +46,9 @@ export class Renewals {
         settle.resolve(renewed.has(lease));
       }
     } catch (error) {
-      // These errors can be caused by a single lease: access to it is denied, or its renewal needs a log entry, which a
-      // leader of release 0.3.0 refuses on a full disk. Retry each half separately, so that the other leases survive.
+      // These errors can be caused by a single lease: either access to that lease is denied, or its renewal needs a log
+      // entry and the disk is full. A leader of release 0.3.0 refuses the entry in that case. Retry each half
+      // separately, so that the other leases survive.
       if (round.length > 1 && ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code)) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);

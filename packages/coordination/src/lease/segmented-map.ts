@@ -41,7 +41,10 @@ export class SegmentedMap<Key, Value> {
     }
   }
 
-  /** Yields each entry that exists throughout the iteration once. Entries that are added meanwhile may be missing. */
+  /**
+   * Yields the entries. An entry that exists throughout the iteration is yielded exactly once. Entries that are added
+   * meanwhile may be missing.
+   */
   *entries(): Generator<readonly [Key, Value], undefined> {
     for (const segment of this.#segments) {
       yield* segment;

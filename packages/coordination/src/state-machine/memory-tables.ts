@@ -9,7 +9,8 @@ type Row = readonly [key: TableKey, value: unknown];
 
 /**
  * Consecutive rows of one table in a snapshot. The elements of all keys and values are flattened into `fields`, because
- * encoding a separate array for each takes twice as long. A length is `null` if the keys or values are not arrays.
+ * encoding a separate array for each key and each value takes twice as long. A length is `null` if the keys or values
+ * are not arrays.
  */
 export type TableChunk = readonly [
   table: string,

@@ -38,8 +38,8 @@ const ROWS_PER_READ_MIN = 16;
 /**
  * Reads the local state without blocking the event loop, for a server whose clients choose the size of a read. Each
  * result shows one revision, which was current at some time during the call. Concurrent reads share one work budget per
- * turn of the event loop, and take turns when it is used up. If the `signal` of a read aborts, it rejects with the
- * reason before its next step.
+ * turn of the event loop, and take turns when it is used up. If the `signal` of a read aborts, the read rejects with
+ * the signal's reason before its next step.
  */
 export class StepwiseReader {
   readonly #deps: StepwiseDeps;
@@ -66,7 +66,8 @@ export class StepwiseReader {
   }
 
   /**
-   * Returns an equivalent write that takes about one step to apply. Pass its response to `complete`.
+   * Scans the ranges of a write in advance, and returns an equivalent write that does not block the nodes when it is
+   * applied. Propose that write, and pass its response to `complete`.
    * @throws CoordinationError with a code of `checkRequest`
    */
   async prepare<Write extends DeleteRequest | TransactionRequest>(

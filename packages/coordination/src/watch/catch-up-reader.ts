@@ -13,7 +13,7 @@ import { WatcherIndex } from './watcher-index.ts';
 
 /** The work per tick, measured in changed keys. */
 const KEYS_PER_TICK = 1000;
-/** This many value bytes, or this many notified watchers, cost as much as one changed key. */
+/** One changed key costs as much as `BYTES_PER_KEY` bytes of values, or as notifying `WATCHERS_PER_KEY` watchers. */
 const BYTES_PER_KEY = 4096;
 const WATCHERS_PER_KEY = 10;
 
