@@ -1,19 +1,24 @@
 /** The compile-time checks that an application's state and rejections are plain data. */
 
 /**
- * Accepts any value if `State` is plain data. Otherwise it is a text that no argument matches, and that appears in the
- * compiler's message. A class without methods looks like a plain object to the compiler; the test kit refuses it.
+ * A parameter type that checks `State`. If `State` is plain data, this type accepts any argument. Otherwise it is a
+ * string literal that no argument matches, so the compiler shows that string in its error message.
+ *
+ * The compiler cannot tell a class without methods from a plain object. The test kit rejects such a class at run time.
  */
 export type PlainStateCheck<State> =
   | UnknownUnlessNever<[State] extends [WithoutFunctions<State>] ? true : never>
   | 'the state must be plain data, without class instances or functions';
 
-/** Like `PlainStateCheck`, but accepts any value unless `Reason` may be an `Error`. */
+/** Like `PlainStateCheck`, but causes a compile error if `Reason` may be an `Error`. */
 export type NoErrorCheck<Reason> =
   | UnknownUnlessNever<true extends IsError<Reason> ? never : true>
   | 'reject takes plain data, not an Error';
 
-/** Plain data may have a `name` and a `message` too, so an `Error` is recognized by also having an optional `stack`. */
+/**
+ * True if `T` is an `Error`. Plain data may have a `name` and a `message` too, so `T` must also have an optional
+ * `stack`.
+ */
 type IsError<T> = T extends { readonly stack: unknown }
   ? false
   : string extends keyof T
@@ -55,7 +60,10 @@ type MembersWithoutFunctions<T> = {
   readonly [Name in keyof T]: Name extends symbol ? T[Name] : WithoutFunctions<T[Name]>;
 };
 
-/** The types `Object`, `String` and `Number` have methods, but programs use them for plain data. */
+/**
+ * `T` if it is a type such as `Object`, `String` or `Number`, and otherwise `never`. These types have methods, but they
+ * are accepted because programs use them for plain data.
+ */
 type IfDescribesPrimitive<T> = [Extract<string | number | bigint | boolean, T>] extends [never]
   ? never
   : 'valueOf' extends keyof T

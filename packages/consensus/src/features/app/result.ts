@@ -1,4 +1,7 @@
-/** The result of a command: as `run` returns it, as the state machine responds, and as the caller receives it. */
+/**
+ * The three forms of a command's result: the return value of `run`, the state machine's response, and the value that
+ * the caller receives.
+ */
 
 import { types } from 'node:util';
 import { ApplyFailedError, IndeterminateError, InvalidRequestError, type ThrownError } from '../../base/errors.ts';
