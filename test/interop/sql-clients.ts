@@ -184,7 +184,7 @@ async function testPythonExample(database: Database, nodes: readonly Addresses[]
   writeFileSync(join(cwd, 'haproxy.cfg'), config);
   const script = blockWith('def transfer').replace('10.0.0.1:8080', front) + TRANSFER_LOOP;
   const env = { ...process.env, ORDERS_TOKEN: TOKEN };
-  const client = spawn('bin/python', ['-c', script], { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
+  const client = spawn(join(cwd, 'bin/python'), ['-c', script], { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
   const acknowledged: string[] = [];
   const failures: string[] = [];
   createInterface(client.stdout).on('line', (line) => (line === 'failed' ? failures : acknowledged).push(line));
