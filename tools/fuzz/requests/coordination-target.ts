@@ -59,15 +59,14 @@ function isRejection(response: unknown): boolean {
 
 function validCall(random: SeededRandom, newestRevision: number): Call {
   const revision = Math.max(1, newestRevision - random.below(10));
-  const single = (): SingleRequest =>
-    random.chance(0.5) ? simpleOperation(random, revision) : leaseOrCompaction(random, revision);
+  const requests = [simpleOperation(random, revision), leaseOrCompaction(random, revision)];
   switch (random.weighted({ single: 5, transaction: 5, batch: 4, query: 2, call: 1 })) {
     case 'single':
-      return { method: 'propose', request: single() };
+      return { method: 'propose', request: random.pick(requests) };
     case 'transaction':
       return { method: 'propose', request: transaction(random, revision) };
     case 'batch':
-      return { method: 'propose', request: { type: 'batch', requests: [simpleOperation(random, revision), single()] } };
+      return { method: 'propose', request: { type: 'batch', requests } };
     case 'query':
       return { method: 'query', request: random.pick([range, transaction])(random, revision) };
     case 'call':

@@ -97,7 +97,7 @@ async function sendAll(subject: Subject, mutator: RequestMutator, random: Seeded
   const counts = { rejected: 0, accepted: 0 };
   for (let number = 0; number < REQUESTS_PER_FRAME; number += 1) {
     const { method, request } = subject.validCall(random);
-    const call = { method, request: mutator.mutate(request, subject.validCall(random).request) };
+    const call = { method, request: mutator.mutate(request) };
     try {
       counts[await subject.send(call)] += 1;
       subject.node.signal.throwIfAborted();

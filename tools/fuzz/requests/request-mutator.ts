@@ -31,6 +31,8 @@ const UNEXPECTED_VALUES: readonly unknown[] = [
 /** The codec accepts requests with up to 256 levels. */
 const DEPTHS = [1, 1, 1, 2, 60, 125, 250, 253, 254, 255];
 
+const PARTS_MAX = 200;
+
 /** A position in a request: `parent[name]`. */
 interface Slot {
   readonly parent: Record<string, unknown>;
@@ -40,48 +42,55 @@ interface Slot {
 export class RequestMutator {
   readonly #random: SeededRandom;
   readonly #names: FieldNames;
+  /** The latest parts of valid requests, which serve as new values. */
+  #parts: readonly unknown[] = [];
 
   constructor(random: SeededRandom, names: FieldNames) {
     this.#random = random;
     this.#names = names;
   }
 
-  /**
-   * Returns a copy of a request with up to three mutations. Some copies stay valid, so that the state keeps changing.
-   * @param other Another valid request, whose parts are used as new values.
-   */
-  mutate(request: unknown, other: unknown): unknown {
+  /** Returns a copy of a request with up to three mutations. Some copies stay valid, so that the state keeps changing. */
+  mutate(request: unknown): unknown {
+    this.#parts = [...this.#parts, ...slotsOf({ request }).map(valueAt)].slice(-PARTS_MAX);
     const root = { request: structuredClone(request) };
     for (let count = this.#random.pick([0, 0, 1, 1, 1, 1, 2, 3]); count > 0 && 'request' in root; count -= 1) {
-      this.#mutateOnce(slotsOf(root), this.#newValue(other));
+      this.#mutateOnce(slotsOf(root));
     }
     return root.request;
   }
 
-  #newValue(other: unknown): unknown {
-    const parts = slotsOf({ other }).map(valueAt);
-    const values = this.#random.pick([UNEXPECTED_VALUES, parts, [other, [other]]]);
+  /** Returns a value for a field of `parent`. Objects that resemble `parent` reach code that walks a request recursively. */
+  #newValue(parent: object): unknown {
+    const similar = this.#parts.filter(
+      (part) => isPlainObject(part) && Object.keys(part).filter((name) => name in parent).length > 1,
+    );
+    const values = this.#random.pick([UNEXPECTED_VALUES, this.#parts, [this.#random.shuffle(similar).slice(0, 5)]]);
     // `pick` cannot return `undefined`.
     return structuredClone(values[this.#random.below(values.length)]);
   }
 
-  #mutateOnce(slots: readonly Slot[], value: unknown): void {
+  #mutateOnce(slots: readonly Slot[]): void {
     const random = this.#random;
     const { parent, name } = random.pick(slots);
     const objects = slots.map(valueAt).filter(isPlainObject);
     const arrays = slots.map(valueAt).filter(Array.isArray);
     const mutation = random.weighted({
       add: objects.length > 0 ? 5 : 0,
-      hole: arrays.length > 0 ? 1 : 0,
+      hole: arrays.length > 0 ? 3 : 0,
       repeat: arrays.length > 0 ? 1 : 0,
       remove: 1,
       replace: 4,
       nest: 1,
     });
     switch (mutation) {
-      case 'add':
-        random.pick(objects)[random.pick(random.pick(this.#names))] = value;
+      case 'add': {
+        const added = random.pick(random.pick(this.#names));
+        for (const object of random.chance(0.5) ? objects : [random.pick(objects)]) {
+          object[added] = this.#newValue(object);
+        }
         break;
+      }
       case 'hole':
         random.pick(arrays).length += 1;
         break;
@@ -94,7 +103,7 @@ export class RequestMutator {
         delete parent[name];
         break;
       case 'replace':
-        parent[name] = value;
+        parent[name] = this.#newValue(parent);
         break;
       case 'nest':
         for (let depth = random.pick(DEPTHS); depth > 0; depth -= 1) {
