@@ -12,7 +12,7 @@ try {
 } catch (error) {
   // The library's messages include their remedy. Other errors need their stack.
   if (!ConsensusError.is(error)) throw error;
-  // An error with a cause comes from a request or from the disk, and does not require new data.
+  // Deleting the data is no remedy for a failed request or a failed disk. Those errors have a cause.
   const isIncompatible = error.code === 'STORAGE' && error.cause === undefined;
   console.error(isIncompatible ? `${error.message}. In development, you can ${RESET}` : error.message);
   process.exit(1);

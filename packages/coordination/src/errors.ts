@@ -72,5 +72,7 @@ export function rejectionError({ code, message }: Pick<CoordinationError, 'code'
 
 /** Reports corruption of the local state. Unlike a rejection, this error stops the node when `apply` throws it. */
 export function corruptStateError(problem: string): Error {
-  return new CorruptionError(`the key-value store of this node is corrupt: ${problem}`);
+  return new CorruptionError(
+    `the key-value store of this node is corrupt: ${problem} (see docs/reference/errors.md#corruption)`,
+  );
 }

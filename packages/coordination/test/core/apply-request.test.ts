@@ -118,7 +118,7 @@ describe('revisions', () => {
     const tables = new MemoryTables();
     applyRequest(tables, put('a', '1'));
     tables.table('changes').remove([2, 0]);
-    assert.throws(() => applyRequest(tables, range('a')), { code: 'CORRUPTION', message: /remove this node/ });
+    assert.throws(() => applyRequest(tables, range('a')), { code: 'CORRUPTION', message: /errors\.md#corruption/ });
   });
 
   test('return the right history for keys with many versions and deletions', () => {
