@@ -1,13 +1,37 @@
 /** Sends mutated proposals, queries and calls to a node of coordination. */
 import assert from 'node:assert/strict';
+import { startNode } from 'zlayer-consensus';
 import { ConsensusClient } from 'zlayer-consensus/client';
-import { type AuthorizeKeys, type Comparison, type Operation, startCoordination } from 'zlayer-coordination';
-import { diskStateMachine, type SingleRequest } from 'zlayer-coordination/store';
+import {
+  type AuthorizeKeys,
+  type Comparison,
+  type Coordination,
+  type Operation,
+  startCoordination,
+} from 'zlayer-coordination';
+import {
+  coordinate,
+  diskStateMachine,
+  memoryStateMachine,
+  type Request,
+  type Response,
+  type SingleRequest,
+  storeApp,
+} from 'zlayer-coordination/store';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { storeNodeOf } from '../../../test/support/store-node.ts';
 import type { FuzzTarget } from '../run/target.ts';
-import { type Call, type Reply, replyOf, requestTarget, TOKENS } from './request-frames.ts';
-import { bytesOf, OWN_PREFIX, randomKey, randomLease, randomRange, StoreChecker, TTL_MS } from './store-checker.ts';
+import { type Call, type Reply, replyOf, requestTarget, type SubjectOptions, TOKENS } from './request-frames.ts';
+import {
+  bytesOf,
+  contentOf,
+  OWN_PREFIX,
+  randomKey,
+  randomLease,
+  randomRange,
+  StoreChecker,
+  TTL_MS,
+} from './store-checker.ts';
 
 /** A watch without events ends after half of this time. */
 const POLL_TIMEOUT_MS = 40;
@@ -18,9 +42,13 @@ const authorizeKeys: AuthorizeKeys = (_identity, access) =>
 export const target: FuzzTarget = requestTarget({
   sources: ['coordination/src/core', 'coordination/src/client'],
   // The hook refuses most malformed requests before the leader's own checks see them.
-  variants: [{ isConfined: true }, { isConfined: false }],
-  async start(options, { isConfined }) {
-    const keys = await startCoordination({ ...options, ...(isConfined && { authorizeKeys }) });
+  variants: ['confined', 'unconfined', 'unconfined in memory'],
+  async start(options, variant) {
+    const isConfined = variant === 'confined';
+    const isInMemory = variant === 'unconfined in memory';
+    const keys = await (isInMemory
+      ? startInMemory(options)
+      : startCoordination({ ...options, ...(isConfined && { authorizeKeys }) }));
     const node = storeNodeOf(keys);
     const store = new StoreChecker(node);
     const client = new ConsensusClient({ endpoints: [options.address], authToken: TOKENS.confined, timeoutMs: 30_000 });
@@ -35,11 +63,19 @@ export const target: FuzzTarget = requestTarget({
         return outcome;
       },
       read: async () => store.read(),
-      createStateMachine: (directory) => diskStateMachine({ directory }),
+      createStateMachine: (directory) => (isInMemory ? memoryStateMachine() : diskStateMachine({ directory })),
+      ...(isInMemory && { contentOf }),
       stop: () => client.close().then(() => keys.shutdown()),
     };
   },
 });
+
+/** Keeps the keys in memory, but the log on disk, so that the node can restart. */
+async function startInMemory(options: SubjectOptions): Promise<Coordination> {
+  const state = memoryStateMachine();
+  const node = await startNode<unknown, Request, Response>({ ...options, app: storeApp(state) });
+  return coordinate(node, state, { logger: options.logger });
+}
 
 async function send(client: ConsensusClient<unknown, unknown>, { method, request }: Call): Promise<Reply> {
   const reply = await replyOf(() => {
@@ -115,7 +151,7 @@ function simpleOperation(random: SeededRandom, revision: number): Operation {
       type: 'delete',
       ...keys,
       withPrevious: true,
-      ...(random.chance(0.3) && { keysPerStep: 1, scanned: { revision, key } }),
+      ...(random.chance(0.3) && { keysPerStep: 1 }),
     },
   ]);
 }

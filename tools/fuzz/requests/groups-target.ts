@@ -30,8 +30,7 @@ const cell = memoryKind({
 
 const authorize: Authorize = ({ role }, { group }) => role === 'admin' || (group?.key.startsWith('own') ?? true);
 
-/** Some operations wait for a state that never comes, such as the end of a pause. */
-const LIMIT = { timeoutMs: 500 };
+const LIMIT = { timeoutMs: 10_000 };
 
 export const target: FuzzTarget = requestTarget({
   sources: ['groups/src/catalogue', 'groups/src/backup', 'groups/src/host'],

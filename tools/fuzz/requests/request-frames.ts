@@ -38,6 +38,8 @@ export interface Subject {
   read(): Promise<unknown>;
   /** Creates an empty state machine of the type that the node has. */
   createStateMachine(directory: string): StateMachine<unknown, unknown>;
+  /** For a state machine without a checksum: returns the data that is compared instead, from the argument of a query. */
+  readonly contentOf?: (view: unknown) => unknown;
   stop(): Promise<void>;
 }
 
@@ -111,13 +113,17 @@ async function sendAll(subject: Subject, mutator: RequestMutator, random: Seeded
       throw new Finding(`request ${number}: ${String(subject.node.signal.reason ?? error)}\n  ${shown}`, null, error);
     }
   }
+  assert.ok(counts.accepted > 0, 'the node has refused even the valid requests');
   return counts;
 }
 
 /** Applies the node's log to a new state, restores another from a snapshot of that, and compares all three checksums. */
-async function checkReplayAndSnapshot({ node, createStateMachine }: Subject, folder: string): Promise<void> {
+async function checkReplayAndSnapshot({ node, createStateMachine, contentOf }: Subject, folder: string): Promise<void> {
   const { stateMachine, logStore, codec } = node.raft.runtime;
-  const checksumOf = async (state: ReplicatedState) => (await state.checksum?.(true))?.checksum;
+  const checksumOf = async (state: ReplicatedState) =>
+    contentOf === undefined
+      ? (await state.checksum?.(true))?.checksum
+      : { at: state.applied().lastApplied, content: state.read?.(contentOf) };
   const expected = await checksumOf(stateMachine);
   assert.ok(expected, 'the state has no checksum');
   const replayed = new ReplicatedState(createStateMachine(join(folder, 'replayed')), codec);

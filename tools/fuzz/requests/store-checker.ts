@@ -73,9 +73,7 @@ export class StoreChecker {
   }
 
   read(): Content {
-    const { revisions, settingsVersion } = this.#state;
-    const { keyValues } = this.#state.range({ type: 'range', ...ALL_KEYS });
-    return { keys: keyValues, leases: this.#state.leases(), revisions, settingsVersion };
+    return contentOf(this.#state);
   }
 
   /** Runs `send`, and checks its reply and its effect. */
@@ -121,6 +119,13 @@ export class StoreChecker {
       }
     }
   }
+}
+
+export function contentOf(state: unknown): Content {
+  assert.ok(state instanceof CoordinationStateMachine);
+  const { revisions, settingsVersion } = state;
+  const { keyValues } = state.range({ type: 'range', ...ALL_KEYS });
+  return { keys: keyValues, leases: state.leases(), revisions, settingsVersion };
 }
 
 function foreignPart({ keys, leases, settingsVersion }: Content): object {
