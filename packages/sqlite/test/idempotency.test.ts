@@ -35,7 +35,7 @@ describe('an id', () => {
     await database.exec(
       'CREATE TABLE zlayer_done (number INTEGER PRIMARY KEY, id TEXT NOT NULL UNIQUE, result BLOB NOT NULL)',
     );
-    // This call adds the column, and its failure removes it again.
+    // This call adds the column `sql_hash` and then fails, so the rollback removes the column.
     await assert.rejects(database.exec('DELETE FROM missing', { id: 'failed' }), /no such table/);
     for (const id of ['before the column is added', 'afterwards']) {
       await database.run(sql`INSERT INTO zlayer_done (id, result) VALUES (${id}, ${bytes})`);

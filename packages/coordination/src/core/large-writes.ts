@@ -88,10 +88,10 @@ export function* withDeferredResults(
 }
 
 /**
- * Splits a range into parts, each with a revision to read it at. Together the parts show the range as an operation in
- * the middle of a transaction saw it. Keys in `written`, which earlier operations changed, are read at the
- * transaction's revision, and all other keys at the revision before. That is exact because a transaction changes each
- * key at most once.
+ * Splits a range into parts, each with a revision to read it at. Reading all parts reconstructs the contents that the
+ * range had in the middle of a transaction. `written` has the keys that the transaction had changed by then. They are
+ * read at the transaction's revision, and all other keys at the revision before. That is exact because a transaction
+ * changes each key at most once.
  */
 function partsOf(range: KeyRange, written: readonly Span[], revision: number): readonly Part[] {
   const span = spanOf(range);

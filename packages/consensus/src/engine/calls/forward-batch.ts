@@ -219,13 +219,16 @@ interface Decisions {
 const invalidBatch = protocolErrorIn('forwarded batch');
 
 /**
- * The largest lag at which a follower is expected to apply its batch itself, as a fraction of the entries that the
- * leader retains for lagging followers. A follower with more lag may get a snapshot instead, so the leader sends it the
- * results.
+ * A follower that lags far behind may get a snapshot instead of applying its batch, so the leader sends it the results.
+ * This constant is the threshold for that lag. It is a fraction of the number of entries that the leader retains for
+ * lagging followers.
  */
 const LAG_SHARE_MAX = 0.25;
 
-/** A follower is sent the results if its lag comes within this many bytes of the size at which the log is compacted. */
+/**
+ * A safety margin that is added to a follower's lag in bytes. If the sum reaches `snapshotLogBytesSinceLast`, the
+ * follower may get a snapshot, so the leader sends it the results.
+ */
 const LAG_MARGIN_BYTES: number = 1024 * 1024;
 
 /** The leader's side of `forward`. */

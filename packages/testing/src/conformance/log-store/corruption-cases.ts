@@ -77,8 +77,8 @@ async function withCorruption(
 }
 
 /**
- * Fills the store. The hard state, the identity and the purge point are each written twice, so that a faulty store has
- * an older version to fall back to.
+ * Fills the store, so that a faulty store has older versions to fall back to. The hard state and the purge point are
+ * each written twice. `saveIdentity` replaces the identity that `open` has created.
  */
 async function fill({ store }: LogStoreContext): Promise<void> {
   await store.saveHardState({ term: 3, votedFor: 7, promiseMs: 1500, lostUpTo: null });
