@@ -152,7 +152,8 @@ test('a leader gives up the log that it holds for a snapshot before its disk is 
   const cluster = await new FakeCluster({ config: { minFreeDiskBytes: MIN_FREE, maxInSnapshotLogToKeep: 0 } }).form();
   const { time, leader } = cluster;
   const follower = cluster.followers[0] ?? assert.fail();
-  let freeBytes = 1e9;
+  // As measured during the builds: enough for the held log, but not for yet another snapshot.
+  let freeBytes = MIN_FREE + 5000;
   leader.logStore.freeBytes = async () => freeBytes;
   Object.defineProperty(leader.runtime.logStore, 'isDurable', { value: true });
   const writeAndCompact = async (): Promise<void> => {
