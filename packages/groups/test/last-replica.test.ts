@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { PART_BYTES } from '../src/backup/protocol.ts';
 import { backupGroups } from '../src/client/backup-groups.ts';
 import { restoreGroups } from '../src/client/restore-groups.ts';
+import { Repair } from '../src/upkeep/repair.ts';
 import { addHost, hostsOf, type ListHosts, recordOf, startWithGroups } from './support/placement.ts';
 
 const directory = '/backup';
@@ -112,6 +113,18 @@ test('a forced backup copies the most recent replica, and an older one only if t
   }
 });
 
+test('a forced backup does not fall back to the older log of a majority, which may have lost writes', async (t) => {
+  const hosts = await startWithGroups(1);
+  await hosts.stop(1);
+  await hosts.restart(1, { kinds: { list: { instantiate: () => assert.fail('broken') } } });
+  await hosts.advance(10_000);
+  t.mock.method(Repair.prototype, 'lastLogIdOf', async (_group: number, { host }: { host: number }) => ({
+    term: 1,
+    index: host === 1 ? 4 : 3,
+  }));
+  await assert.rejects(hosts.run(backupGroups(hosts.connectForBackups([2]), { directory, force: true })), /broken/);
+});
+
 test('a forced backup skips a replica that cannot start if another is as recent', async () => {
   for (const broken of [1, 2]) {
     const hosts = await startWithGroups(1);
@@ -134,6 +147,10 @@ test('a forced backup of all groups fails if the catalogue of a crashed host lac
   await hosts.advance(10_000);
   const deps = hosts.connectForBackups([1]);
   await assert.rejects(hosts.run(backupGroups(deps, { directory, force: true })), /would lack groups/);
+  for (const source of [{ force: true }, { host: 1 }]) {
+    const backup = backupGroups(deps, { directory, kind: 'list', key: 'new', ...source });
+    await assert.rejects(hosts.run(backup), /would lack groups/);
+  }
   await hosts.run(backupGroups(deps, { directory: '/one', kind: 'list', key: '0', force: true }));
   await hosts.restart(2);
   await hosts.until(() => hosts.host(1).parts.catalogue.isRegistered, 'the registration');
