@@ -84,12 +84,30 @@ const ROOT = resolve('.bench', 'sql-clients');
 const SCHEMA = `CREATE TABLE item (id INTEGER PRIMARY KEY, step TEXT); CREATE TABLE transfer (id TEXT PRIMARY KEY);
   CREATE TABLE account (id TEXT PRIMARY KEY, cents INTEGER); INSERT INTO account VALUES ('a', 0), ('b', 0)`;
 const TOKEN = 'the-token-of-writers';
-const RESTARTS = 12;
+const RESTARTS = 10;
+/** Every tenth transfer waits for the balancer to end, before each of its five requests in turn. */
 const TRANSFER_LOOP = `
 import itertools, time
+
+class PausingConnection:
+    def __init__(self, *args, connect=libsql.connect, **options):
+        self.inner = connect(*args, **options)
+
+    def __getattr__(self, name):
+        global stop_count
+        if next(requests) == stop_count % 5 and success_count >= 10 * (stop_count + 1):
+            stop_count += 1
+            print("paused", flush=True)
+            input()
+        return getattr(self.inner, name)
+
+libsql.connect = PausingConnection
+success_count = stop_count = 0
 for number in itertools.count():
+    requests = itertools.count()
     try:
         transfer(str(number), "a", "b", 1)
+        success_count += 1
         print(number, flush=True)
     except Exception:
         print("failed", flush=True)
@@ -184,19 +202,24 @@ async function testPythonExample(database: Database, nodes: readonly Addresses[]
   writeFileSync(join(cwd, 'haproxy.cfg'), config);
   const script = blockWith('def transfer').replace('10.0.0.1:8080', front) + TRANSFER_LOOP;
   const env = { ...process.env, ORDERS_TOKEN: TOKEN };
-  const client = spawn(join(cwd, 'bin/python'), ['-c', script], { cwd, env, stdio: ['ignore', 'pipe', 'inherit'] });
+  const client = spawn(join(cwd, 'bin/python'), ['-c', script], { cwd, env, stdio: ['pipe', 'pipe', 'inherit'] });
   const acknowledged: string[] = [];
   const failures: string[] = [];
-  createInterface(client.stdout).on('line', (line) => (line === 'failed' ? failures : acknowledged).push(line));
-  const untilMore = (lines: readonly string[], count: number): Promise<void> => {
-    const target = lines.length + count;
+  const pauses: string[] = [];
+  createInterface(client.stdout).on('line', (line) =>
+    (({ failed: failures, paused: pauses })[line] ?? acknowledged).push(line),
+  );
+  const untilMore = (lines: readonly string[]): Promise<void> => {
+    const target = lines.length + 1;
     return until(() => lines.length >= target, 'the Python example');
   };
   try {
     for (let round = 0; round <= RESTARTS; round += 1) {
       const balancer = spawn('haproxy', ['-q', '-db', '-f', 'haproxy.cfg'], { cwd, stdio: 'inherit' });
-      await untilMore(acknowledged, 10).finally(() => balancer.kill(round % 2 === 0 ? 'SIGTERM' : 'SIGKILL'));
-      await Promise.all([once(balancer, 'exit'), untilMore(failures, 1)]);
+      await untilMore(pauses).finally(() => balancer.kill(round % 2 === 0 ? 'SIGTERM' : 'SIGKILL'));
+      await once(balancer, 'exit');
+      client.stdin.write('\n');
+      await untilMore(failures);
     }
   } finally {
     client.kill('SIGKILL');
