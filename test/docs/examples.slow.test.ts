@@ -53,7 +53,7 @@ describe('the examples in the documents', () => {
       for (const [, from] of code.matchAll(/from '([^']+)'/g)) {
         assert.match(
           from ?? '',
-          /^(zlayer-[\w-]+(\/|$)|node:|(fastify|zod|croner)$|\.\/([\w-]+\.ts$|tools\/simulator\/))/,
+          /^(zlayer-[\w-]+(\/|$)|node:|(fastify|zod|croner|cockatiel)$|\.\/([\w-]+\.ts$|tools\/simulator\/))/,
           name,
         );
       }
