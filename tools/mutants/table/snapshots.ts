@@ -91,8 +91,9 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/adapters/storage/memory/mem-state-machine.ts',
-        search: "this.#checkUsable('snapshot');",
-        replace: 'await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve));',
+        search: 'return this.#snapshot(lastApplied,',
+        replace:
+          'await new Promise<void>((resolve) => void this.#timers.setTimer(5, resolve)); return this.#snapshot(lastApplied,',
       },
       {
         file: 'packages/consensus/src/engine/snapshot/snapshot-builder.ts',
