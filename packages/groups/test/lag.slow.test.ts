@@ -114,16 +114,16 @@ test('the target of a move may lag', async () => {
   assert.equal(catalogue.state.moves.size, 1);
 });
 
-test('can-stop says that a host of 0.5.0 has not checked for lag, and relies on the others', async (t) => {
+test('can-stop says that a host has not reported its lag, and relies on the others', async (t) => {
   const { hosts, leader, canStop, catchUp } = await startLagging();
-  const old = leader().id === 1 ? 2 : 1;
-  t.mock.method(hosts.host(old).parts.stops, 'reportLag', () => Promise.reject(new ProtocolError('unknown method')));
-  assert.match((await canStop(old)).problems, WAIT_FOR_3);
+  const silent = leader().id === 1 ? 2 : 1;
+  t.mock.method(hosts.host(silent).parts.stops, 'reportLag', () => Promise.reject(new ProtocolError('invalid')));
+  assert.match((await canStop(silent)).problems, WAIT_FOR_3);
   catchUp();
   await hosts.advance(10_000);
-  const { problems, notes } = await canStop(old);
+  const { problems, notes } = await canStop(silent);
   assert.equal(problems, '');
-  assert.match(notes, /may run release 0.5.0, and has not checked its groups for lag/);
+  assert.match(notes, /has not reported the lag of its groups/);
 });
 
 test('a host with too many groups to check says so, and may stop once their repair has advanced', async (t) => {
