@@ -14,6 +14,7 @@ interface Shop {
   stock: number;
   plan: object;
   orders: string[];
+  saved?: string[];
   left?: number;
   problem?: string;
 }
@@ -102,6 +103,31 @@ const PAIRS: readonly Pair[] = [
     title: 'the state holds a copy of a constant',
     outcomes: [false, true],
     observe: async (line, t) => (await call(t, line({ FREE_PLAN }))).value,
+  },
+  {
+    title: 'an assignment does not copy',
+    outcomes: [['pen'], []],
+    async observe(line, t) {
+      const save = line();
+      const order = command({ run: (shop) => shop.orders.push('pen') });
+      const node = await start(t, define({ commands: { save, order } }));
+      await node.commands.save();
+      await node.commands.order();
+      return await node.read(({ saved }) => saved);
+    },
+  },
+  {
+    title: 'a memoized selector keeps its first result',
+    outcomes: [5, 4],
+    async observe(line, t) {
+      const results = new WeakMap<Shop, number>();
+      const memoize = (select: (shop: Shop) => number) => (shop: Shop) =>
+        results.set(shop, results.get(shop) ?? select(shop)).get(shop);
+      const node = await start(t, define({ commands: { sell }, queries: { stock: line<typeof list>({ memoize }) } }));
+      await node.queries.stock();
+      await node.commands.sell();
+      return await node.queries.stock();
+    },
   },
   { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
   {
