@@ -53,7 +53,9 @@ function checksumOf(text: string): string {
 }
 
 /** Encodes payloads and the `Map` of a membership, which JSON cannot represent. */
-function toJson(_: string, value: unknown): unknown {
+function toJson(this: Record<string, unknown>, key: string): unknown {
+  // A replacer's second argument is the result of `toJSON`, which a `Buffer` and a membership's `Map` both have.
+  const value = this[key];
   if (value instanceof Uint8Array) return { base64: Buffer.from(value).toString('base64') };
   return value instanceof Map ? { pairs: [...value] } : value;
 }

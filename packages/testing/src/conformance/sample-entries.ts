@@ -2,6 +2,7 @@
 import type { BasicNode, LogIndex, Membership, NodeId, Term } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
+import { frozen } from 'zlayer-consensus/toolkit';
 import { sampleBytes } from './expect.ts';
 
 /** A normal entry with a unique payload. */
@@ -37,8 +38,10 @@ export function entriesOfEveryKind(): Entry[] {
   ];
 }
 
+/** The membership is frozen like those of a real node, which gives its `Map` a `toJSON` method. */
 export function uniformMembership(voters: readonly NodeId[]): Membership {
-  return { configs: [voters], nodes: new Map(voters.map((id) => [id, sampleNode(id)])), retainRemoved: false };
+  const nodes = new Map(voters.map((id) => [id, sampleNode(id)]));
+  return frozen({ configs: [[...voters]], nodes, retainRemoved: false });
 }
 
 /** A joint config with a learner. Each optional node field is present in one node and absent in another. */
