@@ -10,10 +10,10 @@ import { isError } from 'zlayer-consensus/toolkit';
 /** SQLite's result code for a failed function. */
 const SQLITE_ERROR = 1;
 
-/** The errors that the application's functions have thrown during the innermost running call of `requireResult`. */
+/** The errors that SQL functions have thrown during the innermost running call of `requireResult`. */
 let thrown: unknown[] | null = null;
 
-/** Calls a function of the application, and records its error for `requireResult`. */
+/** Calls the JavaScript of a SQL function, and records its error for `requireResult`. */
 export function recordingError<T>(call: () => T): T {
   try {
     return call();
@@ -36,13 +36,14 @@ export function requireResult<T extends object>(call: () => T | undefined): T {
     if (isError(error) && 'errcode' in error && error.errcode === SQLITE_ERROR && error.message === '') {
       throwLostError();
     }
-    throw error;
+    // If `result` has also thrown during the cleanup, its error has replaced the first one.
+    throw thrown[0] ?? error;
   } finally {
     thrown = outer;
   }
 }
 
 function throwLostError(): never {
-  // If the application has thrown nothing, Node.js has failed to convert a value.
+  // If no function has thrown, Node.js has failed to convert a value.
   throw thrown?.[0] ?? new RangeError('an aggregate failed, probably because an integer is too large for a number');
 }

@@ -23,6 +23,7 @@ const USER_CODE = {
     instep: { ...SUM, step: (total: number, value: number) => total + checked(value) },
     ininverse: { ...SUM, inverse: (total: number, value: number) => total - checked(value) },
     inresult: { ...SUM, result: checked },
+    unfinished: { ...SUM, result: () => assert.fail('too few rows') },
     list: { start: () => [], step: (list: number[], value: number) => void list.push(value), result: String },
   },
 };
@@ -33,6 +34,8 @@ const FAILURES = [
   ['instep(amount)', /a negative amount/],
   ['plain(amount) + instep(amount) + plain(1)', /a negative amount/],
   ['plain(checked(amount))', /a negative amount/],
+  ['unfinished(checked(amount))', /a negative amount/],
+  ['plain(amount + changes())', /changes/],
   ['inresult(amount) + plain(amount)', /a negative amount/],
   ['ininverse(amount) OVER (ROWS BETWEEN 2 FOLLOWING AND 2 FOLLOWING)', /a negative amount/],
   ['plain(amount << 52)', /too large/],
