@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PeerRefusedError } from 'zlayer-consensus';
+import { BusyError, PeerRefusedError } from 'zlayer-consensus';
 import { sleep } from 'zlayer-consensus/toolkit';
 import { memoryKind } from '../src/index.ts';
 import { NoReplicaError } from '../src/replicas/errors.ts';
@@ -29,6 +29,22 @@ test('an idle group hibernates, and a call wakes it without an election timeout'
     await hosts.until(() => hosts.awakeCount === 0, 'hibernation', 11_000);
   }
   assert.deepEqual(hosts.logLines, []);
+});
+
+test('a registration pauses between its attempts while reads of the catalogue are refused', async (t) => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  const { catalogue } = hosts.host(1).parts;
+  const attemptsMs = new Set<number>();
+  const refuse = (): Promise<void> => {
+    attemptsMs.add(hosts.nowMs);
+    return Promise.reject(new BusyError('maxPendingReads', 'too many reads'));
+  };
+  await hosts.until(() => catalogue.isRegistered, 'the first registration');
+  t.mock.method(catalogue, 'sync', refuse, { times: 3 });
+  const check = t.mock.fn();
+  catalogue.checkBeforeWrites(check);
+  await hosts.run(catalogue.register(() => Promise.resolve()));
+  assert.deepEqual([attemptsMs.size, check.mock.callCount()], [3, 1]);
 });
 
 for (const delayMs of [500, 10_000]) {
