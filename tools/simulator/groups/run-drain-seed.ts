@@ -109,7 +109,7 @@ class DrainRun {
   async #drain(id: NodeId, faults: Faults): Promise<Verdict | null> {
     const { hosts, keys } = this.#bank;
     const subject = `host ${id}, with low disks on [${faults.low}], lag on [${faults.lagging}] and [${faults.down}] down`;
-    const [writable, isSafe] = [await this.#writableOf(keys), this.#isSafe(id, faults)];
+    const [writable, isSafe] = [await this.#writableOf(keys, faults), this.#isSafe(id, faults)];
     const refusal = await hosts.run(
       hosts
         .host(id)
@@ -132,15 +132,20 @@ class DrainRun {
     );
     await (this.#random.chance(0.5) ? hosts.stop(id) : hosts.crash(id, false));
     await hosts.advance(SETTLE_MS);
-    const remaining = await this.#writableOf(writable);
+    const remaining = await this.#writableOf(writable, faults);
     const message = `of [${writable}], only [${remaining}] take writes after the stop of ${subject}`;
     return remaining.length < writable.length
       ? { outcome: 'safety', property: 'a granted stop ends no writes', message }
       : null;
   }
 
-  async #writableOf(keys: readonly string[]): Promise<string[]> {
-    const results = await this.#bank.hosts.run(Promise.all(keys.map((key) => this.#bank.write(key))));
+  /** Does not write through a lagging host: it cannot apply a write, so its call can fail although the group commits it. */
+  async #writableOf(keys: readonly string[], { lagging }: Faults): Promise<string[]> {
+    const { hosts } = this.#bank;
+    const callers = hosts.running.filter(({ node }) => !lagging.includes(node.nodeId));
+    const results = await hosts.run(
+      Promise.all(keys.map((key) => callers.length > 0 && this.#bank.write(key, callers))),
+    );
     return keys.filter((_, index) => results[index]);
   }
 
