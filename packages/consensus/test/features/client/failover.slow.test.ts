@@ -297,3 +297,24 @@ test('rejects a query with a safe error when its connection is lost and the retr
   });
   await assert.rejects(run(client.query('who', { timeoutMs: 1000 })), { code: 'UNREACHABLE', retry: 'safe' });
 });
+
+for (const [what, addresses] of [
+  ['has received no membership yet', []],
+  ['has an outdated membership', [addressOf(1), addressOf(4)]],
+] as const) {
+  test(`keeps the members' addresses after it connects to a node that ${what}`, async (t) => {
+    const { cluster, client, run } = await startVirtualCluster(t, [1]);
+    await run(client.query('who'));
+    const { inbound } = cluster.node(4).raft.runtime;
+    const response = { ...inbound.handshakeResponse(), addresses };
+    t.mock.method(inbound, 'handshakeResponse', () => response);
+    cluster.node(4).onCall(() => null);
+    await run(client.call(null, { address: addressOf(4) }));
+    cluster.isolate(1);
+    cluster.isolate(4);
+    for (const id of [1, 4]) {
+      cluster.hub.cut(addressOf(id), 'client:1');
+    }
+    assert.match(String(await run(client.query('who'))), /^[23]$/);
+  });
+}
