@@ -298,15 +298,15 @@ test('rejects a query with a safe error when its connection is lost and the retr
   await assert.rejects(run(client.query('who', { timeoutMs: 1000 })), { code: 'UNREACHABLE', retry: 'safe' });
 });
 
-for (const [what, addresses] of [
-  ['has received no membership yet', []],
-  ['has an outdated membership', [addressOf(1), addressOf(4)]],
+for (const [what, membership] of [
+  ['has received no membership yet', { members: new Map(), addresses: [] }],
+  ['has an outdated membership', { addresses: [addressOf(1), addressOf(4)] }],
 ] as const) {
   test(`keeps the members' addresses after it connects to a node that ${what}`, async (t) => {
-    const { cluster, client, run } = await startVirtualCluster(t, [1]);
+    const { cluster, client, run } = await startVirtualCluster(t, [1, 4]);
     await run(client.query('who'));
     const { inbound } = cluster.node(4).raft.runtime;
-    const response = { ...inbound.handshakeResponse(), addresses };
+    const response = { ...inbound.handshakeResponse(), ...membership };
     t.mock.method(inbound, 'handshakeResponse', () => response);
     cluster.node(4).onCall(() => null);
     await run(client.call(null, { address: addressOf(4) }));
