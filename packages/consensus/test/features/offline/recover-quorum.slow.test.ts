@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { describe, test } from 'node:test';
+import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { IdentityError, MembershipError, PeerRefusedError, StorageError } from '../../../src/base/errors.ts';
 import { msgpackCodec } from '../../../src/codec/value/msgpack-codec.ts';
+import { ConsensusClient } from '../../../src/features/client/index.ts';
 import { inspectStorage, verifyStorage } from '../../../src/features/offline/inspect.ts';
 import { recoverQuorum } from '../../../src/features/offline/recover-quorum.ts';
-import { addressOf } from '../../support/cluster.ts';
+import { startNode } from '../../../src/index.ts';
+import { addressOf, SILENT } from '../../support/cluster.ts';
 import { compact, contentOf, type KvNode, Workspace, write } from './durable-cluster.ts';
 
 /** Resolves with the error of the first peer that the node rejects. */
@@ -261,4 +265,36 @@ describe('recoverQuorum', () => {
     await workspace.stop({ node, state });
     await assert.rejects(recoverQuorum({ directory, nodeId: 1, skipEntry: index }), /the newest snapshot reaches/);
   });
+});
+
+test('a client that has reached the recovered cluster does not return to a node of the old one', async (t) => {
+  const [oldAddress = '', newAddress = ''] = await freeAddresses(2);
+  const [original, copy] = [temporaryDirectory(), temporaryDirectory()];
+  const start = async (directory: string, address: string) => {
+    const node = await startNode({
+      id: 1,
+      address,
+      peers: [address],
+      directory,
+      logger: SILENT,
+      initialState: (): string[] => [],
+      apply: (lines, line: string) => lines.push(line),
+    });
+    t.after(() => node.shutdown());
+    await node.read(() => undefined);
+    node.onCall(() => null);
+    return node;
+  };
+  await (await start(original, oldAddress)).shutdown();
+  await cp(original, copy, { recursive: true });
+  await recoverQuorum({ directory: copy, nodeId: 1, address: newAddress });
+  const [old, recovered] = [await start(original, oldAddress), await start(copy, newAddress)];
+  const client = new ConsensusClient<string, number>({ endpoints: [oldAddress, newAddress] });
+  t.after(() => client.close());
+  await client.propose('before');
+  await client.call(null, { address: newAddress });
+  await recovered.shutdown();
+
+  await assert.rejects(client.propose('after', { timeoutMs: 1000 }));
+  assert.deepEqual(await old.read((lines) => [...lines]), ['before']);
 });
