@@ -318,3 +318,21 @@ for (const [what, membership] of [
     assert.match(String(await run(client.query('who'))), /^[23]$/);
   });
 }
+
+for (const isHidden of [false, true]) {
+  const outcome = isHidden ? 'keeps to its endpoints if the addresses are hidden' : "learns the members' addresses";
+  test(`${outcome}, after a first handshake with a node that had no membership`, async (t) => {
+    const { cluster, client, time, run } = await startVirtualCluster(t, [4]);
+    const { inbound } = cluster.node(4).raft.runtime;
+    const response = { ...inbound.handshakeResponse(), ...(isHidden && { addresses: [] }) };
+    const { mock } = t.mock.method(inbound, 'handshakeResponse', () => response);
+    mock.mockImplementationOnce(() => ({ ...response, members: new Map(), addresses: [] }));
+    for (let seconds = 0; seconds < 3; seconds++) {
+      await run(client.query('who'));
+      await run(sleep(time, 1000));
+    }
+    cluster.hub.cut(addressOf(4), 'client:1');
+    const answer = await run(client.query('who').catch(({ code }) => code));
+    assert.match(String(answer), isHidden ? /^UNREACHABLE$/ : /^[123]$/);
+  });
+}
