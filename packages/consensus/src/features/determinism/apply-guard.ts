@@ -52,6 +52,10 @@ const BURST_MS = 50;
 /** The maximum number of state values that are checked after a request. `checkState` and snapshots check all values. */
 const INSPECTED_VALUES_MAX = 20_000;
 
+/** The guard cannot tell whether a value came from `initialState`, which `MemStateMachine.open` then fails to copy. */
+const SHARED_STATE_WARNING =
+  'If it comes from initialState, the initial state cannot be copied, and groups may share its objects';
+
 export class ApplyGuard {
   readonly #options: ApplyGuardOptions;
   readonly #reported = new Set<string>();
@@ -143,7 +147,7 @@ export class ApplyGuard {
       }
       this.#reportedObjects.add(found.object);
       const what = `left ${found.what} in the state at ${found.path}, which a snapshot cannot store: use plain data`;
-      this.#fail(found.what, violation(at, what));
+      this.#fail(found.what, violation(at, `${what}. ${SHARED_STATE_WARNING}`));
     }
     if (compares && isRejected(response) && !isDeepStrictEqual(before, state)) {
       this.#fail(
