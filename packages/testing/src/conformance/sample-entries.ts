@@ -1,5 +1,5 @@
 /** Entries and memberships for the storage suites. */
-import type { BasicNode, LogIndex, Membership, NodeId, Term } from 'zlayer-consensus';
+import type { BasicNode, LogId, LogIndex, Membership, NodeId, Term } from 'zlayer-consensus';
 import type { Entry } from 'zlayer-consensus/ports';
 import { blankEntry, logId, membershipEntry, normalEntry } from 'zlayer-consensus/ports';
 import { frozen } from 'zlayer-consensus/toolkit';
@@ -66,3 +66,9 @@ export function jointMembership(): Membership {
 function sampleNode(id: NodeId): BasicNode {
   return { addr: `10.0.0.1:${id % 65536}`, instanceId: `instance-${id}`, metadata: null };
 }
+
+/**
+ * A position in a restored cluster. A restore continues at the time in microseconds, and a thousandth of that becomes
+ * the term.
+ */
+export const RESTORED_LOG_ID: LogId = logId(2 ** 41 + 1, 2 ** 51 + 1);

@@ -106,6 +106,34 @@ describe('the suites accept', () => {
   });
 });
 
+describe('the suites reject a store that keeps 32 bits of a term', () => {
+  const narrow = <Value>(value: Value): Value =>
+    JSON.parse(JSON.stringify(value), (key, member) => (key === 'term' ? member % 2 ** 32 : member));
+
+  test('in its hard state', async (t) => {
+    const store = new MemLogStore();
+    const run = () =>
+      runCase(logStoreSuite({ persistent: true, create: () => ({ make: () => store }) }), 'of a restored cluster');
+    const save = store.saveHardState.bind(store);
+    t.mock.method(store, 'saveHardState', (state: Parameters<typeof save>[0]) => save(narrow(state)));
+    await assert.rejects(run, /2199023255553/);
+  });
+
+  for (const [method, words] of [
+    ['create', 'indexes of a restored cluster'],
+    ['saveVerdict', 'checksum of a restored cluster'],
+    ['saveChecksum', 'checksum of a restored cluster'],
+  ] as const) {
+    test(`in the argument of a snapshot store's ${method}`, async (t) => {
+      const store = new MemSnapshotStore();
+      const original = store[method];
+      t.mock.method(store, method, (...given: unknown[]) => Reflect.apply(original, store, narrow(given)));
+      const suite = snapshotStoreSuite({ persistent: true, create: () => ({ make: () => store }) });
+      await assert.rejects(runCase(suite, words), /2199023255553/);
+    });
+  }
+});
+
 describe('a failed case', () => {
   test('crashes a store on a frozen disk, instead of waiting for it to close', async (t) => {
     const crash = t.mock.fn();

@@ -63,7 +63,7 @@ export const PRISTINE_STATE: LogStoreState = {
 /** A byte limit that no case reaches. */
 export const NO_BYTE_LIMIT: number = Number.MAX_SAFE_INTEGER;
 
-/** An index that no case reaches. */
+/** An index that no case reaches, except the one for a restored cluster. */
 const FAR_INDEX = 2 ** 40;
 
 /** A log store under test and its fixture. */

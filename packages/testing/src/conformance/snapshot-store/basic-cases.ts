@@ -5,6 +5,7 @@ import type { SnapshotReader, SnapshotStore } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { expectRejection } from '../expect.ts';
 import { LOG_IDENTITY, OTHER_LOG_IDENTITY } from '../fixture.ts';
+import { RESTORED_LOG_ID } from '../sample-entries.ts';
 import {
   CODEC_ID,
   collect,
@@ -150,6 +151,16 @@ export const reopenedSnapshotChecks: Checks<SnapshotStoreContext> = {
       assert.deepEqual(await context.reopen(), sample.stored);
       await expectLatest(context.store, sample);
     }
+  },
+
+  'persists the terms and indexes of a restored cluster': async (context) => {
+    const small = sampleSnapshot(10, 100);
+    const membership = { ...small.meta.membership, logId: RESTORED_LOG_ID };
+    const meta = { ...small.meta, lastLogId: RESTORED_LOG_ID, membership };
+    const sample = { ...small, meta, stored: { ...small.stored, meta } };
+    assert.deepEqual(await publishSnapshot(context.store, sample), sample.stored);
+    assert.deepEqual(await context.reopen(), sample.stored);
+    await expectLatest(context.store, sample);
   },
 
   'hides an unpublished snapshot when reopened': async (context) => {

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import type { SnapshotReader, StateChecksum, StateVerdict } from 'zlayer-consensus/ports';
 import type { Checks } from '../conformance-suite.ts';
 import { LOG_IDENTITY } from '../fixture.ts';
+import { RESTORED_LOG_ID } from '../sample-entries.ts';
 import { expectLatest, publishSnapshot, type SnapshotStoreContext, sampleSnapshot } from './context.ts';
 
 function checksumAt(index: number): StateChecksum {
@@ -77,6 +78,15 @@ export const verdictChecks: Checks<SnapshotStoreContext> = {
 };
 
 export const reopenedVerdictChecks: Checks<SnapshotStoreContext> = {
+  'persists the verdict and the checksum of a restored cluster': async (context) => {
+    const checksum = { ...checksumAt(1), at: RESTORED_LOG_ID };
+    const verdict = { ...FENCED, divergedFrom: checksum, splitAt: RESTORED_LOG_ID };
+    await context.store.saveVerdict(verdict);
+    await context.store.saveChecksum(checksum);
+    await context.reopen();
+    assert.deepEqual([await context.store.loadVerdict(), await context.store.loadChecksum()], [verdict, checksum]);
+  },
+
   'keeps the verdict and the checksum across a snapshot and a restart, until each is removed': async (context) => {
     const reload = async (): Promise<unknown[]> => {
       await context.reopen();
