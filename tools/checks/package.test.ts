@@ -92,3 +92,20 @@ describe('package-lock.json', () => {
     }
   });
 });
+
+// With `declaration: true`, a user's function that returns a part of these values does not compile otherwise (TS2883).
+test('the main entry point exports every type inside the results of health() and metrics()', () => {
+  const report = readFileSync(new URL('packages/consensus/api/index.api.md', root), 'utf8');
+  const declarations = report.replaceAll(/\/\/.*|'.*?'/g, '').split(/^(?=export )/m);
+  const builtIn = ['Readonly', 'ReadonlyMap', 'Record'];
+  // A Set's iterator also visits what is added meanwhile.
+  const names = new Set(['NodeHealth', 'RaftMetrics']);
+  for (const name of names) {
+    const declaration = declarations.find((text) => new RegExp(`^export [a-z ]+ ${name}\\b`).test(text));
+    assert.ok(declaration !== undefined, `${name} is not exported`);
+    const used = /^export (abstract )?class/.test(declaration) ? [] : (declaration.match(/\b[A-Z][a-z]\w*/g) ?? []);
+    for (const type of used.filter((each) => !builtIn.includes(each))) {
+      names.add(type);
+    }
+  }
+});
