@@ -58,6 +58,10 @@ test('names missing and invalid files', (t) => {
   };
   const { cert, key } = makeCertificate('member');
   const own = { advertisePeerUrl: 'https://a:1', peerCertFile: file('cert', cert), peerKeyFile: file('key', key) };
+  const [alone, withRoot] = [makeCertificate('absent'), { cert, key }].map((issuer, at) =>
+    makeCertificate(`authority ${at}`, undefined, { issuer }),
+  );
+  const mixed = file('mixed', `${alone?.cert}${withRoot?.cert}${cert}`);
   mkdirSync(join(dataDir, 'member', 'snap'), { recursive: true });
   const rejected: readonly (readonly [EtcdOptions, RegExp])[] = [
     [{ dataDir }, /contains etcd's own data files.*make-mirror/],
@@ -66,6 +70,7 @@ test('names missing and invalid files', (t) => {
     [{ ...own, peerKeyFile: undefined }, /peerKeyFile: is required/],
     [{ ...own, peerKeyFile: file('other', makeCertificate('other').key) }, /contains the key of peerCertFile/],
     [{ ...own, peerTrustedCaFile: own.peerKeyFile }, /peerTrustedCaFile .* contains a certificate/],
+    [{ ...own, peerTrustedCaFile: mixed }, /peerTrustedCaFile .* 'CN=authority 0' without its root/],
   ];
   for (const [options, message] of rejected) {
     assert.throws(() => resolveOptions(options), message);

@@ -12,6 +12,7 @@ const OID_ECDSA_SHA256 = '2a8648ce3d040302';
 const OID_COMMON_NAME = '550403';
 const OID_SUBJECT_ALT_NAME = '551d11';
 const OID_BASIC_CONSTRAINTS = '551d13';
+const OID_NAME_CONSTRAINTS = '551d1e';
 const OID_EXTENDED_KEY_USAGE = '551d25';
 const OID_CLIENT_AUTH = '2b06010505070302';
 
@@ -20,6 +21,10 @@ interface CertificateOptions {
   readonly isClientOnly?: boolean;
   /** Ends its validity in 2020. */
   readonly hasExpired?: boolean;
+  /** The certificate may not sign others. */
+  readonly isLeaf?: boolean;
+  /** Forbids the certificates below this one to name `localhost`, as all of these do. */
+  readonly excludesLocalhost?: boolean;
   /** Signs the certificate, which is otherwise self-signed. */
   readonly issuer?: Certificate;
 }
@@ -28,7 +33,13 @@ interface CertificateOptions {
 export function makeCertificate(
   commonName: string,
   uri?: string,
-  { isClientOnly = false, hasExpired = false, issuer }: CertificateOptions = {},
+  {
+    isClientOnly = false,
+    hasExpired = false,
+    isLeaf = false,
+    excludesLocalhost = false,
+    issuer,
+  }: CertificateOptions = {},
 ): Certificate {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = sequence(tlv(0x06, hex(OID_ECDSA_SHA256)));
@@ -40,11 +51,13 @@ export function makeCertificate(
   const uris = uri === undefined ? [] : [tlv(0x86, Buffer.from(uri))];
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
   const usage = sequence(tlv(0x06, hex(OID_EXTENDED_KEY_USAGE)), tlv(0x04, sequence(tlv(0x06, hex(OID_CLIENT_AUTH)))));
+  const excluded = sequence(tlv(0xa1, sequence(tlv(0x82, Buffer.from('localhost')))));
   const extensions = sequence(
+    ...(excludesLocalhost ? [sequence(tlv(0x06, hex(OID_NAME_CONSTRAINTS)), tlv(0x04, excluded))] : []),
     ...(isClientOnly ? [usage] : []),
     sequence(tlv(0x06, hex(OID_SUBJECT_ALT_NAME)), tlv(0x04, altNames)),
     // Marks the certificate as a CA, so that it can be its own trust anchor.
-    sequence(tlv(0x06, hex(OID_BASIC_CONSTRAINTS)), tlv(0x04, sequence(tlv(0x01, hex('ff'))))),
+    sequence(tlv(0x06, hex(OID_BASIC_CONSTRAINTS)), tlv(0x04, isLeaf ? sequence() : sequence(tlv(0x01, hex('ff'))))),
   );
   const body = sequence(
     tlv(0xa0, tlv(0x02, hex('02'))),
