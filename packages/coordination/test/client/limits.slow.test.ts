@@ -134,7 +134,7 @@ test('every kind of result counts toward the budget, which changes no write', ()
   for (const requests of kinds.flatMap((operations) => [operations, [txn(operations)]])) {
     const [bounded, unbounded, budget] = [new MemoryTables(), new MemoryTables(), new ResultBudget(5000)];
     const all = [...puts, ...requests, put('last')];
-    const responses = applyRequests(bounded, all, undefined, budget);
+    const responses = applyRequests(bounded, all, undefined, { results: budget });
     applyRequests(unbounded, all);
     const text = JSON.stringify(responses, (name, value) => (name === 'lease' ? 0 : value));
     assert.ok(budget.isExceeded && text.split('createRevision').length <= 10);
@@ -161,7 +161,7 @@ test('a prepared delete returns all previous values, even if they exceed the bud
   for (const request of [remove, txn([put('a'), remove, ALL])]) {
     const { tables, reader } = storeOf(10, 1000);
     const budget = new ResultBudget(5000);
-    const [response] = applyRequests(tables, [await reader.prepare(request)], undefined, budget);
+    const [response] = applyRequests(tables, [await reader.prepare(request)], undefined, { results: budget });
     assert.equal(budget.isExceeded, false);
     assert.ok(response?.type === 'delete' || response?.type === 'transaction');
     assert.deepEqual([await reader.complete(request, response)], applyRequests(storeOf(10, 1000).tables, [request]));
