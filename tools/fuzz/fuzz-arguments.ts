@@ -6,7 +6,8 @@ import { TARGET_NAMES, type TargetName } from './targets.ts';
 
 const SECONDS = 10;
 
-const DESCRIPTION = 'Mutates network frames, files and the requests of clients, and feeds them to nodes.';
+const DESCRIPTION =
+  'Mutates network frames, files and the requests of clients, generates SQL, and feeds them to nodes.';
 
 const EPILOG = `
 Exit codes: 0 every input was rejected or handled, 1 usage error, 2 an input caused a failure, 4 the fuzzer crashed.`;

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: feeds mutated bytes to every decoder, and mutated requests to nodes. See docs/internals/verification.md. */
+/** `npm run fuzz`: feeds mutated bytes to every decoder, and mutated requests and random SQL to nodes. See docs/internals/verification.md. */
 import { runCommand } from '../shared/command.ts';
 import { formatRow } from '../shared/table.ts';
 import { parseArguments } from './fuzz-arguments.ts';
@@ -16,6 +16,10 @@ await runCommand(async (argv) => {
   for (const target of targets) {
     const result = await runTarget({ module: TARGETS[target], ...options });
     console.log(formatRow([target, ...countsOf(result)], WIDTHS));
+    const totals = Object.entries(result.totals).map(([name, total]) => `${name} ${total}`);
+    if (totals.length > 0) {
+      console.log(`  ${totals.sort().join(', ')}`);
+    }
     if (result.finding !== null) {
       const { frame, message } = result.finding;
       console.error(`frame ${frame} of ${target}, seed ${options.seed}: ${message}`);

@@ -1,6 +1,6 @@
 /** The module of each fuzz target. */
 
-export type TargetName = 'codec' | 'disk' | 'sockets' | 'coordination' | 'etcd' | 'app' | 'groups';
+export type TargetName = 'codec' | 'disk' | 'sockets' | 'coordination' | 'etcd' | 'app' | 'groups' | 'sql';
 
 export const TARGETS: Readonly<Record<TargetName, string>> = {
   codec: new URL('targets/codec-target.ts', import.meta.url).href,
@@ -10,6 +10,7 @@ export const TARGETS: Readonly<Record<TargetName, string>> = {
   etcd: new URL('requests/etcd-target.ts', import.meta.url).href,
   app: new URL('requests/app-target.ts', import.meta.url).href,
   groups: new URL('requests/groups-target.ts', import.meta.url).href,
+  sql: new URL('sql/sql-target.ts', import.meta.url).href,
 };
 
 /** Safe: the keys of `TARGETS` are the target names. */

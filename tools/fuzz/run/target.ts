@@ -7,8 +7,11 @@ export type FrameOutcome = 'rejected' | 'accepted';
 /** The outcomes of a frame that consists of many inputs. */
 export type FrameCounts = Readonly<Record<FrameOutcome, number>>;
 
+/** Adds to a total that is printed at the end. A call also shows that a long frame still makes progress. */
+export type Count = (name: string, amount: number) => void;
+
 /** Generates one mutated input and tries it. It must draw all its randomness from `random`. */
-export type TryFrame = (random: SeededRandom) => FrameOutcome | Promise<FrameOutcome | FrameCounts>;
+export type TryFrame = (random: SeededRandom, count: Count) => FrameOutcome | Promise<FrameOutcome | FrameCounts>;
 
 export interface FuzzTarget {
   /** Records the corpus from which frames are generated. */
@@ -36,11 +39,16 @@ export interface FuzzJob {
 }
 
 /** Indexes into the progress counters. They are in shared memory, so they stay readable if the worker hangs. */
-export const PROGRESS = { frame: 0, rejected: 1, accepted: 2, memoryMib: 3 } as const;
+export const PROGRESS = { frame: 0, rejected: 1, accepted: 2, memoryMib: 3, steps: 4 } as const;
 
 export interface FuzzWork extends FuzzJob {
   readonly progress: Int32Array;
 }
 
+/** The sums of what a target has passed to `Count`, by name. */
+export type Totals = Readonly<Record<string, number>>;
+
 /** A message from the worker. `found` describes the failure, or is `null` if there was none. */
-export type WorkerMessage = { readonly type: 'ready' } | { readonly type: 'done'; readonly found: string | null };
+export type WorkerMessage =
+  | { readonly type: 'ready' }
+  | { readonly type: 'done'; readonly found: string | null; readonly totals: Totals };
