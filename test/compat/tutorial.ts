@@ -78,7 +78,7 @@ function compareOutputs(project: Project, steps: readonly CodeBlock[], log: stri
   }
 }
 
-function withDiff(program: string, diff: string): string {
+export function withDiff(program: string, diff: string): string {
   const side = (omitted: string): string =>
     diff
       .split(/(?<=\n)/)

@@ -1,6 +1,7 @@
 /** Cluster configurations, queries on them, and requests to change them (§6). */
 import { frozen } from '../frozen.ts';
 import { type LogId, NO_LOG_ID, type NodeId } from '../ids.ts';
+import { isMajority } from '../quorum.ts';
 
 /** A JSON value, as used for a node's application metadata. */
 export type JsonValue = null | boolean | number | string | readonly JsonValue[] | { readonly [key: string]: JsonValue };
@@ -72,6 +73,11 @@ export function voterIds({ configs }: Membership): NodeId[] {
   // This runs for every heartbeat round, and `flat` is slow.
   const voters = configs.length > 1 ? new Set(configs.flat()) : (configs[0] ?? []);
   return [...voters].sort((a, b) => a - b);
+}
+
+/** Returns the number of voter sets in which `isTrue` holds for a majority. */
+export function countMajorities({ configs }: Membership, isTrue: (id: NodeId) => boolean): number {
+  return configs.filter((voters) => isMajority(voters, isTrue)).length;
 }
 
 /** Returns the learners in ascending order. A node is never both a voter and a learner. */

@@ -4,7 +4,7 @@
  */
 
 import type { Environment } from '../../base/environment.ts';
-import { SnapshotError } from '../../base/errors.ts';
+import { conversionHint, SnapshotError } from '../../base/errors.ts';
 import type { LogStore } from '../../base/ports/log-store.ts';
 import type { SnapshotHeader, SnapshotWriter, StoredSnapshot } from '../../base/ports/snapshot-store.ts';
 import { isError } from '../../base/realm.ts';
@@ -387,7 +387,8 @@ function headerProblem(
   formats: readonly string[] | undefined,
 ): string | null {
   if (formats?.includes(snapshot.codecId) === false) {
-    return `it is in format '${snapshot.codecId}', and this node reads '${formats.join("', '")}'; ${UPGRADE_HINT}`;
+    const remedy = conversionHint(snapshot.codecId, formats) ?? UPGRADE_HINT;
+    return `it is in format '${snapshot.codecId}', and this node reads '${formats.join("', '")}'; ${remedy}`;
   }
   if (snapshot.meta.id !== meta.id) {
     return `its header also gives the ID ${snapshot.meta.id}`;

@@ -314,7 +314,7 @@ function verdictFile(paths: StoragePaths, identity: StoreIdentity): ChecksumFile
   return { fileSystem: systemFileSystem, directory: paths.snapshots, owner: storeName(identity) };
 }
 
-async function storedVerdict(paths: StoragePaths, identity: StoreIdentity): Promise<Verdict> {
+export async function storedVerdict(paths: StoragePaths, identity: StoreIdentity): Promise<Verdict> {
   if (!(await systemFileSystem.exists(paths.snapshots))) {
     return TRUSTED;
   }

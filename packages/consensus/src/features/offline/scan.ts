@@ -91,6 +91,8 @@ interface ScanOptions {
   ) => Promise<readonly SnapshotStatus[]>;
   /** The first entry to read. Default: the last one that the snapshot or the state covers. */
   readonly fromIndex?: LogIndex | undefined;
+  /** Reads the directory as a node with a state in memory would, which does not open `state/`. Default: `false`. */
+  readonly ignoresState?: boolean;
 }
 
 const NOTHING_APPLIED = Object.freeze({ lastApplied: NO_LOG_ID, lastTimeMs: 0, membership: NO_MEMBERSHIP });
@@ -155,7 +157,7 @@ export async function scanStorage(scan: ScanOptions, options: OfflineOptions): P
 
 /** Reads everything that determines how the node would start. */
 export async function readStorage(scan: ScanOptions, options: OfflineOptions): Promise<StorageContent> {
-  const { paths, view, selectSnapshots } = scan;
+  const { paths, view, selectSnapshots, ignoresState = false } = scan;
   const {
     isInUse,
     log: { identity, image, loss },
@@ -168,7 +170,7 @@ export async function readStorage(scan: ScanOptions, options: OfflineOptions): P
   const listing = await listSnapshots(paths.snapshots, identity, onIssue);
   const snapshots = (await selectSnapshots?.(listing.snapshots, onIssue)) ?? listing.snapshots;
   const { openStateReader } = options;
-  const state = await readState(paths.state, identity, { isInUse, openStateReader, onIssue });
+  const state = ignoresState ? null : await readState(paths.state, identity, { isInUse, openStateReader, onIssue });
 
   const neededIndex = scan.fromIndex ?? findBase({ snapshots, state, lastPurged }).lastApplied.index;
   const fromIndex = Math.max(lastPurged.index + 1, Math.min(neededIndex, last.index));
