@@ -122,7 +122,7 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
   throw new StorageError(
     segmentNumbers(names).length > 0
       ? `${path} is a log directory: pass the data directory that contains it`
-      : `${path} does not contain a log: ${remedy}`,
+      : `${path} does not contain a log: ${remedy}. To back up a cluster with a custom log store, add a learner with the built-in storage (see docs/guide/custom-adapters.md)`,
   );
 }
 
