@@ -1,41 +1,27 @@
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { openSync, writeFileSync } from 'node:fs';
+import { renameSync, writeFileSync } from 'node:fs';
 import { open } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import { connect } from 'node:net';
 import { devNull } from 'node:os';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
+import { HttpNetwork } from '../../../packages/consensus/src/adapters/network/http/index.ts';
 import { readJsonFile, writeJsonFile } from '../../../packages/consensus/src/adapters/storage/data-directory.ts';
 import { lockDirectory } from '../../../packages/consensus/src/adapters/system/directory-lock.ts';
 import { systemFileSystem } from '../../../packages/consensus/src/adapters/system/system-file-system.ts';
+import { ConsensusClient } from '../../../packages/consensus/src/features/client/index.ts';
 import { backupStorage } from '../../../packages/consensus/src/features/offline/index.ts';
+import { operationsService } from '../../../packages/consensus/src/features/operations/index.ts';
 import { type ConsensusConfig, startNode } from '../../../packages/consensus/src/index.ts';
 import { temporaryDirectory } from '../../../packages/consensus/test/adapters/storage/durable/run-log-process.ts';
 import { StateEnvironment } from '../../../packages/lmdb/src/state-environment.ts';
+import { duringShortage, exhaustDescriptors, WITHOUT_PRLIMIT, withoutDescriptors } from '../../support/descriptors.ts';
 import { freeAddresses } from '../../support/free-addresses.ts';
+import { temporaryDirectory as lastingDirectory } from '../../support/temporary-directory.ts';
 
-const hasLimit = spawnSync('prlimit', ['--pid', String(process.pid), '--nofile=1024:']).status === 0;
 const logger = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
-
-/** Lowers this process's limit so that it cannot open anything. Resolves with a function that restores the limit. */
-async function exhaustDescriptors(): Promise<() => Promise<unknown>> {
-  const script = 'prlimit --pid $PPID --nofile=3: && echo && read _; prlimit --pid $PPID --nofile=1024:';
-  const shell = spawn('sh', ['-c', script]);
-  await once(shell.stdout, 'data');
-  assert.throws(() => openSync(devNull, 'r'), /EMFILE/);
-  return () => {
-    shell.stdin.end();
-    return once(shell, 'exit');
-  };
-}
-
-/** Starts `work` during a shortage of 100 ms. */
-async function duringShortage<T>(work: () => Promise<T>): Promise<T> {
-  const released = setTimeout(100, await exhaustDescriptors()).then((release) => release());
-  return await work().finally(() => released);
-}
 
 async function start(t: TestContext, directory: string, config: Partial<ConsensusConfig> = {}) {
   const [address = ''] = await freeAddresses(1);
@@ -51,7 +37,7 @@ async function start(t: TestContext, directory: string, config: Partial<Consensu
 /** Does not fit into the first segment. */
 const LARGE = 'x'.repeat(2 * 1024 * 1024);
 
-describe('while the process is out of file descriptors', { skip: !hasLimit }, () => {
+describe('while the process is out of file descriptors', { skip: WITHOUT_PRLIMIT }, () => {
   const calls: Record<string, (directory: string) => Promise<unknown>> = {
     'creating a directory': (directory) => systemFileSystem.makeDirectory(join(directory, 'a/b')),
     'listing a directory': (directory) => systemFileSystem.list(directory),
@@ -86,6 +72,44 @@ describe('while the process is out of file descriptors', { skip: !hasLimit }, ()
     assert.deepEqual(backup.header.lastLogId, snapshot?.meta.lastLogId);
     assert.equal(await node.propose(''), 2);
     await node.shutdown();
+  });
+
+  test('a client with a token file connects', async (t) => {
+    const [address = ''] = await freeAddresses(1);
+    // A client reads its token until it is closed.
+    const authToken = { file: join(lastingDirectory(), 'token') };
+    writeFileSync(authToken.file, 'a-token-that-is-long-enough');
+    const counter = { initialState: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count };
+    const node = await startNode({ id: 1, address, peers: [address], authToken, logger, ...counter });
+    t.after(() => node.shutdown());
+    const client = new ConsensusClient({ endpoints: [address], authToken });
+    t.after(() => client.close());
+    assert.equal(await duringShortage(() => client.propose(null)), 1);
+    const network = new HttpNetwork({ authToken });
+    await network.open(Object({ identity: () => ({ clusterName: 'zlayer' }) }));
+    const handshake = withoutDescriptors(() => network.handshake(address, { signal: t.signal }));
+    await assert.rejects(handshake, { code: 'UNREACHABLE', message: /too many open files; raise the limit/ });
+    // A failure at the first call is not permanent.
+    const late = new ConsensusClient({ endpoints: [address], authToken });
+    t.after(() => late.close());
+    renameSync(authToken.file, `${authToken.file}-moved`);
+    await assert.rejects(late.propose(null), { code: 'CONFIG' });
+    renameSync(`${authToken.file}-moved`, authToken.file);
+    assert.equal(await late.propose(null), 2);
+  });
+
+  test('the first request for the dashboard is answered', async (t) => {
+    const node = await start(t, temporaryDirectory(t));
+    const server = createServer(operationsService(node)).listen(0, '127.0.0.1');
+    t.after(() => server.close());
+    await once(server, 'listening');
+    const socket = connect(Object(server.address()).port, '127.0.0.1');
+    await Promise.all([once(socket, 'connect'), once(server, 'connection')]);
+    const [response] = await duringShortage(() => {
+      socket.write('GET /raft/ui HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n');
+      return once(socket, 'data');
+    }).finally(() => socket.destroy());
+    assert.match(String(response), /^HTTP\/1.1 200/);
   });
 
   test('a node stops after storageTimeoutMs, and names the cause', async (t) => {

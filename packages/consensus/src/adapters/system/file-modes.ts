@@ -3,7 +3,7 @@
  * *shared*. A directory is shared if its group may read it and it has the setgid bit. That bit is how Unix marks a
  * directory whose files belong to a group.
  */
-import { statSync } from 'node:fs';
+import { accessSync, constants, statSync } from 'node:fs';
 import { chmod, lstat, readdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isMissing } from './file-io.ts';
@@ -69,5 +69,15 @@ async function shareContent(directory: string): Promise<void> {
         throw error;
       }
     }
+  }
+}
+
+/** True if `path` exists, and this process may write to it. False on a read-only file system. */
+export function isWritable(path: string): boolean {
+  try {
+    accessSync(path, constants.W_OK);
+    return true;
+  } catch {
+    return false;
   }
 }
