@@ -3,15 +3,16 @@
  * it in the process of a node: its file descriptors are never closed.
  */
 import * as nodeFs from 'node:fs';
+import { devNull } from 'node:os';
 import type { SQLOutputValue } from 'node:sqlite';
+import { isWritable } from 'zlayer-consensus/toolkit';
 import { OpenFiles } from '../../file/open-files.ts';
 import { type Checksum, PageChecksums } from '../../file/page-checksums.ts';
 import { PageReader } from '../../file/page-reader.ts';
-import type { Page } from '../../file/wal-format.ts';
-import { hasSameContent, type WalEnd } from '../../file/wal-format.ts';
+import { openReadOnlyFile, type ReadOnlyFile } from '../../file/read-only-file.ts';
+import { hasSameContent, type Page, scanWal, type WalEnd } from '../../file/wal-format.ts';
 import { NO_BATCH_ID } from '../../replica/position.ts';
 import { NodeMetadata } from '../../replica/state-machine/node-metadata.ts';
-import { DatabaseSync } from '../../sql/system/node-sqlite.ts';
 
 /**
  * The integrity and identity of a database. A *batch* is one replicated set of page changes, and files with the same
@@ -38,6 +39,7 @@ export function inspectFile(path: string): Inspection {
     }
     const damage = file.findDamage(checksums);
     const problems = damage === null ? findProblems(file) : [damage];
+    file.checkUnchanged();
     return { path, batchId: file.batchId, pageCount: file.pageCount, checksums, problems };
   } finally {
     file.close();
@@ -57,10 +59,11 @@ export function findDifferences(left: Inspection, right: Inspection): readonly n
   return numbers.filter((number) => left.checksums.hashOf(number) !== right.checksums.hashOf(number));
 }
 
-/** How long to wait for a lock. */
-const BUSY_TIMEOUT_MS = 5000;
-
-const READING = { ...nodeFs, openSync: (path: nodeFs.PathLike): number => nodeFs.openSync(path, 'r') };
+/** Opens the files read-only. A WAL or an index that SQLite could not create reads as an empty file. */
+const READING = {
+  ...nodeFs,
+  openSync: (path: nodeFs.PathLike): number => nodeFs.openSync(nodeFs.existsSync(path) ? path : devNull, 'r'),
+};
 
 export class FileView {
   readonly pageBytes: number;
@@ -69,21 +72,28 @@ export class FileView {
   readonly batchId: string;
   readonly #path: string;
   readonly #files: OpenFiles;
-  readonly #database: DatabaseSync;
+  readonly #file: ReadOnlyFile;
   readonly #pages: PageReader;
+  /**
+   * True if SQLite can write the WAL index, and so has rebuilt it if necessary. On a read-only volume, the index may be
+   * missing, or be left over from a crash.
+   */
+  readonly #hasCurrentIndex: boolean;
 
   /**
    * Opens the file read-only. A writable connection would checkpoint on close, which could make changes permanent that
    * the Raft log has not accepted.
    */
-  constructor(path: string) {
-    this.#database = new DatabaseSync(path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
-    if (this.get('PRAGMA journal_mode') !== 'wal') {
-      throw new TypeError(`${path} is not a node's database or a backup of one: it is not in WAL mode`);
+  constructor(givenPath: string) {
+    // SQLite keeps the WAL beside the target of a symbolic link.
+    const path = nodeFs.realpathSync(givenPath);
+    // This creates the WAL and its index if they do not exist, and the folder is writable.
+    this.#file = openReadOnlyFile(path);
+    if (this.#file.hasLocks && this.get('PRAGMA journal_mode') !== 'wal') {
+      throw new TypeError(`${givenPath} is not a node's database or a backup of one: it is not in WAL mode`);
     }
     this.pageBytes = Number(this.get('PRAGMA page_size'));
-    // The first read creates the WAL and its index if they do not exist.
-    this.get('SELECT count(*) FROM sqlite_schema');
+    this.#hasCurrentIndex = isWritable(`${path}-shm`);
     const files = new OpenFiles(path, READING);
     const end = this.#beginRead(files);
     this.pageCount = end.pageCount > 0 ? end.pageCount : files.databaseBytes() / this.pageBytes;
@@ -96,7 +106,7 @@ export class FileView {
 
   /** Returns the first column of the first row. */
   get(text: string): SQLOutputValue | undefined {
-    return Object.values(this.#database.prepare(text).get() ?? {})[0];
+    return Object.values(this.#file.database.prepare(text).get() ?? {})[0];
   }
 
   readPage(pageNumber: number): Page {
@@ -118,15 +128,7 @@ export class FileView {
     // Skip all pages that are in the WAL, including pages written after this view was opened. The node saves its hashes
     // only at checkpoints, so the saved hashes of these pages need not match this view.
     const latest = new PageReader(this.#files, this.pageBytes);
-    let end = this.#files.readIndex();
-    for (; end === null; end = this.#files.readIndex()) {
-      // The header of the WAL index is being written, or is damaged. A read through SQLite waits for that write, or
-      // repairs the header.
-      const other = new DatabaseSync(this.#path, { readOnly: true, timeout: BUSY_TIMEOUT_MS });
-      other.exec('SELECT count(*) FROM sqlite_schema');
-      other.close();
-    }
-    latest.indexWal(0, end.frameCount);
+    latest.indexWal(0, this.#readLatestEnd().frameCount);
     const changed = new Set([...this.#pages.walPages, ...latest.walPages]);
     for (let number = 1; saved !== null && number <= found.usedPages; number += 1) {
       if (!changed.has(number) && saved.hashOf(number) !== found.hashOf(number)) {
@@ -145,22 +147,59 @@ export class FileView {
     return saved?.batchId === this.batchId ? saved.checksum : null;
   }
 
+  /** See `ReadOnlyFile.checkUnchanged`. */
+  checkUnchanged(): void {
+    this.#file.checkUnchanged();
+  }
+
   /** Ends the read transaction, so that the node can checkpoint again. */
   close(): void {
-    this.#database.close();
+    this.#file.database.close();
   }
 
   /** Begins a read transaction and returns the commit that it sees. Retries if the node commits concurrently. */
   #beginRead(files: OpenFiles): WalEnd {
     for (;;) {
       const before = files.readIndex();
-      this.#database.exec('BEGIN');
+      this.#file.database.exec('BEGIN');
       this.get('SELECT count(*) FROM sqlite_schema');
       const after = files.readIndex();
-      if (before !== null && after !== null && hasSameContent(before, after)) {
-        return after;
+      if (isSameIndex(before, after)) {
+        const end = this.#hasCurrentIndex ? after : this.#findEndDespiteIndex(files, after);
+        if (end !== null) {
+          return end;
+        }
       }
-      this.#database.exec('COMMIT');
+      this.#file.database.exec('COMMIT');
     }
   }
+
+  /**
+   * Returns the end of the WAL at the time when its index was `index`. SQLite ignores an index that no running process
+   * maintains, and reads the WAL instead, so this method does the same.
+   */
+  #findEndDespiteIndex(files: OpenFiles, index: WalEnd | null): WalEnd | null {
+    const scanned = scanWal(files, this.pageBytes);
+    const isNodeWriting = !isSameIndex(index, files.readIndex());
+    return isNodeWriting ? index : scanned;
+  }
+
+  #readLatestEnd(): WalEnd {
+    if (!this.#hasCurrentIndex) {
+      return scanWal(this.#files, this.pageBytes);
+    }
+    for (;;) {
+      const end = this.#files.readIndex();
+      if (end !== null) {
+        return end;
+      }
+      // The header of the WAL index is being written, or is damaged. A read through SQLite waits for that write, or
+      // repairs the header.
+      openReadOnlyFile(this.#path).database.close();
+    }
+  }
+}
+
+function isSameIndex(left: WalEnd | null, right: WalEnd | null): boolean {
+  return left === null || right === null ? left === right : hasSameContent(left, right);
 }
