@@ -4,6 +4,8 @@
  */
 
 import { isError } from 'zlayer-consensus/toolkit';
+import { DESCRIPTOR_SHORTAGE, isDescriptorShortage } from './descriptor-shortage.ts';
+import { findTemporaryFolder } from './system/temporary-folder.ts';
 
 /** The names of the primary result codes in numeric order, starting with code 1: https://sqlite.org/rescode.html. */
 const PRIMARY: readonly string[] = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
@@ -23,7 +25,10 @@ const EXTENDED: ReadonlyMap<string, readonly string[]> = new Map([
   ],
 ]);
 
-/** If `error` comes from SQLite, sets its `code` to a name such as SQLITE_CONSTRAINT_UNIQUE. Returns `error`. */
+/**
+ * If `error` comes from SQLite, sets its `code` to a name such as SQLITE_CONSTRAINT_UNIQUE. If the statement has lacked
+ * a resource, the message also gets the remedy. Returns `error`.
+ */
 export function withSqliteCode(error: unknown): unknown {
   if (!(isError(error) && 'errcode' in error)) {
     return error;
@@ -31,7 +36,26 @@ export function withSqliteCode(error: unknown): unknown {
   const number = Number(error.errcode);
   const primary = PRIMARY[(number & 0xff) - 1] ?? 'ERROR';
   const extended = EXTENDED.get(primary)?.[(number >> 8) - 1];
+  const advice = primary === 'FULL' ? describeFullDisk() : describeShortage(error);
+  // An error passes here twice if it comes from a statement within a function of another statement.
+  if (advice !== null && error.name !== 'SqliteError') {
+    error.message += `. The statement was not applied: ${advice}`;
+  }
   return Object.assign(error, { name: 'SqliteError', code: `SQLITE_${primary}${extended ? `_${extended}` : ''}` });
+}
+
+function describeShortage(error: Error): string | null {
+  return isDescriptorShortage(error) ? DESCRIPTOR_SHORTAGE : null;
+}
+
+/** SQLite does not say which disk is full, and has already removed its temporary files. */
+function describeFullDisk(): string {
+  const folder = findTemporaryFolder();
+  const advice = "check the free space in the node's directory";
+  if (folder === null) {
+    return advice;
+  }
+  return `${advice} and in the temporary folder ${folder}. To use a larger one, start the process with SQLITE_TMPDIR`;
 }
 
 /**

@@ -45,6 +45,7 @@ import {
   takeSteps,
 } from '../../replica/state-machine/entries.ts';
 import { NodeMetadata } from '../../replica/state-machine/node-metadata.ts';
+import { explainShortage } from '../../sql/descriptor-shortage.ts';
 import { isCorruption } from '../../sql/errors.ts';
 import { nowMs, pause } from '../../sql/system/pause.ts';
 import type { RemoteFile } from '../thread/remote-file.ts';
@@ -153,7 +154,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
   }
 
   async snapshot(): Promise<StateSnapshot> {
-    await this.#file.persist();
+    await this.#file.persist().catch((error: unknown) => {
+      throw explainShortage(error);
+    });
     // The newest pages are only in the write-ahead log.
     const stateBytes = this.fileBytes() + (statSync(`${this.#path}-wal`, { throwIfNoEntry: false })?.size ?? 0);
     return { codecId: IN_PLACE_FORMAT, stateBytes, async *chunks() {}, close: async () => undefined };
@@ -248,7 +251,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
    * @throws StorageError if no copy is available
    */
   async #replaceAtStart(): Promise<void> {
-    this.#markCorrupt('it does not match its checksum');
+    await this.#markCorrupt('it does not match its checksum');
     try {
       await this.#fetch({ atLeast: this.#fileIndex, membership: this.#file.applied.membership.membership });
     } catch (error) {
@@ -258,13 +261,13 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     }
   }
 
-  #markCorrupt(reason: string): void {
+  async #markCorrupt(reason: string): Promise<void> {
     this.#logger.error({}, `the database of node ${this.#deps.nodeId} must be replaced with a copy: ${reason}`);
-    this.#markers.markSuspect('corrupt');
+    await retryTransient(async () => this.#markers.markSuspect('corrupt'), this.#deps.config.storageTimeoutMs);
   }
 
   async #repair(corruption: Error, { lastApplied, membership: { membership } }: AppliedState): Promise<void> {
-    this.#markCorrupt(corruption.message);
+    await this.#markCorrupt(corruption.message);
     if (membership.nodes.size <= 1) {
       throw new StorageError(
         `${this.#path} is corrupt (${corruption.message}), and has no other copy: ${REBUILD_HINT}`,

@@ -1,0 +1,56 @@
+/**
+ * Handles a process that is out of file descriptors. A burst of connections to the application's own server can cause
+ * that, so it must not stop the node: work is postponed, or only its caller fails.
+ */
+import { BusyError } from 'zlayer-consensus';
+import { checkDescriptors } from 'zlayer-consensus/toolkit';
+
+const SQLITE_CANTOPEN = 14;
+
+/** The cause and the remedy, for the message of an error. */
+export const DESCRIPTOR_SHORTAGE =
+  'the process has too many files open; raise its limit, or limit the connections of its servers, and retry';
+
+/** True if `error`, which was thrown just now, is caused by a lack of file descriptors. */
+export function isDescriptorShortage(error: unknown): boolean {
+  const { code, errcode } = Object(error);
+  if (code === 'EMFILE' || code === 'ENFILE') {
+    return true;
+  }
+  // SQLite does not say why it cannot open a file.
+  return errcode % 256 === SQLITE_CANTOPEN && !hasFreeDescriptors();
+}
+
+function hasFreeDescriptors(): boolean {
+  try {
+    checkDescriptors();
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Runs work that can be postponed. Returns false if it has failed for lack of file descriptors. */
+export function tryWithDescriptors(action: () => void): boolean {
+  try {
+    action();
+    return true;
+  } catch (error) {
+    if (!isDescriptorShortage(error)) {
+      throw error;
+    }
+    return false;
+  }
+}
+
+/**
+ * Returns the error for a call that has failed with `error`, and has changed nothing: `BUSY` if the process lacks file
+ * descriptors, and otherwise `error` itself.
+ */
+export function explainShortage(error: unknown): unknown {
+  if (!isDescriptorShortage(error)) {
+    return error;
+  }
+  const busy = new BusyError('file-descriptors', `the call was not applied: ${DESCRIPTOR_SHORTAGE}`);
+  return Object.assign(busy, { cause: error });
+}
