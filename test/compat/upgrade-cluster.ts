@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Ledger } from '../../tools/chaos/lifecycle/ledger.ts';
 import { eventually } from '../../tools/chaos/support/failure.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
-import { NodeProcess } from '../support/node-process.ts';
+import { NodeProcess, type NodeProcessOptions } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 export type Release = 'previous' | 'current';
@@ -32,8 +32,8 @@ export class Member extends NodeProcess {
   readonly #calls = new Map<number, (response: Response) => void>();
   #callCount = 0;
 
-  constructor(t: TestContext, project: string, settings: object, program: string = PROGRAM) {
-    super(t, [program, JSON.stringify(settings)], { command: [process.execPath], cwd: project });
+  constructor(t: TestContext, program: string | URL, settings: object, options: NodeProcessOptions) {
+    super(t, [program, JSON.stringify(settings)], options);
     this.child.on('message', (message) => this.#calls.get(Object(message).id)?.(Object(message)));
     void this.exit.then(() => {
       for (const respond of this.#calls.values()) {
@@ -100,7 +100,7 @@ export class Cluster {
 
   /** Starts clients of the previous release that hold locks, and resolves when they do. */
   async holdLocks(): Promise<Member> {
-    const clients = new Member(this.#t, this.#projects.previous, { peers: this.#addresses.slice(0, 3) }, LOCKS_PROGRAM);
+    const clients = new Member(this.#t, LOCKS_PROGRAM, { peers: this.#addresses.slice(0, 3) }, this.#in('previous'));
     await clients.whenPrinted(/^started$/m);
     return clients;
   }
@@ -124,10 +124,11 @@ export class Cluster {
 
   /** Starts a process, and does not wait for it. IDs above 3 join the cluster. */
   launch(id: number, release: Release, settings: object = {}): Member {
-    const member = new Member(this.#t, this.#projects[release], {
+    const allSettings = {
       ...{ product: this.#product, store: join(this.folder, 'store'), peers: this.#addresses.slice(0, 3) },
       ...{ id, address: this.addressOf(id), directory: this.directoryOf(id), join: id > 3, ...settings },
-    });
+    };
+    const member = new Member(this.#t, PROGRAM, allSettings, this.#in(release));
     this.history.push({ id, release, member });
     return member;
   }
@@ -179,6 +180,10 @@ export class Cluster {
     const tally = this.#tally;
     this.#tally = { acknowledged: 0, failed: [], gapMs: 0 };
     return tally;
+  }
+
+  #in(release: Release): NodeProcessOptions {
+    return { command: [process.execPath], cwd: this.#projects[release] };
   }
 
   async #keepWriting(): Promise<void> {
