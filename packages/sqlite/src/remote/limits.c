@@ -6,7 +6,6 @@
  *                                    milliseconds have passed, and with SQLITE_TOOBIG for a value longer than `bytes`.
  *   SELECT zlayer_limit(0, 0)        Removes both limits.
  *   SELECT zlayer_foreign_keys(on)   Like PRAGMA foreign_keys, but it also works within a transaction.
- *   SELECT zlayer_violations()       1 if a COMMIT would fail because of a deferred foreign key, and 0 otherwise.
  *
  * build-extension.ts compiles it, and statement-limits.ts and foreign-keys.ts use it.
  */
@@ -51,28 +50,12 @@ static void set_foreign_keys(sqlite3_context *context, int count, sqlite3_value 
   }
 }
 
-static void has_violations(sqlite3_context *context, int count, sqlite3_value **values) {
-  (void)count;
-  (void)values;
-  int current = 0;
-  int highest = 0;
-  int code = sqlite3_db_status(sqlite3_context_db_handle(context), SQLITE_DBSTATUS_DEFERRED_FKS, &current, &highest, 0);
-  if (code == SQLITE_OK) {
-    sqlite3_result_int(context, current != 0);
-  } else {
-    sqlite3_result_error_code(context, code);
-  }
-}
-
 int sqlite3_extension_init(sqlite3 *connection, char **error, const sqlite3_api_routines *routines) {
   (void)error;
   SQLITE_EXTENSION_INIT2(routines);
   /* DIRECTONLY keeps the functions out of views and triggers. */
   int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
   int code = sqlite3_create_function(connection, "zlayer_foreign_keys", 1, flags, NULL, set_foreign_keys, NULL, NULL);
-  if (code == SQLITE_OK) {
-    code = sqlite3_create_function(connection, "zlayer_violations", 0, flags, NULL, has_violations, NULL, NULL);
-  }
   if (code != SQLITE_OK) {
     return code;
   }

@@ -39,6 +39,20 @@ async function check<Handle>(database: Database, { root, transact, write }: Orm<
   await write(root, 'outside');
   const texts = database.prepare('SELECT text FROM item ORDER BY id').pluck().all();
   assert.deepEqual(texts, ['outside', 'commit', 'commit', 'outside']);
+  await checkDeferredKeys(database, (text) => write(root, text));
+}
+
+/** Concurrent writes share a commit, but each has the result of its own: a later parent does not repair a child. */
+async function checkDeferredKeys(database: Database, write: (text: string) => unknown): Promise<void> {
+  await database.exec(`CREATE TABLE parent (id INTEGER PRIMARY KEY);
+    CREATE TABLE child (parent REFERENCES parent DEFERRABLE INITIALLY DEFERRED);
+    CREATE TRIGGER adds_child AFTER INSERT ON item WHEN new.text = 'child' BEGIN INSERT INTO child VALUES (1); END;
+    CREATE TRIGGER adds_parent AFTER INSERT ON item WHEN new.text = 'parent' BEGIN INSERT INTO parent VALUES (1); END`);
+  const outcomes = await Promise.allSettled(['other', 'child', 'parent'].map(async (text) => await write(text)));
+  assert.deepEqual(
+    outcomes.map(({ status }) => status),
+    ['fulfilled', 'rejected', 'fulfilled'],
+  );
 }
 
 describe('the same write outside a transaction, in a commit and in a rollback gives the result of a file', () => {

@@ -22,6 +22,26 @@ test("a tenant's transaction refuses every handle of that tenant, and none of an
   assert.deepEqual(await first.transaction((transaction) => [textsOf(transaction), textsOf(other)]), [[], ['b']]);
 });
 
+test('concurrent writes of a tenant each check their own deferred keys', async (t) => {
+  const shops = await Shops.start(1);
+  t.after(() => shops.close());
+  const shop = await shops.open(1, 'a');
+  await shop.exec(`CREATE TABLE parent (id INTEGER PRIMARY KEY);
+    CREATE TABLE child (parent REFERENCES parent DEFERRABLE INITIALLY DEFERRED)`);
+  const writers = [
+    (script: string) => shop.exec(script),
+    (script: string) => shop.transaction((transaction) => transaction.exec(script)),
+  ];
+  for (const [id, write] of writers.entries()) {
+    const scripts = [`INSERT INTO child VALUES (${id})`, `INSERT INTO parent VALUES (${id})`];
+    const outcomes = await Promise.allSettled(scripts.map(write));
+    assert.deepEqual(
+      outcomes.map((each) => Object(each).reason?.code),
+      ['SQLITE_CONSTRAINT_FOREIGNKEY', undefined],
+    );
+  }
+});
+
 test('functions on three hosts consume their iterators once', async (t) => {
   const shops = await Shops.start(3);
   t.after(() => shops.close());
