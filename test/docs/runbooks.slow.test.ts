@@ -17,7 +17,7 @@ import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts'
 const MAIN = fileURLToPath(new URL('../../packages/cli/src/main.ts', import.meta.url));
 const NODE = `"${process.execPath}" --conditions=zlayer-source --no-warnings`;
 const PROGRAM = `${NODE} "${MAIN}"`;
-const RECOVERY_PAGE = 'docs/operations/backup-and-recovery.md';
+const RECOVERY_PAGE = 'docs/operations/disaster-recovery.md';
 const [TOKEN, WRITER_TOKEN] = ['the-secret-of-the-cluster', 'the-secret-of-a-writer'];
 
 function commandsOf(page: string, level: number, title: string, position = 0): string[] {
@@ -123,7 +123,7 @@ test('finds the one row that a bad release has changed', async (t) => {
   await until(() => reason() !== undefined && node.health().ready && bad.metrics().state !== 'leader');
   assert.match(reason()?.message ?? '', /backup DIRECTORY --url URL --force.*inspect --state/);
 
-  const commands = commandsOf(RECOVERY_PAGE, 3, 'Looking at a fenced state');
+  const commands = commandsOf('docs/operations/state-divergence.md', 2, 'Looking at a fenced state');
   const ofFenced = commands[1] ?? '';
   assert.match(await run(ofFenced.replace(' --force', ''), 1), /node 3 is not ready: .*\(--force/);
   assert.match(await run(ofFenced.replace('node-3', 'node-2'), 1), /belongs to node 2, but node 3 responds/);
