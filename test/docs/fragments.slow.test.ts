@@ -16,7 +16,7 @@ import { readHelpTexts } from './help.ts';
 import { findCodeBlocks, readDocuments, readRepositoryFile } from './markdown.ts';
 
 /** Tests of their own run the programs of these pages. */
-const EXECUTED = /\/(frameworks|sqlite)\.md$/;
+const EXECUTED = /\/(frameworks|guide\/sqlite|sqlite-orms)\.md$/;
 
 /** The programs that `readHelpTexts` does not cover. */
 const MAIN_FILES = new Map([

@@ -1,4 +1,4 @@
-/** Runs the examples for Better Auth and MikroORM in docs/guide/sqlite.md. */
+/** Runs the examples for Better Auth and MikroORM in docs/guide/sqlite-orms.md. */
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { findCodeBlocks, readRepositoryFile } from '../../../../test/docs/markdown.ts';
@@ -8,7 +8,7 @@ import { CONFIG, IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 
 /** Imports the example that exports `name`, after applying `edit` to it. Its transactions get a generous time limit. */
 async function importExample(name: string, edit = (code: string): string => code) {
-  const blocks = findCodeBlocks(readRepositoryFile('docs/guide/sqlite.md'));
+  const blocks = findCodeBlocks(readRepositoryFile('docs/guide/sqlite-orms.md'));
   const code = edit(blocks.find((block) => block.code.includes(name))?.code ?? '')
     .replace('Dialect(database)', 'Dialect(database, { limitMs: 600_000 })')
     .replace(/from '(.+)'/g, (_all, specifier) => `from '${import.meta.resolve(specifier)}'`);
