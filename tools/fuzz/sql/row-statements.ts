@@ -4,15 +4,7 @@ import { CONFLICT_ACTIONS, type Terms } from './terms.ts';
 
 const SCHEMA_PRAGMAS = ['table_info', 'table_xinfo', 'index_list', 'foreign_key_list'];
 const CHECK_PRAGMAS = ['foreign_key_check', 'integrity_check'];
-const FTS5_SETTINGS = [
-  "'merge', 4",
-  "'automerge', 2",
-  "'pgsz', 64",
-  "'pgsz', 1000",
-  "'secure-delete', 1",
-  "'rank', 'bm25(9, 1)'",
-  "'rank', 'bm25(1, 9)'",
-];
+const FTS5_SETTINGS = ["'merge', 4", "'automerge', 2", "'pgsz', 64", "'pgsz', 1000", "'secure-delete', 1"];
 
 /** A value that spans hundreds of pages. */
 const LARGE_VALUE_BYTES = 1_200_000;
@@ -45,6 +37,15 @@ export function rowChange(terms: Terms): string {
     ],
     [1, () => largeValueChange(terms, relation)],
   );
+}
+
+/**
+ * Changes how a full-text index ranks its rows. It must not be rolled back, because the connection would keep the
+ * setting (findings/sqlite-fts5-keeps-rolled-back-rank.sh).
+ */
+export function rankChange(terms: Terms): string {
+  const { name } = terms.relation('fts5');
+  return `INSERT INTO ${name} (${name}, rank) VALUES ('rank', '${terms.random.pick(['bm25(9, 1)', 'bm25(1, 9)'])}')`;
 }
 
 export function query(terms: Terms): string {

@@ -1,5 +1,5 @@
 /** Combines generated statements into units, and gives them values. */
-import { query, rowChange } from './row-statements.ts';
+import { query, rankChange, rowChange } from './row-statements.ts';
 import { schemaChange } from './schema-changes.ts';
 import { control, type Statement, type Unit } from './statement.ts';
 import type { Terms } from './terms.ts';
@@ -22,6 +22,10 @@ export class Workload {
   /** @param schemaShare The probability that a single statement changes the schema. With 0, no statement does. */
   unit(schemaShare: number): Unit {
     const { random } = this.#terms;
+    if (random.chance(0.01)) {
+      const statement = { type: 'change', text: rankChange(this.#terms), values: [] } as const;
+      return { method: 'run', statements: [statement], commits: true };
+    }
     if (random.chance(0.6)) {
       const statement = random.chance(schemaShare) ? this.#schemaChange() : this.#change();
       return { method: random.weighted({ run: 3, remote: 1 }), statements: [statement], commits: true };
