@@ -41,7 +41,7 @@ declare global {
   const fastify: import('fastify').FastifyInstance;
   const z: typeof import('zod').z;
   const Cron: typeof import('croner').Cron;
-  const token: string, authToken: string;
+  const token: string, authToken: string, id: number;
   const app: any, body: any, client: any, headers: any, others: any, store: any, defineConfig: any, sendReport: any;
   const myService: any, RESPONSE_ALREADY_SENT: any;
 }

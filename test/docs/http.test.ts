@@ -7,7 +7,7 @@ import {
 import { HEADERS, ROUTES } from '../../packages/consensus/src/adapters/network/http/wire.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
-const sections = ['operations/networking', 'reference/configuration', 'internals/transport']
+const sections = ['reference/configuration', 'internals/transport']
   .map((page) => readRepositoryFile(`docs/${page}.md`))
   .flatMap((text) => [...findSections(text, 2), ...findSections(text, 3)]);
 

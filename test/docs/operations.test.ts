@@ -36,7 +36,7 @@ console.log(server.address().port);
 describe('docs/operations/running.md', () => {
   test('shows a graceful shutdown that completes requests in flight', async (t) => {
     const blocks = findCodeBlocks(readRepositoryFile('docs/operations/running.md'));
-    const drain = blocks.find(({ code }) => code.includes('stopOnSignals'))?.code ?? '';
+    const drain = blocks.find(({ code }) => code.includes('function handleSignals'))?.code ?? '';
     const [address] = await freeAddresses(1);
     const child = new NodeProcess(t, ['--input-type=module-typescript', '--eval', drain + SERVICE], {
       cwd: ROOT,

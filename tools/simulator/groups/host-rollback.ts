@@ -1,6 +1,6 @@
 /**
  * Restarts a host with an older copy of its shared log, or of its whole directory. It avoids the cases that
- * `docs/operations/groups.md` lists as undetected, so the oracles stay strict throughout.
+ * `docs/reference/storage-faults.md` lists as undetected, so the oracles stay strict throughout.
  */
 
 import { ConsensusError } from '../../../packages/consensus/src/base/errors.ts';

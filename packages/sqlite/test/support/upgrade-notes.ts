@@ -1,7 +1,7 @@
 /**
- * Follows "Upgrading SQLite migrations" in docs/operations/upgrading.md on databases that release 0.5.0 has written. Each
- * must take its next migration with every file run once, or be refused unchanged until the remedy has been applied. A
- * rollback to 0.5.0 must then run no file again.
+ * Follows "Upgrading SQLite migrations" in `git show c0dbb7cc:docs/operations/upgrading.md` on databases that release
+ * 0.5.0 has written. Each must take its next migration with every file run once, or be refused unchanged until the remedy
+ * has been applied. A rollback to 0.5.0 must then run no file again.
  */
 import assert from 'node:assert/strict';
 import { readContents, readSteps, scriptOf } from './migrated-file.ts';
