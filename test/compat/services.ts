@@ -267,6 +267,7 @@ export async function checkExpress(project: Project): Promise<void> {
   await project.installAsIn('packages/sqlite/README.md');
   const blocks = findCodeBlocks(readRepositoryFile('docs/guide/sqlite.md'));
   project.write('app.mjs', blocks.find(({ code }) => code.includes("from 'express'"))?.code ?? '');
+  project.write('token', CLUSTER_TOKEN);
   const { env, address } = await singleNode();
   const startAndSend = async (options: RequestInit): Promise<unknown> => {
     const server = project.start('node app.mjs', { ID: '1', PEERS: env['PEERS'], PORT: env['PORT'] });

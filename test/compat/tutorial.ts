@@ -1,5 +1,5 @@
 /**
- * Follows docs/guide/tutorial.md in one shell. It runs the `sh` blocks, compares their output with the `text` block that
+ * Follows both parts of the tutorial in one shell. It runs the `sh` blocks, compares their output with the `text` block that
  * follows, and applies the `diff` blocks. Only the leading digits of the ports are changed.
  */
 import assert from 'node:assert/strict';
@@ -9,7 +9,8 @@ import { freeAddressPrefix } from './programs.ts';
 import type { Project } from './project.ts';
 
 export async function checkTutorial(project: Project): Promise<void> {
-  const [creation, listing, ...steps] = findCodeBlocks(readRepositoryFile('docs/guide/tutorial.md'));
+  const parts = ['docs/guide/tutorial.md', 'docs/guide/tutorial-operations.md'].map(readRepositoryFile);
+  const [creation, listing, ...steps] = findCodeBlocks(parts.join('\n'));
   // The clone is already installed, and is shared with other tests, so the packages are not built again.
   assert.equal(creation?.code, 'npm ci\nnpm run create -- ../seats\ncd ../seats\n');
   await project.run(`npm --prefix ${ROOT} run create -- seats --tarballs ${project.tarballs}`);
@@ -26,12 +27,16 @@ export async function checkTutorial(project: Project): Promise<void> {
   // Only the ports that end in 1 to 4 are free, so `npm run dev` gets those of node 1.
   const environment = project.read('seats/environment.ts').replaceAll(/(?<=\b[89]00)0\b/g, '1');
   project.write('seats/environment.ts', withFreePorts(environment));
-  const programs = { 'app.ts': project.read('seats/app.ts'), 'server.ts': project.read('seats/server.ts') };
+  const programs = {
+    'app.ts': project.read('seats/app.ts'),
+    'server.ts': project.read('seats/server.ts'),
+    'environment.ts': project.read('seats/environment.ts'),
+  };
   const script = ['set -e', 'cd seats', "trap 'tail -n 20 node-*.log; kill -9 $(jobs -p) 2>/dev/null || true' EXIT"];
   for (const { language, code, line } of steps) {
     if (language === 'diff') {
-      const file = code.includes('http.') ? 'server.ts' : 'app.ts';
-      programs[file] = withDiff(programs[file], code);
+      const file = fileChangedBy(code);
+      programs[file] = withDiff(programs[file], withFreePorts(code));
       project.write(`edit-${line}`, programs[file]);
       script.push(`cp ../edit-${line} ${file}`);
     } else if (language === 'sh') {
@@ -44,6 +49,13 @@ export async function checkTutorial(project: Project): Promise<void> {
   const log = await project.run('bash tutorial.sh');
   compareOutputs(project, steps, log);
   await checkDailyLoop(project, { first: listing?.code ?? '', next: programs['app.ts'] }, withFreePorts('8001'));
+}
+
+function fileChangedBy(diff: string): 'app.ts' | 'server.ts' | 'environment.ts' {
+  if (diff.includes('authToken')) {
+    return 'environment.ts';
+  }
+  return diff.includes('http.') ? 'server.ts' : 'app.ts';
 }
 
 /** `npm run dev` keeps its data across saves, migrates before it serves, and explains the edits that it refuses. */

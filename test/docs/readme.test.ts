@@ -16,9 +16,16 @@ describe('the program of the README', () => {
 });
 
 describe('the README', () => {
-  test('has at most 1,000 words, and begins with the program', () => {
+  test('has at most 1,000 words', () => {
     assert.ok(readme.trim().split(/\s+/).length <= 1000);
-    assert.equal(findCodeBlocks(readme)[0]?.code, program);
+  });
+
+  test('shows the status and the two commands in its first 40 lines, and the installation before the program', () => {
+    const firstLines = readme.split('\n').slice(0, 40).join('\n');
+    assert.match(firstLines, /Status: .*npm run demo.*npm test/s);
+    const [, installation, third] = findCodeBlocks(readme);
+    assert.match(installation?.code ?? '', /^npm install /);
+    assert.equal(third?.code, program);
   });
 
   test('names only commands that the package has', () => {
