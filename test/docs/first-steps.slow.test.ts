@@ -48,7 +48,7 @@ test("the crate's API adds voters, removes the leader, answers status, and keeps
   );
 });
 
-test('the guides to SQLite start three nodes with a token, and restore them to the time before a mistake', async (t) => {
+test('the guides to SQLite start three nodes with a token, migrate, and restore them to the time before a mistake', async (t) => {
   const project = createProject(t);
   const ports = { '800': await freeAddressPrefix(), '900': await freeAddressPrefix() };
   const blocksOf = (page: string, title: string) =>
@@ -57,7 +57,9 @@ test('the guides to SQLite start three nodes with a token, and restore them to t
   const [diff, ...steps] = blocksOf('docs/guide/sqlite-backup.md', 'Try a restore');
   const expected = steps.pop();
   project.write('app.mjs', program?.code ?? '');
-  project.write('edited.mjs', withDiff(project.read('app.mjs'), diff?.code ?? ''));
+  const [migrations] = findCodeBlocks(readRepositoryFile('docs/guide/sqlite-migrations.md'));
+  const migrated = project.read('app.mjs').replace(/^const migrations = .*\n/m, migrations?.code ?? '');
+  project.write('edited.mjs', withDiff(migrated, diff?.code ?? ''));
   const script = [start?.code, 'cp edited.mjs app.mjs', ...steps.map(({ code }) => code)]
     .join('\n')
     .replaceAll(/\b[89]00(?=\d\b|\$)/g, (digits) => Reflect.get(ports, digits).split(':')[1])
