@@ -22,12 +22,17 @@ type hashicorp struct {
 }
 
 func startHashicorp(p params) (member, error) {
+	h := &hashicorp{values: map[string]string{}}
+	return h, h.start(p, h)
+}
+
+func (h *hashicorp) start(p params, state raft.FSM) error {
 	log, logErr := wal.Open(p.Directory)
 	cache, cacheErr := raft.NewLogCache(4096, log)
 	snapshots, snapshotsErr := raft.NewFileSnapshotStore(p.Directory, 1, io.Discard)
 	transport, transportErr := raft.NewTCPTransport(p.Addresses[p.NodeID-1], nil, 3, callTimeout, io.Discard)
 	if err := errors.Join(logErr, cacheErr, snapshotsErr, transportErr); err != nil {
-		return nil, err
+		return err
 	}
 	config := raft.DefaultConfig()
 	config.LocalID, config.LogOutput = raft.ServerID(strconv.Itoa(p.NodeID)), io.Discard
@@ -35,12 +40,11 @@ func startHashicorp(p params) (member, error) {
 	for at, address := range p.Addresses {
 		all.Servers = append(all.Servers, raft.Server{ID: raft.ServerID(strconv.Itoa(at + 1)), Address: raft.ServerAddress(address)})
 	}
-	h := &hashicorp{values: map[string]string{}}
 	err := raft.BootstrapCluster(config, cache, log, snapshots, transport, all)
 	if err == nil {
-		h.raft, err = raft.NewRaft(config, h, cache, log, snapshots, transport)
+		h.raft, err = raft.NewRaft(config, state, cache, log, snapshots, transport)
 	}
-	return h, err
+	return err
 }
 
 func (h *hashicorp) put(key, value string, limit time.Duration) error {

@@ -37,6 +37,12 @@ const callTimeout = 10 * time.Second
 // The member rejected the request because it is overloaded.
 var errRejected = errors.New("rejected")
 
+var starters = map[string]func(params) (member, error){
+	"hashicorp":           startHashicorp,
+	"hashicorp-documents": startHashicorpDocuments,
+	"etcd":                startEtcd,
+}
+
 var started member
 
 func handle(method string, p params) (any, error) {
@@ -48,7 +54,7 @@ func handle(method string, p params) (any, error) {
 	var err error
 	switch method {
 	case "start":
-		started, err = map[string]func(params) (member, error){"hashicorp": startHashicorp, "etcd": startEtcd}[os.Args[1]](p)
+		started, err = starters[os.Args[1]](p)
 		return map[string]any{"address": p.Addresses[p.NodeID-1]}, err
 	case "propose":
 		return closedLoop(put, p.Load)
