@@ -173,6 +173,23 @@ describe('a node', () => {
     assert.equal(await nodes[1]?.propose('line', { timeoutMs: 20_000 }), 1);
   });
 
+  test('keeps connecting to its peers if an addition makes the chains mixed', async (t) => {
+    const peers = await freeAddresses(1);
+    const node = await startNode(optionsOf(1, peers, [ours]));
+    t.after(() => node.shutdown());
+    let authorities = [ours];
+    const { tls } = optionsOf(2, peers, []);
+    const network = new HttpNetwork({ tls: () => ({ ...tls, ca: pemOf(authorities) }) });
+    await network.open(node.raft.runtime.inbound);
+    t.after(() => network.close());
+    const connectToPeer = () => network.handshake(peers[0] ?? '', { signal: t.signal });
+    await connectToPeer();
+    authorities = [ours, otherRoot, belowOther];
+    assert.equal((await connectToPeer()).nodeId, 1);
+    authorities = [sibling, otherRoot, belowOther];
+    await assert.rejects(connectToPeer(), /TLS verification failed/);
+  });
+
   test('refuses to start if it needs partial chains, and the runtime cannot give them to a server', async (t) => {
     const prototype = Object.getPrototypeOf(createSecureContext().context);
     const { setAllowPartialTrustChain } = prototype;
