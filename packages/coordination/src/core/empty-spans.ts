@@ -119,8 +119,8 @@ function contains(outer: EmptySpan, inner: EmptySpan): boolean {
 }
 
 /**
- * True if every key compares with the bounds in LMDB as it does in JavaScript. Only the field `steps` can make a key that
- * is not latin1, and two such keys may sort differently.
+ * True if every key compares with the bounds in LMDB as it does in JavaScript. Keys that are not latin1 may sort
+ * differently. Only a request that `node.propose` has appended without validation can create such a key.
  */
 function hasOrderedBounds({ after, to }: EmptySpan): boolean {
   return !/[\u0100-\uffff]/.test(after + (to ?? ''));
