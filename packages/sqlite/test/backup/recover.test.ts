@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { deleteExpired } from '../../src/backup/catalog.ts';
 import { encodeBatches, partKey, putObject, segmentKey, snapshotKey } from '../../src/backup/format.ts';
+import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { listBackups, type RecoveryProgress, recoverDatabase } from '../../src/index.ts';
 import { newPath } from '../support/replica.ts';
 import { StateTree, type Successor } from './state-tree.ts';
@@ -242,4 +243,10 @@ test('one wrong reading of the clock expires nothing', async (t) => {
   await store.addSnapshot(7);
   await expire(store, 8000);
   assert.equal(await periodsIn(store), '1-7');
+});
+
+test('a recovery fails if its last checkpoint is skipped', async (t) => {
+  const store = await newStore(t);
+  t.mock.method(ReplicaFile.prototype, 'checkpoint', () => false);
+  await assert.rejects(recoverIds(t, { store }), { code: 'STORAGE', message: /cannot complete/ });
 });
