@@ -79,6 +79,14 @@ describe("Kysely's stream", () => {
     assert.deepEqual(await collect(removed.stream()), [{ id: 1 }, { id: 2 }]);
   });
 
+  test('gives each BLOB a buffer of its own, as execute does', async (t) => {
+    const db = await fill(await openAlone(t));
+    const vectors = wideRows(db).select([raw<Uint8Array>`x'0000803f'`.as('one'), raw<Uint8Array>`x''`.as('empty')]);
+    const sizesOf = (rows: readonly { one: Uint8Array; empty: Uint8Array }[]): Set<number> =>
+      new Set(rows.flatMap(({ one, empty }) => [one.buffer.byteLength, empty.buffer.byteLength]));
+    assert.deepEqual(sizesOf(await collect(vectors.stream())), sizesOf(await vectors.execute()));
+  });
+
   test('reads one state, while its consumer writes', async (t) => {
     const db = await fill(await openAlone(t));
     const texts = new Set<string>();
