@@ -7,8 +7,9 @@ import { logId } from '../../../consensus/src/core/ids.ts';
 import { Driven } from '../../../consensus/test/support/driven.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
 import { LmdbStateMachine } from '../../src/lmdb-state-machine.ts';
+import { StateEnvironment } from '../../src/state-environment.ts';
 import type { RangeOptions, StateTable } from '../../src/state-transaction.ts';
-import { makeDirectory } from './state-kit.ts';
+import { entry, makeDirectory, openMachine } from './state-kit.ts';
 
 type Table = Pick<StateTable<number, number>, 'put' | 'remove' | 'range' | 'count'>;
 
@@ -94,3 +95,12 @@ for (const groupMax of [1, 10, 200]) {
     assert.deepEqual(results, expectedResults());
   });
 }
+
+test('small rows are written once 8,192 have changed', async (context) => {
+  const machine = await openMachine(context);
+  const write = context.mock.method(StateEnvironment.prototype, 'write');
+  await machine.apply([entry(1, { set: Object.fromEntries(Array.from({ length: 8191 }, (_, at) => [at, at])) })]);
+  assert.equal(write.mock.callCount(), 0);
+  await machine.apply([entry(2, { set: { last: 0 } })]);
+  assert.equal(write.mock.callCount(), 1);
+});
