@@ -255,7 +255,7 @@ test("after kill -9 under writes, the refusal's remedy keeps every acknowledged 
   await assert.rejects(shop.convert(), /committed: start the nodes/);
   await assert.rejects(shop.convert(followers), new RegExp(`committed: add the directory of node ${leaderId}`));
 
-  // The last leader is lost for good. The cron timer keeps adding requests while the others stop in turn.
+  // The last leader is permanently lost. The cron timer keeps adding requests while the others stop in turn.
   await shop.start('memory-app', followers);
   const [survivor = 0] = followers;
   await shop.untilVersion(2, survivor);
