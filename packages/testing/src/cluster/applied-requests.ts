@@ -143,5 +143,6 @@ export class AppliedRequests {
  * may word their errors differently. This includes a stored error that is returned for a repeated idempotency key.
  */
 function comparable(response: unknown): unknown {
-  return response instanceof FailedRequest || Object(response).failure === 'threw' ? 'threw' : copyOfData(response);
+  const hasThrown = response instanceof FailedRequest || Object(response).failure === 'threw';
+  return hasThrown ? 'threw' : copyOfData(response);
 }

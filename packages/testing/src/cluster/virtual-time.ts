@@ -52,13 +52,15 @@ export class VirtualTime {
     // outside a microtask, its first step would run before those promises.
     await Promise.resolve();
     try {
-      for (this.#settle(); this.#waits.size > 0; this.#settle()) {
+      this.#settle();
+      while (this.#waits.size > 0) {
         if (this.#holds.size > 0) {
           await Promise.all(this.#holds);
-          continue;
+        } else {
+          const untilMs = Math.min(...[...this.#waits].map((wait) => wait.untilMs));
+          await withoutCaller(() => this.timeline.run(untilMs));
         }
-        const untilMs = Math.min(...[...this.#waits].map((wait) => wait.untilMs));
-        await withoutCaller(() => this.timeline.run(untilMs));
+        this.#settle();
       }
     } catch (error) {
       for (const { reject } of this.#waits) {

@@ -89,17 +89,19 @@ export function makeSuite<Context extends CaseContext>(
 }
 
 /** Runs a check in a new context, and always closes the context. */
-export async function runInContext<Context extends CaseContext>(
-  check: (context: Context) => Promise<void>,
+export async function runInContext<Context extends CaseContext, Result>(
+  check: (context: Context) => Promise<Result>,
   createContext: () => Promise<Context>,
-): Promise<void> {
+): Promise<Result> {
   const context = await createContext();
+  let result: Result;
   try {
-    await check(context);
+    result = await check(context);
   } catch (error) {
     // Report the original failure, not a later one from the cleanup.
     await context.close().catch(() => {});
     throw error;
   }
   await context.close();
+  return result;
 }

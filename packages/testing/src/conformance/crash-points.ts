@@ -14,11 +14,12 @@ const SEEDS_PER_POINT = 4;
  */
 export async function forEachCrashPoint(attempt: (point: number, seed: number) => Promise<boolean>): Promise<void> {
   for (let point = 0; point < POINTS_MAX; point += 1) {
-    let isFrozen = false;
+    let isPointReached = false;
     for (let round = 0; round < SEEDS_PER_POINT; round += 1) {
-      isFrozen = (await attempt(point, SEEDS_PER_POINT * point + round)) || isFrozen;
+      const isFrozen = await attempt(point, SEEDS_PER_POINT * point + round);
+      isPointReached ||= isFrozen;
     }
-    if (!isFrozen) {
+    if (!isPointReached) {
       return;
     }
   }

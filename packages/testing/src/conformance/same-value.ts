@@ -36,7 +36,7 @@ export function differenceOf(actual: unknown, expected: unknown, what = 'value')
     taken.add(other);
     const [parts, otherParts] = [partsOf(one), partsOf(other)];
     if (parts.length !== otherParts.length) {
-      return `${path} has ${parts.length - 3} members, not ${otherParts.length - 3}`;
+      return `${path} has ${parts.length - COMMON_PART_COUNT} members, not ${otherParts.length - COMMON_PART_COUNT}`;
     }
     for (const [at, [name, part]] of parts.entries()) {
       const [otherName, otherPart] = otherParts[at] ?? [];
@@ -48,6 +48,9 @@ export function differenceOf(actual: unknown, expected: unknown, what = 'value')
   }
   return null;
 }
+
+/** The parts that {@link partsOf} lists for every object before its members. */
+const COMMON_PART_COUNT = 3;
 
 function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null;
@@ -99,5 +102,8 @@ function show(value: unknown): string {
   if (isObject(value)) {
     return typeNameOf(value);
   }
-  return typeof value === 'string' ? JSON.stringify(value.slice(0, 100)) : Object.is(value, -0) ? '-0' : String(value);
+  if (typeof value === 'string') {
+    return JSON.stringify(value.slice(0, 100));
+  }
+  return Object.is(value, -0) ? '-0' : String(value);
 }

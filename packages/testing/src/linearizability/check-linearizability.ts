@@ -173,11 +173,9 @@ class Check<Input, Output, State> {
     for (let roundSteps = FIRST_ROUND_STEPS; ; roundSteps *= ROUND_GROWTH) {
       const isFirst = roundSteps === FIRST_ROUND_STEPS;
       const left = endSteps - this.#steps;
-      const exact = this.#search(
-        partition,
-        'exact',
-        isFirst || isApproximateUseful ? Math.min(roundSteps, left) : left,
-      );
+      const hasOtherSearch = isFirst || isApproximateUseful;
+      const exactSteps = hasOtherSearch ? Math.min(roundSteps, left) : left;
+      const exact = this.#search(partition, 'exact', exactSteps);
       if (exact.type === 'found') {
         return exact;
       }

@@ -110,7 +110,8 @@ function parseLine(line: string): HistoryEvent<unknown, unknown> | null {
   }
   const { type, id, at, process } = event as Record<string, unknown>;
   const isCall = type === 'invoke' && (typeof process === 'number' || typeof process === 'string');
-  const isEvent = Number.isSafeInteger(id) && typeof at === 'number' && (isCall || END_TYPES.includes(type));
+  const hasKnownType = isCall || END_TYPES.includes(type);
+  const isEvent = hasKnownType && Number.isSafeInteger(id) && typeof at === 'number';
   // Safe: the required fields were checked above.
   return isEvent ? (event as HistoryEvent<unknown, unknown>) : null;
 }

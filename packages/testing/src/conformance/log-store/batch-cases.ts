@@ -55,9 +55,14 @@ export const reopenedBatchChecks: Checks<LogStoreContext> = {
     const { lastPurged, lastLogId, sizes } = await context.reopen();
     assert.deepEqual([{ ...lastPurged }, { ...lastLogId }], [logId(2, 6), logId(2, 11)]);
     if (sizes !== undefined) {
-      const isValid = ({ lastIndex, sizeBytes }: (typeof sizes)[number], at: number): boolean =>
-        lastIndex > (sizes[at - 1]?.lastIndex ?? 6) && Number.isSafeInteger(sizeBytes) && sizeBytes >= 0;
-      assert.ok(sizes.every(isValid) && sizes.at(-1)?.lastIndex === 11, 'the sizes must cover the log in order');
+      const message = 'the sizes must cover the log in order';
+      let coveredIndex = lastPurged.index;
+      for (const { lastIndex, sizeBytes } of sizes) {
+        assert.ok(lastIndex > coveredIndex, message);
+        assert.ok(Number.isSafeInteger(sizeBytes) && sizeBytes >= 0, message);
+        coveredIndex = lastIndex;
+      }
+      assert.ok(coveredIndex === lastLogId.index, message);
     }
     expectEntries(await readAll(context.store), [...LOG.slice(2), batch(2, 10, 2)]);
   },

@@ -87,13 +87,15 @@ export class LogStoreContext extends StoreContext<LogStore, LogStoreState, LogSt
   }
 
   /** Runs a check in a separate context with a new fixture. */
-  async withNewContext(check: (context: LogStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, () => LogStoreContext.create(this.#options));
+  async withNewContext<Result>(check: (context: LogStoreContext) => Promise<Result>): Promise<Result> {
+    return await runInContext(check, () => LogStoreContext.create(this.#options));
   }
 
   /** Like `withNewContext`, but does not open the store. */
-  async withUnopenedContext(check: (context: LogStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, async () => new LogStoreContext(this.#options, await this.#options.create()).start());
+  async withUnopenedContext<Result>(check: (context: LogStoreContext) => Promise<Result>): Promise<Result> {
+    return await runInContext(check, async () =>
+      new LogStoreContext(this.#options, await this.#options.create()).start(),
+    );
   }
 
   async open(newInstanceId = 'instance-of-a-later-open'): Promise<LogStoreState> {

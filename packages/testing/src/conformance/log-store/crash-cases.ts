@@ -171,17 +171,16 @@ export const crashPointChecks: Checks<LogStoreContext> = {
     }),
 
   'can be opened after a crash at any disk operation of the first open': (context) =>
-    forEachCrashPoint(async (point, seed) => {
-      let isFrozen = false;
-      await context.withUnopenedContext(async (fresh) => {
+    forEachCrashPoint((point, seed) =>
+      context.withUnopenedContext(async (fresh) => {
         const frozen = fresh.freezeAfter(point);
-        isFrozen = await isFrozenFirst(frozen, fresh.open('instance-1'));
+        const isFrozen = await isFrozenFirst(frozen, fresh.open('instance-1'));
         await fresh.crash(seed);
         await fresh.makeNext();
         await expectIdentityOf(fresh, isFrozen ? ['instance-1', 'instance-2'] : ['instance-1']);
-      });
-      return isFrozen;
-    }),
+        return isFrozen;
+      }),
+    ),
 
   'loses nothing in a crash at any disk operation of a reopen': async (context) => {
     const model = await writeAll(context, WRITES);
@@ -213,18 +212,17 @@ async function crashAtEveryPoint(
   context: LogStoreContext,
   write: (context: LogStoreContext, work: Work) => Promise<void>,
 ): Promise<void> {
-  await forEachCrashPoint(async (point, seed) => {
-    let isFrozen = false;
-    await context.withNewContext(async (fresh) => {
+  await forEachCrashPoint((point, seed) =>
+    context.withNewContext(async (fresh) => {
       const work = { issued: new IssuedWrites(fresh, new LogModel(), []) };
       const frozen = fresh.freezeAfter(point);
-      isFrozen = await isFrozenFirst(frozen, write(fresh, work));
+      const isFrozen = await isFrozenFirst(frozen, write(fresh, work));
       const possible = work.issued.possible();
       await fresh.crashAndReopen(seed);
       await expectOneOf(fresh, possible);
-    });
-    return isFrozen;
-  });
+      return isFrozen;
+    }),
+  );
 }
 
 /** Asserts that a store whose first open may have been interrupted has a stable identity from now on. */

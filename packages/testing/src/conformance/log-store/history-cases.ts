@@ -198,13 +198,13 @@ class LogHistory {
 
 /** True if `page` is a prefix of `range`. An empty `page` is accepted only if `range` is empty too. */
 function isPrefix(page: readonly Entry[], range: readonly Entry[]): boolean {
-  return (
-    (page.length > 0 || range.length === 0) &&
-    page.every(({ logId, timeMs }, position) => {
-      const expected = range[position];
-      return expected !== undefined && expected.logId.index === logId.index && expected.timeMs === timeMs;
-    })
-  );
+  if (page.length === 0) {
+    return range.length === 0;
+  }
+  return page.every(({ logId, timeMs }, position) => {
+    const expected = range[position];
+    return expected !== undefined && expected.logId.index === logId.index && expected.timeMs === timeMs;
+  });
 }
 
 /** The number and length of the histories in a case, chosen to take a few seconds on a disk with slow syncs. */

@@ -117,9 +117,10 @@ export class LogModel {
   /** Returns the entries that overlap `[fromIndex, toIndex)`. */
   range(fromIndex: LogIndex, toIndex: LogIndex): readonly Entry[] {
     const firstIndex = Math.max(fromIndex, this.lastPurged.index + 1);
-    return this.entries.filter(
-      (entry) => Math.max(firstIndex, entry.logId.index) <= Math.min(toIndex - 1, lastIndexOf(entry)),
-    );
+    if (firstIndex >= toIndex) {
+      return [];
+    }
+    return this.entries.filter((entry) => lastIndexOf(entry) >= firstIndex && entry.logId.index < toIndex);
   }
 
   matches({ state, entries }: FoundLog): boolean {

@@ -65,7 +65,9 @@ export class LogWriteGenerator {
     let { term, index } = model.lastLogId;
     for (let left = random.pick([0, 1, 1, 1, 2, 3, 8]); left > 0; left -= 1) {
       // An entry's term never exceeds the node's current term.
-      term = random.chance(0.2) ? random.integer(term, Math.max(term, model.hardState.term)) : term;
+      if (random.chance(0.2)) {
+        term = random.integer(term, Math.max(term, model.hardState.term));
+      }
       const entry = this.#entry(Math.max(term, 1), index + 1);
       entries.push(entry);
       index = lastIndexOf(entry);
@@ -114,9 +116,12 @@ export class LogWriteGenerator {
     if (entry !== undefined) {
       return logId(entry.logId.term, random.pick([entry.logId.index, lastIndexOf(entry)]));
     }
-    return position < 0
-      ? logId(lastPurged.term, Math.max(lastPurged.index + position + 1, 0))
-      : logId(Math.max(lastLogId.term, hardState.term), lastLogId.index + 1 + position - entries.length);
+    if (position < 0) {
+      const alreadyPurgedIndex = Math.max(lastPurged.index + position + 1, 0);
+      return logId(lastPurged.term, alreadyPurgedIndex);
+    }
+    const pastEndIndex = lastLogId.index + 1 + position - entries.length;
+    return logId(Math.max(lastLogId.term, hardState.term), pastEndIndex);
   }
 
   #committed({ entries, lastCommitted, lastPurged }: LogModel): LogId {

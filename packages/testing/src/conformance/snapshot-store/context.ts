@@ -57,13 +57,13 @@ export class SnapshotStoreContext extends StoreContext<SnapshotStore, StoredSnap
   }
 
   /** Runs a check in a separate context with a new fixture. */
-  async withNewContext(check: (context: SnapshotStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, () => SnapshotStoreContext.create(this.#options));
+  async withNewContext<Result>(check: (context: SnapshotStoreContext) => Promise<Result>): Promise<Result> {
+    return await runInContext(check, () => SnapshotStoreContext.create(this.#options));
   }
 
   /** Like `withNewContext`, but does not open the store. */
-  async withUnopenedContext(check: (context: SnapshotStoreContext) => Promise<void>): Promise<void> {
-    await runInContext(check, async () =>
+  async withUnopenedContext<Result>(check: (context: SnapshotStoreContext) => Promise<Result>): Promise<Result> {
+    return await runInContext(check, async () =>
       new SnapshotStoreContext(this.#options, await this.#options.create()).start(),
     );
   }
@@ -101,8 +101,12 @@ export function sampleSnapshot(index: number, sizeBytes = 200_000): SampleSnapsh
 
 function cut(bytes: Uint8Array): readonly Uint8Array[] {
   const chunks: Uint8Array[] = [];
-  for (let start = 0, length = 1; start < bytes.byteLength; start += length, length = (length * 7 + 3) % 65_537) {
+  let start = 0;
+  let length = 1;
+  while (start < bytes.byteLength) {
     chunks.push(bytes.slice(start, start + length));
+    start += length;
+    length = (length * 7 + 3) % 65_537;
   }
   return chunks;
 }

@@ -111,28 +111,26 @@ export const snapshotCrashPointChecks: Checks<SnapshotStoreContext> = {
     }),
 
   'can be opened after a crash at any disk operation of the first open': (context) =>
-    forEachCrashPoint(async (point, seed) => {
-      let isFrozen = false;
-      await context.withUnopenedContext(async (fresh) => {
-        isFrozen = await isFrozenFirst(fresh.freezeAfter(point), fresh.open());
+    forEachCrashPoint((point, seed) =>
+      context.withUnopenedContext(async (fresh) => {
+        const isFrozen = await isFrozenFirst(fresh.freezeAfter(point), fresh.open());
         await fresh.crashAndReopen(seed);
         await expectOneOfLatest(fresh, [null]);
         await expectWritable(fresh);
-      });
-      return isFrozen;
-    }),
+        return isFrozen;
+      }),
+    ),
 
   'can complete an unfinished snapshot after a crash at any disk operation': (context) =>
-    forEachCrashPoint(async (point, seed) => {
-      let isFrozen = false;
-      await context.withNewContext(async (fresh) => {
-        isFrozen = await isFrozenFirst(fresh.freezeAfter(point), complete(fresh.store, NEWER));
+    forEachCrashPoint((point, seed) =>
+      context.withNewContext(async (fresh) => {
+        const isFrozen = await isFrozenFirst(fresh.freezeAfter(point), complete(fresh.store, NEWER));
         await fresh.crashAndReopen(seed);
         await complete(fresh.store, NEWER);
         await expectLatestAfterReopen(fresh, NEWER);
-      });
-      return isFrozen;
-    }),
+        return isFrozen;
+      }),
+    ),
 };
 
 /** Publishes a snapshot over an older one, crashes at each disk operation in turn, and checks the recovered store. */
@@ -140,9 +138,8 @@ async function crashAtEveryPoint(
   context: SnapshotStoreContext,
   check: (context: SnapshotStoreContext, seed: number) => Promise<void>,
 ): Promise<void> {
-  await forEachCrashPoint(async (point, seed) => {
-    let isFrozen = false;
-    await context.withNewContext(async (fresh) => {
+  await forEachCrashPoint((point, seed) =>
+    context.withNewContext(async (fresh) => {
       await publishSnapshot(fresh.store, FIRST);
       await publishSnapshot(fresh.store, OLDER);
       let possible = [OLDER, NEWER];
@@ -154,14 +151,14 @@ async function crashAtEveryPoint(
         await writer.close({ keep: false });
         await fresh.store.close();
       };
-      isFrozen = await isFrozenFirst(fresh.freezeAfter(point), publish());
+      const isFrozen = await isFrozenFirst(fresh.freezeAfter(point), publish());
       const expected = possible;
       await fresh.crashAndReopen(seed);
       await expectOneOfLatest(fresh, expected);
       await check(fresh, seed);
-    });
-    return isFrozen;
-  });
+      return isFrozen;
+    }),
+  );
 }
 
 /** Writes the rest of a snapshot from wherever the store resumes, and publishes it. */

@@ -145,8 +145,10 @@ export class StateMachineContext<Request, Response> {
   }
 
   /** Runs a check in a separate context with new fixtures. */
-  async withNewContext(check: (context: StateMachineContext<Request, Response>) => Promise<void>): Promise<void> {
-    await runInContext(check, () => StateMachineContext.create(this.#options));
+  async withNewContext<Result>(
+    check: (context: StateMachineContext<Request, Response>) => Promise<Result>,
+  ): Promise<Result> {
+    return await runInContext(check, () => StateMachineContext.create(this.#options));
   }
 
   /** Opens another state machine and applies the entries to it. */

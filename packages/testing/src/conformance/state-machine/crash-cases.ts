@@ -68,37 +68,35 @@ export const stateCrashPointChecks: Checks<Context> = {
   'recovers a consistent state after a crash at any disk operation': async (context) => {
     const history = context.history();
     const reference = await ReferenceStates.of(context, history);
-    await forEachCrashPoint(async (point, seed) => {
-      let isFrozen = false;
-      await context.withNewContext(async ({ subject }) => {
-        isFrozen = await isFrozenFirst(subject.freezeAfter(point), applyAll(subject, history));
+    await forEachCrashPoint((point, seed) =>
+      context.withNewContext(async ({ subject }) => {
+        const isFrozen = await isFrozenFirst(subject.freezeAfter(point), applyAll(subject, history));
         await subject.crashAndReopen(seed);
         const at = await reference.expect(subject, 0, history.length);
         await applyAll(subject, history.slice(at));
         await subject.reopen();
         await reference.expect(subject, history.length, history.length);
-      });
-      return isFrozen;
-    });
+        return isFrozen;
+      }),
+    );
   },
 
   'has the old or the restored state after a crash at any disk operation of a restore': async (context) => {
     await context.subject.apply(context.history());
     const taken = await takeSnapshot(context.subject.machine);
-    await forEachCrashPoint(async (point, seed) => {
-      let isFrozen = false;
-      await context.withNewContext(async (fresh) => {
+    await forEachCrashPoint((point, seed) =>
+      context.withNewContext(async (fresh) => {
         const { subject } = fresh;
         const before = await fillBefore(fresh);
-        isFrozen = await isFrozenFirst(subject.freezeAfter(point), restore(subject, taken));
+        const isFrozen = await isFrozenFirst(subject.freezeAfter(point), restore(subject, taken));
         await subject.crashAndReopen(seed);
         await expectOldOrRestored(fresh, before, taken);
         await restore(subject, taken);
         await subject.reopen();
         assert.deepEqual({ ...subject.machine.applied().lastApplied }, { ...taken.meta.lastLogId });
-      });
-      return isFrozen;
-    });
+        return isFrozen;
+      }),
+    );
   },
 
   'loses nothing in a crash at any disk operation of a reopen': async (context) => {
@@ -121,7 +119,8 @@ export const stateCrashPointChecks: Checks<Context> = {
 /** Splits entries into batches of varying size. */
 function cut(entries: readonly Entry[]): readonly (readonly Entry[])[] {
   const batches: (readonly Entry[])[] = [];
-  for (let start = 0; start < entries.length; ) {
+  let start = 0;
+  while (start < entries.length) {
     const size = BATCHES[batches.length % BATCHES.length] ?? 1;
     batches.push(entries.slice(start, start + size));
     start += size;
@@ -157,7 +156,8 @@ async function expectOldOrRestored(context: Context, before: readonly Entry[], t
   const isRestored = term === taken.meta.lastLogId.term;
   const entries = isRestored ? context.history() : before;
   const lastIndex: LogIndex = entries.length;
-  await (await ReferenceStates.of(context, entries)).expect(subject, lastIndex, lastIndex);
+  const reference = await ReferenceStates.of(context, entries);
+  await reference.expect(subject, lastIndex, lastIndex);
 }
 
 /** Cases that need the `faults` capability. */
@@ -188,7 +188,8 @@ export const stateFaultChecks: Checks<Context> = {
         const isNew = subject.machine.applied().lastApplied.term === meta.lastLogId.term;
         assert.ok(isNew || !isRestored, 'restore succeeded, but the restored state was lost on reopen');
         const entries = isNew ? history : before;
-        await (await ReferenceStates.of(fresh, entries)).expect(subject, entries.length, entries.length);
+        const reference = await ReferenceStates.of(fresh, entries);
+        await reference.expect(subject, entries.length, entries.length);
       });
     }
   },

@@ -61,7 +61,8 @@ export const snapshotViewChecks: Checks<Context> = {
       parts.push(new Uint8Array(chunk));
       // More entries are applied only after chunks 1, 2, 4, 8 and so on. With an apply after every chunk, a faulty
       // snapshot that grows with the state would never end, and a snapshot with many chunks would take too long.
-      if (!Number.isInteger(Math.log2(parts.length))) {
+      const isPowerOfTwo = Number.isInteger(Math.log2(parts.length));
+      if (!isPowerOfTwo) {
         continue;
       }
       const nextIndex = many + more * later.length;
@@ -185,8 +186,11 @@ export const restoreChecks: Checks<Context> = {
     assert.ok(machine.snapshotFormats?.includes(codecId) ?? true, `'${codecId}' is missing from snapshotFormat.ids`);
     await context.subject.apply([context.request(3, 61)]);
     await machine.verify?.(meta, codecId, inChunks(bytes, 500));
-    for (const prefixBytes of machine.verify === undefined ? [] : [0, 1, bytes.byteLength / 2, bytes.byteLength - 1]) {
-      await assert.rejects(async () => machine.verify?.(meta, codecId, inChunks(bytes.subarray(0, prefixBytes), 500)));
+    if (machine.verify !== undefined) {
+      for (const prefixBytes of [0, 1, bytes.byteLength / 2, bytes.byteLength - 1]) {
+        const truncated = bytes.subarray(0, prefixBytes);
+        await assert.rejects(async () => machine.verify?.(meta, codecId, inChunks(truncated, 500)));
+      }
     }
     await expectStateOf(context, context.subject, [...context.history(), context.request(3, 61)]);
   },

@@ -48,7 +48,9 @@ export class StateDriver<
     const results = this.#applying === null ? run() : this.#applying.then(run);
     if (types.isPromise(results)) {
       const applying = Promise.allSettled([results]).then(() => {
-        this.#applying = this.#applying === applying ? null : this.#applying;
+        if (this.#applying === applying) {
+          this.#applying = null;
+        }
       });
       this.#applying = applying;
     }

@@ -114,7 +114,11 @@ export class ConflictWindow<Input, Output, State> {
     const required = this.#byRelevance(this.#returnedBy(endAt), endAt);
     let size = Math.min(FIRST_GUESS, required.length);
     const guessEnd = this.#steps + GUESS_SHARE * this.#limits.maxSteps;
-    while (size < required.length && !this.#isViolation(required.slice(0, size))) {
+    while (size < required.length) {
+      const isViolation = this.#isViolation(required.slice(0, size));
+      if (isViolation) {
+        break;
+      }
       size = this.#steps < guessEnd ? Math.min(size * 2, required.length) : required.length;
     }
     if (size > REDUCED_MAX) {
@@ -182,13 +186,15 @@ export class ConflictWindow<Input, Output, State> {
       .toReversed();
     let low = 0;
     let high = 0;
-    for (
-      let stride = 1;
-      high < returns.length - 1 && this.#isLinearizableUntil(returns[high] ?? blockedAt);
-      stride *= 2
-    ) {
+    let stride = 1;
+    while (high < returns.length - 1) {
+      const isLinearizable = this.#isLinearizableUntil(returns[high] ?? blockedAt);
+      if (!isLinearizable) {
+        break;
+      }
       low = high + 1;
       high = Math.min(high + stride, returns.length - 1);
+      stride *= 2;
     }
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
@@ -247,7 +253,11 @@ export class ConflictWindow<Input, Output, State> {
     isGrown: boolean,
     candidates: readonly Operation<Input, Output>[],
   ): readonly Operation<Input, Output>[] {
-    if (candidates.length === 0 || (isGrown && this.#isViolation(background))) {
+    if (candidates.length === 0) {
+      return [];
+    }
+    const isBackgroundEnough = isGrown && this.#isViolation(background);
+    if (isBackgroundEnough) {
       return [];
     }
     if (candidates.length === 1) {

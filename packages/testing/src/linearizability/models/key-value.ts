@@ -27,10 +27,15 @@ export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueSt
       return stepKey(state, input, output);
     },
     key: keyOfState,
-    isReadOnly: (input, output) =>
-      input.type === 'get' || input.type === 'list' || (output === false && input.type !== 'put'),
-    isOverwrite: (input, output) =>
-      input.type === 'put' || (input.type === 'delete' && (output === undefined || output === null)),
+    isReadOnly: (input, output) => {
+      const isRead = input.type === 'get' || input.type === 'list';
+      const isDeclinedWrite = output === false && input.type !== 'put';
+      return isRead || isDeclinedWrite;
+    },
+    isOverwrite: (input, output) => {
+      const hasNoOutput = output === undefined || output === null;
+      return input.type === 'delete' ? hasNoOutput : input.type === 'put';
+    },
     parts: {
       partOf: (input) => (input.type === 'list' ? null : input.key),
       differences: (state, input, output) => (input.type === 'list' ? differencesOf(state, input.prefix, output) : []),
@@ -73,7 +78,8 @@ function stepKey(
       return accepted(withValue(state, input.key, input.value));
     case 'delete': {
       const isSilent = output === undefined || output === null;
-      return isSilent || output === (current !== null) ? accepted(withValue(state, input.key, null)) : REJECTED;
+      const isPresent = current !== null;
+      return isSilent || output === isPresent ? accepted(withValue(state, input.key, null)) : REJECTED;
     }
     case 'cas': {
       const isReplaced = current === input.from;
@@ -191,8 +197,10 @@ function describeKeyValue(input: KeyValueInput, output: KeyValueOutput | undefin
     }
     case 'put':
       return `put ${input.key} ${describeScalar(input.value)}${output === undefined ? ' → ?' : ''}`;
-    case 'delete':
-      return `delete ${input.key}${output === null ? '' : ` → ${unknownMark ?? (output === true ? 'done' : 'none')}`}`;
+    case 'delete': {
+      const outcome = unknownMark ?? (output === true ? 'done' : 'none');
+      return output === null ? `delete ${input.key}` : `delete ${input.key} → ${outcome}`;
+    }
     case 'cas': {
       const { key, from, to } = input;
       return `cas ${key} ${describeScalar(from, 'none')} to ${describeScalar(to, 'none')} → ${describeCasOutput(output)}`;

@@ -37,7 +37,12 @@ export function formatTime(time: number): string {
 
 /** Formats a duration, with fewer decimals the longer it is. */
 export function formatDuration(duration: number): string {
-  const digits = duration >= 1000 ? 0 : duration >= 10 ? 1 : 3;
+  let digits = 3;
+  if (duration >= 1000) {
+    digits = 0;
+  } else if (duration >= 10) {
+    digits = 1;
+  }
   return String(Number(duration.toFixed(digits)));
 }
 

@@ -45,7 +45,8 @@ export class EventList {
     for (const [event, { operation, isReturn }] of events.entries()) {
       this.#operations[event] = operation;
       this.#isReturn[event] = isReturn;
-      (isReturn === 1 ? this.#returns : this.#calls)[operation] = event;
+      const eventsByOperation = isReturn === 1 ? this.#returns : this.#calls;
+      eventsByOperation[operation] = event;
     }
   }
 

@@ -49,7 +49,8 @@ class Farthest {
 
   /** Records a dead end if it is the furthest so far, or equally far with a shorter trail. */
   note(frontier: number, required: number, trail: readonly number[]): void {
-    if (frontier < this.#frontier || (frontier === this.#frontier && required < this.#required)) {
+    const isShorter = frontier === this.#frontier ? required < this.#required : frontier < this.#frontier;
+    if (isShorter) {
       return;
     }
     const isLonger = frontier > this.#frontier || required > this.#required;
@@ -199,7 +200,8 @@ class Search<Input, Output, State> {
   }
 
   #run(): SearchOutcome<Input, Output> {
-    if (this.#enter(0, null)) {
+    const isCompleteAtStart = this.#enter(0, null);
+    if (isCompleteAtStart) {
       return this.#found();
     }
     for (let iteration = 1; ; iteration += 1) {
@@ -214,7 +216,8 @@ class Search<Input, Output, State> {
         frame.tried += 1;
         const mark = this.#trail.length;
         this.#place(move);
-        if (this.#enter(mark, move)) {
+        const isComplete = this.#enter(mark, move);
+        if (isComplete) {
           return this.#found();
         }
       }
@@ -253,7 +256,8 @@ class Search<Input, Output, State> {
     const hasPlacedReads = this.#trail.length > mark + 1;
     const configuration = this.#configuration();
     if (move === null || move.neededSince === null || hasPlacedReads) {
-      return this.#visited.add(configuration) ? this.#findMoves(position) : null;
+      const isNew = this.#visited.add(configuration);
+      return isNew ? this.#findMoves(position) : null;
     }
     // After an open operation, only the moves that depend on it are tried. The configuration is thus not fully
     // explored, and is not marked as visited.

@@ -43,8 +43,9 @@ export class PlacedSet {
   wordsFrom(firstWord: number): Uint32Array {
     let missing = this.#count - firstWord * WORD_BITS;
     let end = firstWord;
-    for (; missing > 0; end += 1) {
+    while (missing > 0) {
       missing -= countBits(this.#words[end] ?? 0);
+      end += 1;
     }
     return this.#words.slice(firstWord, end);
   }

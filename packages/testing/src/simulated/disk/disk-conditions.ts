@@ -74,7 +74,8 @@ export class DiskConditions implements DiskFaults {
 
   before(operation: DiskOperation): DiskFault | null | Promise<DiskFault | null> {
     const process = this.#process;
-    if (process === null || !process.portCall()) {
+    const isAlive = process?.portCall() ?? false;
+    if (process === null || !isAlive) {
       return new Promise(() => undefined);
     }
     const fault = this.#fault(operation);

@@ -107,7 +107,8 @@ export class FileContent {
   survivor(random: Random | null): FileContent {
     const bytes = new GrowingBytes(this.#durable.slice(0, this.#durable.sizeBytes));
     const changes = this.#pending.map(({ change }) => change);
-    for (const change of random === null ? [] : someOf(changes, random)) {
+    const survivingChanges = random === null ? [] : someOf(changes, random);
+    for (const change of survivingChanges) {
       apply(bytes, change);
     }
     return new FileContent(bytes.slice(0, bytes.sizeBytes));
@@ -163,8 +164,10 @@ function inSectors(change: Change): readonly Change[] {
   }
   const { position, bytes } = change;
   const parts: Change[] = [];
-  for (let start = 0; start < bytes.byteLength; ) {
-    const end = start + SECTOR_BYTES - ((position + start) % SECTOR_BYTES);
+  let start = 0;
+  while (start < bytes.byteLength) {
+    const restOfSectorBytes = SECTOR_BYTES - ((position + start) % SECTOR_BYTES);
+    const end = start + restOfSectorBytes;
     parts.push({ type: 'write', position: position + start, bytes: bytes.subarray(start, end) });
     start = end;
   }

@@ -58,7 +58,8 @@ export class MemHandle implements OpenFile {
       this.#put(position, bytes.subarray(0, fault.doneBytes));
       throw fault.error;
     }
-    if (this.#put(position, bytes) < bytes.byteLength) {
+    const writtenBytes = this.#put(position, bytes);
+    if (writtenBytes < bytes.byteLength) {
       throw this.#noSpace('write', bytes.byteLength);
     }
     if (this.#deps.isDurable === true) {
@@ -106,7 +107,8 @@ export class MemHandle implements OpenFile {
   #put(position: number, bytes: Uint8Array): number {
     const { content } = this.#deps.file;
     const sizeBefore = content.sizeBytes;
-    const spaceBytes = Math.max(sizeBefore - position, sizeBefore + this.#owner.freeBytes() - position, 0);
+    const maxSizeBytes = sizeBefore + Math.max(0, this.#owner.freeBytes());
+    const spaceBytes = Math.max(0, maxSizeBytes - position);
     const fitting = bytes.subarray(0, spaceBytes);
     content.write(position, fitting);
     this.#owner.use(content.sizeBytes - sizeBefore);

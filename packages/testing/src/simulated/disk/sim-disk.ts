@@ -218,8 +218,13 @@ export class SimDisk<State = never> {
     const random = this.#random;
     this.stateDisk.crash(random.chance(0.5));
     const before = this.#fileSystem;
-    this.#fileSystem =
-      !mayCutPower || random.chance(0.5) ? before.kill() : before.crash(random.chance(0.5) ? random : null);
+    const isPowerCut = mayCutPower && !random.chance(0.5);
+    if (isPowerCut) {
+      const keepsSomeUnflushed = random.chance(0.5);
+      this.#fileSystem = before.crash(keepsSomeUnflushed ? random : null);
+    } else {
+      this.#fileSystem = before.kill();
+    }
   }
 }
 

@@ -95,7 +95,8 @@ export class Link {
     const { minMs, maxMs } = this.#usual;
     const share = random.next();
     // Squaring makes most messages fast.
-    const usualMs = minMs + (maxMs - minMs) * share * share * (random.chance(TAIL_RATE) ? TAIL_FACTOR : 1);
+    const tailFactor = random.chance(TAIL_RATE) ? TAIL_FACTOR : 1;
+    const usualMs = minMs + (maxMs - minMs) * share * share * tailFactor;
     const extraMs = this.#delayMaxMs > 0 ? random.between(this.#delayMinMs, this.#delayMaxMs) : 0;
     return usualMs + extraMs;
   }

@@ -125,7 +125,8 @@ export class VirtualNetwork {
     this.#hintGone(rule.applies);
     this.#updateLinks();
     return () => {
-      if (this.#rules.delete(rule)) {
+      const wasActive = this.#rules.delete(rule);
+      if (wasActive) {
         this.#updateLinks();
       }
     };
@@ -158,7 +159,10 @@ export class VirtualNetwork {
   /** True if the node's process is listening. If `addr` is given, the process must be listening at that address. */
   isListening(nodeId: NodeId, addr?: string): boolean {
     const endpoint = this.#endpoints.get(nodeId);
-    return endpoint?.isOpen === true && (addr ?? endpoint.addr) === endpoint.addr;
+    if (endpoint?.isOpen !== true) {
+      return false;
+    }
+    return addr === undefined || addr === endpoint.addr;
   }
 
   #hintGone(applies: LinkRule['applies']): void {

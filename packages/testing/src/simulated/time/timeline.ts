@@ -100,7 +100,8 @@ export class Timeline {
       const again = (): void => nextTick(pump);
       const pump = (): void => {
         try {
-          if (!this.#step(untilMs)) {
+          const hasStepped = this.#step(untilMs);
+          if (!hasStepped) {
             resolve();
             return;
           }
@@ -127,7 +128,8 @@ export class Timeline {
     if (this.#stepsAtNow > STEPS_AT_ONE_TIME_MAX || this.#steps > this.#stepsMax) {
       throw new LivelockError(this.#nowMs, this.#steps);
     }
-    if (this.#runReady()) {
+    const hasRunProcess = this.#runReady();
+    if (hasRunProcess) {
       return true;
     }
     const heap = this.#heap;
@@ -157,7 +159,8 @@ export class Timeline {
   #runReady(): boolean {
     while (this.#readyHead < this.#ready.length) {
       const process = this.#ready[this.#readyHead];
-      if (process?.runOne() === true) {
+      const hasRun = process?.runOne() ?? false;
+      if (process !== undefined && hasRun) {
         this.#last = process;
         return true;
       }
