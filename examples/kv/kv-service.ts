@@ -77,7 +77,8 @@ export class KvService {
 
   async #write(request: KvRequest): Promise<Reply> {
     const { isDone, entry } = await this.#node.propose(request);
-    const status = isDone ? 200 : request.type === 'delete' ? 404 : 409;
+    const failureStatus = request.type === 'delete' ? 404 : 409;
+    const status = isDone ? 200 : failureStatus;
     return { status, body: { isDone, key: request.key, ...entry } };
   }
 

@@ -88,13 +88,12 @@ class Stream {
   }
 
   get requests() {
-    return this.frames.flatMap(({ type, id, body }) =>
-      type === 'request'
-        ? [{ id, request: decodePeerRequest(body) }]
-        : type === 'request-batch'
-          ? decodeRequestBatch(body)
-          : [],
-    );
+    return this.frames.flatMap(({ type, id, body }) => {
+      if (type === 'request') {
+        return [{ id, request: decodePeerRequest(body) }];
+      }
+      return type === 'request-batch' ? decodeRequestBatch(body) : [];
+    });
   }
 
   /** The body of a failed call is `null`. */

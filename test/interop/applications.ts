@@ -67,8 +67,8 @@ export async function testApplications(pattern: RegExp): Promise<boolean> {
     cpSync(new URL('fixtures/driver.mjs', import.meta.url), join(folder, 'driver.mjs'));
     for (const place of ['file', 'cluster'] as const) {
       const project: Project = { folder, state: mkdtempSync(join(folder, 'state-')), env };
-      const deployment =
-        place === 'file' ? new OnFile(project) : isEmbedded ? new Embedded(project) : new Served(project, server);
+      const onCluster = () => (isEmbedded ? new Embedded(project) : new Served(project, server));
+      const deployment = place === 'file' ? new OnFile(project) : onCluster();
       try {
         const found = report(`${name} on a ${place}`, application, await runScenario(deployment));
         problems.push(...(place === 'cluster' ? found : []));

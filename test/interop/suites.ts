@@ -112,7 +112,8 @@ async function runGoTests(
     const args = ['-test.v', '-test.timeout=30m', selection, ...flags];
     const { status } = spawnSync(command, args, { ...options, stdio: ['ignore', descriptor, descriptor] });
     const isSkipped = readFileSync(log, 'utf8').includes(`--- SKIP: ${name} `);
-    const outcome = status === 0 ? (isSkipped ? 'SKIP' : 'PASS') : 'FAIL';
+    const outcomeOfSuccess = isSkipped ? 'SKIP' : 'PASS';
+    const outcome = status === 0 ? outcomeOfSuccess : 'FAIL';
     outcomes[outcome]?.push(name);
     console.log(`${outcome} ${name}`);
   }

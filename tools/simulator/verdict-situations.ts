@@ -29,6 +29,9 @@ export function situationsOf(verdict: Verdict): VerdictSituation[] {
   if (standing.type === 'split') {
     return [state];
   }
-  const step = standing.savedAs === null ? 'not saved' : standing.source === null ? 'saved' : 'being replaced';
+  if (standing.savedAs === null) {
+    return [state, 'fence: not saved'];
+  }
+  const step = standing.source === null ? 'saved' : 'being replaced';
   return [state, `fence: ${step}`];
 }

@@ -41,7 +41,14 @@ function meetsTarget(target: Target, median: number): boolean {
 /** Formats a number with thousands separators, rounded to about three significant digits or to an integer. */
 export function formatNumber(value: number): string {
   const magnitude = Math.abs(value);
-  const decimals = magnitude >= 100 || value === 0 ? 0 : magnitude >= 10 ? 1 : magnitude >= 1 ? 2 : 3;
+  let decimals = 3;
+  if (magnitude >= 100 || value === 0) {
+    decimals = 0;
+  } else if (magnitude >= 10) {
+    decimals = 1;
+  } else if (magnitude >= 1) {
+    decimals = 2;
+  }
   return value.toLocaleString('en-US', { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
 }
 

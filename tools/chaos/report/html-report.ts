@@ -187,6 +187,7 @@ function finalStateTiles({
 }: ChaosResult): readonly Tile[] {
   const isBroken = found.some(({ outcome }) => outcome === 'violation');
   const isSame = nodes.length > 0 && new Set(nodes.map(({ digest }) => digest)).size === 1;
+  const comparison = isSame ? 'identical' : 'diverged';
   return [
     {
       name: 'Acknowledged writes',
@@ -196,7 +197,7 @@ function finalStateTiles({
     },
     {
       name: 'Final replica state',
-      value: nodes.length === 0 ? 'not compared' : isSame ? 'identical' : 'diverged',
+      value: nodes.length === 0 ? 'not compared' : comparison,
       note: nodes.length === 0 ? '' : `${nodes.length} nodes, ${count(nodes[0]?.keys ?? 0)} keys`,
       isGood: isSame,
     },

@@ -92,7 +92,11 @@ describe('the log checker', () => {
     const directory = temporaryDirectory();
     const reports = await written(directory);
     const done = reports.filter(({ name }) => name.startsWith('done'));
-    const swapped = reports.map((report) => (report === done[0] ? done[1] : report === done[1] ? done[0] : report));
+    const swaps = new Map([
+      [done[0], done[1]],
+      [done[1], done[0]],
+    ]);
+    const swapped = reports.map((report) => swaps.get(report) ?? report);
     await assert.rejects(
       checks(
         logCrashes.createChecker(),

@@ -73,7 +73,8 @@ export class VerdictOracle {
   /** Call it before a running node restores a snapshot. */
   replacing(ledger: Ledger): void {
     const isFenced = this.#reported.has('STATE_DIVERGED');
-    const required = isFenced ? this.#fenced : this.#reported.has('STATES_DIFFER') ? feesOf(ledger) : null;
+    const disputed = this.#reported.has('STATES_DIFFER') ? feesOf(ledger) : null;
+    const required = isFenced ? this.#fenced : disputed;
     const isSaved = this.#backups.some((backup) => [...(required ?? [])].every(([id, fee]) => backup.get(id) === fee));
     if (required !== null && !isSaved) {
       this.#onViolation('a disputed state is saved first', `node ${this.#id} replaces a state that is in no backup`);

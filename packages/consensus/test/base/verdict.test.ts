@@ -101,7 +101,10 @@ test('every event changes every reachable verdict as the table says', () => {
     const name = nameOf(verdict);
     const row = Object.values(EVENTS).map((event) => {
       const next = step(verdict, event);
-      return next === null ? INVALID : nameOf(next) === name ? '=' : nameOf(next);
+      if (next === null) {
+        return INVALID;
+      }
+      return nameOf(next) === name ? '=' : nameOf(next);
     });
     assert.deepEqual(row, TRANSITIONS[name]?.trim().split(/ +/), name);
   }

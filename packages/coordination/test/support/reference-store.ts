@@ -256,7 +256,10 @@ function order(left: Uint8Array | number | bigint, right: Uint8Array | number | 
   if (left instanceof Uint8Array && right instanceof Uint8Array) {
     return Buffer.compare(left, right);
   }
-  return left < right ? -1 : left > right ? 1 : 0;
+  if (left < right) {
+    return -1;
+  }
+  return left > right ? 1 : 0;
 }
 
 function holds(keys: Keys, comparison: Comparison): boolean {

@@ -84,7 +84,7 @@ function compareKeys(a: StateKey, b: StateKey): number {
     return Math.sign(byKind);
   }
   if (typeof a === 'number' && typeof b === 'number') {
-    return Math.sign(a - b) || (a === b ? 0 : a < b ? -1 : 1);
+    return sign(a, b);
   }
   if (typeof a === 'string' && typeof b === 'string') {
     return compareStrings(a, b);
@@ -104,7 +104,7 @@ function compareKeys(a: StateKey, b: StateKey): number {
 }
 
 function kindOf(value: StateKey): number {
-  return typeof value === 'number' ? 0 : typeof value === 'string' ? 1 : 2;
+  return ['number', 'string', 'object'].indexOf(typeof value);
 }
 
 function compareStrings(a: string, b: string): number {
@@ -131,6 +131,9 @@ function beginsWith(value: StateKey, start: string | readonly (string | number)[
   return typeof value === 'object' && start.every((item, i) => value[i] === item);
 }
 
-function sign(a: string, b: string): number {
-  return a === b ? 0 : a < b ? -1 : 1;
+function sign<Value extends string | number>(a: Value, b: Value): number {
+  if (a === b) {
+    return 0;
+  }
+  return a < b ? -1 : 1;
 }

@@ -58,7 +58,10 @@ export function largeHistoryOf<Input, Output>(
     const callAt = (freeAt[client] ?? 0) + random();
     const returnAt = callAt + 1 + random() * 9;
     const isUnknown = random() < options.unknown;
-    const fate = isUnknown ? (random() < 0.5 ? 'late' : 'lost') : 'ok';
+    let fate: 'ok' | 'late' | 'lost' = 'ok';
+    if (isUnknown) {
+      fate = random() < 0.5 ? 'late' : 'lost';
+    }
     const pointAt = fate === 'late' ? callAt + random() * 200 : callAt + random() * (returnAt - callAt);
     const input = call(random, n);
     planned.push({ input, process: names[client] ?? 0, callAt, pointAt, returnAt, fate });

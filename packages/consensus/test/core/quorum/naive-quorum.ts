@@ -42,7 +42,10 @@ export function naiveQuorumVote(configs: readonly NodeId[][], votes: ReadonlyMap
   if (configs.flat().length === 0) {
     return 'pending';
   }
-  return results.has('lost') ? 'lost' : results.has('pending') ? 'pending' : 'won';
+  if (results.has('lost')) {
+    return 'lost';
+  }
+  return results.has('pending') ? 'pending' : 'won';
 }
 
 export function naiveIsQuorum(configs: readonly NodeId[][], granted: ReadonlySet<NodeId>): boolean {
