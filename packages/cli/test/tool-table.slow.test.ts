@@ -109,7 +109,8 @@ describe('the table of tools', () => {
   after(() => Promise.all(hosts.map((host) => host.shutdown())));
 
   test('has one complete row for every command, offline function, route and alert', async () => {
-    const { endpoints = new Map(), actions = new Map() } = first().parts.node.raft.runtime.extensions.current;
+    const { groups, actions = new Map() } = first().parts.node.raft.runtime.extensions.current;
+    const { endpoints = new Map() } = groups;
     const sqlite = readdirSync(new URL('../../sqlite/src/cli', import.meta.url))
       .filter((file) => file.endsWith('.ts'))
       .flatMap((file) => matches(readRepositoryFile(`packages/sqlite/src/cli/${file}`), /\.command\('([\w-]+)/g));

@@ -82,7 +82,7 @@ export class Replica implements ReplicaId {
     this.comparison = new StateComparison(handle);
     this.copyState = instance.copyState;
     this.lastUsedMs = this.handle.env.clock.nowMs();
-    handle.extend({ checkProposal: () => this.assertNotSealed() });
+    handle.extend({ groups: { checkProposal: () => this.assertNotSealed() } });
   }
 
   get isInUse(): boolean {

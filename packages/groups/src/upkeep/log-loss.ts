@@ -34,7 +34,7 @@ export class LogLoss {
 
   constructor(deps: LogLossDeps) {
     this.#deps = deps;
-    deps.node.extend({ acceptLogLoss: (options) => this.#acceptAll(options) });
+    deps.node.extend({ groups: { acceptLogLoss: (options) => this.#acceptAll(options) } });
   }
 
   /**
