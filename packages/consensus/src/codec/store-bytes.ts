@@ -1,11 +1,10 @@
-/** The encoding of stored metadata: the hard state, the store identity, snapshot metadata and the applied position. */
+/** The encoding of stored metadata: the hard state, the store identity and snapshot metadata. */
 
 import type { StoreIdentity } from '../base/ports/log-store.ts';
 import type { StoredSnapshot } from '../base/ports/snapshot-store.ts';
-import type { AppliedState } from '../base/ports/state-machine.ts';
 import type { HardState } from '../core/hard-state.ts';
 import type { SnapshotMeta } from '../core/message.ts';
-import { type ByteReader, type ByteWriter, corruptionErrorIn, type MakeError } from './bytes.ts';
+import { type ByteReader, type ByteWriter, corruptionErrorIn } from './bytes.ts';
 import { beginChecksummed, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
 
@@ -95,26 +94,3 @@ export function readSnapshotMeta(reader: ByteReader): SnapshotMeta {
   };
 }
 
-/**
- * Encodes the position of a durable state machine, which stores it with its data and at the start of its snapshots.
- * Equal positions have equal encodings on every node. The caller owns the result.
- */
-export function encodeAppliedState({ lastApplied, lastTimeMs, membership }: AppliedState): Uint8Array {
-  const writer = beginChecksummed('applied state');
-  writer.logId(lastApplied);
-  writer.counter(lastTimeMs);
-  writeStoredMembership(writer, membership);
-  return finishChecksummed(writer);
-}
-
-/** Decodes the result of `encodeAppliedState`. Throws an error from `makeError` if it is truncated or corrupt. */
-export function decodeAppliedState(bytes: Uint8Array, makeError: MakeError): AppliedState {
-  const reader = openChecksummed('applied state', bytes, makeError);
-  const applied: AppliedState = {
-    lastApplied: reader.logId(),
-    lastTimeMs: reader.counter(),
-    membership: readStoredMembership(reader),
-  };
-  reader.end();
-  return applied;
-}

@@ -8,7 +8,10 @@ import { FailedRequest, thrownOf } from '../../base/ports/apply-function.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import type { LogId } from '../../core/ids.ts';
 
-/** A response that was encoded when its entry was applied, or the error with which encoding failed. */
+/**
+ * A response that was encoded when its entry was applied, or the error with which encoding failed. A state machine may
+ * return one without bytes for a response that it cannot build. The caller then gets `INDETERMINATE` with `isApplied`.
+ */
 export class EncodedResponse {
   readonly bytes: Uint8Array | null;
   readonly failure: unknown;
@@ -17,15 +20,6 @@ export class EncodedResponse {
     this.bytes = bytes;
     this.failure = failure;
   }
-}
-
-/**
- * Returns a placeholder that a state machine can use for a response that it cannot build. The caller gets
- * `INDETERMINATE` with `isApplied`.
- */
-export function omittedResponse<Response>(cause: Error): Response {
-  // Safe: the library passes no `EncodedResponse` on to a caller.
-  return new EncodedResponse(null, cause) as Response;
 }
 
 /** The result of an entry that was not passed to the state machine. The caller receives `error`. */

@@ -3,7 +3,7 @@
  */
 
 import { handleOf } from 'zlayer-consensus/extension';
-import { Histogram, histogramLines, labelText } from 'zlayer-consensus/toolkit';
+import { Histogram, histogramSeries, labelText } from 'zlayer-consensus/toolkit';
 import type { Method } from '../../grpc/grpc-server.ts';
 import { nameOfStatus } from '../../grpc/status.ts';
 import type { Member } from '../../member/member.ts';
@@ -137,4 +137,10 @@ function linesOf({ name, type, help, samples }: Metric): readonly string[] {
     return typeof value === 'number' ? `${series} ${value}` : histogramLines(name, labels, value);
   });
   return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...values];
+}
+
+function histogramLines(name: string, labels: Labels, histogram: Histogram): string[] {
+  return histogramSeries(labels, histogram).map(
+    (series) => `${name}${series.suffix}${labelText(series.labels)} ${series.value}`,
+  );
 }
