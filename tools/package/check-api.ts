@@ -9,10 +9,8 @@ import { CompilerState, Extractor, ExtractorConfig, ExtractorLogLevel } from '@m
 import { program } from 'commander';
 import { publishedWorkspaces, ROOT } from './workspaces.ts';
 
-/** These entry points are for our own packages, and may change in any release. */
-const INTERNAL = ['./toolkit', './test-support', './store'];
-/** This entry point may change too, so its report is discarded, but its exports need docstrings. */
-const EXTENSION = './extension';
+/** These entry points each serve one other package of this repository, and have no report. */
+const INTERNAL = ['./test-support', './store'];
 
 const { update = false } = program.option('--update', 'rewrite the reports').parse().opts<{ update?: boolean }>();
 const reportTempFolder = mkdtempSync(join(tmpdir(), 'api-'));
@@ -56,7 +54,7 @@ function fail(message: string): void {
 
 function configOf(projectFolder: string, subpath: string, types: string): ExtractorConfig {
   const mainEntryPointFilePath = join(projectFolder, types);
-  const reportFolder = subpath === EXTENSION ? reportTempFolder : join(projectFolder, 'api');
+  const reportFolder = join(projectFolder, 'api');
   const reportFileName = subpath === '.' ? 'index' : subpath.slice(2).replaceAll('/', '-');
   const compilerOptions = { module: 'nodenext', types: ['node'], skipLibCheck: true };
   const ignore = { default: { logLevel: ExtractorLogLevel.None } };

@@ -2,6 +2,7 @@
 
 import type { Clock } from './ports/clock.ts';
 
+/** Asynchronous work that a periodic check starts, at most one run at a time. */
 export class BackgroundTask {
   readonly #clock: Clock;
   readonly #onError: (error: unknown) => void;

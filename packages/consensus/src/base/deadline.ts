@@ -26,6 +26,7 @@ export interface TimeLimit {
 
 export const NO_OPTIONS: CallOptions = Object.freeze({});
 
+/** The rules with which `checkOptions` checks `CallOptions`. */
 export const CALL_OPTIONS: OptionRules<CallOptions> = Object.freeze({ signal: SIGNAL, timeoutMs: true });
 
 /**

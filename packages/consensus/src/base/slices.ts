@@ -10,6 +10,7 @@ const SLICE_MS = 2;
  */
 const SLICE_MAX_MS = 10;
 
+/** Divides long synchronous work into time slices, between which the event loop runs. */
 export class Slices {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #timers: Pick<Timers, 'scheduleImmediate'>;

@@ -79,11 +79,13 @@ function readMembership(reader: ByteReader): Membership {
   return { configs, nodes: readNodes(reader), retainRemoved };
 }
 
+/** Writes a membership, and the ID of the entry that contains it. */
 export function writeStoredMembership(writer: ByteWriter, stored: StoredMembership): void {
   writer.logId(stored.logId);
   writeMembership(writer, stored.membership);
 }
 
+/** Reads what `writeStoredMembership` wrote. */
 export function readStoredMembership(reader: ByteReader): StoredMembership {
   const id = reader.logId();
   return { logId: id, membership: readMembership(reader) };

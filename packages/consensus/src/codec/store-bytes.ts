@@ -8,6 +8,7 @@ import { type ByteReader, type ByteWriter, corruptionErrorIn } from './bytes.ts'
 import { beginChecksummed, finishChecksummed, openChecksummed } from './checksummed-bytes.ts';
 import { readStoredMembership, writeStoredMembership } from './membership-bytes.ts';
 
+/** Writes a hard state, without a header or a checksum. */
 export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs, lostUpTo }: HardState): void {
   writer.counter(term);
   writer.optional(votedFor, (id) => writer.nodeId(id));
@@ -18,6 +19,7 @@ export function writeHardState(writer: ByteWriter, { term, votedFor, promiseMs, 
   });
 }
 
+/** Reads what `writeHardState` wrote. */
 export function readHardState(reader: ByteReader): HardState {
   const term = reader.counter();
   const votedFor = reader.optional(() => reader.nodeId());
@@ -62,6 +64,7 @@ export function decodeStoredSnapshot(bytes: Uint8Array): StoredSnapshot {
   return snapshot;
 }
 
+/** Writes a snapshot's metadata, without a header or a checksum. */
 export function writeStoredSnapshot(writer: ByteWriter, snapshot: StoredSnapshot): void {
   writeSnapshotMeta(writer, snapshot.meta);
   writer.counter(snapshot.sizeBytes);
@@ -69,6 +72,7 @@ export function writeStoredSnapshot(writer: ByteWriter, snapshot: StoredSnapshot
   writer.string(snapshot.codecId);
 }
 
+/** Reads what `writeStoredSnapshot` wrote. */
 export function readStoredSnapshot(reader: ByteReader): StoredSnapshot {
   return {
     meta: readSnapshotMeta(reader),
@@ -93,4 +97,3 @@ export function readSnapshotMeta(reader: ByteReader): SnapshotMeta {
     membership: readStoredMembership(reader),
   };
 }
-

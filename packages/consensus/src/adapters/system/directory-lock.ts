@@ -52,6 +52,7 @@ export interface LockOptions {
   readonly allowUnlocked?: boolean | undefined;
 }
 
+/** The rules with which `checkOptions` checks `LockOptions`. */
 export const LOCK_OPTIONS: OptionRules<LockOptions> = { lockTimeoutMs: DURATION, allowUnlocked: BOOLEAN };
 
 /** A lock that is held until it is released or its thread exits. */

@@ -133,6 +133,7 @@ function requireAllowed({ identity }: Caller, call: AccessCall, result: unknown)
   }
 }
 
+/** Returns the error for a caller that may not call `method`. */
 export function permissionDenied({ name }: Identity, method: string, reason: string, cause?: unknown): ConsensusError {
   return new PermissionDeniedError(`"${name}" may not call ${method}: ${reason}`, cause);
 }

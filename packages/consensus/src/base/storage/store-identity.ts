@@ -4,7 +4,10 @@ import type { LogIndex } from '../../core/ids.ts';
 import { IdentityError } from '../errors.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../ports/log-store.ts';
 
-/** @throws IdentityError if the store at `location` belongs to another node, or to a cluster with another name */
+/**
+ * Checks that a node is opening its own store.
+ * @throws IdentityError if the store at `location` belongs to another node, or to a cluster with another name
+ */
 export function checkOwner(
   identity: StoreIdentity,
   { nodeId, clusterName }: LogStoreOpenOptions,

@@ -9,6 +9,7 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 import { withoutCaller } from './async-context.ts';
 
+/** The real monotonic clock and wall clock. */
 export const systemClock: Clock = Object.freeze({
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
@@ -41,6 +42,7 @@ export const backgroundTimers: Timers = Object.freeze({
   scheduleImmediate: systemTimers.scheduleImmediate,
 });
 
+/** The real source of random numbers and unique IDs. */
 export const systemRandom: Random = Object.freeze({
   next: () => Math.random(),
   uniqueId: () => randomUUID(),

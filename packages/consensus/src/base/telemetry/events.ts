@@ -104,6 +104,7 @@ const QUEUE_LIMIT = 1024;
 
 type Listener = (event: NodeEvent) => void;
 
+/** Delivers the events of a node to its subscribers. */
 export class Events {
   readonly #listeners = new Set<Listener>();
   #isClosed = false;

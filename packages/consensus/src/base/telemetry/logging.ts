@@ -11,6 +11,8 @@ import { adaptLogger } from './adapt-logger.ts';
 const nothing = (): void => undefined;
 /** Discards all messages. */
 export const SILENT_LOGGER: Logger = Object.freeze({ debug: nothing, info: nothing, warn: nothing, error: nothing });
+
+/** Discards all measurements. */
 export const NO_OBSERVER: Observer = Object.freeze({ count: nothing, record: nothing });
 
 /** Wraps a user's logger. If a method throws or rejects, the logger is disabled and a process warning is emitted. */

@@ -34,6 +34,7 @@ export interface ClientOptions<Request = unknown, Response = unknown> {
   readonly random?: Random | undefined;
 }
 
+/** The resolved options and the ports that the parts of a client share. */
 export interface ClientDeps {
   readonly endpoints: readonly string[];
   readonly clusterName: string;
@@ -45,6 +46,7 @@ export interface ClientDeps {
   readonly random: Random;
 }
 
+/** The rules with which `checkOptions` checks `ClientOptions`. */
 export const CLIENT_OPTIONS: OptionRules<ClientOptions> = {
   endpoints: true,
   authToken: true,

@@ -56,6 +56,7 @@ const INSPECTED_VALUES_MAX = 20_000;
 const SHARED_STATE_WARNING =
   'If it comes from initialState, the initial state cannot be copied, and groups may share its objects';
 
+/** Wraps an application's `apply` or commands, and reports the mistakes that would make the replicas diverge. */
 export class ApplyGuard {
   readonly #options: ApplyGuardOptions;
   readonly #reported = new Set<string>();

@@ -22,6 +22,7 @@ const ARGUMENTS_LENGTH_MAX = 200;
  */
 const LOG_ONLY_LENGTH_MAX = 2000;
 
+/** Emits the audit events of administrative calls. */
 export class AuditLog {
   readonly #events: Pick<Events, 'emit'>;
 
