@@ -61,9 +61,10 @@ export class Batcher<Request, Response> {
     }
     this.#waitingBytes += bytes;
     const count = this.#waiting.push({ request, signal, promise, resolve, reject });
+    const mayStopLingering = count === this.#requestsInFlight && this.#lingerTimer !== null;
     if (count === this.#deps.requestsMax) {
       this.flush();
-    } else if (count === 1 || (count === this.#requestsInFlight && this.#lingerTimer !== null)) {
+    } else if (count === 1 || mayStopLingering) {
       this.#deps.timers.scheduleImmediate(() => this.#flushOrLinger());
     }
     return promise;
@@ -73,12 +74,14 @@ export class Batcher<Request, Response> {
     this.#lingerTimer?.cancel();
     this.#lingerTimer = null;
     this.#waitingBytes = 0;
-    const batch = this.#waiting.splice(0).filter(({ signal, reject }) => {
-      if (signal?.aborted === true) {
-        reject(signal.reason);
+    const batch: Waiting<Request, Response>[] = [];
+    for (const waiting of this.#waiting.splice(0)) {
+      if (waiting.signal?.aborted === true) {
+        waiting.reject(waiting.signal.reason);
+      } else {
+        batch.push(waiting);
       }
-      return signal?.aborted !== true;
-    });
+    }
     if (batch.length > 0) {
       void this.#send(batch);
     }
@@ -86,10 +89,9 @@ export class Batcher<Request, Response> {
 
   #flushOrLinger(): void {
     const { timers, inFlightMax } = this.#deps;
-    if (
-      inFlightMax === undefined ||
-      (this.#batchesInFlight < inFlightMax && this.#waiting.length >= this.#requestsInFlight)
-    ) {
+    const isSmallerThanInFlight = this.#waiting.length < this.#requestsInFlight;
+    const isHeldBack = inFlightMax !== undefined && (this.#batchesInFlight >= inFlightMax || isSmallerThanInFlight);
+    if (!isHeldBack) {
       this.flush();
     } else if (this.#waiting.length > 0) {
       this.#lingerTimer ??= timers.setTimer(LINGER_MS, () => this.flush());
@@ -107,11 +109,9 @@ export class Batcher<Request, Response> {
         batch[index]?.resolve(response);
       }
     } catch (error) {
-      if (
-        batch.length > 1 &&
-        ConsensusError.is(error) &&
-        ['PAYLOAD_TOO_LARGE', 'PERMISSION_DENIED'].includes(error.code)
-      ) {
+      const mayConcernOneRequest =
+        ConsensusError.is(error) && ['PAYLOAD_TOO_LARGE', 'PERMISSION_DENIED'].includes(error.code);
+      if (batch.length > 1 && mayConcernOneRequest) {
         await Promise.all(batch.map((each) => this.#send([each])));
         return;
       }
@@ -133,8 +133,11 @@ function whenAllAborted(signals: readonly (AbortSignal | undefined)[]): {
   readonly signal: AbortSignal | undefined;
   readonly stopListening?: () => void;
 } {
-  if (signals.length === 1 || signals.includes(undefined)) {
-    return { signal: signals.length === 1 ? signals[0] : undefined };
+  if (signals.length === 1) {
+    return { signal: signals[0] };
+  }
+  if (signals.includes(undefined)) {
+    return { signal: undefined };
   }
   const all = new AbortController();
   let listenedTo: AbortSignal | undefined;

@@ -29,10 +29,8 @@ export class ChangeQueue {
       signal?: AbortSignal,
     ): Promise<readonly SingleResponse[]> => {
       const [first] = requests;
-      const response = await propose(
-        first === undefined || requests.length > 1 ? { type: 'batch', requests } : first,
-        signal,
-      );
+      const isSingle = first !== undefined && requests.length === 1;
+      const response = await propose(isSingle ? first : { type: 'batch', requests }, signal);
       return response.type === 'batch' ? response.responses : [response];
     };
     this.#batches = new Batcher({ send, sizeOf, requestsMax: REQUESTS_MAX, inFlightMax: IN_FLIGHT_MAX, timers });

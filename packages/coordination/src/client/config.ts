@@ -89,7 +89,11 @@ export class Config<T> {
   /** Falls back to the newest valid value written since the previous refresh, if there is one. */
   #fallBack(revision: number): void {
     let older = this.#deps.readAt(revision - 1);
-    while (older !== null && older?.modRevision !== this.#modRevision && this.#tryParse(older) !== null) {
+    while (older !== null && older?.modRevision !== this.#modRevision) {
+      const failure = this.#tryParse(older);
+      if (failure === null) {
+        return;
+      }
       older = this.#deps.readAt((older?.modRevision ?? 0) - 1);
     }
   }

@@ -41,8 +41,9 @@ export function withBytes(part: unknown): unknown {
     return part;
   }
   const converted = Object.entries(part).map(([name, value]) => {
-    const isBytes = ['key', 'end', 'value'].includes(name) || (name === 'operand' && Object(part).field === 'value');
-    if (isBytes && (typeof value === 'string' || types.isUint8Array(value))) {
+    const isValueOperand = name === 'operand' && Object(part).field === 'value';
+    const isBytesField = ['key', 'end', 'value'].includes(name) || isValueOperand;
+    if (isBytesField && (typeof value === 'string' || types.isUint8Array(value))) {
       return [name, Buffer.from(value)];
     }
     return [name, ['compare', 'success', 'failure'].includes(name) ? withBytes(value) : value];

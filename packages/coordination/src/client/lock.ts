@@ -99,7 +99,8 @@ export function contenderPrefix(name: string): string {
 /** Returns the name of the lock to which a key or a prefix belongs, or `null` if it belongs to none. */
 export function lockNameOf(key: string): string | null {
   const [before, kind, name = null, ...rest] = key.split(INTERNAL_PREFIX);
-  return before === '' && kind === 'lock' && rest.length > 0 ? name : null;
+  const hasContenderPrefix = before === '' && kind === 'lock' && rest.length > 0;
+  return hasContenderPrefix ? name : null;
 }
 
 export interface LockDeps extends Pick<Ports, 'random'>, HeldKeyDeps {
@@ -132,11 +133,14 @@ export async function acquireLock(deps: LockDeps, name: string, given: AcquireOp
   try {
     const signal = options.signal === undefined ? lease.signal : AbortSignal.any([lease.signal, options.signal]);
     const contender = { prefix, key, signal, revision: lease.revision };
-    const token = await (oldest !== null
-      ? enterIfFree(deps, contender, { put: { type: 'put', ...put, lease: lease.id }, permits, oldest })
-      : waitMs === undefined
-        ? queues.whenFirst(contender)
-        : whenFirstBy(deps, contender, permits, startedMs + waitMs));
+    let token: number | null;
+    if (oldest !== null) {
+      token = await enterIfFree(deps, contender, { put: { type: 'put', ...put, lease: lease.id }, permits, oldest });
+    } else if (waitMs === undefined) {
+      token = await queues.whenFirst(contender);
+    } else {
+      token = await whenFirstBy(deps, contender, permits, startedMs + waitMs);
+    }
     if (token === null) {
       throw refusal();
     }
@@ -161,7 +165,9 @@ function contendersIn({ keyValues }: RangeResponse): (readonly [key: string, tok
 
 /** True if a new contender with this key would be a holder. */
 function hasRoom(oldest: RangeResponse, prefix: string, key: string): boolean {
-  return new Map(holdersOf(prefix, [...contendersIn(oldest), [key, 0] as const])).has(key);
+  const newContender = [key, 0] as const;
+  const holders = new Map(holdersOf(prefix, [...contendersIn(oldest), newContender]));
+  return holders.has(key);
 }
 
 /** The timeout for the writes with which a caller with `waitMs: 0` tries to take the lock. */
@@ -178,7 +184,8 @@ async function enterIfFree(
   { put, permits, oldest }: { readonly put: PutRequest; readonly permits: number; readonly oldest: RangeResponse },
 ): Promise<number | null> {
   const deadline = new Deadline(clock, { signal }, ENTER_TIMEOUT_MS);
-  for (let seen = oldest; hasRoom(seen, prefix, key); ) {
+  let seen = oldest;
+  while (hasRoom(seen, prefix, key)) {
     const compare = [{ ...prefixRange(prefix), field: 'createRevision', is: '<', operand: seen.revision + 1 }] as const;
     const request = { type: 'transaction', compare, success: [put], failure: [oldestOf(prefix, permits)] } as const;
     const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), () =>
@@ -266,7 +273,8 @@ export async function abortOnDeletion(
         return;
       }
       const [current] = seen.keyValues;
-      if (current === undefined || current.createRevision !== (createRevision ?? current.createRevision)) {
+      const isRecreated = createRevision !== undefined && current?.createRevision !== createRevision;
+      if (current === undefined || isRecreated) {
         throw new CoordinationError('LEASE_ENDED', `the key ${JSON.stringify(String(Buffer.from(key)))} was deleted`);
       }
       await nextChange(access, { key, only: 'delete', fromRevision: seen.revision + 1 }, { signal });

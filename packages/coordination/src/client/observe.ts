@@ -57,7 +57,8 @@ export function startWatch<T>(
 ): AsyncGenerator<T, void, undefined> {
   access.signal.throwIfAborted();
   const left = new AbortController();
-  const values = untilStopped(start(given === undefined ? left.signal : AbortSignal.any([given, left.signal])), given);
+  const signal = given === undefined ? left.signal : AbortSignal.any([given, left.signal]);
+  const values = untilStopped(start(signal), given);
   const leave = values.return.bind(values);
   values.return = (value) => {
     left.abort();

@@ -74,7 +74,8 @@ class DuplicateFinder {
   checkBranch(operations: readonly Operation[]): void {
     const start = this.#next;
     for (const operation of operations) {
-      const own = this.#writes.slice(this.#next, this.#next + collectWrites([operation], []).length);
+      const writeCount = collectWrites([operation], []).length;
+      const own = this.#writes.slice(this.#next, this.#next + writeCount);
       const key = this.#findRepeatedPut(own, start) ?? this.#findDeletedPut(own, start);
       if (operation.type === 'transaction') {
         this.checkBranch(operation.success);
@@ -109,7 +110,8 @@ class DuplicateFinder {
     }
     const deleted = new Set(deletes.flatMap(({ nodes }) => nodes));
     const earlier = this.#writes.slice(start, this.#next);
-    return earlier.find(({ key, nodes }) => key !== null && nodes.some((node) => deleted.has(node)))?.key ?? null;
+    const deletedPut = earlier.find(({ key, nodes }) => key !== null && nodes.some((node) => deleted.has(node)));
+    return deletedPut?.key ?? null;
   }
 }
 
@@ -119,7 +121,7 @@ function isUsedSince(latest: readonly number[], nodes: readonly number[], start:
 
 function nodesOfKey(keys: readonly KeyText[], key: KeyText): number[] {
   const nodes: number[] = [];
-  for (let node = leafOf(keys, key); node > 0; node >>= 1) {
+  for (let node = leafOf(keys, key); node > 0; node = parentOf(node)) {
     nodes.push(node);
   }
   return nodes;
@@ -129,15 +131,26 @@ function nodesOfSpan(keys: readonly KeyText[], { from, to }: Span): number[] {
   const nodes: number[] = [];
   let low = leafOf(keys, from);
   let high = to === null ? 2 * keys.length : leafOf(keys, to);
-  for (; low < high; low = (low + 1) >> 1, high >>= 1) {
-    if (low % 2 === 1) {
+  // Climb the tree with the range `[low, high)`. A node at either end is taken if its sibling is outside the range.
+  while (low < high) {
+    if (isRightChild(low)) {
       nodes.push(low);
     }
-    if (high % 2 === 1) {
+    if (isRightChild(high)) {
       nodes.push(high - 1);
     }
+    low = parentOf(low + 1);
+    high = parentOf(high);
   }
   return nodes;
+}
+
+function parentOf(node: number): number {
+  return node >> 1;
+}
+
+function isRightChild(node: number): boolean {
+  return node % 2 === 1;
 }
 
 /** Returns the leaf of the first of the sorted `keys` that is not below `key`. The leaves begin at `keys.length`. */

@@ -9,7 +9,7 @@
  * is complete, a compaction does not remove its revision, and the watchers of the remaining keys do not receive that
  * revision.
  */
-import { type Head, isWithin, type KeyText, leaseOf, type Span } from './rows.ts';
+import { type Head, isWithin, type KeyText, leaseOf, modRevisionOf, type Span } from './rows.ts';
 
 export interface DeferredDeletion {
   readonly revision: number;
@@ -30,8 +30,11 @@ export function deletionOf(
   key: KeyText,
   head: Head,
 ): DeferredDeletion | undefined {
-  return deletions.find(
-    ({ revision, span, lease }) =>
-      head[2] < revision && isWithin(key, span) && (lease === null || lease === leaseOf(head)),
-  );
+  return deletions.find(({ revision, span, lease }) => {
+    const wasWrittenBefore = modRevisionOf(head) < revision;
+    if (!wasWrittenBefore || !isWithin(key, span)) {
+      return false;
+    }
+    return lease === null || lease === leaseOf(head);
+  });
 }

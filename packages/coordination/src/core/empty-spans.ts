@@ -50,7 +50,8 @@ export class EmptySpans {
 
   add(span: EmptySpan): void {
     if (hasOrderedBounds(span) && !this.#spans.some((known) => contains(known, span))) {
-      this.#spans = [...this.#spans.filter((known) => !contains(span, known)), span].slice(-SPANS_MAX);
+      const others = this.#spans.filter((known) => !contains(span, known));
+      this.#spans = [...others, span].slice(-SPANS_MAX);
     }
   }
 

@@ -59,7 +59,8 @@ export function* withDeferredResults(
   const { revision } = response;
   if (operation.type === 'transaction' && response.type === 'transaction') {
     const responses: OperationResponse[] = [];
-    for (const [index, each] of (response.succeeded ? operation.success : operation.failure).entries()) {
+    const branch = response.succeeded ? operation.success : operation.failure;
+    for (const [index, each] of branch.entries()) {
       // Safe: there is one response for each operation that ran.
       responses.push(yield* withDeferredResults(cursor, each, response.responses[index] as OperationResponse, written));
     }
@@ -78,10 +79,9 @@ export function* withDeferredResults(
     written.push(spanOf(operation));
     return { type: 'delete', revision, deleted: count ?? 0, previous: keyValues };
   }
-  if (
-    operation.type !== 'transaction' &&
-    (response.type === 'put' || ('deleted' in response && response.deleted > 0))
-  ) {
+  const hasDeletedKeys = 'deleted' in response && response.deleted > 0;
+  const hasChangedKeys = response.type === 'put' || hasDeletedKeys;
+  if (operation.type !== 'transaction' && hasChangedKeys) {
     written.push(spanOf(operation));
   }
   return response;

@@ -44,7 +44,9 @@ export function* accessesOf(request: Request): Generator<RequestAccess, void, un
       break;
     case 'grant':
       yield { action: 'write', lease: request.lease, isNew: true };
-      yield* request.put === undefined ? [] : changeOf({ key: request.put.key }, false);
+      if (request.put !== undefined) {
+        yield* changeOf({ key: request.put.key }, false);
+      }
       break;
     case 'renew':
       yield* request.leases.map((lease) => ({ action: 'write', lease }) as const);
@@ -58,5 +60,6 @@ export function* accessesOf(request: Request): Generator<RequestAccess, void, un
 }
 
 function changeOf(range: KeyRange, withPrevious: boolean | undefined): readonly RequestAccess[] {
-  return (withPrevious ? (['write', 'read'] as const) : (['write'] as const)).map((action) => ({ action, range }));
+  const write: RequestAccess = { action: 'write', range };
+  return withPrevious ? [write, { action: 'read', range }] : [write];
 }

@@ -56,8 +56,11 @@ export class ResultBudget {
    * exceed `RESULT_BYTES_MAX`
    */
   assertRoom(span: Span): void {
-    this.#overlappingBytes += this.#usedBytes - (this.#overlapStartBytes ?? this.#usedBytes);
-    const overlaps = !insertIfDisjoint(this.#disjoint, span);
+    if (this.#overlapStartBytes !== null) {
+      this.#overlappingBytes += this.#usedBytes - this.#overlapStartBytes;
+    }
+    const isDisjoint = insertIfDisjoint(this.#disjoint, span);
+    const overlaps = !isDisjoint;
     this.#overlapStartBytes = overlaps ? this.#usedBytes : null;
     if (overlaps && this.#overlappingBytes > RESULT_BYTES_MAX) {
       throw new PayloadTooLargeError(this.#overlappingBytes, RESULT_BYTES_MAX, 'the limit of a transaction', true);
@@ -75,7 +78,8 @@ function insertIfDisjoint(sorted: Span[], span: Span): boolean {
     return true;
   }
   let low = 0;
-  for (let high = sorted.length; low < high; ) {
+  let high = sorted.length;
+  while (low < high) {
     const middle = (low + high) >>> 1;
     // Safe: `middle` is less than the length.
     const other = sorted[middle] as Span;

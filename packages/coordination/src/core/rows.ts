@@ -24,6 +24,18 @@ export type Change = readonly [key: KeyText, value: Uint8Array | null, lease: bi
 
 export const NO_HEAD: Head = [0, 0, 0, 0, 0];
 
+export function createRevisionOf(head: Head): number {
+  return head[1];
+}
+
+export function modRevisionOf(head: Head): number {
+  return head[2];
+}
+
+export function versionOf(head: Head): number {
+  return head[3];
+}
+
 export function leaseOf(row: Row | Head): bigint {
   return row[4] === 0 ? 0n : row[4];
 }
@@ -34,7 +46,11 @@ export function headBefore([, , , subRevision, createRevision, modRevision, vers
 
 /** Returns the row that a change made at `revision` produced, or `undefined` for a deletion. */
 export function rowAfter([, value, lease, , createRevision, , version]: Change, revision: number): Row | undefined {
-  return value === null ? undefined : [value, version === 0 ? revision : createRevision, revision, version + 1, lease];
+  if (value === null) {
+    return undefined;
+  }
+  const isCreation = version === 0;
+  return [value, isCreation ? revision : createRevision, revision, version + 1, lease];
 }
 
 /** The keys in `[from, to)`. A `to` of `null` means no upper bound. */
@@ -84,7 +100,8 @@ export function isSingleKey({ from, to }: Span): boolean {
 /** True if the span contains exactly the keys that have `from` as a prefix. */
 export function isPrefix({ from, to }: Span): boolean {
   const last = from.length - 1;
-  return to === from.slice(0, last) + String.fromCharCode(from.charCodeAt(last) + 1);
+  const incrementedLastByte = String.fromCharCode(from.charCodeAt(last) + 1);
+  return to === from.slice(0, last) + incrementedLastByte;
 }
 
 export function isWithin(key: KeyText, { from, to }: Span): boolean {
@@ -93,7 +110,12 @@ export function isWithin(key: KeyText, { from, to }: Span): boolean {
 
 /** Returns the spans in the order of their first keys. */
 export function sortSpans(spans: readonly Span[]): readonly Span[] {
-  return spans.toSorted((left, right) => Number(left.from > right.from) - Number(left.from < right.from));
+  return spans.toSorted((left, right) => {
+    if (left.from < right.from) {
+      return -1;
+    }
+    return left.from > right.from ? 1 : 0;
+  });
 }
 
 export function overlaps(left: Span, right: Span): boolean {

@@ -102,7 +102,10 @@ export function* readTransaction(
 ): Steps<TransactionResponse> {
   let succeeded = true;
   for (const comparison of compare) {
-    succeeded &&= yield* holdsAt(cursor, comparison, revision);
+    succeeded = yield* holdsAt(cursor, comparison, revision);
+    if (!succeeded) {
+      break;
+    }
   }
   const responses: OperationResponse[] = [];
   for (const operation of succeeded ? success : failure) {
@@ -187,11 +190,17 @@ function holdsNow(state: StateReader, comparison: Comparison): boolean {
     }
     hasKey ||= head !== undefined;
   }
-  return hasKey || holdsWithoutKey(state, comparison) || (comparison.scanned !== undefined && hasAnyKey(state, span));
+  if (hasKey || holdsWithoutKey(state, comparison)) {
+    return true;
+  }
+  // The loop has skipped the unchanged keys of the scanned part, all of which satisfy the comparison.
+  return comparison.scanned !== undefined && hasAnyKey(state, span);
 }
 
 function hasAnyKey(state: StateReader, span: Span): boolean {
-  return !inOneStep(new Cursor(state).scan(span, state.revision, () => false)).isComplete;
+  const stopAtFirstKey = () => false;
+  const { isComplete } = inOneStep(new Cursor(state).scan(span, state.revision, stopAtFirstKey));
+  return !isComplete;
 }
 
 function* holdsAt(cursor: Cursor, comparison: Comparison, revision: number): Steps<boolean> {
@@ -232,7 +241,10 @@ function compare(state: StateReader, head: Head, comparison: Comparison): number
       return Buffer.compare(state.rowOf(head)[0], comparison.operand);
     case 'lease': {
       const lease = leaseOf(head);
-      return lease === comparison.operand ? 0 : lease < comparison.operand ? -1 : 1;
+      if (lease === comparison.operand) {
+        return 0;
+      }
+      return lease < comparison.operand ? -1 : 1;
     }
     case 'createRevision':
       return createRevision - comparison.operand;

@@ -3,7 +3,18 @@
 import { KEYS_PER_STEP } from './check-request.ts';
 import type { KeyValue, RangeRequest, RangeResponse, SortField } from './requests.ts';
 import { KEY_OVERHEAD_BYTES, type ResultBudget } from './result-budget.ts';
-import { type Head, isSingleKey, type KeyText, keyValueOf, type Row, type Span, spanOf } from './rows.ts';
+import {
+  createRevisionOf,
+  type Head,
+  isSingleKey,
+  type KeyText,
+  keyValueOf,
+  modRevisionOf,
+  type Row,
+  type Span,
+  spanOf,
+  versionOf,
+} from './rows.ts';
 import type { StateReader } from './state.ts';
 import { Cursor, inOneStep, type Steps } from './steps.ts';
 import { TopK } from './top-k.ts';
@@ -58,20 +69,28 @@ export function* readRange(
     count += 1;
     if (matchesFilters(head, request)) {
       found.add(request.sortBy === 'value' ? [key, head, loadRow(cursor, head)] : [key, head]);
-      cursor.results.spend(isSortedLater || found.count <= limit ? KEY_OVERHEAD_BYTES + key.length : 0);
+      const addsToResult = isSortedLater || found.count <= limit;
+      cursor.results.spend(addsToResult ? KEY_OVERHEAD_BYTES + key.length : 0);
     }
     // In key order, one key beyond the limit is enough to determine `hasMore`.
-    return !cursor.results.isExceeded && (order !== null || found.count <= limit);
+    const needsMoreKeys = order !== null || found.count <= limit;
+    return needsMoreKeys && !cursor.results.isExceeded;
   };
   let isComplete = true;
   for (const [span, atRevision] of parts) {
-    isComplete &&= (yield* cursor.scan(span, atRevision, accept)).isComplete;
+    const scanEnd = yield* cursor.scan(span, atRevision, accept);
+    if (!scanEnd.isComplete) {
+      isComplete = false;
+      break;
+    }
   }
   const selected = isSortedLater ? (yield* sort(cursor, found.take(), order)).slice(0, limit) : found.take();
+  const affordable = cursor.results.isExceeded ? [] : selected;
   const keyValues: KeyValue[] = [];
   let freeBytes = request.limitBytes || Number.POSITIVE_INFINITY;
-  for (const each of cursor.results.isExceeded ? [] : selected) {
-    if (cursor.spend(1)) {
+  for (const each of affordable) {
+    const isStepOver = cursor.spend(1);
+    if (isStepOver) {
       yield* cursor.pause();
     }
     const keyValue = keyValueFor(cursor, request, each);
@@ -81,14 +100,12 @@ export function* readRange(
       break;
     }
   }
-  const total = request.withCount === true && !isComplete ? yield* countKeys(cursor, parts) : count;
-  return {
-    type: 'range',
-    revision,
-    keyValues,
-    count: request.withCount === true ? total : null,
-    hasMore: keyValues.length < found.count,
-  };
+  const wantsCount = request.withCount === true;
+  if (wantsCount && !isComplete) {
+    count = yield* countKeys(cursor, parts);
+  }
+  const hasMore = keyValues.length < found.count;
+  return { type: 'range', revision, keyValues, count: wantsCount ? count : null, hasMore };
 }
 
 function* countKeys(cursor: Cursor, parts: readonly Part[]): Steps<number> {
@@ -99,9 +116,10 @@ function* countKeys(cursor: Cursor, parts: readonly Part[]): Steps<number> {
   };
   for (const [span, revision] of parts) {
     const count = isSingleKey(span) ? null : cursor.state.count(span, revision);
-    total += count ?? 0;
     if (count === null) {
       yield* cursor.scan(span, revision, add);
+    } else {
+      total += count;
     }
   }
   return total;
@@ -110,20 +128,25 @@ function* countKeys(cursor: Cursor, parts: readonly Part[]): Steps<number> {
 /** A stable merge sort. */
 function* sort(cursor: Cursor, items: readonly Found[], order: Order): Steps<readonly Found[]> {
   if (items.length <= KEYS_PER_STEP) {
-    cursor.spend((items.length * Math.log2(1 + items.length)) / COMPARISONS_PER_ROW);
+    const comparisonCount = items.length * Math.log2(1 + items.length);
+    cursor.spend(comparisonCount / COMPARISONS_PER_ROW);
     return items.toSorted(order);
   }
-  const left = yield* sort(cursor, items.slice(0, items.length >> 1), order);
-  const right = yield* sort(cursor, items.slice(items.length >> 1), order);
+  const middle = Math.floor(items.length / 2);
+  const left = yield* sort(cursor, items.slice(0, middle), order);
+  const right = yield* sort(cursor, items.slice(middle), order);
   const merged: Found[] = [];
   let taken = 0;
   for (const item of left) {
-    for (let next = right[taken]; next !== undefined && order(next, item) < 0; next = right[taken]) {
+    let next = right[taken];
+    while (next !== undefined && order(next, item) < 0) {
       merged.push(next);
       taken += 1;
+      next = right[taken];
     }
     merged.push(item);
-    if (cursor.spend(2 / COMPARISONS_PER_ROW)) {
+    const isStepOver = cursor.spend(2 / COMPARISONS_PER_ROW);
+    if (isStepOver) {
       yield* cursor.pause();
     }
   }
@@ -138,8 +161,11 @@ function loadRow(cursor: Cursor, head: Head): Row {
 }
 
 function keyValueFor(cursor: Cursor, { isKeysOnly = false }: RangeRequest, [key, head, row]: Found): KeyValue {
-  const loaded: Row = isKeysOnly ? [EMPTY, head[1], head[2], head[3], head[4]] : (row ?? loadRow(cursor, head));
-  return keyValueOf(key, loaded, !isKeysOnly && cursor.state.returnsCopies);
+  if (isKeysOnly) {
+    const [, createRevision, modRevision, version, lease] = head;
+    return keyValueOf(key, [EMPTY, createRevision, modRevision, version, lease]);
+  }
+  return keyValueOf(key, row ?? loadRow(cursor, head), cursor.state.returnsCopies);
 }
 
 /** Applies the revision filters. As in etcd, a bound of 0 means no bound. */
@@ -159,9 +185,9 @@ type Order = (left: Found, right: Found) => number;
 const orders: Readonly<Record<SortField, Order>> = {
   key: ([left], [right]) => (left < right ? -1 : 1),
   value: ([, , left], [, , right]) => Buffer.compare(left?.[0] ?? EMPTY, right?.[0] ?? EMPTY),
-  createRevision: ([, [, left]], [, [, right]]) => left - right,
-  modRevision: ([, [, , left]], [, [, , right]]) => left - right,
-  version: ([, [, , , left]], [, [, , , right]]) => left - right,
+  createRevision: ([, left], [, right]) => createRevisionOf(left) - createRevisionOf(right),
+  modRevision: ([, left], [, right]) => modRevisionOf(left) - modRevisionOf(right),
+  version: ([, left], [, right]) => versionOf(left) - versionOf(right),
 };
 
 /** Returns the comparator, or `null` for ascending key order, in which the scan already runs. */

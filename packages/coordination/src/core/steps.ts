@@ -62,13 +62,18 @@ export class Cursor {
 
   /** Passes the keys of a span to `accept` in order. It stops early if `accept` returns false. */
   *scan({ from, to }: Span, revision: number, accept: (key: KeyText, head: Head) => boolean): Steps<ScanEnd> {
-    for (let first = from; ; yield* this.pause()) {
+    let first = from;
+    for (;;) {
       let next: KeyText | null = null;
       for (const [key, head] of this.state.visit({ from: first, to }, revision)) {
-        if (head !== undefined && !accept(key, head)) {
-          return { isComplete: false, resumedAt: first };
+        if (head !== undefined) {
+          const wantsMore = accept(key, head);
+          if (!wantsMore) {
+            return { isComplete: false, resumedAt: first };
+          }
         }
-        if (this.spend(1)) {
+        const isStepOver = this.spend(1);
+        if (isStepOver) {
           next = nextKey(key);
           break;
         }
@@ -77,6 +82,7 @@ export class Cursor {
         return { isComplete: true, resumedAt: first };
       }
       first = next;
+      yield* this.pause();
     }
   }
 }

@@ -27,8 +27,11 @@ export class TopK<T> {
 
   add(item: T): void {
     this.#count += 1;
-    if (this.#last !== undefined && (this.#order?.(item, this.#last) ?? 0) >= 0) {
-      return;
+    if (this.#last !== undefined) {
+      const isBeyondLimit = this.#order === null || this.#order(item, this.#last) >= 0;
+      if (isBeyondLimit) {
+        return;
+      }
     }
     this.#buffer.push(item);
     if (this.#buffer.length < 2 * this.#limit + SLACK) {
@@ -40,6 +43,9 @@ export class TopK<T> {
 
   /** Returns at most `limit` items, sorted. */
   take(): T[] {
-    return (this.#order === null ? this.#buffer : this.#buffer.sort(this.#order)).slice(0, this.#limit);
+    if (this.#order !== null) {
+      this.#buffer.sort(this.#order);
+    }
+    return this.#buffer.slice(0, this.#limit);
   }
 }

@@ -63,17 +63,24 @@ export async function grantLease(
   // True once an attempt may have been applied. The TTL must then be counted from that attempt.
   let mayExist = false;
   const attempt = (): Promise<Response> => {
-    requestedAtMs = mayExist ? requestedAtMs : clock.nowMs();
+    if (!mayExist) {
+      requestedAtMs = clock.nowMs();
+    }
     return node.propose(request, deadline.rest).catch((error: unknown) => {
-      mayExist ||= ConsensusError.is(error) && error.code === 'INDETERMINATE';
+      if (ConsensusError.is(error) && error.code === 'INDETERMINATE') {
+        mayExist = true;
+      }
       throw error;
     });
   };
   let revision: number | null = null;
   try {
     const response = await retry(deadline, fixedPause(timers, REQUEST_RETRY_MS), attempt);
-    if (response.type === 'rejected' && !(mayExist && response.code === 'LEASE_EXISTS')) {
-      throw rejectionError(response);
+    if (response.type === 'rejected') {
+      const isGrantedByEarlierAttempt = mayExist && response.code === 'LEASE_EXISTS';
+      if (!isGrantedByEarlierAttempt) {
+        throw rejectionError(response);
+      }
     }
     revision = response.type === 'done' ? response.revision : null;
   } catch (error) {
@@ -185,7 +192,8 @@ export class Lease {
     this.#scheduleExpiry();
     // Renew when a third of the TTL has passed since the request was sent. Counting from the response instead could
     // miss the deadline if the response was slow.
-    this.#renewIn(Math.max(0, requestedAtMs + this.ttlMs / 3 - this.#deps.clock.nowMs()));
+    const renewAtMs = requestedAtMs + this.ttlMs / 3;
+    this.#renewIn(Math.max(0, renewAtMs - this.#deps.clock.nowMs()));
   }
 
   get #leftMs(): number {

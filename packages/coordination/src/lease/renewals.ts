@@ -49,7 +49,8 @@ export class Renewals {
       // These errors can be caused by a single lease: either access to that lease is denied, or its renewal needs a log
       // entry and the disk is full. A leader of release 0.3.0 refuses the entry in that case. Retry each half
       // separately, so that the other leases survive.
-      if (round.length > 1 && ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code)) {
+      const mayConcernOneLease = ConsensusError.is(error) && ['PERMISSION_DENIED', 'NO_SPACE'].includes(error.code);
+      if (round.length > 1 && mayConcernOneLease) {
         const half = Math.ceil(round.length / 2);
         await Promise.all([this.#settle(round.slice(0, half)), this.#settle(round.slice(half))]);
         return;

@@ -27,7 +27,8 @@ export class SegmentedMap<Key, Value> {
   }
 
   set(key: Key, value: Value): void {
-    (this.#segmentOf(key) ?? this.#segmentWithRoom()).set(key, value);
+    const segment = this.#segmentOf(key) ?? this.#segmentWithRoom();
+    segment.set(key, value);
   }
 
   delete(key: Key): void {

@@ -65,9 +65,12 @@ export class MemoryTables implements Tables {
 
 function countRows(tree: Tree, { from = tree.minKey(), to }: TableRange<TableKey>): number {
   const end = to ?? tree.maxKey();
-  return from === undefined || end === undefined || compareKeys(from, end) > 0
-    ? 0
-    : tree.forRange(from, end, to === undefined);
+  const isEmpty = from === undefined || end === undefined || compareKeys(from, end) > 0;
+  if (isEmpty) {
+    return 0;
+  }
+  const includesEnd = to === undefined;
+  return tree.forRange(from, end, includesEnd);
 }
 
 function* scan(
@@ -78,7 +81,9 @@ function* scan(
     ? (key: TableKey) => from !== undefined && compareKeys(key, from) < 0
     : (key: TableKey) => to !== undefined && compareKeys(key, to) >= 0;
   let count = 0;
-  for (const row of reverse ? tree.entriesReversed(to, undefined, to !== undefined) : tree.entries(from)) {
+  const skipsFirst = to !== undefined;
+  const rows = reverse ? tree.entriesReversed(to, undefined, skipsFirst) : tree.entries(from);
+  for (const row of rows) {
     if (count >= limit || isBeyond(row[0])) {
       return;
     }
@@ -132,7 +137,10 @@ function* rowsOf([, keyLength, valueLength, fields]: TableChunk): IterableIterat
 /** Compares two keys of one table, which are either both strings or both arrays. */
 function compareKeys(left: TableKey, right: TableKey): number {
   if (typeof left === 'string' || typeof right === 'string') {
-    return left < right ? -1 : left > right ? 1 : 0;
+    if (left < right) {
+      return -1;
+    }
+    return left > right ? 1 : 0;
   }
   // An index loop instead of an iterator, because this is the hottest function of the in-memory store.
   for (let index = 0; index < left.length; index += 1) {

@@ -154,7 +154,8 @@ export class StepwiseReader {
     this.#deps.timers.scheduleImmediate(() => {
       this.#isTurnScheduled = false;
       this.#turnRowCount = 0;
-      this.#paused.splice(this.#nextPosition(), 1)[0]?.resume();
+      const [next] = this.#paused.splice(this.#nextPosition(), 1);
+      next?.resume();
       if (this.#paused.length > 0) {
         this.#scheduleTurn();
       }

@@ -117,9 +117,14 @@ export class CatchUpReader {
   /** Removes the longest-waiting watcher and all watchers that are close enough to share a chunk with it. */
   #takeNext(): readonly Watcher[] {
     const [first] = this.#behind;
-    const isNear = ({ nextRevision, nextChange }: Watcher): boolean =>
-      nextChange === first?.nextChange &&
-      Math.abs(nextRevision - first.nextRevision) < (nextChange === 0 ? KEYS_PER_TICK : 1);
+    const isNear = ({ nextRevision, nextChange }: Watcher): boolean => {
+      if (nextChange !== first?.nextChange) {
+        return false;
+      }
+      const isInsideRevision = nextChange > 0;
+      const distance = Math.abs(nextRevision - first.nextRevision);
+      return isInsideRevision ? distance === 0 : distance < KEYS_PER_TICK;
+    };
     const served = [...this.#behind].filter(isNear);
     for (const watcher of served) {
       this.#behind.delete(watcher);
@@ -139,11 +144,15 @@ export class CatchUpReader {
       }
     }
     const nextChange = served[0]?.nextChange ?? 0;
-    if (index.size > 0 && (nextChange > 0 || isUnfinished(state, fromRevision) || isLarge(state, fromRevision))) {
+    if (index.size === 0) {
+      return;
+    }
+    const needsParts = nextChange > 0 || isUnfinished(state, fromRevision) || isLarge(state, fromRevision);
+    if (needsParts) {
       this.#offerPart(state, [fromRevision, nextChange], index);
       return;
     }
-    const nextRevision = index.size === 0 ? 0 : offerFrom(fromRevision, state, index);
+    const nextRevision = offerFrom(fromRevision, state, index);
     for (const watcher of index.clear()) {
       watcher.skipTo(nextRevision);
       this.#continue(watcher, state);
@@ -162,8 +171,11 @@ export class CatchUpReader {
         this.#behind.add(watcher);
       } else if (watcher.mustWaitFor(revision, state.deletions)) {
         this.#waiting.add(watcher);
-      } else if (watcher.endParts()) {
-        this.#continue(watcher, state);
+      } else {
+        const hasRoom = watcher.endParts();
+        if (hasRoom) {
+          this.#continue(watcher, state);
+        }
       }
     }
   }
@@ -185,7 +197,8 @@ function offerFrom(fromRevision: number, state: StateReader, index: WatcherIndex
     if (keyCount >= KEYS_PER_TICK || index.size === 0 || needsParts) {
       return revision;
     }
-    keyCount += changes.reduce(withWeight, 0) + index.offer(state, revision, changes) / WATCHERS_PER_KEY;
+    const watcherCount = index.offer(state, revision, changes);
+    keyCount += changes.reduce(withWeight, 0) + watcherCount / WATCHERS_PER_KEY;
   }
   return state.revision + 1;
 }
