@@ -67,7 +67,8 @@ export async function checkDataFile(
     // In rare cases the file ends before its last page. That is valid if the missing pages are free, which only a check
     // of all pages can confirm.
     const hasAllPages = size >= (newest.lastPage + 1) * newest.pageSize;
-    const problem = await findPageProblem(file, newest, hasAllPages && pages === 'first' ? PAGES_MAX : undefined);
+    const pagesMax = hasAllPages && pages === 'first' ? PAGES_MAX : undefined;
+    const problem = await findPageProblem(file, newest, pagesMax);
     if (problem !== null) {
       throw corrupt(path, problem);
     }
@@ -103,12 +104,14 @@ async function readNewestMeta(file: FileHandle): Promise<Meta | null> {
     return null;
   }
   const isNew = even.txn === 0n && odd.txn === 0n;
-  const areConsecutive = even.txn % 2n === 0n && (odd.txn === even.txn + 1n || odd.txn === even.txn - 1n);
+  const differByOne = odd.txn === even.txn + 1n || odd.txn === even.txn - 1n;
+  const areConsecutive = even.txn % 2n === 0n && differByOne;
   if (!isNew && !areConsecutive) {
     return null;
   }
   // A corrupt ID can still happen to be consecutive, so compare each meta page's ID with the ID in its root page.
-  if (!(await isRootOf(file, even)) || !(await isRootOf(file, odd))) {
+  const doRootsMatch = (await isRootOf(file, even)) && (await isRootOf(file, odd));
+  if (!doRootsMatch) {
     return null;
   }
   return odd.txn > even.txn ? odd : even;
@@ -216,9 +219,11 @@ async function findPageProblem(
 ): Promise<string | null> {
   const { size } = await file.stat();
   const pageBytes = Buffer.allocUnsafeSlow(pageSize);
-  const queue: Reference[] = roots.flatMap((page, root) =>
-    page === null ? [] : [{ page, count: 1n, keys: root === 0 ? ANY_NUMBER : ANY_BYTES }],
-  );
+  const queue: Reference[] = roots.flatMap((page, position) => {
+    const isFreeList = position === 0;
+    const keys = isFreeList ? ANY_NUMBER : ANY_BYTES;
+    return page === null ? [] : [{ page, count: 1n, keys }];
+  });
   let pagesRead = 0;
   // The loop also visits the references that are appended to the queue.
   for (const { page, count, keys } of queue) {
@@ -297,8 +302,11 @@ function referencesOf(bytes: Buffer, { page, txn, keys }: TreePage): Reference[]
     if (flags === BRANCH) {
       const range = { ...keys, low: ordered[position] ?? keys.low, high: ordered[position + 1] ?? keys.high };
       references.push({ page: childOf(bytes, node), count: 1n, keys: range });
-    } else if (!addReference(references, bytes, node)) {
-      return null;
+    } else {
+      const isValid = addReference(references, bytes, node);
+      if (!isValid) {
+        return null;
+      }
     }
   }
   return references;
@@ -344,9 +352,12 @@ function orderedKeys(
     if (areNumbers && key.byteLength !== NUMBER_BYTES) {
       return null;
     }
-    const isAfterPrevious =
-      previous === null || compareKeys(key, previous, areNumbers) >= (keys.at(-1) == null ? 0 : 1);
-    if (!isAfterPrevious || (high !== null && compareKeys(key, high, areNumbers) >= 0)) {
+    // The first key may equal the lower bound. Every other key must be greater than the key before it.
+    const isFirstKey = previous === low;
+    const order = previous === null ? 1 : compareKeys(key, previous, areNumbers);
+    const isAfterPrevious = isFirstKey ? order >= 0 : order > 0;
+    const isBelowHigh = high === null || compareKeys(key, high, areNumbers) < 0;
+    if (!isAfterPrevious || !isBelowHigh) {
       return null;
     }
     keys.push(key);
@@ -360,7 +371,10 @@ function compareKeys(a: Buffer, b: Buffer, areNumbers: boolean): number {
     return Buffer.compare(a, b);
   }
   const [left, right] = [a.readBigUInt64LE(0), b.readBigUInt64LE(0)];
-  return left === right ? 0 : left < right ? -1 : 1;
+  if (left === right) {
+    return 0;
+  }
+  return left < right ? -1 : 1;
 }
 
 function childOf(bytes: Buffer, node: number): bigint {

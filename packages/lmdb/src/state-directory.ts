@@ -74,10 +74,11 @@ export class StateDirectory {
       }
       // A killed process may have renamed the newest state without syncing. Sync before the older states are removed.
       await syncDirectory(path);
-      const left = names.filter(
-        (name, i) => BUILDING_NAME.test(name) || (STATE_NAME.test(name) && numbers[i] !== newest),
-      );
-      for (const name of left) {
+      const leftovers = names.filter((name, position) => {
+        const isOlderState = STATE_NAME.test(name) && numbers[position] !== newest;
+        return isOlderState || BUILDING_NAME.test(name);
+      });
+      for (const name of leftovers) {
         await remove(join(path, name));
       }
       return new StateDirectory(path, lock, {
