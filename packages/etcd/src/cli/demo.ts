@@ -4,9 +4,8 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-const PROGRAM = fileURLToPath(
-  new URL(`./main${import.meta.filename.endsWith('.ts') ? '.ts' : '.js'}`, import.meta.url),
-);
+const EXTENSION = import.meta.filename.endsWith('.ts') ? '.ts' : '.js';
+const PROGRAM = fileURLToPath(new URL(`./main${EXTENSION}`, import.meta.url));
 
 /** The ports of etcd's own local cluster example. */
 const MEMBERS = [

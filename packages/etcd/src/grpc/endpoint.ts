@@ -16,7 +16,8 @@ export function addressOf(endpoint: Endpoint): string {
   if ('path' in endpoint) {
     return `unix:${endpoint.path}`;
   }
-  return `${isIPv6(endpoint.host) ? `[${endpoint.host}]` : endpoint.host}:${endpoint.port}`;
+  const host = isIPv6(endpoint.host) ? `[${endpoint.host}]` : endpoint.host;
+  return `${host}:${endpoint.port}`;
 }
 
 /** Resolves with the address, including the port that was actually bound. */
@@ -26,7 +27,8 @@ export async function listenOn(server: Server, endpoint: Endpoint): Promise<stri
   }
   await once(server.listen({ ...endpoint, exclusive: true }), 'listening');
   const bound = server.address();
-  return addressOf(typeof bound === 'object' && bound !== null ? { ...endpoint, port: bound.port } : endpoint);
+  const isTcp = typeof bound === 'object' && bound !== null;
+  return addressOf(isTcp ? { ...endpoint, port: bound.port } : endpoint);
 }
 
 /**

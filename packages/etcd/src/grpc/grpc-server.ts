@@ -83,7 +83,8 @@ export class GrpcServer {
       const expire = (): void => reader.reject(new StatusError(status.DEADLINE_EXCEEDED, 'context deadline exceeded'));
       // Add 1 ms, because a timer can fire that much early. If the server ended the call before the client's own
       // deadline, the Go client would send its write again.
-      stream.on('close', after(timeoutMs + 1, expire));
+      const cancelTimer = after(timeoutMs + 1, expire);
+      stream.on('close', cancelTimer);
     }
     return reader;
   }
@@ -124,7 +125,8 @@ export class ShortCalls {
     if (this.#count > 0) {
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#waiting.add(resolve);
-      await promise.finally(every(timeoutMs, resolve));
+      const cancelTimer = every(timeoutMs, resolve);
+      await promise.finally(cancelTimer);
     }
   }
 

@@ -40,7 +40,9 @@ export class Outbox {
     const running = this.#last === null ? action() : this.#last.then(action);
     if (running !== undefined) {
       const last = running.catch(this.#deps.fail).then(() => {
-        this.#last = this.#last === last ? null : this.#last;
+        if (this.#last === last) {
+          this.#last = null;
+        }
       });
       this.#last = last;
     }

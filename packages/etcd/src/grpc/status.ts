@@ -62,7 +62,8 @@ const REJECTIONS: Readonly<Partial<Record<CoordinationErrorCode, readonly [code:
 };
 
 export function rejection(code: CoordinationErrorCode, message: string): StatusError {
-  return new StatusError(...(REJECTIONS[code] ?? [status.INVALID_ARGUMENT, message]));
+  const [statusCode, details] = REJECTIONS[code] ?? [status.INVALID_ARGUMENT, message];
+  return new StatusError(statusCode, details);
 }
 
 /** The status of a write that may have been applied. See `statusOf`. */

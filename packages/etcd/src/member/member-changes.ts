@@ -32,7 +32,8 @@ const HEALTHY_MS = 5000;
  * for only a short time
  */
 export function checkHealthy(member: Member, nowMs: number = systemClock.nowMs()): void {
-  if (member.node.voterIds().length > 1 && nowMs - member.leaderlessAtMs < HEALTHY_MS) {
+  const wasRecentlyLeaderless = nowMs - member.leaderlessAtMs < HEALTHY_MS;
+  if (member.node.voterIds().length > 1 && wasRecentlyLeaderless) {
     throw new StatusError(status.UNAVAILABLE, 'etcdserver: unhealthy cluster');
   }
 }
@@ -81,11 +82,13 @@ export async function updateMember(member: Member, id: bigint, peerUrls: readonl
 export async function removeMember(member: Member, id: bigint): Promise<void> {
   // Delete the record now only if the member has never started. A member that has joined keeps its record, which holds
   // its ID, because Raft may still reject the removal.
-  const before = await changeRecords(member, (members) =>
-    recordsOf(findMember(members, id).node === null ? members.filter(({ ID }) => ID !== id) : members),
-  );
+  const before = await changeRecords(member, (members) => {
+    const hasStarted = findMember(members, id).node !== null;
+    return recordsOf(hasStarted ? members : members.filter(({ ID }) => ID !== id));
+  });
   const { node } = findMember(before, id);
-  if (!before.some((other) => other.ID !== id && other.node !== null && !other.isLearner)) {
+  const hasOtherStartedVoter = before.some((other) => other.ID !== id && other.node !== null && !other.isLearner);
+  if (!hasOtherStartedVoter) {
     const details = 'etcdserver: re-configuration failed due to not enough started members';
     throw new StatusError(status.FAILED_PRECONDITION, details);
   }

@@ -127,7 +127,8 @@ export class Member {
       if (this.space.mayReject(request)) {
         await this.space.check();
       }
-      const response = await this.#propose(authorize === undefined ? request : { ...request, settingsVersion }, signal);
+      const proposed = authorize === undefined ? request : { ...request, settingsVersion };
+      const response = await this.#propose(proposed, signal);
       if (response.type !== 'rejected') {
         // Safe: a response that is not a rejection has the type of its request.
         return response as ResponseTo<R>;
@@ -159,8 +160,11 @@ export class Member {
           ? null
           : ({ type: 'setting', name, version, value } as const);
       });
-      const response = request && (await this.#propose(request));
-      if (response?.type !== 'rejected') {
+      if (request === null) {
+        return;
+      }
+      const response = await this.#propose(request);
+      if (response.type !== 'rejected') {
         return;
       }
       if (response.code !== 'SETTING_CHANGED') {
@@ -261,7 +265,9 @@ export class Member {
       this.#sharedHeader = null;
     });
     const { currentTerm, clusterId } = this.node.metrics();
-    this.#clusterId ??= clusterId === null ? null : clusterIdOf(clusterId);
+    if (clusterId !== null) {
+      this.#clusterId ??= clusterIdOf(clusterId);
+    }
     return { clusterId: this.#clusterId ?? 0n, memberId: this.id, raftTerm: currentTerm };
   }
 }

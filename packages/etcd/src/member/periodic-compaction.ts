@@ -18,7 +18,8 @@ export function compactPeriodically(member: Member, retentionMs: number): () => 
   const sampleCount = Math.max(SAMPLES_PER_PERIOD, Math.ceil(retentionMs / SAMPLE_INTERVAL_MS_MAX));
   const samples: number[] = [];
   return every(retentionMs / sampleCount, () => {
-    const revision = samples.push(member.state.revisions.newest) > sampleCount ? samples.shift() : undefined;
+    samples.push(member.state.revisions.newest);
+    const revision = samples.length > sampleCount ? samples.shift() : undefined;
     compactTo(member, revision ?? 0);
   });
 }

@@ -41,7 +41,8 @@ export function samplePeriodically(
   void measure();
   return every(SAMPLE_INTERVAL_MS, () => {
     for (const [nodeId, { isReachable }] of node.metrics().replication ?? []) {
-      sendFailures.set(nodeId, (sendFailures.get(nodeId) ?? 0) + (isReachable ? 0 : 1));
+      const failures = sendFailures.get(nodeId) ?? 0;
+      sendFailures.set(nodeId, isReachable ? failures : failures + 1);
     }
     if (node.leaderId() === null) {
       member.leaderlessAtMs = systemClock.nowMs();

@@ -55,7 +55,8 @@ function sessionMethods(member: Member, passwords: Passwords, tokens: Tokens): S
         throw authError('notEnabled');
       }
       const user = auth.users.find((each) => each.name === name);
-      if (!(await passwords.matches(password, user?.password ?? null, signal)) || user === undefined) {
+      const isCorrect = await passwords.matches(password, user?.password ?? null, signal);
+      if (!isCorrect || user === undefined) {
         throw authError('failed');
       }
       return { header: member.header(), token: tokens.issue(auth, user, systemClock.wallMs()) };
@@ -68,7 +69,8 @@ function userMethods(member: Member, passwords: Passwords): Service {
     if (options?.noPassword === true) {
       return null;
     }
-    return password === '' && hashedPassword !== '' ? decodeHash(hashedPassword) : await passwords.hash(password);
+    const isHashed = password === '' && hashedPassword !== '';
+    return isHashed ? decodeHash(hashedPassword) : await passwords.hash(password);
   };
   const changeUser = (
     caller: Caller,
@@ -82,8 +84,11 @@ function userMethods(member: Member, passwords: Passwords): Service {
     UserAdd: unary(async (message: PasswordMessage, caller) => {
       const user = { name: message.name, password: await store(message), roles: [] };
       return await change(member, caller, ({ users }) => {
-        if (user.name === '' || users.some(({ name }) => name === user.name)) {
-          throw authError(user.name === '' ? 'userEmpty' : 'userExists');
+        if (user.name === '') {
+          throw authError('userEmpty');
+        }
+        if (users.some(({ name }) => name === user.name)) {
+          throw authError('userExists');
         }
         return { users: [...users, user] };
       });
@@ -125,8 +130,11 @@ function roleMethods(member: Member): Service {
   return {
     RoleAdd: unary(({ name }: Named<'name'>, caller) =>
       change(member, caller, ({ roles }) => {
-        if (name === '' || roles.some((role) => role.name === name)) {
-          throw authError(name === '' ? 'roleEmpty' : 'roleExists');
+        if (name === '') {
+          throw authError('roleEmpty');
+        }
+        if (roles.some((role) => role.name === name)) {
+          throw authError('roleExists');
         }
         return { roles: [...roles, { name, permissions: [] }] };
       }),
@@ -149,7 +157,8 @@ function roleMethods(member: Member): Service {
         throw authError('permissionNotGiven');
       }
       const end = endOf(perm);
-      if (perm.key.byteLength === 0 || (end !== null && Buffer.compare(perm.key, end) >= 0)) {
+      const isEmptyRange = end !== null && Buffer.compare(perm.key, end) >= 0;
+      if (perm.key.byteLength === 0 || isEmptyRange) {
         throw authError('invalidManagement');
       }
       return changePermissions(caller, name, (permissions) =>
@@ -181,7 +190,8 @@ async function change(
     caller.authorize?.();
     const before = member.setting('auth');
     const after = { ...before, revision: before.revision + 1, ...update(before) };
-    if (after.tokenKey !== null && !after.users.some(({ name, roles }) => name === ROOT && roles.includes(ROOT))) {
+    const hasRoot = after.users.some(({ name, roles }) => name === ROOT && roles.includes(ROOT));
+    if (after.tokenKey !== null && !hasRoot) {
       throw authError('invalidManagement');
     }
     return after;
@@ -192,7 +202,10 @@ async function change(
 /** Returns the list with one item changed, or without it if `update` returns `null`. */
 function updated<Item>(items: readonly Item[], target: Item, update: (item: Item) => Partial<Item> | null): Item[] {
   const fields = update(target);
-  return items.flatMap((item) => (item === target ? (fields === null ? [] : [{ ...item, ...fields }]) : [item]));
+  if (fields === null) {
+    return items.filter((item) => item !== target);
+  }
+  return items.map((item) => (item === target ? { ...item, ...fields } : item));
 }
 
 function userOf({ users }: AuthState, name: string): AuthUser {

@@ -12,7 +12,8 @@ export function leaseService(member: Member): Service {
   return {
     LeaseGrant: unary(async ({ TTL, ID }: LeaseGrantMessage, caller) => {
       const lease = ID === 0n ? randomId() : ID;
-      const ttlMs = Math.min(Math.max(Number(TTL) * 1000, member.times.leaseMsMin), Number.MAX_SAFE_INTEGER);
+      const wantedMs = Math.max(Number(TTL) * 1000, member.times.leaseMsMin);
+      const ttlMs = Math.min(wantedMs, Number.MAX_SAFE_INTEGER);
       const { revision } = await member.change({ type: 'grant', lease, ttlMs }, caller);
       return { header: member.header(revision), ID: lease, TTL: ttlMs / 1000 };
     }),
@@ -27,7 +28,8 @@ export function leaseService(member: Member): Service {
     LeaseTimeToLive: unary(async ({ ID, keys }: LeaseTimeToLiveMessage, caller) => {
       const lease = await member.read('linearizable', (state) => state.lease(ID));
       const leased: Uint8Array[] = [];
-      for await (const page of keys ? scanLeasedKeys(member.state, ID) : []) {
+      const pages = keys ? scanLeasedKeys(member.state, ID) : [];
+      for await (const page of pages) {
         // Authorize the keys of each page now. The guard checks the lease's keys again before the response, but it
         // would find none if the lease has been revoked by then.
         caller.authorize?.({ ID, keys, found: page });
@@ -58,7 +60,8 @@ export function leaseService(member: Member): Service {
  * gone.
  */
 async function renewLease(member: Member, id: bigint): Promise<number> {
-  if (!(await member.keys.renewLease(id, member.times.requestMs))) {
+  const isRenewed = await member.keys.renewLease(id, member.times.requestMs);
+  if (!isRenewed) {
     return 0;
   }
   // If this member does not know the lease, it may not have applied the grant yet, so catch up and look again. A TTL of

@@ -83,8 +83,12 @@ async function changeAlarms(member: Member, { action, memberID, alarm }: AlarmMe
     throw new StatusError(status.UNIMPLEMENTED, 'only the NOSPACE alarm is supported');
   }
   if (action === ACTIVATE || action === DEACTIVATE) {
-    const wasRaised = alarm === NOSPACE && (await member.space.setAlarm(memberID, action === ACTIVATE));
-    return wasRaised || (alarm === NOSPACE && action === ACTIVATE) ? [memberID] : [];
+    if (alarm !== NOSPACE) {
+      return [];
+    }
+    const isRaised = action === ACTIVATE;
+    const wasRaised = await member.space.setAlarm(memberID, isRaised);
+    return wasRaised || isRaised ? [memberID] : [];
   }
   const ids = await member.read('linearizable', () => member.setting('alarms'));
   return alarm === NONE || alarm === NOSPACE ? ids : [];

@@ -38,7 +38,8 @@ export function stream<Request>(handle: (request: Request, signal: AbortSignal) 
 function abortable<Request>(handle: (request: Request, signal: AbortSignal, call: Call) => Promise<void>): Handler {
   return (call) => {
     const cancelled = new AbortController();
-    const listener = single<Request>((request) => handle(request, cancelled.signal, call))(call);
+    const handler = single<Request>((request) => handle(request, cancelled.signal, call));
+    const listener = handler(call);
     return { ...listener, onCancel: () => cancelled.abort() };
   };
 }
@@ -132,10 +133,11 @@ export function bidiStream<Request>(
         (code) => code !== 'CATCHING_UP' && code !== 'DRAINING' && !HEALTH_WARNINGS.has(code),
       );
       missed = isCutOff ? missed + 1 : 0;
+      const mustDisconnectIfCutOff = needsLeader || codes.includes('NOT_MEMBER');
       // End the stream if this member's state differs from the majority's, because its events could be wrong.
       if (codes.includes('STATE_DIVERGED')) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: corrupt cluster'));
-      } else if ((needsLeader || codes.includes('NOT_MEMBER')) && missed >= UNREADY_CHECKS_MAX) {
+      } else if (mustDisconnectIfCutOff && missed >= UNREADY_CHECKS_MAX) {
         fail(new StatusError(status.UNAVAILABLE, 'etcdserver: no leader'));
       }
     });

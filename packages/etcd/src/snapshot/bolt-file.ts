@@ -55,8 +55,9 @@ export interface BoltFile {
 export async function boltFile(buckets: readonly Bucket[]): Promise<BoltFile> {
   let nextId = FREE_LIST + 1;
   const allocate = (pageCount: number): number => {
+    const firstId = nextId;
     nextId += pageCount;
-    return nextId - pageCount;
+    return firstId;
   };
   const planned: PlannedBucket[] = [];
   for (const bucket of buckets) {
@@ -100,9 +101,12 @@ const EMPTY = new Uint8Array(0);
 async function planBucket(bucket: Bucket, allocate: Allocate): Promise<PlannedBucket['levels']> {
   const leaves = await planLevel(bucket, allocate);
   const levels = [leaves];
-  for (let below = leaves; below.length > 1; below = levels.at(-1) ?? []) {
+  let top = leaves;
+  while (top.length > 1) {
+    const below = top;
     const key = (index: number): Uint8Array => below[index]?.firstKey ?? EMPTY;
-    levels.push(await planLevel({ rowCount: below.length, key, valueBytes: () => 0 }, allocate));
+    top = await planLevel({ rowCount: below.length, key, valueBytes: () => 0 }, allocate);
+    levels.push(top);
   }
   return levels;
 }

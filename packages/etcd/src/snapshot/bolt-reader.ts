@@ -22,8 +22,10 @@ export class BoltReader {
     const first = this.#meta(0);
     this.#pageBytes = first.readUInt32LE(8);
     const second = this.#meta(this.#pageBytes);
-    const newest = second.readBigUInt64LE(48) > first.readBigUInt64LE(48) ? second : first;
-    const buckets = this.#rowsBelow(this.#page(newest.readBigUInt64LE(16)));
+    const transactionIdOf = (meta: Buffer): bigint => meta.readBigUInt64LE(48);
+    const newest = transactionIdOf(second) > transactionIdOf(first) ? second : first;
+    const rootId = newest.readBigUInt64LE(16);
+    const buckets = this.#rowsBelow(this.#page(rootId));
     this.#buckets = new Map(Array.from(buckets, ([name, header]) => [name.toString(), header]));
   }
 
@@ -59,7 +61,9 @@ export class BoltReader {
       if (visited.has(child)) {
         throw corrupt(`page ${child} has two parents`);
       }
-      yield* this.#rowsBelow(this.#page(child), visited.add(child));
+      const childPage = this.#page(child);
+      visited.add(child);
+      yield* this.#rowsBelow(childPage, visited);
     }
   }
 
@@ -69,7 +73,8 @@ export class BoltReader {
     if (header.readBigUInt64LE(0) !== id) {
       throw corrupt(`page ${id} has another ID`);
     }
-    return this.#read(position, (1 + header.readUInt32LE(12)) * this.#pageBytes);
+    const overflowPages = header.readUInt32LE(12);
+    return this.#read(position, (1 + overflowPages) * this.#pageBytes);
   }
 
   /**
@@ -79,7 +84,8 @@ export class BoltReader {
     const meta = this.#read(position + HEADER_BYTES, META_BYTES);
     const version = meta.readUInt32LE(4);
     const isKnown = meta.readUInt32LE(0) === MAGIC && version >= FORMAT_VERSION;
-    if (!isKnown || meta.readBigUInt64LE(56) !== fnv1a(meta.subarray(0, 56))) {
+    const hasValidChecksum = meta.readBigUInt64LE(56) === fnv1a(meta.subarray(0, 56));
+    if (!isKnown || !hasValidChecksum) {
       throw corrupt('a meta page is invalid');
     }
     rejectNewerFormat('the snapshot', version, FORMAT_VERSION);
@@ -87,8 +93,12 @@ export class BoltReader {
   }
 
   #read(position: number, length: number): Buffer {
-    const bytes = position + length <= this.#fileBytes ? Buffer.allocUnsafe(length) : null;
-    if (bytes === null || readSync(this.#descriptor, bytes, 0, length, position) !== length) {
+    if (position + length > this.#fileBytes) {
+      throw corrupt('it is truncated');
+    }
+    const bytes = Buffer.allocUnsafe(length);
+    const bytesRead = readSync(this.#descriptor, bytes, 0, length, position);
+    if (bytesRead !== length) {
       throw corrupt('it is truncated');
     }
     return bytes;

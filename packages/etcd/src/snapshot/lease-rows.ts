@@ -48,10 +48,13 @@ export class LeaseRows {
   async #merged(): Promise<readonly Lease[]> {
     const merged: Lease[] = [];
     const revoked = BigUint64Array.from(this.#revoked).sort();
-    for (let [scannedCount, revokedCount] = [0, 0]; ; ) {
+    let scannedCount = 0;
+    let revokedCount = 0;
+    for (;;) {
       const scanned = this.#scanned[scannedCount];
       const id = revoked[revokedCount];
-      if (id !== undefined && (scanned === undefined || id < unsigned(scanned.lease))) {
+      const isRevokedNext = id !== undefined && (scanned === undefined || id < unsigned(scanned.lease));
+      if (isRevokedNext) {
         merged.push({ lease: BigInt.asIntN(64, id), ttlMs: 1 });
         revokedCount += 1;
       } else if (scanned === undefined) {
@@ -72,7 +75,11 @@ export class LeaseRows {
     while (low < high) {
       const middle = (low + high) >> 1;
       const isBefore = unsigned(this.#scanned[middle]?.lease ?? 0n) < unsigned(lease);
-      [low, high] = isBefore ? [middle + 1, high] : [low, middle];
+      if (isBefore) {
+        low = middle + 1;
+      } else {
+        high = middle;
+      }
     }
     return low;
   }

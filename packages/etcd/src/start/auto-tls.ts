@@ -27,7 +27,14 @@ export async function withAutoTls(options: EtcdOptions): Promise<EtcdOptions> {
   if ((forClients || forPeers) && options.inMemory === true) {
     throw new ConfigError([{ field: 'inMemory', value: true, rule: 'leaves no directory for generated certificates' }]);
   }
-  return { ...options, ...(forClients && (await clientFiles(options))), ...(forPeers && (await peerFiles(options))) };
+  let resolved = { ...options };
+  if (forClients) {
+    resolved = { ...resolved, ...(await clientFiles(options)) };
+  }
+  if (forPeers) {
+    resolved = { ...resolved, ...(await peerFiles(options)) };
+  }
+  return resolved;
 }
 
 /** Generates the certificate for the client ports once. It is kept across restarts, so that clients can trust it. */
@@ -57,7 +64,8 @@ async function peerFiles(options: EtcdOptions): Promise<EtcdOptions> {
   const hosts = hostsOf(urls);
   const isRemote = !hostsOf([...urls, ...(options.listenPeerUrls ?? [])]).every(isLoopback);
   // The peer port gives access to all keys, so it must not be a way around the client certificates.
-  if (options.allowUnauthenticated !== true && (isRemote || options.trustedCaFile !== undefined)) {
+  const needsAuthentication = isRemote || options.trustedCaFile !== undefined;
+  if (needsAuthentication && options.allowUnauthenticated !== true) {
     const callers = isRemote ? 'peers on other machines' : 'peers, as trustedCaFile requires';
     const rule = `does not authenticate ${callers}; use peerCertFile, or set allowUnauthenticated`;
     throw new ConfigError([{ field: 'peerAutoTls', value: true, rule }]);

@@ -198,9 +198,11 @@ function* inEntries<Row>(rows: Iterable<Row>, sizeOf: (row: Row) => number): Gen
   let entry: Row[] = [];
   let bytes = 0;
   for (const row of rows) {
-    if (entry.length === ENTRY_MAX.rows || (entry.length > 0 && bytes + sizeOf(row) > ENTRY_MAX.bytes)) {
+    const wouldBeTooLarge = entry.length > 0 && bytes + sizeOf(row) > ENTRY_MAX.bytes;
+    if (entry.length === ENTRY_MAX.rows || wouldBeTooLarge) {
       yield entry;
-      [entry, bytes] = [[], 0];
+      entry = [];
+      bytes = 0;
     }
     entry.push(row);
     bytes += sizeOf(row);

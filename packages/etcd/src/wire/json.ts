@@ -20,7 +20,8 @@ function longDigitsOf(token: string): string | null {
   }
   const point = whole.length + Number(exponent);
   const digits = (whole + fraction).padEnd(point, '0');
-  if (/[1-9]/.test(digits.slice(point))) {
+  const hasFraction = /[1-9]/.test(digits.slice(point));
+  if (hasFraction) {
     throw new RangeError(`${token} is not an integer`);
   }
   return sign + digits.slice(0, point).replace(/^0+/, '');

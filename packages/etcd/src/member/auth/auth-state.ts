@@ -71,8 +71,13 @@ export function authError(name: keyof typeof ERRORS): StatusError {
 export function isPermitted(auth: AuthState, user: AuthUser, type: 'read' | 'write', keys: Keys): boolean {
   const denied = firstDenied(auth, user, type, keys.key);
   const end = endOf(keys);
+  if (denied === null) {
+    return true;
+  }
+  const isBeyondRange = end !== null && Buffer.compare(denied, end) >= 0;
   // As in etcd, even an empty range needs a permission for its first key.
-  return denied === null || (end !== null && Buffer.compare(denied, end) >= 0 && Buffer.compare(denied, keys.key) > 0);
+  const isFirstKeyPermitted = Buffer.compare(denied, keys.key) > 0;
+  return isBeyondRange && isFirstKeyPermitted;
 }
 
 /** Returns the first key at or after `from` that no role of the user covers, or `null` if there is none. */
@@ -96,7 +101,9 @@ export function firstDenied(
     if (end === null) {
       return null;
     }
-    uncovered = Buffer.compare(end, uncovered) > 0 ? end : uncovered;
+    if (Buffer.compare(end, uncovered) > 0) {
+      uncovered = end;
+    }
   }
   return uncovered;
 }
@@ -106,5 +113,6 @@ export function endOf({ key, rangeEnd }: Keys): Uint8Array | null {
   if (rangeEnd.byteLength === 0) {
     return Buffer.concat([key, Uint8Array.of(0)]);
   }
-  return rangeEnd.byteLength === 1 && rangeEnd[0] === 0 ? null : rangeEnd;
+  const isOpen = rangeEnd.byteLength === 1 && rangeEnd[0] === 0;
+  return isOpen ? null : rangeEnd;
 }

@@ -85,10 +85,13 @@ function mayUseLease(access: Access, type: 'read' | 'write', lease: bigint): boo
   let from: Uint8Array | null = lease === 0n ? null : Uint8Array.of(0);
   while (from !== null) {
     const [key] = access.state.leasedKeys(lease, from, 1);
-    if (key !== undefined && !access.may(type, single(key))) {
+    if (key === undefined) {
+      return true;
+    }
+    if (!access.may(type, single(key))) {
       return false;
     }
-    from = key === undefined ? null : access.firstDenied(type, key);
+    from = access.firstDenied(type, key);
   }
   return true;
 }
@@ -108,11 +111,12 @@ function mayRun<Message>(convert: (message: Message) => Operation): (access: Acc
       // invalid requests before it checks permissions.
       return error instanceof StatusError;
     }
-    return [...accessesOf(operation)].every(({ action, range, lease }) =>
-      range === undefined
-        ? lease !== undefined && mayUseLease(access, action, lease)
-        : access.may(action, { key: range.key, rangeEnd: range.end ?? new Uint8Array(0) }),
-    );
+    return [...accessesOf(operation)].every(({ action, range, lease }) => {
+      if (range !== undefined) {
+        return access.may(action, { key: range.key, rangeEnd: range.end ?? new Uint8Array(0) });
+      }
+      return lease !== undefined && mayUseLease(access, action, lease);
+    });
   };
 }
 
@@ -127,20 +131,28 @@ function hasLease({ lease }: { readonly lease: bigint }): boolean {
 }
 
 function putsWithLease({ success, failure }: TxnMessage): boolean {
-  return [...success, ...failure].some(
-    ({ requestPut, requestTxn }) =>
-      (requestPut !== undefined && hasLease(requestPut)) || (requestTxn !== undefined && putsWithLease(requestTxn)),
-  );
+  return [...success, ...failure].some(({ requestPut, requestTxn }) => {
+    if (requestPut !== undefined && hasLease(requestPut)) {
+      return true;
+    }
+    return requestTxn !== undefined && putsWithLease(requestTxn);
+  });
 }
 
 function mayListKeys(access: Access, { ID, keys, found }: LeasedKeysMessage): boolean {
-  return found?.every((key) => mayRead(access, single(key))) ?? (!keys || mayUseLease(access, 'read', ID));
+  if (found !== undefined) {
+    return found.every((key) => mayRead(access, single(key)));
+  }
+  return keys ? mayUseLease(access, 'read', ID) : true;
 }
 
 function mayWatch(access: Access, { createRequest }: WatchMessage): boolean {
+  if (createRequest === undefined) {
+    return true;
+  }
   // An empty key means the first key.
-  const key = createRequest?.key.byteLength ? createRequest.key : Uint8Array.of(0);
-  return createRequest === undefined || mayRead(access, { key, rangeEnd: createRequest.rangeEnd });
+  const key = createRequest.key.byteLength > 0 ? createRequest.key : Uint8Array.of(0);
+  return mayRead(access, { key, rangeEnd: createRequest.rangeEnd });
 }
 
 /**
@@ -148,7 +160,8 @@ function mayWatch(access: Access, { createRequest }: WatchMessage): boolean {
  * would end the call and all of its watches. The Go client would not resume those watches.
  */
 function controlsOpenWatches({ createRequest, cancelRequest, progressRequest }: WatchMessage): boolean {
-  return createRequest === undefined && (cancelRequest ?? progressRequest) !== undefined;
+  const isCancelOrProgress = cancelRequest !== undefined || progressRequest !== undefined;
+  return createRequest === undefined && isCancelOrProgress;
 }
 
 function mayHold(access: Access, keys: Keys, lease: bigint): boolean {

@@ -82,7 +82,11 @@ function idOf(token: string): string {
 
 function expiryOf(token: string, extensions: TokenExtensions): number {
   const id = idOf(token);
-  return Number(Object.hasOwn(extensions, id) ? extensions[id] : id.split('.')[1]);
+  if (Object.hasOwn(extensions, id)) {
+    return Number(extensions[id]);
+  }
+  const [, originalExpiry] = id.split('.');
+  return Number(originalExpiry);
 }
 
 function ownToken({ tokenKey }: AuthState, { name, password }: AuthUser, expiresAtMs: number): string {
@@ -90,7 +94,8 @@ function ownToken({ tokenKey }: AuthState, { name, password }: AuthUser, expires
     throw authError('notEnabled');
   }
   const claims = `${Buffer.from(name).toString('base64url')}.${expiresAtMs}`;
-  return `${claims}.${createHmac('sha256', tokenKey).update(`${claims}.${password}`).digest('base64url')}`;
+  const signature = createHmac('sha256', tokenKey).update(`${claims}.${password}`).digest('base64url');
+  return `${claims}.${signature}`;
 }
 
 function isSame(left: string, right: string): boolean {
@@ -139,8 +144,11 @@ export async function jsonWebTokens(options: JwtOptions): Promise<Tokens> {
         throw authError('invalidToken');
       }
       const user = auth.users.find(({ name }) => name === username);
-      if (revision < auth.revision || user === undefined) {
-        throw authError(revision < auth.revision ? 'oldRevision' : 'permissionDenied');
+      if (revision < auth.revision) {
+        throw authError('oldRevision');
+      }
+      if (user === undefined) {
+        throw authError('permissionDenied');
       }
       return user;
     },

@@ -69,7 +69,8 @@ export function putRequest({ key, value, lease, prevKv, ignoreValue, ignoreLease
   // Omit unset fields. Most puts have no lease and no `prevKv`, so their entries become smaller and faster to decode.
   return {
     ...request,
-    ...(ignoreLease ? { lease: null } : lease !== 0n && { lease }),
+    ...(ignoreLease && { lease: null }),
+    ...(lease !== 0n && { lease }),
     ...(prevKv && { withPrevious: true }),
   };
 }
@@ -149,7 +150,8 @@ export function keyRange({ key, rangeEnd }: WithRange): KeyRange {
     return { key };
   }
   const isOpen = rangeEnd.byteLength === 1 && rangeEnd[0] === 0;
-  return { key, end: isOpen || Buffer.compare(key, rangeEnd) < 0 ? rangeEnd : key };
+  const isEmpty = !isOpen && Buffer.compare(key, rangeEnd) >= 0;
+  return { key, end: isEmpty ? key : rangeEnd };
 }
 
 /**

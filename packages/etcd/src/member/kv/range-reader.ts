@@ -36,7 +36,8 @@ export class RangeReader {
     const { key, end } = request;
     if (end !== undefined && isPage(request)) {
       const page = await this.#state.range({ ...request, withCount: false }, signal);
-      const read = { key, next: keyAfter(page.keyValues.at(-1)?.key ?? key), count: page.keyValues.length };
+      const lastKey = page.keyValues.at(-1)?.key ?? key;
+      const read = { key, next: keyAfter(lastKey), count: page.keyValues.length };
       try {
         const count = page.hasMore
           ? await this.#countAll(read, end, request.revision || page.revision, signal)

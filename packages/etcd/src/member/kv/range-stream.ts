@@ -33,11 +33,11 @@ export async function* rangeStream(
   const atRevision = request.revision || page.revision;
   const { count } = page;
   let sent = page.keyValues.length;
-  for (
-    let last = page.keyValues.at(-1);
-    page.hasMore && last !== undefined && sent < limit;
-    last = page.keyValues.at(-1)
-  ) {
+  while (page.hasMore && sent < limit) {
+    const last = page.keyValues.at(-1);
+    if (last === undefined) {
+      break;
+    }
     yield { rangeResponse: { kvs: page.keyValues } };
     pageKeys = Math.min(10 * page.keyValues.length, limit - sent);
     page = await read(keyAfter(last.key), pageKeys, atRevision);

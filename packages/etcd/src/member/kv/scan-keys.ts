@@ -19,19 +19,20 @@ export function keyAfter(key: Uint8Array): Uint8Array {
 async function* pagesOf<Item>(
   read: (last: Item | undefined) => readonly Item[],
 ): AsyncGenerator<readonly Item[], void, undefined> {
-  for (let page = read(undefined); ; page = read(page.at(-1))) {
-    yield page;
-    if (page.length < KEYS_PER_STEP) {
-      return;
-    }
+  let page = read(undefined);
+  yield page;
+  while (page.length >= KEYS_PER_STEP) {
     await nextTurn();
+    page = read(page.at(-1));
+    yield page;
   }
 }
 
 /** Yields all keys at one revision. @throws RevisionCompactedError if the revision is compacted during the scan */
 export async function* scanKeys(state: CoordinationStateMachine, revision: number): AsyncIterable<readonly KeyValue[]> {
   const request = { type: 'range', end: ZERO, revision, limit: KEYS_PER_STEP, limitBytes: PAGE_BYTES } as const;
-  for (let key: Uint8Array = ZERO; ; await nextTurn()) {
+  let key: Uint8Array = ZERO;
+  for (;;) {
     const { keyValues, hasMore } = await state.stepwise.range({ ...request, key });
     yield keyValues;
     const last = keyValues.at(-1);
@@ -39,6 +40,7 @@ export async function* scanKeys(state: CoordinationStateMachine, revision: numbe
       return;
     }
     key = keyAfter(last.key);
+    await nextTurn();
   }
 }
 

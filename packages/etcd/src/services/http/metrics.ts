@@ -19,6 +19,8 @@ interface Metric {
   readonly samples: readonly Sample[];
 }
 
+const NO_SAMPLES: readonly Sample[] = [];
+
 const metricOf =
   (type: Metric['type']) =>
   (name: string, value: Sample[1] | readonly Sample[], help: string): Metric => {
@@ -67,7 +69,8 @@ async function diskMetrics({ node, space }: Member): Promise<readonly Metric[]> 
   const fileBytes = await space.database.fileBytes();
   const { freeDiskBytes } = node.metrics();
   // Without a quota, report the size at which the disk is full, so that etcd's alerts about the quota still work.
-  const limitBytes = quotaBytes ?? (freeDiskBytes === null ? [] : fileBytes + freeDiskBytes);
+  const fullDiskBytes = freeDiskBytes === null ? null : fileBytes + freeDiskBytes;
+  const limitBytes = quotaBytes ?? fullDiskBytes ?? NO_SAMPLES;
   const logDurations = handleOf(node).measurements.durations.get('persist.ms') ?? new Histogram();
   return [
     gauge('etcd_mvcc_db_total_size_in_bytes', fileBytes, 'The size of the database files in bytes.'),
@@ -125,10 +128,16 @@ function callMetrics(methods: readonly Method[]): readonly Metric[] {
   ];
 }
 
-function labelsOf({ description: { path, isRequestStream, isResponseStream } }: Method): Labels {
-  const [, service = '', method = ''] = path.split('/');
-  const type = isRequestStream ? 'bidi_stream' : isResponseStream ? 'server_stream' : 'unary';
-  return { grpc_method: method, grpc_service: service, grpc_type: type };
+function labelsOf({ description }: Method): Labels {
+  const [, service = '', method = ''] = description.path.split('/');
+  return { grpc_method: method, grpc_service: service, grpc_type: grpcTypeOf(description) };
+}
+
+function grpcTypeOf({ isRequestStream, isResponseStream }: Method['description']): string {
+  if (isRequestStream) {
+    return 'bidi_stream';
+  }
+  return isResponseStream ? 'server_stream' : 'unary';
 }
 
 function linesOf({ name, type, help, samples }: Metric): readonly string[] {

@@ -17,7 +17,10 @@ const linearizableRead: Check = async (member) => {
   const isLeaderless = member.node.leaderId() === null && !member.node.health().ready;
   const failure = isLeaderless ? 'RAFT NO LEADER' : await failureOfRead(member, 'linearizable');
   const { ready, reasons } = member.node.health();
-  return failure ?? (ready ? null : `NOT READY:${reasons.map(({ code }) => code).join()}`);
+  if (failure !== null) {
+    return failure;
+  }
+  return ready ? null : `NOT READY:${reasons.map(({ code }) => code).join()}`;
 };
 
 const dataCorruption: Check = ({ node }) =>
@@ -44,7 +47,8 @@ export async function health(member: Member, query: URLSearchParams): Promise<{ 
   if (!isSerializable && member.node.leaderId() === null) {
     return { health: 'false', reason: 'RAFT NO LEADER' };
   }
-  const failure = await (isSerializable ? serializableRead : linearizableRead)(member);
+  const check = isSerializable ? serializableRead : linearizableRead;
+  const failure = await check(member);
   return { health: `${failure === null}`, reason: failure ?? '' };
 }
 
@@ -66,13 +70,17 @@ export async function probe(
   let text = '';
   for (const [checkPath, check] of CHECKS) {
     const name = checkPath.slice(checkPath.lastIndexOf('/') + 1);
-    if (checkPath === path || (checkPath === `${path}/${name}` && !query.getAll('exclude').includes(name))) {
+    const isIncludedBelowPath = checkPath === `${path}/${name}` && !query.getAll('exclude').includes(name);
+    if (checkPath === path || isIncludedBelowPath) {
       const failure = await check(member);
       isOk &&= failure === null;
       text += failure === null ? `[+]${name} ok\n` : `[-]${name} failed: ${failure}\n`;
     }
   }
-  return { isOk, text: isOk ? `${query.has('verbose') ? text : ''}ok\n` : text };
+  if (!isOk) {
+    return { isOk, text };
+  }
+  return { isOk, text: query.has('verbose') ? `${text}ok\n` : 'ok\n' };
 }
 
 async function failureOfRead(member: Member, consistency: 'linearizable' | 'stale'): Promise<string | null> {
