@@ -65,7 +65,8 @@ export function formatSize(bytes: number): string {
     size /= 1024;
     unit = larger;
   }
-  return unit === 'B' ? `${bytes} B` : `${size.toFixed(size < 10 ? 2 : 1)} ${unit}`;
+  const decimals = size < 10 ? 2 : 1;
+  return unit === 'B' ? `${bytes} B` : `${size.toFixed(decimals)} ${unit}`;
 }
 
 /** Formats a time in UTC, or as a plain number if it is outside the range of `Date`. */

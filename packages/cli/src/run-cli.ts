@@ -40,8 +40,11 @@ export async function runCli(argv: readonly string[], { terminal, signal }: CliO
     return context.exitCode;
   } catch (error) {
     // commander throws after it has printed the version or the help. Without a command, it prints the help to stderr.
-    if (error instanceof CommanderError && (error.exitCode === 0 || error.code === 'commander.help')) {
-      return error.exitCode === 0 ? EXIT_CODES.ok : EXIT_CODES.usage;
+    if (error instanceof CommanderError && error.exitCode === 0) {
+      return EXIT_CODES.ok;
+    }
+    if (error instanceof CommanderError && error.code === 'commander.help') {
+      return EXIT_CODES.usage;
     }
     return reportError(context, commandName, signal.aborted ? signal.reason : error);
   }
@@ -50,7 +53,9 @@ export async function runCli(argv: readonly string[], { terminal, signal }: CliO
 /** Prints the error and returns the exit code. */
 function reportError(context: Context, commandName: string, error: unknown): number {
   const isUsage = error instanceof UsageError || error instanceof CommanderError;
-  const code = isUsage ? 'USAGE' : ConsensusError.is(error) || error instanceof ResponseError ? error.code : 'FAILED';
+  const hasCode = ConsensusError.is(error) || error instanceof ResponseError;
+  const failureCode = hasCode ? error.code : 'FAILED';
+  const code = isUsage ? 'USAGE' : failureCode;
   const message = describeError(error);
   context.stopProgress();
   if (context.json) {

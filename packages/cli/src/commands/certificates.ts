@@ -53,7 +53,8 @@ export function addCertificatesCommand(program: Command, context: Context): void
 
 function addNode(value: string, previous: readonly Subject[] = []): readonly Subject[] {
   const [, id, hosts] = /^(\d+)=([\w.:-]+(?:,[\w.:-]+)*)$/.exec(value) ?? [];
-  if (id === undefined || hosts === undefined || hosts.split(',').some((host) => host.includes(':') && !isIP(host))) {
+  const hasPort = (host: string): boolean => host.includes(':') && !isIP(host);
+  if (id === undefined || hosts === undefined || hosts.split(',').some(hasPort)) {
     throw new InvalidArgumentError('It must be an ID and hosts without ports, such as 1=node-1.example,10.0.0.1.');
   }
   return [...previous, { name: `node-${id}`, node: { id: parsePositive(id), hosts: hosts.split(',') } }];
@@ -69,7 +70,8 @@ function addClient(name: string, previous: readonly Subject[] = []): readonly Su
 async function createCertificates(context: Context, options: CertificatesOptions): Promise<void> {
   const { to, clusterName, node = [], client = [], days } = options;
   const subjects = [...node, ...client];
-  if (subjects.length === 0 || new Set(subjects.map(({ name }) => name)).size < subjects.length) {
+  const hasDuplicate = new Set(subjects.map(({ name }) => name)).size < subjects.length;
+  if (subjects.length === 0 || hasDuplicate) {
     throw new UsageError('pass at least one --node or --client, and each only once');
   }
   const pathsOf = (name: string): KeyPair => ({ cert: join(to, `${name}.pem`), key: join(to, `${name}.key`) });

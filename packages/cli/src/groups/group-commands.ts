@@ -83,7 +83,8 @@ async function replaceState(
 ): Promise<void> {
   const { all = false, from, to } = options;
   const group = kind === undefined || key === undefined ? null : { kind, key };
-  if (all ? kind !== undefined : group === null) {
+  const isValidSelection = all ? kind === undefined : group !== null;
+  if (!isValidSelection) {
     throw new UsageError('pass either a kind and a key, or --all');
   }
   const report = await withClient(context, options, (client, limit) =>
@@ -105,15 +106,16 @@ function withName(command: Command): Command {
 }
 
 async function list(context: Context, options: ListOptions): Promise<void> {
-  const groups: ListedGroup[] = [];
-  let next: number | null = options.after ?? 0;
-  await withClient(context, options, async (client, callOptions) => {
-    while (next !== null && groups.length < options.limit) {
-      const limit = Math.min(PAGE_GROUPS_MAX, options.limit - groups.length);
-      const page = await client.list({ ...callOptions, kind: options.kind, after: next, limit });
-      groups.push(...page.groups);
-      next = page.next;
+  const { groups, next } = await withClient(context, options, async (client, callOptions) => {
+    const listed: ListedGroup[] = [];
+    let after: number | null = options.after ?? 0;
+    while (after !== null && listed.length < options.limit) {
+      const limit = Math.min(PAGE_GROUPS_MAX, options.limit - listed.length);
+      const page = await client.list({ ...callOptions, kind: options.kind, after, limit });
+      listed.push(...page.groups);
+      after = page.next;
     }
+    return { groups: listed, next: after };
   });
   context.finish({ groups, next }, () => {
     const rows = groups.map((group) => [String(group.id), formatName(group), group.hosts.join(', ')]);
@@ -142,9 +144,10 @@ async function deleteGroup(context: Context, name: GroupName, options: DeleteOpt
     }
   }
   const force = options.force === true;
-  if (
-    !(await withClient(context, options, (client, limit) => client.delete(name.kind, name.key, { ...limit, force })))
-  ) {
+  const wasDeleted = await withClient(context, options, (client, limit) =>
+    client.delete(name.kind, name.key, { ...limit, force }),
+  );
+  if (!wasDeleted) {
     const { NoGroupError } = await loadGroups();
     throw new NoGroupError(`${formatName(name)} does not exist`);
   }

@@ -21,7 +21,8 @@ export async function isBackupOfGroups(path: string): Promise<boolean> {
 }
 
 export async function verifyBackupOfGroups(context: Context, directory: string): Promise<void> {
-  const states = await (await loadGroups()).readBackupStates(directory);
+  const { readBackupStates } = await loadGroups();
+  const states = await readBackupStates(directory);
   const issues: (GroupName & { readonly problem: string })[] = [];
   for (const [position, { kind, key, snapshot }] of states.entries()) {
     const problem = await problemOf(snapshot, context.signal);
@@ -31,8 +32,9 @@ export async function verifyBackupOfGroups(context: Context, directory: string):
     context.showProgress({ step: 'verify', unit: 'groups', done: position + 1, total: states.length });
   }
   const isIntact = issues.length === 0;
+  const verdict = isIntact ? 'intact' : `${issues.length} CORRUPT`;
   const lines = [
-    `Backup ${directory}, ${formatCount(states.length, 'group')}, ${isIntact ? 'intact' : `${issues.length} CORRUPT`}`,
+    `Backup ${directory}, ${formatCount(states.length, 'group')}, ${verdict}`,
     ...issues.slice(0, PRINTED_ISSUES_MAX).map((issue) => `${formatName(issue)}: ${issue.problem}`),
   ];
   const report = { directory, isIntact, groupCount: states.length, issues };
