@@ -20,7 +20,8 @@ export function actionsOf(member: MemberStatus, status: ClusterStatus): readonly
     return [];
   }
   const voters = status.members.filter((each) => each.role !== 'learner' && each.id !== id).length;
-  const mayFail = Math.ceil(voters / 2) - 1;
+  const majority = Math.floor(voters / 2) + 1;
+  const mayFail = voters - majority;
   const remove: Action = {
     title: `Remove node ${id}`,
     consequence:

@@ -119,6 +119,13 @@ function Chart(props: ChartProps) {
   );
 }
 
+/** Returns the time at which a chart begins, given the times of its first and last samples. */
+function startOfSpan(firstSeconds: number, lastSeconds: number): number {
+  const earliest = lastSeconds - SPAN_MAX_SECONDS;
+  const latest = lastSeconds - SPAN_MIN_SECONDS;
+  return Math.max(earliest, Math.min(firstSeconds, latest));
+}
+
 function optionsOf(element: HTMLElement, { axis: label, colour }: ChartProps): uPlot.Options {
   // A canvas cannot use CSS variables, so their computed values are looked up.
   const resolve = (name: string): string => {
@@ -138,7 +145,7 @@ function optionsOf(element: HTMLElement, { axis: label, colour }: ChartProps): u
     cursor: { show: false },
     legend: { show: false },
     scales: {
-      x: { range: (_, min, max) => [Math.max(max - SPAN_MAX_SECONDS, Math.min(min, max - SPAN_MIN_SECONDS)), max] },
+      x: { range: (_, min, max) => [startOfSpan(min, max), max] },
       y: { range: (_, _min, max) => [0, Math.max(1, 1.1 * max)] },
     },
     axes: [

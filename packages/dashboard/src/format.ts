@@ -12,9 +12,11 @@ export function plural(count: number, one: string, many: string = `${one}s`): st
 const BYTE_UNITS = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
 
 export function formatBytes(bytes: number): string {
-  const power = Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
-  const value = bytes / 1000 ** power;
-  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${BYTE_UNITS[power]}`;
+  const powerOfThousand = Math.floor(Math.log10(Math.max(1, bytes)) / 3);
+  const unitIndex = Math.min(BYTE_UNITS.length - 1, powerOfThousand);
+  const value = bytes / 1000 ** unitIndex;
+  const decimals = unitIndex > 0 && value < 10 ? 1 : 0;
+  return `${value.toFixed(decimals)} ${BYTE_UNITS[unitIndex]}`;
 }
 
 export function formatDuration(ms: number): string {

@@ -147,9 +147,11 @@ function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
 }
 
 export function Reason({ code, message }: { readonly code: string; readonly message: string }) {
+  // Every second part is between backticks.
+  const parts = message.split('`').map((part, at) => (at % 2 === 0 ? part : <kbd key={at}>{part}</kbd>));
   return (
     <p class="reason">
-      <code>{code}</code> {message.split('`').map((part, at) => (at % 2 === 0 ? part : <kbd key={at}>{part}</kbd>))}
+      <code>{code}</code> {parts}
     </p>
   );
 }

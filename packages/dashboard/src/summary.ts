@@ -153,7 +153,9 @@ function summarizeCluster(status: ClusterStatus): Summary {
   if (troubled.some(({ name }) => name === 'diverged' || name === 'split')) {
     return verdict('bad', 'Replicas differ', 'Stop any rollout, and see the messages below.');
   }
-  if (spare === 0 && members.filter(({ role }) => role !== 'learner').length > 2) {
+  const voterCount = members.filter(({ role }) => role !== 'learner').length;
+  const couldTolerateFailure = voterCount > 2;
+  if (spare === 0 && couldTolerateFailure) {
     return verdict('risk', 'At risk', outlook);
   }
   if (troubled.length > 0) {

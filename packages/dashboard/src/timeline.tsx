@@ -9,7 +9,8 @@ export function Timeline({ watched }: { readonly watched: Watched }) {
   const [wantsOwn, setWantsOwn] = useState(false);
   const { status, leader } = watched.latest;
   const hasChoice = leader !== null && leader.status.nodeId !== status.nodeId;
-  const lines = (hasChoice && !wantsOwn ? watched.leader : watched.own).history.toReversed();
+  const shown = hasChoice && !wantsOwn ? watched.leader : watched.own;
+  const lines = shown.history.toReversed();
   return (
     <section aria-labelledby="happened">
       <div class="bar">

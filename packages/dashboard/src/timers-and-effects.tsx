@@ -13,6 +13,7 @@ interface TimersAndEffectsProps {
 export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
   const { pendingTimers, nextTimerMs, effects } = app;
   const lateMs = overdueMs(app, nowMs);
+  const next = nextTimerMs === null ? '–' : `in ${formatDuration(nextTimerMs - nowMs)}`;
   return (
     <div class="app">
       <section aria-labelledby="timers">
@@ -24,11 +25,7 @@ export function TimersAndEffects({ app, nowMs }: TimersAndEffectsProps) {
           </div>
           <div>
             <dt>Next</dt>
-            {lateMs === null ? (
-              <dd>{nextTimerMs === null ? '–' : `in ${formatDuration(nextTimerMs - nowMs)}`}</dd>
-            ) : (
-              <dd class="risk">{formatDuration(lateMs)} late</dd>
-            )}
+            {lateMs === null ? <dd>{next}</dd> : <dd class="risk">{formatDuration(lateMs)} late</dd>}
           </div>
         </dl>
       </section>
