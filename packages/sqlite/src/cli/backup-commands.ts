@@ -49,9 +49,8 @@ export function addBackupCommands(program: Command, print: (line: string) => voi
       const { to, time, position, clusterId } = flags;
       const options = { to, time, position, clusterId, onProgress: progressPrinter(print) };
       const report = await withStore(location, flags, (store) => recoverDatabase({ ...options, store }));
-      print(
-        `recovered ${to} from cluster ${report.clusterId} as of ${describe(report)}${report.isLatest ? ', which is the end of the backup' : ''}`,
-      );
+      const note = report.isLatest ? ', which is the end of the backup' : '';
+      print(`recovered ${to} from cluster ${report.clusterId} as of ${describe(report)}${note}`);
     });
 }
 
@@ -99,8 +98,10 @@ function progressPrinter(print: (line: string) => void): (progress: RecoveryProg
 function parseTime(text: string): Date {
   const time = new Date(text);
   const day = TIME.exec(text)?.[1];
+  const isWellFormed = day !== undefined && !Number.isNaN(time.getTime());
   // Also check that the day exists, because `Date` would turn February 30 into a day in March.
-  if (day === undefined || Number.isNaN(time.getTime()) || !new Date(day).toISOString().startsWith(day)) {
+  const isValid = isWellFormed && new Date(day).toISOString().startsWith(day);
+  if (!isValid) {
     throw new InvalidArgumentError('Expected a time with its zone, such as 2026-03-01T09:30:00Z.');
   }
   return time;

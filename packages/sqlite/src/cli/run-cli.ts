@@ -79,11 +79,10 @@ function createProgram(print: Print, printError: Print, setExitCode: (code: Exit
     .description('run SQL on a node with the option `remote`: the script, standard input, or an interactive shell')
     .option('--token-file <file>', 'a file with a token on its first line')
     .option('--json', 'print the rows of each statement as one line of JSON')
-    .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) =>
-      setExitCode(
-        (await runShell({ ...options, urls: urls.split(','), script, print })) ? EXIT_CODES.ok : EXIT_CODES.failed,
-      ),
-    );
+    .action(async (urls: string, script: string | undefined, options: Pick<ShellOptions, 'tokenFile' | 'json'>) => {
+      const hasSucceeded = await runShell({ ...options, urls: urls.split(','), script, print });
+      setExitCode(hasSucceeded ? EXIT_CODES.ok : EXIT_CODES.failed);
+    });
   return program;
 }
 

@@ -68,11 +68,13 @@ export class Turns {
   async repeat<T>(attempt: (tryRun: TryRun, isFirst: boolean) => T | null | Promise<T | null>): Promise<T> {
     const tryRun: TryRun = (run) => this.#tryRun(tryRun, run);
     try {
-      for (let isFirst = true; ; isFirst = false) {
+      let isFirst = true;
+      for (;;) {
         const result = await attempt(tryRun, isFirst);
         if (result !== null) {
           return result;
         }
+        isFirst = false;
         await this.#next;
       }
     } finally {

@@ -49,7 +49,11 @@ export function inspectFile(path: string): Inspection {
 function findProblems(file: FileView): readonly string[] {
   const found = `${file.get('PRAGMA integrity_check')}`;
   const table = file.get('PRAGMA foreign_key_check');
-  return [...(found === 'ok' ? [] : [found]), ...(table === undefined ? [] : [`${table} has foreign key violations`])];
+  const problems = found === 'ok' ? [] : [found];
+  if (table !== undefined) {
+    problems.push(`${table} has foreign key violations`);
+  }
+  return problems;
 }
 
 /** Returns the numbers of the pages that differ. */
@@ -99,7 +103,8 @@ export class FileView {
     this.pageCount = end.pageCount > 0 ? end.pageCount : files.databaseBytes() / this.pageBytes;
     this.#pages = new PageReader(files, this.pageBytes);
     this.#pages.indexWal(0, end.frameCount);
-    [this.#path, this.#files] = [path, files];
+    this.#path = path;
+    this.#files = files;
     const hasPosition = this.get("SELECT 1 FROM sqlite_schema WHERE name = 'zlayer_position'") !== undefined;
     this.batchId = hasPosition ? `${this.get('SELECT batch_id FROM zlayer_position')}` : NO_BATCH_ID;
   }
@@ -130,7 +135,10 @@ export class FileView {
     const latest = new PageReader(this.#files, this.pageBytes);
     latest.indexWal(0, this.#readLatestEnd().frameCount);
     const changed = new Set([...this.#pages.walPages, ...latest.walPages]);
-    for (let number = 1; saved !== null && number <= found.usedPages; number += 1) {
+    if (saved === null) {
+      return null;
+    }
+    for (let number = 1; number <= found.usedPages; number += 1) {
       if (!changed.has(number) && saved.hashOf(number) !== found.hashOf(number)) {
         return `page ${number} is damaged: it does not match its checksum`;
       }
@@ -201,5 +209,8 @@ export class FileView {
 }
 
 function isSameIndex(left: WalEnd | null, right: WalEnd | null): boolean {
-  return left === null || right === null ? left === right : hasSameContent(left, right);
+  if (left === null || right === null) {
+    return left === right;
+  }
+  return hasSameContent(left, right);
 }

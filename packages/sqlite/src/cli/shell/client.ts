@@ -76,7 +76,9 @@ export class ShellClient {
       const { url, reply } = await this.#send(requests);
       const [batch, pragma] = reply.results;
       const [setting] = pragma.response?.result.rows[0] ?? [];
-      this.#enforcesForeignKeys = setting?.type === 'integer' ? setting.value === '1' : this.#enforcesForeignKeys;
+      if (setting?.type === 'integer') {
+        this.#enforcesForeignKeys = setting.value === '1';
+      }
       this.#stream = { url, baton: reply.baton };
       // Use the baton instead of `get_autocommit` to tell whether a transaction is open. If SQLite has rolled a
       // transaction back but the user has not ended it yet, only the baton still shows that transaction.

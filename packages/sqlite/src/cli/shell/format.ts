@@ -11,13 +11,16 @@ export function toJson({ cols, rows }: WireResult): string {
   const keys = cols.map(({ name }) => {
     // Make the keys unique, because a join can return several columns of the same name.
     let key = name;
-    for (let count = 1; names.has(key); count += 1) {
+    let count = 0;
+    while (names.has(key)) {
+      count += 1;
       key = `${name}:${count}`;
     }
     names.add(key);
     return key;
   });
-  return JSON.stringify(rows.map((row) => Object.fromEntries(row.map((value, at) => [keys[at], jsonOf(value)]))));
+  const objects = rows.map((row) => Object.fromEntries(row.map((value, at) => [keys[at], jsonOf(value)])));
+  return JSON.stringify(objects);
 }
 
 export function toTable({ cols, rows }: WireResult): string {
