@@ -28,8 +28,8 @@ export const SQLITE_WRITER_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/sqlite/src/replica/transaction-queue.ts',
-        search: 'error.nodes.length > 0)',
-        replace: 'error.nodes.length > 0) || Object(error).errcode === 13',
+        search: 'error.nodes.length > 0;',
+        replace: 'error.nodes.length > 0 || Object(error).errcode === 13;',
       },
     ],
     options,
