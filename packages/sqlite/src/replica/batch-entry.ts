@@ -68,5 +68,8 @@ export function contradicts({ before, changes }: BatchEntry, file: Omit<Unverifi
   // There are two cases. If the entry builds on the file's latest batch, all other nodes reject the entry, because that
   // batch is not in the log. If the entry builds on the batch before it, the other nodes have accepted this entry in
   // place of the file's latest batch.
-  return before.batchId === file.batchId || (before.batchId === file.previousId && isInlineBatch(changes));
+  if (before.batchId === file.batchId) {
+    return true;
+  }
+  return before.batchId === file.previousId && isInlineBatch(changes);
 }

@@ -48,7 +48,9 @@ const READ = sql`SELECT batch_id AS batchId, previous_id AS previousId, previous
   applied_before AS appliedBefore FROM zlayer_position`;
 
 export function readPosition(connection: Connection): Position {
-  const row = despiteSchema(connection.database, () => connection.get(HAS_TABLE) && connection.get(READ));
+  const row = despiteSchema(connection.database, () =>
+    connection.get(HAS_TABLE) === undefined ? undefined : connection.get(READ),
+  );
   // Safe: READ selects exactly these fields.
   return (row as Position | undefined) ?? NO_POSITION;
 }

@@ -22,7 +22,8 @@ export function limitGrowth(writer: DatabaseSync, maxBytes: number): () => void 
   const beforeBytes = usedBytes();
   return () => {
     const afterBytes = usedBytes();
-    if (afterBytes > Math.max(beforeBytes, maxBytes)) {
+    const hasGrown = afterBytes > beforeBytes;
+    if (hasGrown && afterBytes > maxBytes) {
       const problem = `the database would have ${afterBytes} bytes, more than ${maxBytes} (maxBytes)`;
       throw new NoSpaceError([], 0, `${problem}: delete rows, or raise the limit`);
     }

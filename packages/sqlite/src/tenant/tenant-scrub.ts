@@ -19,7 +19,12 @@ import type { TenantFile } from './tenant-file.ts';
 export async function scrubTenant(file: TenantFile, isAwake: boolean, signal: AbortSignal): Promise<void> {
   const { owner, path } = file;
   try {
-    await (isAwake ? owner && scrubFile(owner.state) : scrubHibernated(file, signal));
+    if (isAwake) {
+      // The owner is null if the replica has closed its file meanwhile.
+      await (owner === null ? null : scrubFile(owner.state));
+    } else {
+      await scrubHibernated(file, signal);
+    }
   } catch (error) {
     const isDamaged = isCorruption(error) || Object(error).code === 'EIO';
     throw isDamaged ? new CorruptionError(`${path}: ${Object(error).message}`, error) : error;
@@ -59,13 +64,18 @@ function closedStateOf(path: string): SavedPosition | null {
   if (new FileMarkers(path).load() === 'corrupt') {
     throw new CorruptionError(`${path} was found corrupt, and has not been replaced`);
   }
-  if (!new FileMarkers(path).wasClosedCleanly || (statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0) > 0) {
+  if (!new FileMarkers(path).wasClosedCleanly) {
+    return null;
+  }
+  const walBytes = statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
+  if (walBytes > 0) {
     return null;
   }
   try {
     return NodeMetadata.readPosition(path);
   } catch (error) {
-    throw Object(error).syscall === undefined ? new CorruptionError(`${path}-node is corrupt`, error) : error;
+    const isSystemError = Object(error).syscall !== undefined;
+    throw isSystemError ? error : new CorruptionError(`${path}-node is corrupt`, error);
   }
 }
 

@@ -54,7 +54,8 @@ export class TenantWatch {
     } catch (error) {
       this.#signal?.throwIfAborted();
       // The shutdown of the host ends a watch as `Database.close` does.
-      if (!this.#hasEnded && !(ConsensusError.is(error) && error.code === 'STOPPED')) {
+      const isShutdown = ConsensusError.is(error) && error.code === 'STOPPED';
+      if (!this.#hasEnded && !isShutdown) {
         throw error;
       }
     } finally {
@@ -71,7 +72,8 @@ export class TenantWatch {
     } catch (error) {
       // Ignore a fatal error of the replica. The next subscription either restarts the replica, or reports why that is
       // impossible.
-      if (!ConsensusError.is(error) || error.code !== 'FATAL') {
+      const isFatal = ConsensusError.is(error) && error.code === 'FATAL';
+      if (!isFatal) {
         throw error;
       }
     }

@@ -38,5 +38,6 @@ export function checkRestored(path: string, cluster: View): void {
 }
 
 function readDigest(database: DatabaseSync | View): unknown {
-  return database.prepare(HAS_TABLE).get() && database.prepare(READ).get()?.['digest'];
+  const hasTable = database.prepare(HAS_TABLE).get() !== undefined;
+  return hasTable ? database.prepare(READ).get()?.['digest'] : undefined;
 }

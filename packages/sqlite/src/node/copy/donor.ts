@@ -65,7 +65,8 @@ export class Donor {
   async handle(request: CopyRequest & Requester): Promise<null | CopyStart | ChangedPages> {
     const { nodeId, instanceId } = request;
     // Serve only known members, because a node of a different cluster could call through a misconfigured address.
-    if (this.#file.applied.membership.membership.nodes.get(nodeId)?.instanceId !== instanceId) {
+    const { nodes } = this.#file.applied.membership.membership;
+    if (nodes.get(nodeId)?.instanceId !== instanceId) {
       throw this.#rejection(`does not know node ${nodeId} as a member`);
     }
     switch (request.type) {
@@ -110,7 +111,7 @@ export class Donor {
 
   async #read({ nodeId, copyId, number }: Extract<CopyRequest, { type: 'chunk/1' }> & Requester): Promise<Uint8Array> {
     const copy = this.#copies.get(nodeId);
-    if (copy?.copyId !== copyId || ![0, 1].includes(number - copy.lastChunk.number)) {
+    if (copy?.copyId !== copyId || !isSameOrNext(number, copy.lastChunk.number)) {
       throw this.#rejection('has abandoned the requested copy');
     }
     copy.cancelTimer();
@@ -153,6 +154,12 @@ export class Donor {
   }
 }
 
+/** A requester may ask for the next chunk, or again for the last one. */
+function isSameOrNext(number: number, lastNumber: number): boolean {
+  const distance = number - lastNumber;
+  return distance === 0 || distance === 1;
+}
+
 /** The pages of one chunk. Null stands for a page whose digest matches, so the requester already has it. */
 export type ChangedPages = readonly (Uint8Array | null)[];
 
@@ -165,7 +172,10 @@ export function digestPages(chunk: Uint8Array): readonly string[] {
 }
 
 function findChangedPages(chunk: Uint8Array, digests: readonly string[]): ChangedPages {
-  return pagesOf(chunk).map((page, index) => (index < digests.length && digest(page) === digests[index] ? null : page));
+  return pagesOf(chunk).map((page, index) => {
+    const isUnchanged = index < digests.length && digest(page) === digests[index];
+    return isUnchanged ? null : page;
+  });
 }
 
 export function mergePages(own: Uint8Array, changed: ChangedPages): Uint8Array {

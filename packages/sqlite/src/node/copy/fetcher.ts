@@ -85,7 +85,8 @@ export class Fetcher {
       return donor;
     });
     return await Promise.any(probes).catch(({ errors }: AggregateError) => {
-      throw new SnapshotError(errors.map(({ message }) => message).join('; ') || 'there is no other node');
+      const reasons = errors.map(({ message }) => message).join('; ');
+      throw new SnapshotError(reasons === '' ? 'there is no other node' : reasons);
     });
   }
 

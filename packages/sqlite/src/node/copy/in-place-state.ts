@@ -123,7 +123,8 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     this.#instanceId = identity.instanceId;
     this.#fileIds = await this.#readFileIds();
     const condition = await this.#file.condition();
-    if (condition === 'corrupt' || (found === 'corrupt' && condition !== 'valid')) {
+    const remainsSuspect = found === 'corrupt' && condition !== 'valid';
+    if (condition === 'corrupt' || remainsSuspect) {
       await this.#replaceAtStart();
     }
     this.#markers.markInUse();
@@ -208,8 +209,13 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
 
   async #hasLostFiles(): Promise<boolean> {
     const known = this.#fileIds;
-    const found = known === null ? [] : await this.#readFileIds();
-    return known === this.#fileIds && found.some((id, at) => id === null || id !== known?.[at]);
+    if (known === null) {
+      return false;
+    }
+    const found = await this.#readFileIds();
+    // This node may itself have replaced the files during the read.
+    const isStillKnown = known === this.#fileIds;
+    return isStillKnown && found.some((id, at) => id === null || id !== known[at]);
   }
 
   /**
@@ -242,7 +248,9 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     if (this.#markers.isAhead) {
       this.#markers.markCaughtUp();
     }
-    return [...known.map(resultOfDuplicate), ...(await this.#file.apply(steps.slice(known.length)))];
+    const knownResults = known.map(resultOfDuplicate);
+    const newResults = await this.#file.apply(steps.slice(known.length));
+    return [...knownResults, ...newResults];
   }
 
   /**
@@ -284,9 +292,15 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
     const { signal } = this.#stopping;
     const isBehind = (): boolean => this.#fileIndex < target.atLeast;
     let failsSinceMs: number | null = null;
-    for (let retryMs = RETRY_MIN_MS; isBehind(); retryMs = Math.min(2 * retryMs, RETRY_MAX_MS)) {
+    let retryMs = RETRY_MIN_MS;
+    while (isBehind()) {
       try {
-        await this.#serialized(async () => isBehind() && (await this.#fetch(target)));
+        await this.#serialized(async () => {
+          // An earlier change may have brought the file to the target.
+          if (isBehind()) {
+            await this.#fetch(target);
+          }
+        });
       } catch (error) {
         signal.throwIfAborted();
         const what = `node ${this.#deps.nodeId} cannot fetch a copy of the database (${error})`;
@@ -297,6 +311,7 @@ export class InPlaceState implements StateMachine<Uint8Array, ApplyOutcome, unde
         this.#logger.warn({}, `${what}; retrying`);
         await pause(retryMs, signal);
       }
+      retryMs = Math.min(2 * retryMs, RETRY_MAX_MS);
     }
   }
 

@@ -23,15 +23,21 @@ export type Outcomes = Readonly<Record<string, Outcome>>;
 export function callFunctions({ credentials, ...others }: Credentialed): Outcomes {
   const outcomes = callEach(Object.entries(others));
   const hasFunctions = Object.values(credentials ?? {}).some((credential) => typeof credential?.token === 'function');
-  return typeof credentials === 'function' || hasFunctions
-    ? { ...outcomes, credentials: attempt(() => callCredentials(credentials)) }
-    : outcomes;
+  if (typeof credentials === 'function' || hasFunctions) {
+    return { ...outcomes, credentials: attempt(() => callCredentials(credentials)) };
+  }
+  return outcomes;
 }
 
+/** Calls the values that are functions, and skips the others. */
 function callEach(entries: readonly (readonly [string, unknown])[]): Outcomes {
-  return Object.fromEntries(
-    entries.flatMap(([name, each]) => (typeof each === 'function' ? [[name, attempt(() => ({ value: each() }))]] : [])),
-  );
+  const outcomes: [string, Outcome][] = [];
+  for (const [name, value] of entries) {
+    if (typeof value === 'function') {
+      outcomes.push([name, attempt(() => ({ value: value() }))]);
+    }
+  }
+  return Object.fromEntries(outcomes);
 }
 
 function attempt(call: () => Outcome): Outcome {
@@ -50,12 +56,14 @@ function callCredentials(credentials: Credentialed['credentials']): Outcome {
   const current = typeof credentials === 'function' ? credentials() : credentials;
   const entries = Object.entries(current ?? {});
   // An invalid result is passed on as it is, for the library to reject.
-  if (entries.length === 0 || typeof current !== 'object' || Array.isArray(current)) {
+  const isRecord = typeof current === 'object' && !Array.isArray(current);
+  if (entries.length === 0 || !isRecord) {
     return { value: current };
   }
   const tokens = callEach(entries.map(([name, credential]) => [name, credential?.token]));
   const plain = entries.map(([name, credential]) => {
-    const copy = attempt(() => ({ value: Object.hasOwn(tokens, name) ? { ...credential, token: null } : credential }));
+    const hasTokenFunction = Object.hasOwn(tokens, name);
+    const copy = attempt(() => ({ value: hasTokenFunction ? { ...credential, token: null } : credential }));
     // A credential that cannot be copied, such as one with a promise for a token, is invalid.
     return [name, 'value' in copy ? copy.value : { role: String(credential.role), token: null }];
   });

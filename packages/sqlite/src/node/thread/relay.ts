@@ -46,14 +46,17 @@ export async function sendRelayed(
     .connection(to)
     ?.request(request, { signal })
     .catch((error: unknown) => {
-      if (!(ConsensusError.is(error) && error.code === 'UNREACHABLE')) {
+      const isUnreachable = ConsensusError.is(error) && error.code === 'UNREACHABLE';
+      if (!isUnreachable) {
         throw error;
       }
     });
   if (response?.type === 'failed') {
     throw new Error(response.error.message);
   }
-  return new TextDecoder().decode(response?.body) || null;
+  // The text is empty if the node was not reached, or has no server.
+  const responseText = new TextDecoder().decode(response?.body);
+  return responseText === '' ? null : responseText;
 }
 
 /** Runs a relayed request. Only peers may send it, because the client identity in the request is trusted as it is. */
@@ -65,5 +68,6 @@ export async function receiveRelayed(
   if (caller !== undefined) {
     checkRole(caller, { method, role: 'peer' });
   }
-  return Buffer.from((await call('runRelayed', [new TextDecoder().decode(body)])) ?? '');
+  const response = await call('runRelayed', [new TextDecoder().decode(body)]);
+  return Buffer.from(response ?? '');
 }

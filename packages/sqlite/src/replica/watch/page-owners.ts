@@ -10,7 +10,8 @@ export interface Pages {
 /** Returns the root pages of the b-trees that contain the given pages. Free pages are ignored. */
 export function findRoots(pages: Pages, pageNumbers: Iterable<number>): ReadonlySet<number> {
   const finder = new RootFinder(pages);
-  return new Set(Array.from(pageNumbers, (number) => finder.find(number)).filter((root) => root !== null));
+  const roots = Array.from(pageNumbers, (number) => finder.find(number));
+  return new Set(roots.filter((root) => root !== null));
 }
 
 class RootFinder {
@@ -36,10 +37,11 @@ class RootFinder {
         root = null;
       } else if (parent === 0) {
         root = page;
-      }
-      // A cycle can occur only in a corrupt file.
-      else {
-        root = passed.has(parent) ? null : this.#roots.get(parent);
+      } else if (passed.has(parent)) {
+        // A cycle can occur only in a corrupt file.
+        root = null;
+      } else {
+        root = this.#roots.get(parent);
       }
       page = parent;
     }
