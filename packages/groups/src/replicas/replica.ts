@@ -3,12 +3,13 @@
 import type { BasicNode, ConsensusNode, LogIndex, NodeId } from 'zlayer-consensus';
 import { BusyError, NotLeaderError } from 'zlayer-consensus';
 import type { ReplicaHandle } from 'zlayer-consensus/extension';
-import type { AppliedState, Identity, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
+import type { AppliedState, Identity, Message, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
 import type { AppInstance } from 'zlayer-consensus/toolkit';
 import { clientId, Deadline, isVotingStore, mayServe, type TimeLimit } from 'zlayer-consensus/toolkit';
 import type { GroupId } from '../log/shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 import { StateComparison } from './state-comparison.ts';
+import type { StoredWakeTime } from './wake-times.ts';
 
 /** The sender of the calls that a host passes to a replica for a client. */
 const CLIENT_ID = clientId(0);
@@ -42,6 +43,13 @@ export interface KindInstance<View = unknown> extends AppInstance<View, unknown>
   readonly copyState?: () => Promise<StateCopy>;
 }
 
+interface ReplicaParts {
+  readonly handle: ReplicaHandle;
+  readonly instance: KindInstance;
+  readonly isFull: () => boolean;
+  readonly wakeTime: StoredWakeTime;
+}
+
 export class Replica implements ReplicaId {
   readonly group: GroupId;
   readonly generation: LogIndex;
@@ -52,41 +60,59 @@ export class Replica implements ReplicaId {
   readonly comparison: StateComparison;
   /** True if the state was above its `maxBytes` when it was last measured. */
   readonly isFull: () => boolean;
-  /**
-   * A replica without a leader tries to build a snapshot before it stops. This field is the applied index at the last
-   * such attempt.
-   */
-  saveAttemptIndex: LogIndex = 0;
-  /** The time at which the group must be woken for its timers, as last written to the shared log. */
-  wakeAtMs: number | null = null;
+  readonly wakeTime: StoredWakeTime;
+  /** The applied index at the last call of `onSaveAttempt`. */
+  #saveAttemptIndex: LogIndex = 0;
   /** The monotonic time at which a call last began or ended here, or arrived from a peer. */
-  lastUsedMs: number;
-  /**
-   * The time of the last message from a leader. Before the first message, it is the time at which the replica began to
-   * wait for a leader. `null` while the replica has neither received a message nor campaigned.
-   */
-  lastContactMs: number | null = null;
+  #lastUsedMs: number;
+  #lastContactMs: number | null = null;
   #userCount = 0;
   /** How the replica has been used since it woke. */
   #use: 'nothing' | 'maintenance' | 'calls' = 'nothing';
-  /** An exponentially decaying count of the calls, as of the time `#countedMs`. */
+  /** An exponentially decaying count of the calls, as of the time `#lastUsedMs`. */
   #recentCalls = 0;
-  #countedMs = 0;
 
-  constructor({ group, generation }: ReplicaId, handle: ReplicaHandle, instance: KindInstance, isFull: () => boolean) {
+  constructor({ group, generation }: ReplicaId, { handle, instance, isFull, wakeTime }: ReplicaParts) {
     this.isFull = isFull;
+    this.wakeTime = wakeTime;
     this.group = group;
     this.generation = generation;
     this.node = instance.attach(handle.node);
     this.handle = handle;
     this.comparison = new StateComparison(handle);
     this.copyState = instance.copyState;
-    this.lastUsedMs = this.handle.env.clock.nowMs();
+    this.#lastUsedMs = this.handle.env.clock.nowMs();
     handle.extend({ groups: { checkProposal: () => this.assertNotSealed() } });
   }
 
   get isInUse(): boolean {
     return this.#userCount > 0;
+  }
+
+  /**
+   * The time of the last message from a leader. Before the first message, it is the time at which the replica began to
+   * wait for a leader. `null` while the replica has neither received a message nor campaigned.
+   */
+  get lastContactMs(): number | null {
+    return this.#lastContactMs;
+  }
+
+  /**
+   * The time of the last call or of the last message from a leader. A follower does not see the calls that its leader
+   * serves, so a newly elected replica must assume that the group was in use until that message.
+   */
+  get lastActiveMs(): number {
+    return Math.max(this.#lastUsedMs, this.#lastContactMs ?? Number.NEGATIVE_INFINITY);
+  }
+
+  /** True if the replica has applied nothing since the last call of `onSaveAttempt`. */
+  get hasTriedToSave(): boolean {
+    return this.#saveAttemptIndex === this.handle.appliedLogId.index;
+  }
+
+  /** True if the state has a checksum, and requests may have changed the state. */
+  get hasRequestsToCompare(): boolean {
+    return this.handle.hasChecksum && this.handle.lastRequestIndex > 0;
   }
 
   get hasLeader(): boolean {
@@ -136,27 +162,42 @@ export class Replica implements ReplicaId {
 
   /** Records a call, which delays the hibernation of the group. */
   onCall(isMaintenance = false): void {
-    this.#use = isMaintenance && this.#use !== 'calls' ? 'maintenance' : 'calls';
-    this.lastUsedMs = this.handle.env.clock.nowMs();
-    this.#recentCalls = this.#recentCallsAt(this.lastUsedMs) + (isMaintenance ? 0 : 1);
-    this.#countedMs = this.lastUsedMs;
+    const nowMs = this.handle.env.clock.nowMs();
+    this.#recentCalls = this.#recentCallsAt(nowMs);
+    this.#lastUsedMs = nowMs;
+    if (!isMaintenance) {
+      this.#recentCalls += 1;
+      this.#use = 'calls';
+    } else if (this.#use === 'nothing') {
+      this.#use = 'maintenance';
+    }
   }
 
   /**
-   * Records a heartbeat or an append. If such messages still arrive long after this replica was last used, the leader
+   * Records a message from a peer. If a leader's messages still arrive long after this replica was last used, the leader
    * is probably serving calls. The replica then no longer counts as used only for maintenance.
    */
-  onLeaderMessage(): void {
+  onMessage({ type }: Message): void {
     const { clock, config } = this.handle.env;
-    this.lastContactMs = clock.nowMs();
-    if (this.lastContactMs - this.lastUsedMs > config.electionTimeoutMaxMs) {
+    const isFromLeader = type === 'heartbeat-request' || type === 'append-request';
+    if (!isFromLeader) {
+      this.#lastContactMs ??= clock.nowMs();
+      return;
+    }
+    this.#lastContactMs = clock.nowMs();
+    if (this.#lastContactMs - this.#lastUsedMs > config.electionTimeoutMaxMs) {
       this.#use = 'calls';
     }
   }
 
+  /** Records that the replica, which has no leader, tries to build a snapshot before it stops. */
+  onSaveAttempt(): void {
+    this.#saveAttemptIndex = this.handle.appliedLogId.index;
+  }
+
   /** Starts an election at once if the group has just woken. Call it for every call that needs a leader. */
   campaign(): void {
-    this.lastContactMs ??= this.lastUsedMs;
+    this.#lastContactMs ??= this.#lastUsedMs;
     this.handle.campaign();
   }
 
@@ -179,7 +220,8 @@ export class Replica implements ReplicaId {
   async waitForLeader({ signal, timeoutMs }: TimeLimit): Promise<void> {
     const { handle } = this;
     const limit = { signal, timeoutMs: Math.min(timeoutMs, handle.env.config.electionTimeoutMaxMs) };
-    if (!(await handle.waitUntil(() => this.hasLeader, limit))) {
+    const isLeaderKnown = await handle.waitUntil(() => this.hasLeader, limit);
+    if (!isLeaderKnown) {
       throw handle.notLeader();
     }
   }
@@ -253,7 +295,8 @@ export class Replica implements ReplicaId {
   }
 
   #recentCallsAt(nowMs: number): number {
-    return this.#recentCalls * Math.exp(Math.min(0, this.#countedMs - nowMs) / RATE_WINDOW_MS);
+    const elapsedMs = Math.max(0, nowMs - this.#lastUsedMs);
+    return this.#recentCalls * Math.exp(-elapsedMs / RATE_WINDOW_MS);
   }
 
   #deadline({ signal, timeoutMs }: TimeLimit): Deadline {

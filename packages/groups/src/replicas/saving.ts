@@ -9,8 +9,9 @@
 import { CorruptionError } from 'zlayer-consensus';
 import type { Environment } from 'zlayer-consensus/extension';
 import type { SnapshotReader } from 'zlayer-consensus/ports';
-import { isDisputed, mayOverwrite, recordOf, standingOf, type Verdict } from 'zlayer-consensus/toolkit';
+import { isDisputed, mayOverwrite, recordOf, standingOf, TRUSTED, type Verdict } from 'zlayer-consensus/toolkit';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
+import type { Replica } from './replica.ts';
 
 /**
  * A replica that hibernates builds a snapshot if more entries than this follow its last snapshot, which bounds the
@@ -85,6 +86,35 @@ export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Oc
   }
 }
 
+/** Collects the facts about a replica, and calls `whatToSave`. `replica` is `null` unless the replica is awake. */
+export function savePlanOf(log: SharedLog, group: GroupId, replica: Replica | null, occasion: Occasion): SavePlan {
+  const { verdict = TRUSTED, logBytes = 0, version: savedVersion } = log.summary(group) ?? {};
+  if (replica === null) {
+    return whatToSave({ verdict, logBytes, awake: null }, occasion);
+  }
+  const { handle } = replica;
+  const awake = {
+    entriesSinceSnapshot: handle.status.last.index - handle.status.snapshot.index,
+    hasChecksum: handle.hasChecksum,
+    hasUnsavedRequests: handle.hasUnsavedRequests,
+    hasTriedToSave: replica.hasTriedToSave,
+    hasNewVersion: savedVersion !== undefined && handle.requestVersion > savedVersion,
+  };
+  return whatToSave({ verdict, logBytes, awake }, occasion);
+}
+
+/** Builds a snapshot if the plan asks for one, and then purges the log if the plan asks for that. */
+export async function compact(handle: Replica['handle'], { snapshot, purge }: SavePlan): Promise<void> {
+  if (snapshot) {
+    // The error is ignored here, because the replica reports it as an event. The replica's next start then replays the
+    // log, and checks the result.
+    await handle.buildSnapshot().catch(() => undefined);
+  }
+  if (purge) {
+    handle.purgeLog();
+  }
+}
+
 /**
  * Calls `save` with the snapshot of a stopped replica and the encoded entries that follow it. If the replica is
  * corrupt, this function logs an error instead of throwing.
@@ -103,7 +133,9 @@ export async function saveStoredReplica(
     await snapshotStore.open(stored.identity);
     reader = await snapshotStore.latest();
     const tail: Uint8Array[] = [];
-    for (let index = (reader?.snapshot.meta.lastLogId.index ?? 0) + 1; index <= stored.lastLogId.index; ) {
+    const snapshotIndex = reader?.snapshot.meta.lastLogId.index ?? 0;
+    let index = snapshotIndex + 1;
+    while (index <= stored.lastLogId.index) {
       const entries = await logStore.read(index, stored.lastLogId.index + 1, Number.MAX_SAFE_INTEGER);
       if (entries[0]?.logId.index !== index) {
         throw new CorruptionError(`the log of group ${group} does not continue from its snapshot`);

@@ -21,6 +21,12 @@ import type { GroupId } from '../log/shared-log.ts';
 import type { NoReplicaError } from './errors.ts';
 import type { Replica } from './replica.ts';
 
+/**
+ * Once this share of `maxAwakeGroups` is awake, groups hibernate as soon as they are idle, and no further group is
+ * woken for a timer.
+ */
+export const CROWDED_SHARE = 0.75;
+
 /** Why a replica has stopped or did not start. */
 export interface ReplicaFailure {
   readonly error: NoReplicaError;
@@ -141,9 +147,12 @@ export class Slots {
 
   /** Resolves once no group has exclusive work. */
   async whenIdle(): Promise<void> {
-    const pending = (): Promise<unknown>[] => [...this.#slots.values()].flatMap(({ work }) => work ?? []);
-    for (let work = pending(); work.length > 0; work = pending()) {
-      await Promise.all(work);
+    for (;;) {
+      const pending = [...this.#slots.values()].flatMap(({ work }) => work ?? []);
+      if (pending.length === 0) {
+        return;
+      }
+      await Promise.all(pending);
     }
   }
 
@@ -160,7 +169,11 @@ export class Slots {
     const slot = this.#slots.get(group) ?? { life, work: null };
     slot.life = life;
     this.#slots.set(group, slot);
-    this.#starting[life.type === 'starting' ? 'add' : 'delete'](group);
+    if (life.type === 'starting') {
+      this.#starting.add(group);
+    } else {
+      this.#starting.delete(group);
+    }
     if (life.type === 'awake') {
       this.#awake.set(group, life.replica);
     } else {

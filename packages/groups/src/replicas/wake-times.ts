@@ -1,9 +1,24 @@
 /**
- * The times at which hibernating groups must be woken, for their timers. This is an index in memory; the durable copy
- * is in the shared log.
+ * The times at which hibernating groups must be woken, for their timers. `WakeTimes` is an index in memory, and
+ * `StoredWakeTime` keeps the durable copy in the shared log up to date.
  */
 
+import type { ConsensusConfig } from 'zlayer-consensus';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
+
+/**
+ * The wake time that is stored once a group's log has changed since its last hibernation. The new entries may have set
+ * timers, so the real wake time is unknown until the group hibernates again.
+ */
+export const WAKE_AT_ONCE = 0;
+
+/**
+ * A group is woken this long before its timer is due. That leaves time for the next call of `WakeScheduler.wakeDue`,
+ * and for an election.
+ */
+export function wakeLeadMs({ heartbeatIntervalMs }: Pick<ConsensusConfig, 'heartbeatIntervalMs'>): number {
+  return 2 * heartbeatIntervalMs;
+}
 
 export class WakeTimes {
   readonly #atMs = new Map<GroupId, number>();
@@ -19,7 +34,11 @@ export class WakeTimes {
     for (const group of log.groups()) {
       // A group whose timers or effects were blocked is woken at once, because the host may have restarted with a
       // release that unblocks them.
-      this.set(group, log.stuckWork.get(group)?.blockedBy ? 0 : (log.summary(group)?.wakeAtMs ?? null));
+      if (log.stuckWork.get(group)?.blockedBy) {
+        this.set(group, WAKE_AT_ONCE);
+      } else {
+        this.set(group, log.summary(group)?.wakeAtMs ?? null);
+      }
     }
   }
 
@@ -55,10 +74,52 @@ export class WakeTimes {
 
   /** Removes and returns the first group that is due, or `null`. */
   takeDue(): GroupId | null {
-    for (const group of this.#due) {
-      this.#due.delete(group);
-      return group;
+    const [group] = this.#due;
+    if (group === undefined) {
+      return null;
     }
-    return null;
+    this.#due.delete(group);
+    return group;
+  }
+}
+
+/** The wake time of one running replica, as last written to the shared log. */
+export class StoredWakeTime {
+  readonly #log: SharedLog;
+  readonly #group: GroupId;
+  /** `null` until `track` is called. */
+  #tracked: { atMs: number | null; readonly fail: (error: unknown) => void } | null = null;
+
+  constructor(log: SharedLog, group: GroupId) {
+    this.#log = log;
+    this.#group = group;
+  }
+
+  /**
+   * Makes later appends reset the wake time. Call it once the replica has started, and only if its kind is an
+   * application from `define`. Other kinds have no timers.
+   */
+  track(fail: (error: unknown) => void): void {
+    this.#tracked = { atMs: this.#log.summary(this.#group)?.wakeAtMs ?? null, fail };
+  }
+
+  /**
+   * Stores `WAKE_AT_ONCE` before the replica appends entries, which may set new timers. The write need not be awaited:
+   * the shared log keeps the order of writes, so no entry is durable without the new wake time, even if all hosts
+   * crash.
+   */
+  beforeAppend(): void {
+    const tracked = this.#tracked;
+    if (tracked !== null && tracked.atMs !== WAKE_AT_ONCE) {
+      this.store(WAKE_AT_ONCE).catch(tracked.fail);
+    }
+  }
+
+  /** Resolves when the wake time is durable. */
+  store(atMs: number | null): Promise<void> {
+    if (this.#tracked !== null) {
+      this.#tracked.atMs = atMs;
+    }
+    return this.#log.setWakeTime(this.#group, atMs);
   }
 }
