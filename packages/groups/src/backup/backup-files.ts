@@ -81,14 +81,19 @@ export class BackupFiles {
     const path = this.#pathOf(number);
     const file = await this.#open(path);
     try {
-      for (let offset = 0, checksum = 0, isLast = false; !isLast; offset += PART_BYTES) {
+      let checksum = 0;
+      for (let offset = 0; ; offset += PART_BYTES) {
         const bytes = await file.read(offset, PART_BYTES);
         checksum = crcOf([bytes], checksum);
-        isLast = bytes.byteLength < PART_BYTES;
-        if (isLast && (offset + bytes.byteLength !== snapshot.sizeBytes || checksum !== snapshot.checksum)) {
+        const isLast = bytes.byteLength < PART_BYTES;
+        const matchesSnapshot = offset + bytes.byteLength === snapshot.sizeBytes && checksum === snapshot.checksum;
+        if (isLast && !matchesSnapshot) {
           throw new CorruptionError(`${path} does not match its size and checksum; use another backup`);
         }
         yield { snapshot, offset, bytes };
+        if (isLast) {
+          return;
+        }
       }
     } finally {
       await file.close();
@@ -116,11 +121,15 @@ export class BackupFiles {
       .then((sizeBytes) => file.read(0, sizeBytes))
       .finally(() => file.close());
     const lines: Uint8Array[] = [];
-    for (let start = 0, end = 0; start < bytes.byteLength; start = end) {
-      end = bytes.indexOf(NEWLINE, start) + 1 || bytes.byteLength;
+    let start = 0;
+    while (start < bytes.byteLength) {
+      const newline = bytes.indexOf(NEWLINE, start);
+      const end = newline === -1 ? bytes.byteLength : newline + 1;
       lines.push(bytes.subarray(start, end));
+      start = end;
     }
-    const { version, checksum } = Object(parseLine(lines.pop()));
+    const lastLine = lines.pop();
+    const { version, checksum } = Object(parseLine(lastLine));
     rejectNewerFormat(path, version, FORMAT_VERSION);
     if (version !== FORMAT_VERSION || checksum !== crcOf(lines)) {
       throw new CorruptionError(`${path} is corrupt or truncated; use another backup`);

@@ -51,7 +51,8 @@ export async function readBackupStates(directory: string): Promise<BackupState[]
  * because the checksum covers them.
  */
 async function* stateChunks(files: BackupFiles, number: number, snapshot: SnapshotInfo): AsyncGenerator<Uint8Array> {
+  const stateBytes = snapshot.sizeBytes - snapshot.tailBytes;
   for await (const { offset, bytes } of files.readSnapshot(number, snapshot)) {
-    yield bytes.subarray(0, Math.max(0, snapshot.sizeBytes - snapshot.tailBytes - offset));
+    yield bytes.subarray(0, Math.max(0, stateBytes - offset));
   }
 }

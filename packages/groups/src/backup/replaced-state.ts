@@ -49,7 +49,8 @@ export async function saveReplacedState(
       let checksum = 0;
       for await (const chunk of reader?.chunks(0) ?? []) {
         await file.write(sizeBytes, chunk);
-        [sizeBytes, checksum] = [sizeBytes + chunk.byteLength, crcOf([chunk], checksum)];
+        sizeBytes += chunk.byteLength;
+        checksum = crcOf([chunk], checksum);
       }
       if (checksum !== (reader?.snapshot.checksum ?? 0)) {
         throw new CorruptionError(`the snapshot of group ${group} does not match its checksum`);

@@ -92,11 +92,12 @@ export async function listGroups(
   // The records are collected first, because the catalogue may change while the `authorize` hook is awaited below.
   const records: GroupRecord[] = [];
   for (const record of catalogue.state.groups.values()) {
-    if (
-      listedIndex(record) > after &&
-      (kind ?? record.kind) === record.kind &&
-      records.push(record) > PAGE_GROUPS_MAX
-    ) {
+    const isOfKind = kind === undefined || record.kind === kind;
+    if (listedIndex(record) > after && isOfKind) {
+      records.push(record);
+    }
+    // The additional record shows that another page follows.
+    if (records.length > PAGE_GROUPS_MAX) {
       break;
     }
   }

@@ -62,7 +62,8 @@ export async function replaceStates(
   }
   const replaced: ReplacedGroup[] = [];
   const failed: ReplaceStateReport['failed'][number][] = [];
-  for (let after = 0; ; ) {
+  let after = 0;
+  for (;;) {
     const page = await operate('list-diverged', { after }, newDeadline());
     if (page.length === 0) {
       return { replaced, failed };

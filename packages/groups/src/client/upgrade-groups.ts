@@ -87,7 +87,11 @@ async function wakeAll(
   let done = 0;
   let dueMs = clock.nowMs();
   const work = async (): Promise<void> => {
-    for (let id = remaining.pop(); id !== undefined; id = remaining.pop()) {
+    for (;;) {
+      const id = remaining.pop();
+      if (id === undefined) {
+        return;
+      }
       const nowMs = clock.nowMs();
       dueMs = Math.max(dueMs + 1000 / groupsPerSecond, nowMs);
       await sleep(timers, dueMs - nowMs, signal);
@@ -100,6 +104,7 @@ async function wakeAll(
       onProgress?.({ done, total: ids.length });
     }
   };
+  // After a failure, the other workers take no further group. The failure is thrown once they have all ended.
   const workers = Array.from({ length: CONCURRENT_GROUPS }, () => work().finally(() => remaining.splice(0)));
   await Promise.allSettled(workers);
   await Promise.all(workers);

@@ -44,10 +44,9 @@ export function auditedOperationOf(argument: unknown): AuditedOperation | null {
   const fields: Record<string, unknown> & { readonly operation: keyof Operations } = Object(argument);
   const { operation, snapshotId, offset } = fields;
   const isPoll = operation === 'drain-progress' || operation === 'list-upgrades';
-  const isLaterPart =
-    (operation === 'read-snapshot' && typeof snapshotId === 'string') ||
-    (operation === 'write-restore' && typeof offset === 'number' && offset > 0);
-  if (isPoll || isLaterPart) {
+  const isLaterRead = operation === 'read-snapshot' && typeof snapshotId === 'string';
+  const isLaterWrite = operation === 'write-restore' && typeof offset === 'number' && offset > 0;
+  if (isPoll || isLaterRead || isLaterWrite) {
     return null;
   }
   const args = LOGGED_FIELDS.map((name) => {

@@ -115,10 +115,13 @@ export class Archive {
   async readExtent(group: GroupId, extent: Extent): Promise<readonly Entry[]> {
     const content = await this.read(group, extent);
     const entries: Entry[] = [];
-    for (let index = extent.firstIndex, offset = 0; index <= extent.last.index; ) {
+    let index = extent.firstIndex;
+    let offset = 0;
+    while (index <= extent.last.index) {
       const { entry, nextOffset } = decodeRecord(content, offset);
       const isLast = lastIndexOf(entry) >= extent.last.index;
-      if (entry.logId.index !== index || (isLast && !isSameLogId(lastLogIdOf(entry), extent.last))) {
+      const hasWrongEnd = isLast && !isSameLogId(lastLogIdOf(entry), extent.last);
+      if (entry.logId.index !== index || hasWrongEnd) {
         throw new CorruptionError(`the archive has another entry in place of entry ${index} of group ${group}`);
       }
       entries.push(entry);
@@ -186,7 +189,8 @@ function contentOf(entry: Entry | undefined, group: GroupId, { position, sizeByt
   const reader = new ByteReader(entry.payload, corruptionErrorIn(`block ${position} of the archive`));
   const version = reader.u8();
   rejectNewerFormat('the archive of the groups', version, FORMAT_VERSION);
-  if (version !== FORMAT_VERSION || reader.counter() !== group || reader.remaining !== sizeBytes) {
+  const storedGroup = version === FORMAT_VERSION ? reader.counter() : null;
+  if (storedGroup !== group || reader.remaining !== sizeBytes) {
     throw reader.problem(`it is not the expected block of group ${group}: replace this replica`);
   }
   return reader.raw(sizeBytes);

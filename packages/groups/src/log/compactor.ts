@@ -130,13 +130,16 @@ export class Compactor {
    */
   get #isCleaningDue(): boolean {
     const { archive, table, checkpointBytes } = this.#deps;
-    const excessBytes = (archive.positionCount - 2 * table.neededPositionCount) * BYTES_PER_POSITION;
+    const obsoleteCount = archive.positionCount - table.neededPositionCount;
+    const excessBytes = (obsoleteCount - table.neededPositionCount) * BYTES_PER_POSITION;
     return this.#cleaning !== null || excessBytes > checkpointBytes;
   }
 
   get #isDue(): boolean {
-    const isActive = !this.#isStopped && !this.#deps.journal.hasFailed;
-    return isActive && (this.#isCheckpointDue || this.#isArchivingDue || this.#isCleaningDue);
+    if (this.#isStopped || this.#deps.journal.hasFailed) {
+      return false;
+    }
+    return this.#isCheckpointDue || this.#isArchivingDue || this.#isCleaningDue;
   }
 
   #runIfDue(): void {
@@ -229,7 +232,8 @@ export class Compactor {
     const block = snapshot?.type === 'journal' ? await archive.add(group, [snapshot.bytes]) : null;
     const extents: Extent[] = [];
     for (const { firstIndex, last, records } of splitIntoExtents(entries)) {
-      extents.push({ ...(await archive.add(group, records)), firstIndex, last });
+      const added = await archive.add(group, records);
+      extents.push({ ...added, firstIndex, last });
     }
     return () => {
       if (block !== null && head.snapshot === snapshot) {
@@ -273,13 +277,20 @@ export class Compactor {
     this.#cleaning ??= await this.#planCleaning();
     const { blocks, end } = this.#cleaning;
     let count = 0;
-    for (let bytes = 0; count < blocks.length && bytes < 2 * checkpointBytes; count += 1) {
-      bytes += blocks[count]?.sizeBytes ?? 0;
+    let bytes = 0;
+    for (const { sizeBytes } of blocks) {
+      if (bytes >= 2 * checkpointBytes) {
+        break;
+      }
+      count += 1;
+      bytes += sizeBytes;
     }
+    const step = blocks.splice(0, count);
     const moves: (readonly [GroupBlock, number])[] = [];
-    for await (const [block, content] of archive.readAll(blocks.splice(0, count))) {
+    for await (const [block, content] of archive.readAll(step)) {
       if (this.#isNeeded(block)) {
-        moves.push([block, content === null ? LOST : (await archive.add(block.group, [content])).position]);
+        const copy = content === null ? null : await archive.add(block.group, [content]);
+        moves.push([block, copy?.position ?? LOST]);
       }
     }
     await archive.seal();
@@ -293,7 +304,9 @@ export class Compactor {
     await journal.seal();
     const [next] = blocks;
     await archive.purge(next === undefined ? end : next.position - 1);
-    this.#cleaning = next === undefined ? null : this.#cleaning;
+    if (next === undefined) {
+      this.#cleaning = null;
+    }
   }
 
   /**
@@ -358,7 +371,9 @@ function* splitIntoExtents(
   let sizeBytes = 0;
   let firstIndex = 0;
   for (const [at, entry] of entries.entries()) {
-    firstIndex = records.length === 0 ? entry.logId.index : firstIndex;
+    if (records.length === 0) {
+      firstIndex = entry.logId.index;
+    }
     records.push(recordOf(entry));
     sizeBytes += recordOf(entry).length;
     const next = entries[at + 1];

@@ -142,7 +142,8 @@ export class GroupImage {
   /** The size of the entries and the snapshot. */
   get sizeBytes(): number {
     const { snapshot } = this.head;
-    return this.logBytes + (snapshot?.type === 'journal' ? snapshot.bytes.byteLength : (snapshot?.sizeBytes ?? 0));
+    const snapshotBytes = snapshot?.type === 'journal' ? snapshot.bytes.byteLength : snapshot?.sizeBytes;
+    return this.logBytes + (snapshotBytes ?? 0);
   }
 
   /** The size of the entries, including purged entries in an extent that is still needed. */
@@ -230,7 +231,8 @@ export class GroupImage {
 
   #append(entry: Entry): void {
     const { index } = this.lastLogId;
-    if (!continues(entry.logId.index, lastIndexOf(entry), index, index === this.head.lastPurged.index)) {
+    const isEmpty = index === this.head.lastPurged.index;
+    if (!continues(entry.logId.index, lastIndexOf(entry), index, isEmpty)) {
       throw new CorruptionError(`entry ${entry.logId.index} does not follow entry ${index}`);
     }
     this.tail.push(entry);
@@ -251,7 +253,7 @@ export class GroupImage {
     if (upTo.index <= head.lastPurged.index) {
       throw new CorruptionError(`entry ${upTo.index} is purged a second time`);
     }
-    while (this.tail.shiftUpTo(upTo.index) !== undefined) {}
+    this.#removeTailUpTo(upTo.index);
     head.extents = head.extents.filter(({ last }) => last.index > upTo.index);
     head.lastPurged = upTo;
     this.purgeCount += 1;
@@ -262,15 +264,21 @@ export class GroupImage {
     const { firstIndex, last } = extent;
     const earlier = head.extents.filter((each) => each.last.index < firstIndex);
     const [lastEntry] = this.tail.slice(last.index, last.index + 1);
-    const isValid =
-      continues(firstIndex, last.index, (earlier.at(-1)?.last ?? head.lastPurged).index, earlier.length === 0) &&
-      lastEntry !== undefined &&
-      lastIndexOf(lastEntry) === last.index;
-    if (!isValid) {
+    const previous = earlier.at(-1)?.last ?? head.lastPurged;
+    const followsPrevious = continues(firstIndex, last.index, previous.index, earlier.length === 0);
+    const endsWithTailEntry = lastEntry !== undefined && lastIndexOf(lastEntry) === last.index;
+    if (!followsPrevious || !endsWithTailEntry) {
       throw new CorruptionError(`the archived entries ${firstIndex} to ${last.index} are not part of the log`);
     }
-    while (this.tail.shiftUpTo(last.index) !== undefined) {}
+    this.#removeTailUpTo(last.index);
     head.extents = [...earlier, extent];
+  }
+
+  #removeTailUpTo(index: LogIndex): void {
+    let removed: Entry | undefined;
+    do {
+      removed = this.tail.shiftUpTo(index);
+    } while (removed !== undefined);
   }
 
   #move(from: number, position: number): void {
@@ -287,5 +295,6 @@ export class GroupImage {
  * range may also begin at or before `previous`.
  */
 export function continues(first: LogIndex, last: LogIndex, previous: LogIndex, mayOverlap: boolean): boolean {
-  return last > previous && (first === previous + 1 || (mayOverlap && first <= previous));
+  const hasValidStart = mayOverlap ? first <= previous + 1 : first === previous + 1;
+  return hasValidStart && last > previous;
 }

@@ -178,7 +178,9 @@ export class GroupLogStore implements LogStore {
 
   async #write(action: string, write: Write): Promise<void> {
     const group = this.#opened(action);
-    const adding = this.#adding?.then(() => this.#add(group, action, write)) ?? this.#add(group, action, write);
+    const earlier = this.#adding;
+    const adding =
+      earlier === null ? this.#add(group, action, write) : earlier.then(() => this.#add(group, action, write));
     if (adding !== undefined) {
       const settled = adding.catch((error: unknown) => {
         this.#failure ??= { error };
@@ -187,7 +189,9 @@ export class GroupLogStore implements LogStore {
       try {
         await adding;
       } finally {
-        this.#adding = this.#adding === settled ? null : this.#adding;
+        if (this.#adding === settled) {
+          this.#adding = null;
+        }
       }
     }
     // All writes end by waiting here, so that the promises resolve in call order.
@@ -218,33 +222,28 @@ export class GroupLogStore implements LogStore {
   async #read(group: OpenGroup, fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number): Promise<readonly Entry[]> {
     const { image } = group;
     const removalCount = image.truncationCount + image.purgeCount;
-    const entries: Entry[] = [];
-    let index = Math.max(fromIndex, image.head.lastPurged.index + 1);
-    let bytes = 0;
-    const take = (entry: Entry): boolean => {
-      bytes += entryBytes(entry);
-      if (entry.logId.index >= toIndex || (entries.length > 0 && bytes > maxBytes)) {
-        return false;
-      }
-      entries.push(entry);
-      index = lastIndexOf(entry) + 1;
-      return true;
-    };
-    while (index < toIndex) {
-      const extent = image.extentOf(index);
+    const result = new ReadResult(Math.max(fromIndex, image.head.lastPurged.index + 1), toIndex, maxBytes);
+    while (result.nextIndex < toIndex) {
+      const extent = image.extentOf(result.nextIndex);
       if (extent === undefined) {
-        image.tail.slice(index, toIndex, take);
+        image.tail.slice(result.nextIndex, toIndex, (entry) => result.tryAdd(entry));
         break;
       }
       const archived = this.#cache.get(extent) ?? (await this.#load(group, extent));
       if (removalCount !== image.truncationCount + image.purgeCount) {
         return await this.#read(group, fromIndex, toIndex, maxBytes);
       }
-      if (!archived.every((entry) => lastIndexOf(entry) < index || take(entry))) {
-        break;
+      for (const entry of archived) {
+        if (lastIndexOf(entry) < result.nextIndex) {
+          continue;
+        }
+        const isAdded = result.tryAdd(entry);
+        if (!isAdded) {
+          return result.entries;
+        }
       }
     }
-    return entries;
+    return result.entries;
   }
 
   /**
@@ -253,7 +252,8 @@ export class GroupLogStore implements LogStore {
    */
   async #load(group: OpenGroup, extent: Extent): Promise<readonly Entry[]> {
     const entries = await readIfNeeded(group, extent.position, group.archive.readExtent(group.id, extent));
-    if ([...this.#cache.keys(), extent].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > EXTENT_BYTES) {
+    const cachedBytes = [...this.#cache.keys()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+    if (cachedBytes + extent.sizeBytes > EXTENT_BYTES) {
       this.#cache.clear();
     }
     if (entries !== null && extent.sizeBytes <= EXTENT_BYTES) {
@@ -299,6 +299,33 @@ export class GroupLogStore implements LogStore {
       this.#addCommitted(group);
     }
     await group.journal.acknowledge();
+  }
+}
+
+/** The entries that one read has collected so far. */
+class ReadResult {
+  readonly entries: Entry[] = [];
+  /** The first index that `entries` does not cover. */
+  nextIndex: LogIndex;
+  readonly #toIndex: LogIndex;
+  #remainingBytes: number;
+
+  constructor(fromIndex: LogIndex, toIndex: LogIndex, maxBytes: number) {
+    this.nextIndex = fromIndex;
+    this.#toIndex = toIndex;
+    this.#remainingBytes = maxBytes;
+  }
+
+  /** Returns false if the entry is past the range or the size limit. The first entry may exceed the size limit. */
+  tryAdd(entry: Entry): boolean {
+    this.#remainingBytes -= entryBytes(entry);
+    const isTooLarge = this.entries.length > 0 && this.#remainingBytes < 0;
+    if (entry.logId.index >= this.#toIndex || isTooLarge) {
+      return false;
+    }
+    this.entries.push(entry);
+    this.nextIndex = lastIndexOf(entry) + 1;
+    return true;
   }
 }
 

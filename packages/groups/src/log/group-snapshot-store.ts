@@ -106,7 +106,8 @@ export class GroupSnapshotStore implements SnapshotStore {
     return this.#exclusive(async () => {
       const group = this.#opened('create');
       this.#writer = null;
-      if (this.#unfinished?.meta.id !== meta.id || this.#unfinished.codecId !== codecId) {
+      const canResume = this.#unfinished?.meta.id === meta.id && this.#unfinished.codecId === codecId;
+      if (!canResume) {
         await this.#discardUnfinished();
       }
       this.#unfinished ??= { meta, codecId, chunks: [], sizeBytes: 0, checksum: 0, large: null };
@@ -164,7 +165,8 @@ export class GroupSnapshotStore implements SnapshotStore {
       this.#unfinished = null;
       this.#preloaded = null;
       await large?.close();
-      if (group !== null && large !== null && group.image.head.snapshot?.type !== 'large') {
+      const isLargeObsolete = large !== null && group?.image.head.snapshot?.type !== 'large';
+      if (group !== null && isLargeObsolete) {
         await removeLarge(group).catch((error: unknown) => this.#options.onCleanupFailure?.(error));
       }
     });
@@ -308,7 +310,9 @@ async function readSmall(group: OpenGroup): Promise<SmallSnapshot | null> {
     return snapshot?.type === 'journal' ? decodeSmallSnapshot(snapshot.bytes) : null;
   }
   const reading = group.archive.read(group.id, snapshot).then(decodeSmallSnapshot);
-  return (await readIfNeeded(group, snapshot.position, reading)) ?? (await readSmall(group));
+  const small = await readIfNeeded(group, snapshot.position, reading);
+  // If the block has moved during the read, its new location is looked up.
+  return small ?? (await readSmall(group));
 }
 
 function readerOf({ snapshot, data }: SmallSnapshot): SnapshotReader {

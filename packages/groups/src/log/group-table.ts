@@ -183,9 +183,15 @@ export class GroupTable {
       this.#stuckWork.delete(group);
     }
     if (isDisputed(decodeVerdict(verdict ?? null))) {
-      this.#disputed[sign === 1 ? 'add' : 'delete'](group);
+      if (sign === 1) {
+        this.#disputed.add(group);
+      } else {
+        this.#disputed.delete(group);
+      }
     }
-    this.#largeSnapshotBytes += snapshot?.type === 'large' ? sign * snapshot.sizeBytes : 0;
+    if (snapshot?.type === 'large') {
+      this.#largeSnapshotBytes += sign * snapshot.sizeBytes;
+    }
     for (const { sizeBytes } of image.blocks()) {
       this.#neededPositionCount += sign * positionCountOf(sizeBytes);
     }

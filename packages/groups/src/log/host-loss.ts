@@ -102,10 +102,11 @@ export class HostLoss {
   cover({ term, promiseMs }: Pick<HardState, 'term' | 'promiseMs'>): void {
     const bound = this.#bound;
     if (term > bound.term || promiseMs > bound.promiseMs) {
-      const rounded = Math.max(term, Math.min(Math.ceil(term / TERM_STEP) * TERM_STEP, COUNTER_MAX));
+      const roundedUp = Math.ceil(term / TERM_STEP) * TERM_STEP;
+      const nextStep = Math.min(roundedUp, COUNTER_MAX);
       this.#setBound({
         ...bound,
-        term: Math.max(bound.term, rounded),
+        term: Math.max(bound.term, term, nextStep),
         promiseMs: Math.max(bound.promiseMs, promiseMs),
       });
     }

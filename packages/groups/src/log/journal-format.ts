@@ -198,7 +198,8 @@ export function decodeHead(bytes: Uint8Array): GroupHead {
   reader.end();
   let previous = head.lastPurged;
   for (const { firstIndex, last } of head.extents) {
-    if (!continues(firstIndex, last.index, previous.index, previous === head.lastPurged)) {
+    const isFirst = previous === head.lastPurged;
+    if (!continues(firstIndex, last.index, previous.index, isFirst)) {
       throw corruption(`the archived entries from ${firstIndex} on do not follow entry ${previous.index}`);
     }
     previous = last;
@@ -322,9 +323,17 @@ function readSaved(reader: ByteReader): SavedState {
  * after a rollback: release 0.2.0 expects the verdict there, and 0.3.0 ignores what follows the verdict.
  */
 function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: ChecksumFields): void {
-  const verdictJson = verdict === undefined ? stuckWork && NO_VERDICT : JSON.stringify(verdict);
-  const parts = [verdictJson, stuckWork && JSON.stringify(stuckWork)].filter((part) => part !== undefined);
-  const stored = checksum ?? (parts.length === 0 ? null : { at: NO_LOG_ID, method: '', value: '' });
+  const parts: string[] = [];
+  if (verdict !== undefined) {
+    parts.push(JSON.stringify(verdict));
+  } else if (stuckWork !== undefined) {
+    parts.push(NO_VERDICT);
+  }
+  if (stuckWork !== undefined) {
+    parts.push(JSON.stringify(stuckWork));
+  }
+  const placeholder = parts.length === 0 ? null : { at: NO_LOG_ID, method: '', value: '' };
+  const stored = checksum ?? placeholder;
   writer.optional(stored, ({ at, method, value }) => {
     writer.logId(at);
     writer.string([method, ...parts].join(VERDICT_SEPARATOR));
@@ -334,13 +343,14 @@ function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: Che
 
 function readChecksum(reader: ByteReader): ChecksumFields {
   const stored = reader.optional(() => ({ at: reader.logId(), method: reader.string(), value: reader.string() }));
-  const [method = '', json, workJson] = stored?.method.split(VERDICT_SEPARATOR) ?? [];
-  if (stored === null || json === undefined) {
+  const [method = '', verdictJson, workJson] = stored?.method.split(VERDICT_SEPARATOR) ?? [];
+  if (stored === null || verdictJson === undefined) {
     return { checksum: stored };
   }
+  const isVerdictPlaceholder = workJson !== undefined && verdictJson === NO_VERDICT;
   return {
     checksum: stored.at.index === 0 ? null : { ...stored, method },
-    ...((workJson === undefined || json !== NO_VERDICT) && { verdict: parseVerdict(json) }),
+    ...(!isVerdictPlaceholder && { verdict: parseVerdict(verdictJson) }),
     ...(workJson !== undefined && { stuckWork: parseStuckWork(workJson) }),
   };
 }

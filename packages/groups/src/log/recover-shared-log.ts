@@ -65,7 +65,11 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
   checkPair(state, archiveState);
 
   let isRecovered = false;
-  const onFailure = (error: unknown): void => (isRecovered ? options.onFailure(error) : undefined);
+  const onFailure = (error: unknown): void => {
+    if (isRecovered) {
+      options.onFailure(error);
+    }
+  };
   const journal = new Journal({ store: options.log, state, timers, onFailure });
   void lateFailure.promise.then((error) => journal.fail(error));
   const table = new GroupTable(journal);

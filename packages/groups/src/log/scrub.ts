@@ -16,7 +16,8 @@ export async function scrubBlocks(table: GroupTable, archive: Archive, group: Gr
     (table.get(group)?.blocks() ?? []).some((block) => block.position === position);
   const { snapshot = null, extents = [] } = table.get(group)?.head ?? {};
   for (const extent of extents) {
-    if ((await archive.readExtent(group, extent).catch(nullIfCorrupt)) === null && isNeeded(extent)) {
+    const entries = await archive.readExtent(group, extent).catch(nullIfCorrupt);
+    if (entries === null && isNeeded(extent)) {
       return false;
     }
   }

@@ -159,7 +159,8 @@ export class SharedLog {
    */
   static async open(options: SharedLogStores & SharedLogOptions): Promise<SharedLog> {
     const { checkpointBytes = CHECKPOINT_BYTES } = options;
-    if (!(checkpointBytes >= CHECKPOINT_BYTES_MIN)) {
+    const isLargeEnough = checkpointBytes >= CHECKPOINT_BYTES_MIN;
+    if (!isLargeEnough) {
       throw new RangeError(`checkpointBytes must be ${CHECKPOINT_BYTES_MIN} or more, not ${checkpointBytes}`);
     }
     try {
@@ -297,7 +298,7 @@ export class SharedLog {
   lossMark(group: GroupId): HardState['lostUpTo'] {
     const { table, loss } = this.#parts;
     const hardState = table.get(group)?.head.hardState ?? INITIAL_HARD_STATE;
-    return (this.isSuspect(group) ? loss.assumeLost(hardState) : hardState).lostUpTo;
+    return this.isSuspect(group) ? loss.assumeLost(hardState).lostUpTo : hardState.lostUpTo;
   }
 
   /**
@@ -422,13 +423,13 @@ export class SharedLog {
     const isCancelled = (): boolean => table.isOpen(group) || this.#closing !== null;
     const scrubLarge = async (): Promise<boolean> => {
       const head = table.get(group)?.head;
-      return (
-        head?.snapshot?.type !== 'large' ||
-        isCancelled() ||
-        (await scrubSnapshotStore(this.#options.largeSnapshots.store(group), this.#identityOf(head), isCancelled))
-      );
+      if (head?.snapshot?.type !== 'large' || isCancelled()) {
+        return true;
+      }
+      return await scrubSnapshotStore(this.#options.largeSnapshots.store(group), this.#identityOf(head), isCancelled);
     };
-    const isIntact = (await scrubBlocks(table, archive, group)) && (await this.#exclusive(group, scrubLarge));
+    const areBlocksIntact = await scrubBlocks(table, archive, group);
+    const isIntact = areBlocksIntact ? await this.#exclusive(group, scrubLarge) : false;
     if (!isIntact && table.has(group)) {
       this.#corrupt.add(group);
     } else if (!isCancelled()) {

@@ -91,9 +91,17 @@ export class ProgressService {
     if (!queries.some(isNew)) {
       const { promise, resolve } = Promise.withResolvers<void>();
       const groups = new Set(queries.map(({ group }) => group));
-      const onChange = (group: GroupId): void => void (groups.has(group) && resolve());
+      const onChange = (group: GroupId): void => {
+        if (groups.has(group)) {
+          resolve();
+        }
+      };
       const listeners = queries.map((query) =>
-        this.#replicas.get(query)?.handle.onChange(() => isNew(query) && resolve()),
+        this.#replicas.get(query)?.handle.onChange(() => {
+          if (isNew(query)) {
+            resolve();
+          }
+        }),
       );
       const timer = this.#node.env.timers.setTimer(waitMs, resolve);
       this.#polls.add(onChange);
@@ -112,13 +120,14 @@ export class ProgressService {
     const replica = this.#replicas.get(id);
     if (replica !== null) {
       const { appliedLogId, changedIndex, replacementCount, isHibernating } = replica.handle;
+      // Without a leader, a replica does not learn which of its entries are committed.
+      const knowsCommits = replica.hasLeader || isHibernating;
       return {
         index: appliedLogId.index,
         changedIndex,
         // Fencing changes the mark, so that watchers read again: earlier results from this replica may have been wrong.
         mark: replacementCount === 0 && !replica.isFenced ? '' : `${replacementCount} ${replica.isFenced}`,
-        // Without a leader, a replica does not learn which of its entries are committed.
-        isReliable: (replica.hasLeader || isHibernating) && replica.isVoter && !replica.isFenced,
+        isReliable: knowsCommits && replica.isVoter && !replica.isFenced,
       };
     }
     const summary = this.#log.summary(id.group);

@@ -49,8 +49,9 @@ export class SharedTurn {
     let started = 0;
     try {
       do {
+        const callback = this.#queue[started];
         started += 1;
-        this.#queue[started - 1]?.();
+        callback?.();
       } while (started < count && this.#clock.nowMs() < endMs);
     } finally {
       this.#queue.splice(0, started);

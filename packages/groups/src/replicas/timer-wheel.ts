@@ -36,7 +36,9 @@ export class TimerWheel implements Timers {
     while (widthMs > 1 && widthMs > waitMs * LATENESS_SHARE) {
       widthMs /= 2;
     }
-    const slot = this.#slotAt(Math.ceil((this.#clock.nowMs() + waitMs) / widthMs) * widthMs);
+    const dueMs = this.#clock.nowMs() + waitMs;
+    const roundedUpMs = Math.ceil(dueMs / widthMs) * widthMs;
+    const slot = this.#slotAt(roundedUpMs);
     const timer = new WheelTimer(slot, callback);
     slot.timers.add(timer);
     this.#arm();
@@ -100,11 +102,13 @@ export class TimerWheel implements Timers {
   }
 
   readonly #fire = (): void => {
-    const due = this.#slots.splice(this.#positionOf(this.#clock.nowMs())).reverse();
+    const firstDue = this.#positionOf(this.#clock.nowMs());
+    const dueSlots = this.#slots.splice(firstDue).reverse();
     this.#timer = null;
     this.#armedMs = Number.POSITIVE_INFINITY;
     this.#arm();
-    callAll(due.flatMap(({ timers }) => [...timers].map((timer) => () => timer.fire())));
+    const dueTimers = dueSlots.flatMap(({ timers }) => [...timers]);
+    callAll(dueTimers.map((timer) => () => timer.fire()));
   };
 }
 
@@ -130,14 +134,16 @@ class WheelTimer implements TimerHandle {
   cancel(): void {
     const slot = this.#slot;
     this.#callback = null;
-    if (slot.timers.delete(this) && slot.timers.size === 0) {
+    const wasPending = slot.timers.delete(this);
+    if (wasPending && slot.timers.size === 0) {
       slot.onEmpty(slot);
     }
   }
 
   /** Does nothing if the timer was cancelled, which an earlier callback of the same slot may have done. */
   fire(): void {
-    if (this.#slot.timers.delete(this)) {
+    const wasPending = this.#slot.timers.delete(this);
+    if (wasPending) {
       this.#callback?.();
     }
   }

@@ -206,7 +206,8 @@ export class GroupHandle implements GroupReader<unknown> {
         throw new TypeError(`the kind '${this.kind}' is not an application, and has no timers or effects`);
       }
       // Safe: an application has added these members to its node.
-      return await unlessSealed(replica, call(replica.node as unknown as OperatorApi, { ...options, ...limit }));
+      const api = replica.node as Replica['node'] & OperatorApi;
+      return await unlessSealed(replica, call(api, { ...options, ...limit }));
     };
     const deadline = this.#readDeadline({ signal, timeoutMs });
     return await this.#deps.router.route({ name: this, access: accessOf(options), local }, deadline);

@@ -4,6 +4,7 @@ import type { NodeId } from 'zlayer-consensus';
 import type { Timers } from 'zlayer-consensus/ports';
 import type { Catalogue } from '../catalogue/catalogue.ts';
 import { type GroupRecord, isLost, type ReplicaRecord } from '../catalogue/catalogue-state.ts';
+import { isMajority } from '../catalogue/majority.ts';
 import { inSteps, NOTABLE_MAX, top } from '../catalogue/scan.ts';
 import type { UnhealthyGroup, UnhealthyReason } from './status.ts';
 
@@ -62,7 +63,8 @@ export async function findUnhealthyGroups(
     // `isVisible` calls the application, so it is asked only about groups that would be kept.
     for (const { hasFailed: _hasFailed, ...group } of found) {
       const last = examples[NOTABLE_MAX - 1];
-      if ((last === undefined || severityOf(group) > severityOf(last)) && (await isVisible(group))) {
+      const wouldBeKept = last === undefined || severityOf(group) > severityOf(last);
+      if (wouldBeKept && (await isVisible(group))) {
         examples = top([...examples, group], NOTABLE_MAX, severityOf);
       }
     }
@@ -89,7 +91,10 @@ function examine(
       return 'corrupt';
     }
     const failures = hosts.get(replica.host);
-    return failures === undefined ? 'unreachable' : failures.has(id) ? 'failed' : null;
+    if (failures === undefined) {
+      return 'unreachable';
+    }
+    return failures.has(id) ? 'failed' : null;
   };
   // The replica that a move is adding is ignored, because it may have no data yet.
   const target = catalogue.state.moves.get(id)?.to;
@@ -102,17 +107,20 @@ function examine(
   const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
   // A group in which most replicas have failed is reported as `failed`, not `no-quorum`. The remedy for `no-quorum` is
   // a forced restore, which would not help here.
-  if (2 * problems.filter(({ reason }) => reason === 'failed').length > voters.length) {
+  const failedCount = problems.filter(({ reason }) => reason === 'failed').length;
+  if (isMajority(failedCount, voters.length)) {
     return { ...worst, hasFailed: true };
   }
-  if (2 * problems.length >= voters.length) {
+  const workingCount = voters.length - problems.length;
+  if (!isMajority(workingCount, voters.length)) {
     return { ...worst, reason: 'no-quorum' };
   }
   // A replica that may have lost writes can also cost the quorum. Its vote counts only in a unanimous election, and
   // only if the group has other voters.
   const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
   const mayBeUnanimous = problems.length === 0 && voters.length > 1;
-  if (marked[0] !== undefined && !mayBeUnanimous && 2 * (problems.length + marked.length) >= voters.length) {
+  const mayElect = mayBeUnanimous || isMajority(workingCount - marked.length, voters.length);
+  if (marked[0] !== undefined && !mayElect) {
     const { host } = marked[0];
     return { kind, key, reason: 'no-quorum', host, message: `the replica on host ${host} may have lost writes` };
   }
@@ -120,7 +128,7 @@ function examine(
   if (difference !== undefined) {
     return { kind, key, reason: 'diverged', host: null, message: difference };
   }
-  if (voters.length - problems.length < catalogue.replicationFactor) {
+  if (workingCount < catalogue.replicationFactor) {
     return worst;
   }
   return unrepaired.has(id) ? { kind, key, reason: 'behind', host: null, message: null } : null;

@@ -71,7 +71,8 @@ export class Deletion {
   async finishAbandoned(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { deleting, groups } = catalogue.state;
-    const abandoned = [...this.#previouslyDeleting].flatMap((id) => (deleting.has(id) ? (groups.get(id) ?? []) : []));
+    const stillDeleting = [...this.#previouslyDeleting].filter((id) => deleting.has(id));
+    const abandoned = stillDeleting.flatMap((id) => groups.get(id) ?? []);
     this.#previouslyDeleting = new Set(node.isLeader ? deleting : []);
     await Promise.all(abandoned.map((record) => this.#finish(record, catalogue.newDeadline())));
   }
@@ -95,7 +96,8 @@ export class Deletion {
         continue;
       }
       const isObsolete = (generation: number): boolean => isRemoved(catalogue.state, group, { host, generation });
-      if (isObsolete(Number(log.summary(group)?.instanceId ?? 0))) {
+      const storedGeneration = Number(log.summary(group)?.instanceId ?? 0);
+      if (isObsolete(storedGeneration)) {
         erasures.push(replicas.erase(group, isObsolete));
       }
     }

@@ -71,7 +71,8 @@ export class LogLoss {
     const { node, log, catalogue } = this.#deps;
     const { nodeId, clock } = node.env;
     const isRecorded = log.endsWithStamp && log.stamp === this.#recordedStamp;
-    if (!isRecorded && catalogue.isRegistered && catalogue.isMember(nodeId) && clock.nowMs() >= this.#recordDueMs) {
+    const mayRecord = catalogue.isRegistered && catalogue.isMember(nodeId);
+    if (!isRecorded && mayRecord && clock.nowMs() >= this.#recordDueMs) {
       await this.recordEndNow();
     }
   }

@@ -90,7 +90,8 @@ async function findReplicas(data: HostData, matches: (stored: Stored) => boolean
   const { timers, log, state } = data;
   const found: GroupRecord[] = [];
   for await (const ids of inSteps(log.groups(), timers)) {
-    for (const record of ids.flatMap((id) => (id > after && state().groups.get(id)) || [])) {
+    const records = ids.filter((id) => id > after).flatMap((id) => state().groups.get(id) ?? []);
+    for (const record of records) {
       const own = replicaIn(state(), data.own, record);
       const summary = log.summary(record.id);
       const isUsable = own !== undefined && own.isCorrupt !== true && summary?.instanceId === String(own.generation);
@@ -156,7 +157,11 @@ export class Releases {
     const { catalogue, node } = this.#deps;
     const { clock, timers, config } = node.env;
     const deadline = new Deadline(clock, { signal }, Math.max(1, Math.floor(remainingMs / 2)));
-    for (let problem = rolloutProblem(catalogue.state); problem !== null; problem = rolloutProblem(catalogue.state)) {
+    for (;;) {
+      const problem = rolloutProblem(catalogue.state);
+      if (problem === null) {
+        return;
+      }
       if (deadline.remainingMs <= 0) {
         throw new MembershipError(
           `all replicas are saved, but none was upgraded: ${problem}; deploy the new release there`,
@@ -202,8 +207,11 @@ export class Releases {
 /** Names a host that supports a lower version of a kind than another host; `null` if there is none. */
 function rolloutProblem({ hosts }: CatalogueState): string | null {
   const supported = [...hosts.values()].flatMap(({ id, versions }) => versions.map((range) => ({ id, ...range })));
-  const highest = new Map(supported.toSorted((a, b) => a.max - b.max).map(({ kind, max }) => [kind, max]));
-  const behind = supported.find(({ kind, max }) => max < (highest.get(kind) ?? max));
+  const highest = new Map<string, number>();
+  for (const { kind, max } of supported) {
+    highest.set(kind, Math.max(highest.get(kind) ?? max, max));
+  }
+  const behind = supported.find(({ kind, max }) => max !== highest.get(kind));
   return behind === undefined ? null : `host ${behind.id} supports '${behind.kind}' only up to version ${behind.max}`;
 }
 

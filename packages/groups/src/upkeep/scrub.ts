@@ -75,7 +75,8 @@ export class Scrub {
     const { node, log, catalogue } = this.#deps;
     const { nodeId, logger } = handleOf(node).env;
     const generation = Number(log.summary(group)?.instanceId);
-    const problem = (await log.scrub(group))
+    const isLogIntact = await log.scrub(group);
+    const problem = isLogIntact
       ? await this.#verifyFiles({ group, generation })
       : 'its log or snapshot is missing, or does not match its checksum';
     const record = catalogue.state.groups.get(group);
