@@ -83,8 +83,8 @@ export const ELECTION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/message.ts',
-        search: 'if (message.term < term || ',
-        replace: "if ((message.term < term && message.type !== 'vote-response') || ",
+        search: 'isCurrentTerm = message.term === term;',
+        replace: "isCurrentTerm = message.term === term || message.type === 'vote-response';",
       },
     ],
   },
@@ -135,7 +135,7 @@ export const ELECTION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/transfer.ts',
-        search: 'leaderId === from || (leaderId === null && membership.hasVoter(from))',
+        search: 'leaderId === null ? membership.hasVoter(from) : leaderId === from',
         replace: 'leaderId === from || !membership.hasVoter(from)',
       },
     ],

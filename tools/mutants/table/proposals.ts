@@ -36,8 +36,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: FORWARD,
-        search: 'decisions.bySequence.get(tag.sequence) ?? ',
-        replace: '',
+        search: 'decisions.bySequence.get(tag.sequence);',
+        replace: 'undefined;',
       },
     ],
   },
@@ -69,7 +69,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: FORWARD,
-        search: 'lastSequence < this.#previousSequence || lastSequence >= this.tag.sequence',
+        search: 'lacksPredecessor || isOvertaken',
         replace: 'false',
       },
     ],
@@ -81,7 +81,7 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/calls/proposals.ts',
-        search: '(batch.term !== core.term || batch.firstIndex === null)',
+        search: '!isAppendedInTerm',
         replace: 'batch.term === core.term && batch.firstIndex === null',
       },
     ],
@@ -132,8 +132,8 @@ export const PROPOSAL_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/engine/calls/admission.ts',
-        search: 'isTooLong ? queueDelayError(delayMs) : null',
-        replace: 'null',
+        search: 'error === null && isTooLong',
+        replace: 'false',
       },
     ],
     options: { faults: ['overload'], nodes: 3, intensity: 3 },

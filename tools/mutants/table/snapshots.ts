@@ -180,17 +180,16 @@ export const SNAPSHOT_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/core/handler/heartbeat.ts',
-        search: '    if (verifiedIndex > progress.matchIndex) {',
+        search: '  if (verifiedIndex > progress.matchIndex) {',
         replace:
-          '    if (progress.inflights.isFull && progress.nextIndex <= core.state.log.purged.index) return;\n' +
-          '    if (verifiedIndex > progress.matchIndex) {',
+          '  if (progress.inflights.isFull && progress.nextIndex <= core.state.log.purged.index) return;\n' +
+          '  if (verifiedIndex > progress.matchIndex) {',
       },
       // The first patch alone changes nothing, because the step that purges the entry also starts the snapshot.
       {
         file: 'packages/consensus/src/core/leader/replication.ts',
-        search: 'if (progress.nextIndex - 1 < log.purged.index || lacksData(core, progress)) {',
-        replace:
-          'if (progress.inflights.isFull) return;\n  if (progress.nextIndex - 1 < log.purged.index || lacksData(core, progress)) {',
+        search: 'if (isNextPurged || lacksData(core, progress)) {',
+        replace: 'if (progress.inflights.isFull) return;\n  if (isNextPurged || lacksData(core, progress)) {',
       },
     ],
     test: 'packages/consensus/test/core/scenarios/snapshots.test.ts',

@@ -82,7 +82,8 @@ export class Activity {
     this.#sampledMs += elapsedMs;
     const { committed, catchUpIndex, role } = group.status;
     // Entries that were committed before this node made contact with its leader are not current writes.
-    const entries = Math.max(0, committed.index - Math.max(this.#countedIndex, catchUpIndex ?? 0));
+    const lastOldIndex = Math.max(this.#countedIndex, catchUpIndex ?? 0);
+    const entries = Math.max(0, committed.index - lastOldIndex);
     this.#countedIndex = Math.max(this.#countedIndex, committed.index);
     this.addLatencies(nodeId, latencyCounts());
     this.#record(entries, elapsedMs);
@@ -90,7 +91,8 @@ export class Activity {
     // Drop the totals of removed members, and of all peers if this node is not the leader. Only a leader receives them,
     // so they would be out of date when this node leads again.
     for (const id of this.#totals.keys()) {
-      if (id !== nodeId && (role !== 'leader' || !group.status.membership.membership.nodes.has(id))) {
+      const isReporting = role === 'leader' && group.status.membership.membership.nodes.has(id);
+      if (id !== nodeId && !isReporting) {
         this.#totals.delete(id);
       }
     }
@@ -103,10 +105,13 @@ export class Activity {
       return;
     }
     const atMs = this.#env.clock.wallMs();
-    if (wasIdle && atMs - elapsedMs - last.atMs >= INTERVAL_MS / 2) {
-      this.#add(atMs - elapsedMs, 0, null);
+    const startedMs = atMs - elapsedMs;
+    const endsIdlePeriod = wasIdle && startedMs - last.atMs >= INTERVAL_MS / 2;
+    if (endsIdlePeriod) {
+      this.#add(startedMs, 0, null);
     }
-    this.#add(atMs, Number(((1000 * entries) / elapsedMs).toPrecision(4)), percentile99Ms(this.#counts));
+    const entriesPerSecond = (1000 * entries) / elapsedMs;
+    this.#add(atMs, Number(entriesPerSecond.toPrecision(4)), percentile99Ms(this.#counts));
   }
 
   #add(atMs: number, entriesPerSecond: number, latencyP99Ms: number | null): void {
@@ -120,7 +125,8 @@ export class Activity {
 
 /** Returns the 99th percentile of a histogram. A value in the overflow bucket counts as the highest bound. */
 function percentile99Ms(counts: readonly number[]): number | null {
-  let remaining = Math.ceil(0.99 * counts.reduce((sum, count) => sum + count, 0));
+  const total = counts.reduce((sum, count) => sum + count, 0);
+  let remaining = Math.ceil(0.99 * total);
   for (const [bucket, count] of counts.entries()) {
     remaining -= count;
     if (remaining <= 0) {

@@ -84,7 +84,8 @@ export class UnreachableLeader {
     // A report with term 0 serves as a ping: every release responds to it, and ignores its content.
     const probe = async (id: NodeId): Promise<void> => {
       const ping = reporter.wireReport({ ...report, term: 0 });
-      if ((await this.#call(id, 'report', ping, config.electionTimeoutMinMs)) !== null) {
+      const response = await this.#call(id, 'report', ping, config.electionTimeoutMinMs);
+      if (response !== null) {
         reached.add(id);
       }
     };
@@ -99,8 +100,9 @@ export class UnreachableLeader {
     const candidates = rankSuccessors(view).map(({ id }) => id);
     const timeoutMs = config.electionTimeoutMinMs + config.rpcTimeoutMs;
     const responses = await Promise.all(candidates.map((id) => this.#call(id, 'canTakeOver', {}, timeoutMs)));
-    const successor = candidates[responses.indexOf(true)];
-    if (successor === undefined || !group.core.isLeader || group.core.term !== term) {
+    const successor = candidates.find((_id, position) => responses[position] === true);
+    const stillLeads = group.core.isLeader && group.core.term === term;
+    if (successor === undefined || !stillLeads) {
       return;
     }
     const advice = 'check its address, and any proxy or firewall in front of it';

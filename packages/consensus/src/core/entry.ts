@@ -78,7 +78,8 @@ export function canFollow(entry: Pick<Entry, 'logId' | 'count'>, previous: LogId
   if (index > previous.index) {
     return index === previous.index + 1 && term >= previous.term;
   }
-  return mayOverlap && term === previous.term && index + entry.count > previous.index + 1;
+  const lastIndex = index + entry.count - 1;
+  return mayOverlap && term === previous.term && lastIndex > previous.index;
 }
 
 /** Returns the size of an entry for flow control and other size limits. */

@@ -43,7 +43,8 @@ export function withLossMark(
   }
   const before = hardState.lostUpTo;
   const { term, index } = before !== null && compareLogIds(before, upTo) > 0 ? before : upTo;
-  return { ...hardState, lostUpTo: { term, index, isConfirmed: isConfirmed || before?.isConfirmed === true } };
+  const wasConfirmed = before?.isConfirmed === true;
+  return { ...hardState, lostUpTo: { term, index, isConfirmed: isConfirmed || wasConfirmed } };
 }
 
 /** Returns a LogId that is later than every entry of `term`, and earlier than every entry of the next term. */

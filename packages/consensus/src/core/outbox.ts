@@ -163,9 +163,11 @@ export class DurableLog {
 
   /** Records that all writes up to `seq` are durable. */
   complete(seq: number): void {
-    for (let write = this.#pending[0]; write !== undefined && write.seq <= seq; write = this.#pending[0]) {
+    let write = this.#pending[0];
+    while (write !== undefined && write.seq <= seq) {
       this.#diskLastIndex = write.lastIndex;
       this.#pending.shift();
+      write = this.#pending[0];
     }
     if (seq > this.#completedSeq) {
       this.#completedSeq = seq;

@@ -98,7 +98,8 @@ export function isMajority(voters: readonly NodeId[], granted: (id: NodeId) => b
   return voters.length === 0 || grants >= majoritySize(voters);
 }
 
-function majoritySize(voters: readonly NodeId[]): number {
+/** Returns the smallest number of `voters` that is more than half of them. */
+export function majoritySize(voters: readonly NodeId[]): number {
   return Math.floor(voters.length / 2) + 1;
 }
 

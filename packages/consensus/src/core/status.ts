@@ -61,11 +61,7 @@ export class Status {
     this.membership = membership.effective;
     this.committedMembership = membership.committed;
     this.blankIndex = role.name === 'leader' ? role.leader.blankIndex : null;
-    this.isChanging =
-      role.name === 'leader' &&
-      (membership.effective !== membership.committed ||
-        commitIndex < role.leader.blankIndex ||
-        role.leader.unconfirmedChange !== null);
+    this.isChanging = role.name === 'leader' && blocksChange(state, role.leader);
     this.heartbeatRound = role.name === 'leader' ? role.leader.rounds.current : 0;
     this.isTransferring = state.transfer !== null;
     this.isMatched = state.isMatched;
@@ -80,6 +76,11 @@ export class Status {
   static stateOf(status: Status): Readonly<CoreState> {
     return status.#state;
   }
+}
+
+function blocksChange({ membership, commitIndex }: CoreState, leader: Leader): boolean {
+  const hasUncommittedChange = membership.effective !== membership.committed;
+  return hasUncommittedChange || commitIndex < leader.blankIndex || leader.unconfirmedChange !== null;
 }
 
 /** The leader's view of a member, or of a removed member that has not yet learned of its removal. */

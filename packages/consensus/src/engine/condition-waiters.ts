@@ -65,7 +65,9 @@ export class ConditionWaiters {
       this.#waits += 1;
       let isSettled = false;
       const settle = (how: () => void): void => {
-        this.#waits -= isSettled ? 0 : 1;
+        if (!isSettled) {
+          this.#waits -= 1;
+        }
         isSettled = true;
         unsubscribe();
         timer.cancel();
@@ -82,7 +84,7 @@ export class ConditionWaiters {
         }
       });
       const timer = this.#env.timers.setTimer(ms, () => settle(() => resolve(false)));
-      const stopListening = signal && whenAborted(signal, () => settle(() => reject(signal.reason)));
+      const stopListening = signal ? whenAborted(signal, () => settle(() => reject(signal.reason))) : undefined;
     });
   }
 

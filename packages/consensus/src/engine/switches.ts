@@ -37,7 +37,8 @@ export class Switches {
   }
 
   allowLeading(reason: HealthCode): void {
-    if (this.#blockers.delete(reason)) {
+    const wasForbidden = this.#blockers.delete(reason);
+    if (wasForbidden) {
       this.#apply();
     }
   }

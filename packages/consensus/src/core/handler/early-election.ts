@@ -19,8 +19,9 @@ export function bindingPromiseMs({ options }: Core): number {
 export function handlePeerGone(core: Core, peer: NodeId): void {
   const { state, options, time } = core;
   const mayProtectLease = options.leaseReads || time.nowMs < state.inheritedPromiseUntilMs;
+  const isOwnLeader = state.role.name === 'follower' && state.leaderId === peer;
   // Without a pre-vote, one false hint would depose the leader.
-  if (mayProtectLease || !options.preVote || state.role.name !== 'follower' || state.leaderId !== peer) {
+  if (mayProtectLease || !options.preVote || !isOwnLeader) {
     return;
   }
   state.promisedUntilMs = Number.NEGATIVE_INFINITY;

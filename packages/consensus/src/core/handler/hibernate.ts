@@ -91,7 +91,8 @@ export function finishHibernation({ state, out }: Core, term: Term): void {
 
 /** Reports a hibernation whose last write is durable. */
 export function reportHibernated({ state, out }: Core, durableSeq: number): void {
-  if (state.hibernation !== null && durableSeq >= (state.hibernation.seq ?? Number.POSITIVE_INFINITY)) {
+  const pendingSeq = state.hibernation?.seq ?? null;
+  if (pendingSeq !== null && durableSeq >= pendingSeq) {
     state.hibernation = { seq: null };
     out.add({ type: 'hibernated' });
   }

@@ -27,7 +27,10 @@ export function handlePropose(core: Core, payload: Uint8Array, count: number): v
   const firstLogId = logId(leader.term, state.log.lastIndex + 1);
   const entry = normalEntry(firstLogId, nextTimeMs(core, leader), payload, count);
   const uncommittedBytes = uncommitted(core, leader);
-  out.isLogFull ||= uncommittedBytes > 0 && uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes;
+  const exceedsLimit = uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes;
+  if (uncommittedBytes > 0 && exceedsLimit) {
+    out.isLogFull = true;
+  }
   if (out.isLogFull) {
     out.add({ type: 'proposed', firstLogId: NO_LOG_ID, rejection: overLimit(core, uncommittedBytes) });
     return;

@@ -106,7 +106,8 @@ function selectPreferredPeers({ state }: Core, leader: Leader, round: number): N
   const preferredPeers: NodeId[] = [];
   for (const voter of voterIds(membership)) {
     const areEnough = isQuorum(membership.configs, (id) => id === state.nodeId || preferredPeers.includes(id));
-    if (!areEnough && (leader.progress.get(voter)?.ackedRound ?? 0) >= round) {
+    const ackedRound = leader.progress.get(voter)?.ackedRound ?? 0;
+    if (!areEnough && ackedRound >= round) {
       preferredPeers.push(voter);
     }
   }

@@ -47,7 +47,8 @@ function tryTransfer(core: Core, id: number, wanted: NodeId | null): TransferRej
 /** Starts a transfer from a leader whose removal is committed, or steps down if there is no target (thesis §4.2.2). */
 export function handOver(core: Core, leader: Leader): void {
   const { state, time, options } = core;
-  if (state.transfer?.id !== null && state.transfer !== null) {
+  const hasRequestedTransfer = state.transfer !== null && state.transfer.id !== null;
+  if (hasRequestedTransfer) {
     return;
   }
   const to = bestSuccessor(core, leader);
@@ -72,7 +73,9 @@ function bestSuccessor(core: Core, leader: Leader): NodeId | null {
     const isBetter =
       progress.matchIndex > bestMatch || (progress.matchIndex === bestMatch && progress.contactMs > bestContactMs);
     if (isBetter) {
-      [best, bestMatch, bestContactMs] = [id, progress.matchIndex, progress.contactMs];
+      best = id;
+      bestMatch = progress.matchIndex;
+      bestContactMs = progress.contactMs;
     }
   }
   return best;
@@ -128,7 +131,8 @@ export function expireTransfer(core: Core): void {
  */
 export function handleTimeoutNow(core: Core, from: NodeId, _message: TimeoutNow): void {
   const { leaderId, membership } = core.state;
-  if (leaderId === from || (leaderId === null && membership.hasVoter(from))) {
+  const mayRequest = leaderId === null ? membership.hasVoter(from) : leaderId === from;
+  if (mayRequest) {
     campaign(core, { transfer: true });
   }
 }

@@ -94,7 +94,9 @@ export class Rounds {
 
   /** Returns when `round` was sent; `-Infinity` if it has not started or is too old to be retained. */
   sentMs(round: number): number {
-    if (round <= this.#current - RETAINED_ROUNDS || round < 1 || round > this.#current) {
+    const hasStarted = round >= 1 && round <= this.#current;
+    const isTooOld = round <= this.#current - RETAINED_ROUNDS;
+    if (!hasStarted || isTooOld) {
       return Number.NEGATIVE_INFINITY;
     }
     return this.#sentMs[round % RETAINED_ROUNDS] ?? Number.NEGATIVE_INFINITY;

@@ -176,7 +176,8 @@ function checkInit({ purged, boundaries, last }: LogIdsInit): void {
     }
     previous = boundary;
   }
-  if (previous.term !== last.term || (boundaries.length === 0 && last.index !== purged.index)) {
+  const lacksBoundary = boundaries.length === 0 && last.index !== purged.index;
+  if (previous.term !== last.term || lacksBoundary) {
     throw new RangeError(`the last entry ${last.term}:${last.index} does not match the term boundaries`);
   }
 }
@@ -187,7 +188,8 @@ function countAtMost(ascending: readonly number[], limit: number): number {
   let high = ascending.length;
   while (low < high) {
     // Try the end first: nearly all lookups are for the newest run.
-    const middle = low === 0 && high === ascending.length ? high - 1 : (low + high) >>> 1;
+    const isFirstStep = low === 0 && high === ascending.length;
+    const middle = isFirstStep ? high - 1 : (low + high) >>> 1;
     if ((ascending[middle] ?? 0) <= limit) {
       low = middle + 1;
     } else {

@@ -71,7 +71,8 @@ export class LogSizes {
     }
     const sum = this.#sumAt(this.#last) + bytes;
     const lastIndex = this.#lastIndexAt(this.#last) + count;
-    if (this.#last + 1 - this.#base === this.#sums.length) {
+    const usedSlots = this.#last + 1 - this.#base;
+    if (usedSlots === this.#sums.length) {
       this.#growOrEvict();
     }
     this.#last += 1;
@@ -135,7 +136,9 @@ export class LogSizes {
     const before = this.#positionBefore(fromIndex);
     const byIndexes = this.#positionBefore(Math.min(toIndexExclusive, fromIndex + maxIndexes));
     const byBytes = this.#lastBelow(this.#sums, this.#sumAt(before) + maxBytes + 1);
-    return this.#lastIndexAt(Math.max(before + 1, Math.min(byIndexes, byBytes))) + 1;
+    const lastWithinLimits = Math.min(byIndexes, byBytes);
+    const lastPosition = Math.max(before + 1, lastWithinLimits);
+    return this.#lastIndexAt(lastPosition) + 1;
   }
 
   /**
@@ -155,7 +158,8 @@ export class LogSizes {
       return Math.max(first, stored.startWithin(end, maxIndexes, leftBytes));
     }
     const minSum = this.#sumAt(this.#base) - leftBytes;
-    return Math.max(first, this.#lastIndexAt(this.#lastBelow(this.#sums, minSum) + 1) + 1);
+    const lastExcludedPosition = this.#lastBelow(this.#sums, minSum) + 1;
+    return Math.max(first, this.#lastIndexAt(lastExcludedPosition) + 1);
   }
 
   #knows(fromIndex: LogIndex, toIndexExclusive: LogIndex): boolean {

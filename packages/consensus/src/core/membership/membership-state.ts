@@ -31,7 +31,10 @@ export class MembershipState {
   /** The latest membership, whether committed or not. All quorum decisions use it (§6). */
   get effective(): StoredMembership {
     // Fast path: every application call reads this, and there is usually no uncommitted membership.
-    return (this.#uncommitted.length === 0 ? undefined : this.#uncommitted.at(-1)) ?? this.#committed;
+    if (this.#uncommitted.length === 0) {
+      return this.#committed;
+    }
+    return this.#uncommitted.at(-1) ?? this.#committed;
   }
 
   /**
@@ -74,14 +77,12 @@ export class MembershipState {
   /** Commits the memberships up to `index`. Returns true if the committed membership changed. */
   commitTo(index: LogIndex): boolean {
     let changed = false;
-    for (
-      let next = this.#uncommitted[0];
-      next !== undefined && next.logId.index <= index;
-      next = this.#uncommitted[0]
-    ) {
+    let next = this.#uncommitted[0];
+    while (next !== undefined && next.logId.index <= index) {
       this.#committed = next;
       this.#uncommitted.shift();
       changed = true;
+      next = this.#uncommitted[0];
     }
     return changed;
   }

@@ -25,8 +25,9 @@ export function planChange(current: Membership, change: MembershipChange, retain
     return rejected({ code: 'empty-membership' });
   }
   const target = targetOf(current);
-  const rejection =
-    checkChange(change) ?? applyChange({ current, target, retain }, change) ?? checkStores(current.nodes, target.nodes);
+  let rejection = checkChange(change);
+  rejection ??= applyChange({ current, target, retain }, change);
+  rejection ??= checkStores(current.nodes, target.nodes);
   if (rejection !== null) {
     return rejected(rejection);
   }
@@ -100,7 +101,7 @@ function planTarget(current: Membership, target: Target, retain: boolean): Membe
     const reason = 'would be retained while another outgoing voter is removed; use two changes';
     return rejected({ code: 'invalid-node', nodeId, reason });
   }
-  const retainRemoved = leaving.length === 0 ? retain : nodeId !== undefined;
+  const retainRemoved = leaving.length === 0 ? retain : kept.length > 0;
   return { ok: true, membership: membershipOf(configs, nodes, retainRemoved) };
 }
 
@@ -332,8 +333,8 @@ function checkStores(
   next: ReadonlyMap<NodeId, BasicNode>,
 ): MembershipRejection | null {
   for (const [nodeId, { instanceId }] of next) {
-    const known = current.get(nodeId)?.instanceId ?? instanceId;
-    if (known !== instanceId) {
+    const known = current.get(nodeId)?.instanceId;
+    if (known !== undefined && known !== instanceId) {
       const reason = `is already a member with instance ID ${known}, not ${instanceId}; remove it first, then add it again`;
       return { code: 'invalid-node', nodeId, reason };
     }

@@ -41,7 +41,8 @@ export function truncateLog(core: Core, fromIndex: LogIndex): void {
   out.truncate(fromIndex);
   state.durableIndex = state.durable.index();
   state.verifiedIndex = Math.min(state.verifiedIndex, fromIndex - 1);
-  if (!state.membership.truncateFrom(fromIndex)) {
+  const isMembershipRolledBack = state.membership.truncateFrom(fromIndex);
+  if (!isMembershipRolledBack) {
     return;
   }
   const isCommitted = state.membership.effective === state.membership.committed;

@@ -5,7 +5,7 @@ import { logId, type NodeId } from '../ids.ts';
 import { startRound } from '../leader/heartbeat-round.ts';
 import { type Leader, ReadQueue, Rounds } from '../leader/leader.ts';
 import { syncProgress } from '../leader/replication.ts';
-import { voterIds } from '../membership/membership.ts';
+import { isJoint, voterIds } from '../membership/membership.ts';
 import type { VoteResponse } from '../message.ts';
 import { quorumVote } from '../quorum.ts';
 import type { Core } from '../state.ts';
@@ -144,7 +144,8 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
     isLeaseRevoked: false,
   };
   const { effective } = state.membership;
-  if (effective.logId.index > state.commitIndex || effective.membership.configs.length > 1) {
+  const inheritsChange = effective.logId.index > state.commitIndex || isJoint(effective.membership);
+  if (inheritsChange) {
     leader.change = { id: null };
   }
   setRole(core, { name: 'leader', leader }, state.nodeId);

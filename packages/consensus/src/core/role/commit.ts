@@ -43,7 +43,8 @@ export function commitTo(core: Core, upTo: LogIndex): boolean {
     return false;
   }
   state.commitIndex = index;
-  if (state.membership.commitTo(index)) {
+  const hasCommittedMembership = state.membership.commitTo(index);
+  if (hasCommittedMembership) {
     core.out.add({ type: 'membership-effective', membership: state.membership.committed, isCommitted: true });
     updateRole(core);
   }

@@ -43,7 +43,8 @@ export function followLeader(core: Core, leaderId: NodeId): void {
   const { state } = core;
   const promiseMs = core.options.electionTimeoutMinMs;
   const name = state.role.name;
-  if (state.leaderId !== leaderId || core.time.nowMs - state.electionResetMs > core.options.electionTimeoutMaxMs) {
+  const hadLostContact = core.time.nowMs - state.electionResetMs > core.options.electionTimeoutMaxMs;
+  if (state.leaderId !== leaderId || hadLostContact) {
     state.catchUpIndex = null;
   }
   if (name !== 'follower' && name !== 'learner') {
@@ -100,8 +101,8 @@ const MEMBER_TERM_MAX = HIGH_TERM + HIGH_TERM / 2;
  */
 export function bumpTerm(core: Core, from: NodeId, term: Term): boolean {
   const own = core.state.hardState.term;
-  const step = own + (own < HIGH_TERM ? TERM_STEP_MAX : HIGH_TERM_STEP_MAX);
-  const reachable = isMember(core, from) ? Math.max(step, MEMBER_TERM_MAX) : step;
+  const maxStep = own < HIGH_TERM ? TERM_STEP_MAX : HIGH_TERM_STEP_MAX;
+  const reachable = isMember(core, from) ? Math.max(own + maxStep, MEMBER_TERM_MAX) : own + maxStep;
   becomeFollower(core, Math.min(term, reachable), null);
   return term <= reachable;
 }

@@ -36,9 +36,9 @@ export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): b
   const covers = (mark: LogId | undefined): boolean =>
     mark === undefined || compareLogIds(last, mark) >= 0 || mark.term <= state.lastLedTerm;
   const hasGranted = (id: NodeId): boolean => votes.get(id) === true;
-  return state.membership.effective.membership.configs.every(
-    (voters) => voters.every(hasGranted) || isMajority(voters, (id) => hasGranted(id) && covers(lossMarks.get(id))),
-  );
+  const hasGrantedSafely = (id: NodeId): boolean => hasGranted(id) && covers(lossMarks.get(id));
+  const { configs } = state.membership.effective.membership;
+  return configs.every((voters) => voters.every(hasGranted) || isMajority(voters, hasGrantedSafely));
 }
 
 /**
@@ -49,7 +49,11 @@ export function isSafeMajority({ state }: Core, { votes, lossMarks }: Ballot): b
  */
 export function isSoleVoterWithLoss({ state }: Core): boolean {
   const { configs } = state.membership.effective.membership;
-  return state.hardState.lostUpTo?.isConfirmed === true && isQuorum(configs.slice(-1), (id) => id === state.nodeId);
+  if (state.hardState.lostUpTo?.isConfirmed !== true) {
+    return false;
+  }
+  const newestConfig = configs.slice(-1);
+  return isQuorum(newestConfig, (id) => id === state.nodeId);
 }
 
 /**
@@ -66,17 +70,23 @@ export function checkForLoss(core: Core, leaderId: NodeId, { acknowledged, recov
   const { term, votedFor, lostUpTo } = state.hardState;
   if (!hasEntry(core, acknowledged)) {
     state.recoveryId = 0;
-    if (lostUpTo?.isConfirmed !== true || !isSameLogId(lostUpTo, endOfTerm(term))) {
+    const isAlreadyMarked = lostUpTo?.isConfirmed === true && isSameLogId(lostUpTo, endOfTerm(term));
+    if (!isAlreadyMarked) {
       // The vote of this term may be lost too. Recording one for the leader prevents a second vote.
       saveHardState(core, { ...withLossMark(state.hardState, { isConfirmed: true }), votedFor: votedFor ?? leaderId });
     }
-  } else if (lostUpTo !== null && recovery?.id === state.recoveryId && compareLogIds(recovery.upTo, lostUpTo) < 0) {
-    saveHardState(core, { lostUpTo: { ...lostUpTo, ...recovery.upTo } });
+  } else if (lostUpTo !== null && recovery?.id === state.recoveryId) {
+    const lowersMark = compareLogIds(recovery.upTo, lostUpTo) < 0;
+    if (lowersMark) {
+      saveHardState(core, { lostUpTo: { ...lostUpTo, ...recovery.upTo } });
+    }
   }
   clearLossMarkIfRefilled(core);
   if (state.hardState.lostUpTo !== null && state.recoveryId === 0) {
     // The wall clock makes the ID unique even if a virtual machine was reverted with its random number generator.
-    state.recoveryId = 1 + Math.floor(core.options.random() * 2 ** 32 + Math.max(0, core.time.wallMs));
+    const wallMs = Math.max(0, core.time.wallMs);
+    const randomOffset = core.options.random() * 2 ** 32;
+    state.recoveryId = 1 + Math.floor(randomOffset + wallMs);
   }
 }
 

@@ -62,22 +62,25 @@ export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): rea
   const responses: [id: number, number: number, bytes: Uint8Array][] = [];
   for (const [name, bytes] of records) {
     const [id = 0, number] = name.split('/').map(Number);
-    if (Number.isNaN(id)) {
+    const isOfSession = !Number.isNaN(id);
+    if (!isOfSession || bytes === null) {
       continue;
     }
-    if (bytes !== null && number !== undefined) {
+    if (number !== undefined) {
       responses.push([id, number, bytes]);
-    } else if (bytes !== null) {
+    } else {
       sessions.set(id, sessionIn(id, bytes));
     }
   }
-  for (const [id, number, bytes] of responses.sort(([, a], [, b]) => a - b)) {
+  responses.sort(([, numberA], [, numberB]) => numberA - numberB);
+  for (const [id, number, bytes] of responses) {
     const session = sessions.get(id);
     if (session === undefined) {
       throw new CorruptionError(`the client sessions are corrupt: found a response for unknown session ${id}`);
     }
     const distance = number - session.responses.acknowledgedUpTo;
-    if (!(distance > 0 && distance <= UNACKNOWLEDGED_MAX)) {
+    const isInWindow = distance > 0 && distance <= UNACKNOWLEDGED_MAX;
+    if (!isInWindow) {
       throw new CorruptionError(`client session ${id} is corrupt: response ${number} is outside its window`);
     }
     session.responses.set(number, decodeCachedResponse(codec, bytes));
@@ -197,7 +200,10 @@ export class AppliedSnapshot implements StateSnapshot {
 
   checksum(): ContentChecksum | null {
     const state = this.#inner.checksum?.() ?? null;
-    return state && checksumWithSessions(state, checksumOfSessions({ sessions: this.#sessions, others: this.#others }));
+    if (state === null) {
+      return null;
+    }
+    return checksumWithSessions(state, checksumOfSessions({ sessions: this.#sessions, others: this.#others }));
   }
 
   close(): Promise<void> {

@@ -94,7 +94,9 @@ export class Backlog {
     if (pass !== null) {
       pass.secondStallMs = Math.max(pass.secondStallMs, Math.min(pass.stallMs, gapMs));
       pass.stallMs = Math.max(pass.stallMs, gapMs);
-      if (lastIndex - pass.lastIndex >= ARRIVAL_SHARE_MIN * (appliedIndex - pass.appliedIndex)) {
+      const arrivedEntries = lastIndex - pass.lastIndex;
+      const appliedEntries = appliedIndex - pass.appliedIndex;
+      if (arrivedEntries >= ARRIVAL_SHARE_MIN * appliedEntries) {
         pass.delayMs = nowMs - pass.sinceMs - pass.stallMs - pass.secondStallMs;
       } else if (Math.max(pass.delayMs, pass.earlierDelayMs) < this.#config.maxQueueDelayMs) {
         // There is no backlog so far, so begin a new pass. Otherwise a quick start, such as the first commit of a new
@@ -105,7 +107,10 @@ export class Backlog {
     this.#appliedMs = nowMs;
     if (appliedIndex >= lastIndex) {
       this.#pass = null;
-    } else if (pass === null || appliedIndex >= pass.lastIndex || lastIndex < pass.lastIndex) {
+      return;
+    }
+    const continuesPass = pass !== null && appliedIndex < pass.lastIndex && lastIndex >= pass.lastIndex;
+    if (!continuesPass) {
       const earlierDelayMs = pass?.delayMs ?? 0;
       this.#pass = {
         sinceMs: nowMs,
@@ -125,10 +130,11 @@ export class Backlog {
    * second limit is needed because that call may have been rejected or aborted after a very short wait.
    */
   onResponse(latencyMs: number): void {
-    if (
-      this.#unconfirmed !== null &&
-      latencyMs < Math.max(this.#unconfirmed.lastWaitMs, this.#config.maxQueueDelayMs)
-    ) {
+    if (this.#unconfirmed === null) {
+      return;
+    }
+    const isTimely = latencyMs < Math.max(this.#unconfirmed.lastWaitMs, this.#config.maxQueueDelayMs);
+    if (isTimely) {
       this.#unconfirmed = null;
     }
   }
@@ -142,11 +148,13 @@ export class Backlog {
       this.#abandonedIndex = Math.max(this.#abandonedIndex, logId.index);
     }
     const stall = this.#lastStall;
-    const stallMs = Math.max(nowMs - this.#appliedMs, stall !== null && stall.endMs > sinceMs ? stall.durationMs : 0);
+    const pastStallMs = stall !== null && stall.endMs > sinceMs ? stall.durationMs : 0;
+    const stallMs = Math.max(nowMs - this.#appliedMs, pastStallMs);
+    const waitMs = nowMs - sinceMs;
     // Ignore the call if a stall took at least half of its wait. The stall then explains the wait without a queue.
-    if (logId === null && stallMs < (nowMs - sinceMs) / 2) {
+    if (logId === null && stallMs < waitMs / 2) {
       const firstEndMs = this.#unconfirmed?.firstEndMs ?? nowMs;
-      this.#unconfirmed = { firstEndMs, lastEndMs: nowMs, lastWaitMs: Math.ceil(nowMs - sinceMs) };
+      this.#unconfirmed = { firstEndMs, lastEndMs: nowMs, lastWaitMs: Math.ceil(waitMs) };
     }
   }
 
@@ -155,7 +163,8 @@ export class Backlog {
    * calls behind it on their way to the leader, and stalls the log only afterwards.
    */
   #explainsUnconfirmed(stallMs: number): boolean {
-    return stallMs > Math.max(this.#config.maxQueueDelayMs, (this.#unconfirmed?.lastWaitMs ?? 0) / 2);
+    const lastWaitMs = this.#unconfirmed?.lastWaitMs ?? 0;
+    return stallMs > Math.max(this.#config.maxQueueDelayMs, lastWaitMs / 2);
   }
 
   /**

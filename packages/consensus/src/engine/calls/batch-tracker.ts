@@ -175,11 +175,20 @@ export class BatchTracker {
 
   /** Ends the batch if it is lost or a snapshot may contain it. Call after `isForwarding` or `firstIndex` changes. */
   review(batch: Batch): void {
-    if (batch.skippedIndex >= (batch.firstIndex ?? 1)) {
-      if (!batch.isForwarding && this.remove(batch)) {
-        batch.onUnknown("a snapshot replaced this node's state before it applied the request");
-      }
-    } else if (batch.term < this.#applied.term && !batch.isCommitted && this.remove(batch)) {
+    const mayBeInSnapshot = batch.skippedIndex >= (batch.firstIndex ?? 1);
+    const isLost = batch.term < this.#applied.term && !batch.isCommitted;
+    // If a snapshot may contain the batch, an outstanding response of the leader can still bring its outcome.
+    const hasEnded = mayBeInSnapshot ? !batch.isForwarding : isLost;
+    if (!hasEnded) {
+      return;
+    }
+    const wasTracked = this.remove(batch);
+    if (!wasTracked) {
+      return;
+    }
+    if (mayBeInSnapshot) {
+      batch.onUnknown("a snapshot replaced this node's state before it applied the request");
+    } else {
       batch.onNotApplied(null);
     }
   }

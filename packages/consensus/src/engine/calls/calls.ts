@@ -116,7 +116,8 @@ export class Calls {
     const call = new Call(kind, limit, limit.deadlineMs === undefined ? this.#env.clock.nowMs() : 0);
     const promise = this.promise<T>(call);
     try {
-      if (this.open(call, limit.signal)) {
+      const isOpen = this.open(call, limit.signal);
+      if (isOpen) {
         start(call);
       }
     } catch (error) {
@@ -148,7 +149,8 @@ export class Calls {
     try {
       this.#requireCapacity(kind);
       if (caller !== undefined) {
-        this.#deps.admission.enter(call, timeoutMs, deadlineMs - timeoutMs, caller);
+        const startedMs = deadlineMs - timeoutMs;
+        this.#deps.admission.enter(call, timeoutMs, startedMs, caller);
       }
     } catch (error) {
       this.#countFailure(call, error);
@@ -338,9 +340,11 @@ export class Calls {
     }
     const { clock, observer } = this.#env;
     const { admission } = this.#deps;
-    const respondedMs = isResolved && call.kind.countedAs === 'request' ? (nowMs ?? clock.nowMs()) : null;
-    if (respondedMs !== null) {
-      observer.record('propose.ms', respondedMs - call.deadlineMs + call.timeoutMs);
+    let respondedMs: number | null = null;
+    if (isResolved && call.kind.countedAs === 'request') {
+      respondedMs = nowMs ?? clock.nowMs();
+      const remainingMs = call.deadlineMs - respondedMs;
+      observer.record('propose.ms', call.timeoutMs - remainingMs);
     }
     if (call.caller !== null) {
       admission.leave(call, respondedMs);
@@ -354,15 +358,19 @@ export class Calls {
       this.#sorted.add(deadlineMs, id);
     }
     this.#sortedId = this.#lastId;
-    for (let id = this.#sorted.take(nowMs); id !== null; id = this.#sorted.take(nowMs)) {
+    let id = this.#sorted.take(nowMs);
+    while (id !== null) {
       const call = this.#calls.get(id);
       if (call?.mayHaveEffect === true) {
         this.abandon(id, `${call.kind.what} was not decided within ${call.timeoutMs} ms`);
       } else if (call !== undefined) {
         this.reject(id, call.lastError ?? new TimeoutError(call.kind.what, call.timeoutMs, call.kind.outcome));
       }
+      id = this.#sorted.take(nowMs);
     }
-    return Math.max(this.#sorted.firstIndex(), nowMs + Math.floor(this.#calls.size / SWEPT_PER_MS));
+    const nextDeadlineMs = this.#sorted.firstIndex();
+    const pauseMs = Math.floor(this.#calls.size / SWEPT_PER_MS);
+    return Math.max(nextDeadlineMs, nowMs + pauseMs);
   }
 }
 
@@ -386,8 +394,10 @@ export class IndexWaiters {
   }
 
   advance(index: LogIndex): void {
-    for (let id = this.#queue.take(index); id !== null; id = this.#queue.take(index)) {
+    let id = this.#queue.take(index);
+    while (id !== null) {
       this.#calls.resolve(id, undefined);
+      id = this.#queue.take(index);
     }
   }
 }

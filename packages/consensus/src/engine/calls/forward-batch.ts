@@ -65,7 +65,10 @@ export class BatchSender {
       let isDecided = await this.#attempt(batch, true);
       while (!isDecided && isWorthResending()) {
         await sleep(timers, config.heartbeatIntervalMs, stopSignal);
-        isDecided = !isWorthResending() || (await this.#attempt(batch, false));
+        if (!isWorthResending()) {
+          break;
+        }
+        isDecided = await this.#attempt(batch, false);
       }
     } catch (error) {
       // The node has stopped, or the response was not a valid decision.
@@ -116,7 +119,7 @@ export class BatchSender {
   }
 
   #onDecision(batch: LocalBatch, decision: Decision): void {
-    const { calls, admission, proposals, batches } = this.#deps.group;
+    const { admission, proposals, batches } = this.#deps.group;
     if (decision.type === 'appended') {
       this.#onAppended(batch, decision.firstIndex, decision.results);
     } else if (decision.type === 'rejected') {
@@ -126,29 +129,44 @@ export class BatchSender {
       }
       this.#onRejected(batch, error);
     } else if (decision.type === 'out-of-order') {
-      if (batches.remove(batch)) {
+      const wasTracked = batches.remove(batch);
+      if (wasTracked) {
         proposals.requeue(batch.proposals, null);
       }
-    } else if (!decision.errors.some(({ position }) => position < batch.count)) {
-      throw new ProtocolError('the leader rejected a batch, but none of its requests');
-    } else if (batches.remove(batch)) {
-      for (const { position, error } of decision.errors) {
-        calls.reject(batch.proposals[position]?.id ?? 0, errorOf(error));
-      }
-      for (const proposal of batch.proposals) {
-        proposal.isKnownValid = true;
-      }
-      proposals.requeue(batch.proposals, null);
+    } else {
+      this.#onInvalid(batch, decision);
     }
+  }
+
+  /** Rejects the requests that the leader has named as invalid, and queues the others again. */
+  #onInvalid(batch: LocalBatch, { errors }: Extract<Decision, { type: 'invalid' }>): void {
+    const { calls, proposals, batches } = this.#deps.group;
+    if (!errors.some(({ position }) => position < batch.count)) {
+      throw new ProtocolError('the leader rejected a batch, but none of its requests');
+    }
+    const wasTracked = batches.remove(batch);
+    if (!wasTracked) {
+      return;
+    }
+    for (const { position, error } of errors) {
+      const proposal = batch.proposals[position];
+      calls.reject(proposal?.id ?? 0, errorOf(error));
+    }
+    for (const proposal of batch.proposals) {
+      proposal.isKnownValid = true;
+    }
+    proposals.requeue(batch.proposals, null);
   }
 
   #onRejected(batch: LocalBatch, error: ConsensusError): void {
     const { core, proposals, batches } = this.#deps.group;
-    if (!batches.remove(batch)) {
+    const wasTracked = batches.remove(batch);
+    if (!wasTracked) {
       return;
     }
     // A rejection by a former leader must not pause forwarding to the current one.
-    proposals.retryOrReject(batch.proposals, batch.term !== core.term && isLeaderChange(error) ? null : error);
+    const isFromFormerLeader = batch.term !== core.term && isLeaderChange(error);
+    proposals.retryOrReject(batch.proposals, isFromFormerLeader ? null : error);
   }
 
   #onAppended(batch: LocalBatch, firstIndex: number, results: readonly ForwardResult[] | undefined): void {
@@ -184,7 +202,8 @@ export class BatchSender {
   #complete(proposal: Proposal, index: LogIndex, response: unknown): void {
     const { proposals, reads } = this.#deps.group;
     const complete = (): void => proposals.complete(proposal, response);
-    proposal.isApplied = !(response instanceof RejectedResult) || response.error.code === 'APPLY_FAILED';
+    const isRejectedUnapplied = response instanceof RejectedResult && response.error.code !== 'APPLY_FAILED';
+    proposal.isApplied = !isRejectedUnapplied;
     if (!proposal.route.waitsForApply) {
       complete();
       return;
@@ -257,8 +276,11 @@ export class ForwardHandler {
     if (tag.sequence < decisions.oldestSequence) {
       throw invalidBatch('its sender has given it up');
     }
-    const decision = decisions.bySequence.get(tag.sequence) ?? this.#decide(tag, request, decisions, context);
-    decisions.bySequence.set(tag.sequence, decision);
+    let decision = decisions.bySequence.get(tag.sequence);
+    if (decision === undefined) {
+      decision = this.#decide(tag, request, decisions, context);
+      decisions.bySequence.set(tag.sequence, decision);
+    }
     return await decision;
   }
 
@@ -298,8 +320,12 @@ export class ForwardHandler {
     const call = new Call(REQUEST, { timeoutMs }, clock.nowMs(), request.count);
     call.byteLength = byteLength;
     const batch = new ForwardedBatch(request, { calls, call, decisions, responses: withResults ? responses : null });
-    if (calls.open(call, undefined, 'elsewhere') && this.#check(batch, requests)) {
-      proposals.addFromPeer(batch);
+    const isOpen = calls.open(call, undefined, 'elsewhere');
+    if (isOpen) {
+      const isValid = this.#check(batch, requests);
+      if (isValid) {
+        proposals.addFromPeer(batch);
+      }
     }
     return await batch.decision.promise;
   }
@@ -385,12 +411,15 @@ class ForwardedBatch extends Batch implements QueuedBatch {
 
   markSubmitted(nowMs: number): boolean {
     const { lastSequence } = this.#decisions;
-    if (lastSequence < this.#previousSequence || lastSequence >= this.tag.sequence) {
+    const lacksPredecessor = lastSequence < this.#previousSequence;
+    const isOvertaken = lastSequence >= this.tag.sequence;
+    if (lacksPredecessor || isOvertaken) {
       this.decision.resolve({ type: 'out-of-order' });
       this.#calls.cancel(this.call.id);
       return false;
     }
-    if (!this.#calls.markSubmitted(this.call.id, nowMs)) {
+    const isSubmitted = this.#calls.markSubmitted(this.call.id, nowMs);
+    if (!isSubmitted) {
       return false;
     }
     this.#replacedSequence = lastSequence;
@@ -445,9 +474,12 @@ function rejected(error: unknown): Decision {
 function willReceiveEntries(core: CoreView, config: ConsensusConfig, peer: NodeId): boolean {
   const { maxInSnapshotLogToKeep: tailEntries, snapshotLogBytesSinceLast: tailBytes } = config;
   const progress = core.peers().get(peer);
-  return (
-    progress?.state === 'replicate' &&
-    Math.max(0, core.commitIndex - progress.matchIndex) < LAG_SHARE_MAX * extendedTailEntries(tailEntries) &&
-    (tailBytes === 0 || core.logBytesBetween(progress.matchIndex + 1) + LAG_MARGIN_BYTES < tailBytes)
-  );
+  if (progress?.state !== 'replicate') {
+    return false;
+  }
+  const lagEntries = Math.max(0, core.commitIndex - progress.matchIndex);
+  if (lagEntries >= LAG_SHARE_MAX * extendedTailEntries(tailEntries)) {
+    return false;
+  }
+  return tailBytes === 0 || core.logBytesBetween(progress.matchIndex + 1) + LAG_MARGIN_BYTES < tailBytes;
 }

@@ -97,9 +97,12 @@ export class ThroughputEstimator {
 
   /** Records that `count` proposals were admitted while `ahead` others were pending. */
   onCall(nowMs: number, ahead: number, count: number): void {
-    this.#busySinceMs = ahead === 0 ? nowMs : this.#busySinceMs;
+    if (ahead === 0) {
+      this.#busySinceMs = nowMs;
+    }
+    const formsQueue = ahead <= QUEUE_MIN && ahead + count > QUEUE_MIN;
     // Throughput from before a queue formed says nothing about how fast the queue drains.
-    if (ahead === 0 || (ahead <= QUEUE_MIN && QUEUE_MIN < ahead + count)) {
+    if (ahead === 0 || formsQueue) {
       this.#start(nowMs);
     }
   }
@@ -110,7 +113,8 @@ export class ThroughputEstimator {
    */
   onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
     const pauseMs = nowMs - this.#respondedMs;
-    if (Math.min(pauseMs, nowMs - this.#busySinceMs) > this.#stallMs) {
+    const busyPauseMs = Math.min(pauseMs, nowMs - this.#busySinceMs);
+    if (busyPauseMs > this.#stallMs) {
       this.#stallEndMs = nowMs;
       this.#start(nowMs);
     } else if (pauseMs >= BATCH_GAP_MS && this.#respondedMs - this.#sinceMs >= WINDOW_MS) {
@@ -123,7 +127,9 @@ export class ThroughputEstimator {
     this.#respondedMs = nowMs;
     // Responses at the very start of a window are not counted, because the work on them was done before the window
     // began.
-    this.#responses += nowMs - this.#sinceMs < BATCH_GAP_MS ? 0 : count;
+    if (nowMs - this.#sinceMs >= BATCH_GAP_MS) {
+      this.#responses += count;
+    }
     const latencyMs = nowMs - Math.max(sinceMs, this.#stallEndMs);
     this.#lastLatencyMs = latencyMs;
     this.#lastPerMs = (ahead + count) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
@@ -131,16 +137,22 @@ export class ThroughputEstimator {
       // The baseline can rise, but only to about double per sample, so that a single stall has little effect. The first
       // proposal of a burst cannot raise it: a long queue would then look normal and permit an even longer one.
       const isAlone = ahead === 0 && !isQueued;
-      this.#baselineMs = Math.min(latencyMs, isAlone ? 2 * this.#baselineMs + 1 : this.#baselineMs);
+      const baselineMaxMs = isAlone ? 2 * this.#baselineMs + 1 : this.#baselineMs;
+      this.#baselineMs = Math.min(latencyMs, baselineMaxMs);
     }
     const isQueue = ahead >= QUEUE_MIN && latencyMs > 2 * this.#baselineMs + QUEUE_MS;
-    this.#queueSinceMs = isQueue || latencyMs > this.#stallMs ? (this.#queueSinceMs ?? nowMs) : null;
+    if (isQueue || latencyMs > this.#stallMs) {
+      this.#queueSinceMs ??= nowMs;
+    } else {
+      this.#queueSinceMs = null;
+    }
   }
 
   /** The expected delay behind `ahead` proposals; 0 if there is no queue, or if the node is stalled. */
   expectedMs(nowMs: number, ahead: number): number {
     const isQueue = this.#queueSinceMs !== null && nowMs - this.#queueSinceMs >= QUEUE_MS;
-    return isQueue && nowMs - this.#respondedMs <= this.#stallMs ? this.msFor(ahead) : 0;
+    const isResponding = nowMs - this.#respondedMs <= this.#stallMs;
+    return isQueue && isResponding ? this.msFor(ahead) : 0;
   }
 
   /** The time that `count` proposals take at the best recent throughput; 0 before the first response. */
@@ -251,7 +263,9 @@ export class OverloadDetector {
   }
 
   onRejection(nowMs: number, waiting: number): void {
-    this.#firstRejectionMs = this.#isOver(nowMs) ? nowMs : this.#firstRejectionMs;
+    if (this.#isOver(nowMs)) {
+      this.#firstRejectionMs = nowMs;
+    }
     this.#lastRejectionMs = nowMs;
     this.#waiting = waiting;
     this.#shortSinceMs = waiting === 0 ? nowMs : Number.POSITIVE_INFINITY;
@@ -271,6 +285,8 @@ export class OverloadDetector {
   }
 
   #isOver(nowMs: number): boolean {
-    return nowMs - this.#lastRejectionMs > QUIET_BURSTS * this.#burstMs || nowMs - this.#shortSinceMs > RELIEF_MS;
+    const isQuiet = nowMs - this.#lastRejectionMs > QUIET_BURSTS * this.#burstMs;
+    const isRelieved = nowMs - this.#shortSinceMs > RELIEF_MS;
+    return isQuiet || isRelieved;
   }
 }

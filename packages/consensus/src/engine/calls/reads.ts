@@ -95,15 +95,17 @@ export class Reads {
 
   onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
     const position = { readLogId, leaseUntilMs };
-    for (const each of this.#batches.take(id) ?? []) {
-      this.#deps.calls.resolve(each, position);
+    const callIds = this.#batches.take(id) ?? [];
+    for (const callId of callIds) {
+      this.#deps.calls.resolve(callId, position);
     }
   }
 
   onRefused({ id, rejection }: Extract<Effect, { type: 'read-rejected' }>): void {
     const error = rejectionError(rejection, this.#deps.nodeId);
-    for (const each of this.#batches.take(id) ?? []) {
-      this.#deps.calls.reject(each, error);
+    const callIds = this.#batches.take(id) ?? [];
+    for (const callId of callIds) {
+      this.#deps.calls.reject(callId, error);
     }
   }
 
@@ -113,7 +115,9 @@ export class Reads {
       return;
     }
     const ids = [id];
-    this.#openBatch = policy === 'read-index' ? ids : this.#openBatch;
+    if (policy === 'read-index') {
+      this.#openBatch = ids;
+    }
     this.#batches.set(id, ids);
     this.#deps.post({ type: 'read', id, policy });
   }

@@ -38,8 +38,9 @@ interface LeaderView {
 /** Returns the error that refers a caller to the leader, if another node is known to lead. */
 export function notLeaderError(node: LeaderView): NotLeaderError {
   const { nodeId, leaderId, leaderNode } = node.leaderHint();
-  const isSelf = leaderId === nodeId;
-  return explainNonMember(node, new NotLeaderError(nodeId, isSelf ? null : leaderId, isSelf ? null : leaderNode));
+  const error =
+    leaderId === nodeId ? new NotLeaderError(nodeId, null, null) : new NotLeaderError(nodeId, leaderId, leaderNode);
+  return explainNonMember(node, error);
 }
 
 /**

@@ -196,12 +196,15 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     const { timers, send, isStopped } = this.#deps;
     const { payload, deadline } = call;
     if (codeOf(firstError) === 'SESSION_EXPIRED') {
-      this.#registration = this.#registration === registration ? null : this.#registration;
+      if (this.#registration === registration) {
+        this.#registration = null;
+      }
       // Copy the payload: it gets a new header, and a log may still reference the bytes that were sent.
       return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
     }
     const number = numberIn(payload);
-    if (!isUnknown(firstError) || deadline.remainingMs === 0 || deadline.signal?.aborted === true || isStopped()) {
+    const mayRetry = isUnknown(firstError) && deadline.remainingMs !== 0 && deadline.signal?.aborted !== true;
+    if (!mayRetry || isStopped()) {
       registration.numbers.release(number);
       throw firstError;
     }
@@ -229,9 +232,13 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
    */
   async #register(deadline: Deadline): Promise<Registration<Response, Options>> {
     const { timers, isStopped, lastError } = this.#deps;
-    const shouldRetry = (error: unknown): boolean =>
-      !isStopped() &&
-      (isLeaderChange(error) || isUnknown(error) || codeOf(error) === 'TIMEOUT' || codeOf(error) === 'NO_CLUSTER');
+    const shouldRetry = (error: unknown): boolean => {
+      if (isStopped()) {
+        return false;
+      }
+      const code = codeOf(error);
+      return isLeaderChange(error) || isUnknown(error) || code === 'TIMEOUT' || code === 'NO_CLUSTER';
+    };
     return await withTimeout(timers, deadline.rest, async (signal) => {
       try {
         return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () => {
@@ -244,7 +251,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
           throw error;
         }
         const cause = lastError?.() ?? null;
-        const outcome = `nothing was changed${cause === null ? '' : ` (${cause.message})`}`;
+        const outcome = cause === null ? 'nothing was changed' : `nothing was changed (${cause.message})`;
         throw new TimeoutError('registering a client session', deadline.timeoutMs, outcome);
       }
     });
@@ -306,8 +313,9 @@ class SequenceNumbers {
       return;
     }
     this.#acknowledgedUpTo = number;
-    while (this.#released.size > 0 && this.#released.delete(this.#acknowledgedUpTo + 1)) {
+    while (this.#released.size > 0 && this.#released.has(this.#acknowledgedUpTo + 1)) {
       this.#acknowledgedUpTo += 1;
+      this.#released.delete(this.#acknowledgedUpTo);
     }
   }
 }
@@ -329,5 +337,6 @@ function isUnknown(error: unknown): boolean {
 
 /** True if the request was applied, and a retry would return the same error. */
 function isApplied(error: unknown): boolean {
-  return codeOf(error) === 'APPLY_FAILED' || (codeOf(error) === 'INDETERMINATE' && !isUnknown(error));
+  const isAppliedWithoutResponse = codeOf(error) === 'INDETERMINATE' && !isUnknown(error);
+  return codeOf(error) === 'APPLY_FAILED' || isAppliedWithoutResponse;
 }

@@ -72,7 +72,9 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     logger.warn({ nodeId }, warning);
   }
   const cleanups: (() => Promise<void>)[] = [];
-  const deferCleanup = (cleanup: () => Promise<void>): void => void cleanups.push(cleanup);
+  const deferCleanup = (cleanup: () => Promise<void>): void => {
+    cleanups.push(cleanup);
+  };
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure, deferCleanup });
   const opening = stateMachine.open(identity, { storageTimeoutMs });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
@@ -100,10 +102,13 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
   const differences: [at: LogId, description: string][] = [];
-  const onDifference: OnDifference = (at, description) =>
-    deps.onRestoreDifference === undefined
-      ? differences.push([at, description])
-      : deps.onRestoreDifference(description);
+  const onDifference: OnDifference = (at, description) => {
+    if (deps.onRestoreDifference === undefined) {
+      differences.push([at, description]);
+    } else {
+      deps.onRestoreDifference(description);
+    }
+  };
   if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
     await restore(deps, deps.snapshot, reporter, onDifference);
   }
@@ -112,10 +117,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
 
   const check = await ReplayCheck.load(deps, plan.committed);
   for (const [at, description] of differences) {
-    const refuse = (refusal: Error): never => {
-      throw refusal;
-    };
-    check.onDifference(at, description, refuse, true);
+    check.onDifference(at, description, throwRefusal, true);
   }
   const replayed = await replay(deps, check, reporter);
   let newest = replayed.snapshot ?? deps.snapshot;
@@ -133,8 +135,8 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
   const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
   const tail = await scanTail(deps, lastApplied.index + 1, last.index);
-  const snapshotId =
-    snapshot === null || snapshot.meta.lastLogId.index > lastApplied.index ? purged : snapshot.meta.lastLogId;
+  const isSnapshotApplied = snapshot !== null && snapshot.meta.lastLogId.index <= lastApplied.index;
+  const snapshotId = isSnapshotApplied ? snapshot.meta.lastLogId : purged;
   purged = await runCleanups(deps, purged, snapshotId);
   const { sizes = [] } = logState;
   // Compute the size of the applied entries after the snapshot from the sizes that the log store reports. The replay's
@@ -158,6 +160,10 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     logMemberships: tail.memberships,
     lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),
   };
+}
+
+function throwRefusal(refusal: Error): never {
+  throw refusal;
 }
 
 /**
@@ -273,7 +279,8 @@ async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot |
     const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
     await stateMachine.apply([{ entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null }], null);
   }
-  return newest !== null && isSameLogId(newest.meta.lastLogId, to) ? newest : await buildSnapshot(deps);
+  const hasSnapshot = newest !== null && isSameLogId(newest.meta.lastLogId, to);
+  return hasSnapshot ? newest : await buildSnapshot(deps);
 }
 
 /** Collects the memberships and the latest timestamp of the entries that are not applied yet. */
@@ -333,7 +340,8 @@ export async function findBoundaries(logStore: LogStore, purged: LogId, last: Lo
 }
 
 async function readLogId(logStore: LogStore, index: LogIndex): Promise<LogId> {
-  return logId((await readEntry(logStore, index)).logId.term, index);
+  const entry = await readEntry(logStore, index);
+  return logId(entry.logId.term, index);
 }
 
 /** Returns the entry that contains `index`. */

@@ -57,11 +57,8 @@ export class ReplayCheck {
       return new ReplayCheck(deps, committed, null);
     }
     const [entry] = await logStore.read(saved.at.index, saved.at.index + 1, 1);
-    return new ReplayCheck(
-      deps,
-      committed,
-      entry !== undefined && isSameLogId(lastLogIdOf(entry), saved.at) ? saved : null,
-    );
+    const isInLog = entry !== undefined && isSameLogId(lastLogIdOf(entry), saved.at);
+    return new ReplayCheck(deps, committed, isInLog ? saved : null);
   }
 
   private constructor(deps: ReplayCheckDeps, committed: LogId, expected: StateChecksum | null) {
@@ -82,7 +79,8 @@ export class ReplayCheck {
       (result) => result?.checksum,
       (error: unknown) => ({ ...expected, value: `unavailable (${String(error)})` }),
     );
-    if (expected !== null && own?.method === expected.method && own.value !== expected.value) {
+    const isComparable = expected !== null && own !== undefined && own.method === expected.method;
+    if (isComparable && own.value !== expected.value) {
       const entries = `entries ${this.#from.index + 1} to ${expected.at.index}`;
       this.onDifference(
         expected.at,
@@ -112,7 +110,7 @@ export class ReplayCheck {
   onDifference(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void, isRestore = false): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
     const override = this.#override();
-    if (acceptedReplays?.includes(override) === false) {
+    if (acceptedReplays !== undefined && !acceptedReplays.includes(override)) {
       refuse(new ReplayDiffersError(nodeId, at, { description, override, isRestore, directory }));
     } else {
       this.#accept(at, description);
@@ -135,8 +133,7 @@ export class ReplayCheck {
   #override(): string {
     const { nodeId, instanceId } = this.#deps.logState.identity;
     const replay = JSON.stringify([instanceId, this.#from.index, this.upTo.term, this.upTo.index]);
-    return `${nodeId}-${crcOf([Buffer.from(replay)])
-      .toString(16)
-      .padStart(8, '0')}`;
+    const crc = crcOf([Buffer.from(replay)]);
+    return `${nodeId}-${crc.toString(16).padStart(8, '0')}`;
   }
 }

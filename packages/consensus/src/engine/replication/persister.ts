@@ -137,6 +137,7 @@ export class Persister {
     const end = this.#queue.findIndex(({ type }) => type === 'install-snapshot');
     const waiting = this.#queue;
     this.#queue = end === -1 ? [] : waiting.splice(end);
+    // Safe: everything from the first installation on has been moved out of `waiting`.
     return waiting as PersistEffect[];
   }
 
@@ -162,11 +163,16 @@ export class Persister {
   #issue(effects: readonly PersistEffect[]): Promise<unknown> {
     const { logStore } = this.#deps;
     const first = effects[0];
-    if (effects.length === 1 && first?.hardState === null && first.truncateFrom === null && first.entries.length > 0) {
+    const isSingle = first !== undefined && effects.length === 1;
+    const onlyAppends = isSingle && first.hardState === null && first.truncateFrom === null;
+    if (onlyAppends && first.entries.length > 0) {
       return this.#append(first.entries);
     }
     const writes: Promise<unknown>[] = [];
-    const hardState = effects.reduce<HardState | null>((latest, effect) => effect.hardState ?? latest, null);
+    let hardState: HardState | null = null;
+    for (const effect of effects) {
+      hardState = effect.hardState ?? hardState;
+    }
     if (hardState !== null) {
       writes.push(logStore.saveHardState(hardState));
     }

@@ -26,7 +26,9 @@ export class RoundTrip {
 
   onMessage(message: Message): void {
     const { term, round, atMs } = this.#sent;
-    if (message.type !== 'heartbeat-response' || message.term !== term || message.round !== round || atMs < 0) {
+    const isResponseToSent = message.type === 'heartbeat-response' && message.term === term && message.round === round;
+    const isMeasured = atMs < 0;
+    if (!isResponseToSent || isMeasured) {
       return;
     }
     this.#env.observer.record(this.#name, this.#env.clock.nowMs() - atMs);

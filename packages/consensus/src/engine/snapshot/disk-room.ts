@@ -94,7 +94,9 @@ export class DiskRoom {
     const { stateMachine, snapshotStore } = this.#deps;
     const restoredBytes = this.#restoredBytes(sourceBytes);
     const removableBytes = stateMachine.inPlaceSnapshot && snapshotStore.remove ? ownBytes : 0;
-    const problem = await this.problem(2 * ownBytes + Math.max(0, sourceBytes + restoredBytes - removableBytes));
+    const backupBytes = 2 * ownBytes;
+    const newStateBytes = Math.max(0, sourceBytes + restoredBytes - removableBytes);
+    const problem = await this.problem(backupBytes + newStateBytes);
     return problem ?? this.#restoreProblem(restoredBytes);
   }
 
@@ -105,8 +107,10 @@ export class DiskRoom {
   updateHealth(stateBytes: number, otherCopyBytes: number, freeBytes: number | null): void {
     const { config } = this.#env;
     const { health } = this.#deps;
-    const neededBytes = this.#withReserve(Math.max(otherCopyBytes, stateBytes + this.#restoredBytes(stateBytes)));
-    if (freeBytes === null || freeBytes < config.minFreeDiskBytes || freeBytes >= neededBytes) {
+    const installBytes = stateBytes + this.#restoredBytes(stateBytes);
+    const neededBytes = this.#withReserve(Math.max(otherCopyBytes, installBytes));
+    const lacksRoomForCopy = freeBytes !== null && freeBytes >= config.minFreeDiskBytes && freeBytes < neededBytes;
+    if (!lacksRoomForCopy) {
       health.withdraw('NO_SPACE_FOR_COPY');
     } else if (!health.isStated('NO_SPACE_FOR_COPY')) {
       const problem = `node ${this.#env.nodeId} needs up to ${neededBytes} free bytes to copy or replace its state, but has ${freeBytes}`;
@@ -133,7 +137,7 @@ export class DiskRoom {
 
   #describe(sizeBytes: number, freeBytes: number): string | null {
     const problem = roomProblem({ sizeBytes, reserveBytes: this.#env.config.minFreeDiskBytes }, freeBytes);
-    return problem && `node ${this.#env.nodeId} cannot copy the state: ${problem}`;
+    return problem === null ? null : `node ${this.#env.nodeId} cannot copy the state: ${problem}`;
   }
 
   async #freeBytes(): Promise<number> {
@@ -147,14 +151,21 @@ export class DiskRoom {
   async #removeOutdated(missingBytes: number): Promise<void> {
     const { nodeId, logger } = this.#env;
     const { snapshotStore, stateMachine, supersede } = this.#deps;
-    const reader = stateMachine.inPlaceSnapshot && snapshotStore.remove && (await snapshotStore.latest());
-    if (!reader) {
+    if (stateMachine.inPlaceSnapshot === undefined || snapshotStore.remove === undefined) {
+      return;
+    }
+    const reader = await snapshotStore.latest();
+    if (reader === null) {
       return;
     }
     const { meta, sizeBytes } = reader.snapshot;
     await reader.close();
-    if (sizeBytes >= missingBytes && (await supersede(meta.lastLogId.index))) {
-      await snapshotStore.remove?.(meta.id);
+    if (sizeBytes < missingBytes) {
+      return;
+    }
+    const isSuperseded = await supersede(meta.lastLogId.index);
+    if (isSuperseded) {
+      await snapshotStore.remove(meta.id);
       logger.info(
         { nodeId },
         `deleted snapshot ${meta.id} to make room; the state on disk is intact and at least as recent`,

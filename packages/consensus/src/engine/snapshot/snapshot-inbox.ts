@@ -99,7 +99,8 @@ export class SnapshotInbox {
    * expected.
    */
   async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
-    const incoming = this.#find(from, header) ?? (await this.#begin(from, header));
+    let incoming: Incoming | Message | null = this.#find(from, header);
+    incoming ??= await this.#begin(from, header);
     if ('type' in incoming || incoming.outcome !== null) {
       return incoming;
     }
@@ -114,15 +115,19 @@ export class SnapshotInbox {
   }
 
   #find(from: NodeId, { purpose, offer: { term, epoch, meta } }: SnapshotHeader): Incoming | null {
-    const { offer } = this.#incoming?.header ?? {};
-    const isSame = offer?.term === term && offer.epoch === epoch && offer.meta.id === meta.id;
-    return isSame && this.#incoming?.from === from && this.#incoming.header.purpose === purpose ? this.#incoming : null;
+    const incoming = this.#incoming;
+    if (incoming === null || incoming.from !== from || incoming.header.purpose !== purpose) {
+      return null;
+    }
+    const { offer } = incoming.header;
+    const isSameOffer = offer.term === term && offer.epoch === epoch && offer.meta.id === meta.id;
+    return isSameOffer ? incoming : null;
   }
 
   async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {
     // Abort an unfinished transfer first. The new transfer may be the same snapshot from another sender, and two
     // writers would interleave its bytes.
-    if (this.#incoming?.outcome === null) {
+    if (this.#incoming !== null && this.#incoming.outcome === null) {
       await this.#drop(this.#incoming);
     }
     const reception = await this.#deps.receive(from, header);

@@ -143,7 +143,11 @@ export class SnapshotReceiver {
     const { logStore, applier, onInstalled } = this.#deps;
     await applier.whenIdle();
     const snapshot = await this.#restoreAndPublish(transfer);
-    await (discardLog ? discardLogTo(logStore, meta.lastLogId) : logStore.purge(meta.lastLogId));
+    if (discardLog) {
+      await discardLogTo(logStore, meta.lastLogId);
+    } else {
+      await logStore.purge(meta.lastLogId);
+    }
     onInstalled(snapshot, transfer.from);
     transfer.lease.unpin();
     applier.resume(meta.lastLogId);
@@ -386,7 +390,7 @@ function headerProblem(
   { offer: { meta }, snapshot }: SnapshotHeader,
   formats: readonly string[] | undefined,
 ): string | null {
-  if (formats?.includes(snapshot.codecId) === false) {
+  if (formats !== undefined && !formats.includes(snapshot.codecId)) {
     const remedy = conversionHint(snapshot.codecId, formats) ?? UPGRADE_HINT;
     return `it is in format '${snapshot.codecId}', and this node reads '${formats.join("', '")}'; ${remedy}`;
   }

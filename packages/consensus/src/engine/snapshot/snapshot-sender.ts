@@ -74,8 +74,10 @@ export class SnapshotSender {
    */
   async prepareFor(peer: NodeId): Promise<void> {
     const minIndex = this.#deps.changedIndex();
+    this.#minIndexes.delete(peer);
     for (const [id, { expiresMs }] of this.#minIndexes) {
-      if (id === peer || (expiresMs < this.#env.clock.nowMs() && this.#deps.connection(id) === null)) {
+      const isAbandoned = expiresMs < this.#env.clock.nowMs() && this.#deps.connection(id) === null;
+      if (isAbandoned) {
         this.#minIndexes.delete(id);
       }
     }
@@ -84,7 +86,8 @@ export class SnapshotSender {
     }
     this.#minIndexes.set(peer, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     try {
-      await (await this.#latest(minIndex)).close();
+      const reader = await this.#latest(minIndex);
+      await reader.close();
       this.#startExpiry(peer);
     } catch (cause) {
       this.#minIndexes.delete(peer);
@@ -221,7 +224,8 @@ export class SnapshotSender {
         try {
           return await streamSnapshot({ header, chunks, maxChunkBytes, send });
         } catch (error) {
-          if (signal.aborted || arrivedBytes === bytesBefore || !isConnectionFailure(error)) {
+          const hasProgressed = arrivedBytes > bytesBefore;
+          if (signal.aborted || !hasProgressed || !isConnectionFailure(error)) {
             throw error;
           }
           await this.#pause(signal);
@@ -265,8 +269,10 @@ export class SnapshotSender {
     const minIndex = Math.max(wantedIndex, this.#deps.snapshotIndex());
     let reader = await this.#usable(minIndex);
     // Build up to twice, because the first call may join a build that has captured an earlier state.
-    for (let builds = 0; reader === null && builds < 2; builds += 1) {
+    let builds = 0;
+    while (reader === null && builds < 2) {
       await this.#deps.rebuild();
+      builds += 1;
       reader = await this.#usable(minIndex);
     }
     if (reader === null) {

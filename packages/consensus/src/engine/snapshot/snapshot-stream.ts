@@ -62,8 +62,15 @@ async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Pro
     response.catch(() => undefined);
     offsetBytes += bytes.byteLength;
     inFlight.push({ response, endOffset: offsetBytes });
-    const oldest = inFlight.length < CHUNKS_IN_FLIGHT_MAX ? undefined : inFlight.shift();
-    if (oldest !== undefined && !isAcknowledged(await oldest.response, oldest)) {
+    if (inFlight.length < CHUNKS_IN_FLIGHT_MAX) {
+      continue;
+    }
+    const oldest = inFlight.shift();
+    if (oldest === undefined) {
+      continue;
+    }
+    const oldestResponse = await oldest.response;
+    if (!isAcknowledged(oldestResponse, oldest)) {
       return await oldest.response;
     }
   }
@@ -89,8 +96,10 @@ async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): As
   let bytes = 0;
   try {
     for await (const chunk of chunks) {
-      for (let offset = 0; offset < chunk.byteLength; ) {
-        const part = chunk.subarray(offset, offset + maxBytes - bytes);
+      let offset = 0;
+      while (offset < chunk.byteLength) {
+        const freeBytes = maxBytes - bytes;
+        const part = chunk.subarray(offset, offset + freeBytes);
         parts.push(part);
         offset += part.byteLength;
         bytes += part.byteLength;

@@ -32,7 +32,8 @@ export class AuditLog {
 
   /** Emits `action-requested`, runs the action, and emits `action-completed`. */
   async run<T>({ identity, via, action, args, isLogOnly = false }: Action, work: () => Promise<T>): Promise<T> {
-    const caller = `${identity.name} at ${identity.address}${via === null ? '' : ` through node ${via}`}`;
+    const route = via === null ? '' : ` through node ${via}`;
+    const caller = `${identity.name} at ${identity.address}${route}`;
     const lengthMax = isLogOnly ? LOG_ONLY_LENGTH_MAX : ARGUMENTS_LENGTH_MAX;
     const fields = { action, identity, ...(isLogOnly && { isLogOnly }) };
     // Omit a member's metadata: it belongs to the application, and may contain secrets.

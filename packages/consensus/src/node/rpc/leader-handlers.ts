@@ -50,7 +50,10 @@ export function leaderHandlers(
         return prepareRequest === undefined ? add(payload) : prepared(env, deps, prepareRequest, payload).then(add);
       }),
     forward: (request, context) => traced(request.trace, () => forwarded.handle(request, context)),
-    readIndex: async (_request, context) => (await group.reads.positionFor(context.from, context)).readLogId,
+    readIndex: async (_request, context) => {
+      const position = await group.reads.positionFor(context.from, context);
+      return position.readLogId;
+    },
   };
 }
 

@@ -33,7 +33,11 @@ export class EventLog {
         this.#lines.writeSummaries();
       }
       const line = lineOf(event, deps.source);
-      if (line !== null && deps.divert?.(event, line) !== true) {
+      if (line === null) {
+        return;
+      }
+      const isDiverted = deps.divert?.(event, line) === true;
+      if (!isDiverted) {
         this.#add(line);
       }
     });

@@ -78,7 +78,8 @@ export class LineLimiter {
   writeSummaries(): void {
     for (const [name, { count, line, logger, atMs }] of this.#omitted) {
       this.#omitted.delete(name);
-      const ago = `${((this.#clock.nowMs() - atMs) / 1000).toFixed(1)} s ago`;
+      const ageSeconds = (this.#clock.nowMs() - atMs) / 1000;
+      const ago = `${ageSeconds.toFixed(1)} s ago`;
       const prefix = count === 1 ? ago : `omitted ${count} similar lines; the last, ${ago}`;
       logger[line.level]({ ...line.fields, omitted: count }, `${prefix}: ${textOf(line)}`);
     }

@@ -120,8 +120,15 @@ export class MetricsRegistry implements Observer {
       }
       // Failed requests stay out of the history. They can be numerous, and say nothing about the health of the cluster.
       // Their lines also name local files, which must not reach a remote reader.
-      const line = event.type === 'request-failed' || 'isLogOnly' in event ? null : lineOf(event, node);
-      if (line !== null && !(RECURRING.has(event.type) && this.#isRecent(line.message, atMs))) {
+      if (event.type === 'request-failed' || 'isLogOnly' in event) {
+        return;
+      }
+      const line = lineOf(event, node);
+      if (line === null) {
+        return;
+      }
+      const isRepeated = RECURRING.has(event.type) && this.#isRecent(line.message, atMs);
+      if (!isRepeated) {
         this.#lastLineNumber += 1;
         this.#history.push({ number: this.#lastLineNumber, atMs, level: line.level, message: line.message });
       }
@@ -155,10 +162,13 @@ export class MetricsRegistry implements Observer {
       return;
     }
     const { leaderId } = event;
-    if (leaderId === null || this.#leaderSinceMs === null || leaderId !== this.#leaderId) {
-      this.#leaderSinceMs = leaderId === null ? null : atMs;
+    if (leaderId === null) {
+      this.#leaderSinceMs = null;
+      return;
     }
-    if (leaderId !== null && leaderId !== this.#leaderId) {
+    this.#leaderSinceMs ??= atMs;
+    if (leaderId !== this.#leaderId) {
+      this.#leaderSinceMs = atMs;
       this.#leaderId = leaderId;
       this.count('leader.changed', 1);
     }
