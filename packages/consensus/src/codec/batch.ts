@@ -69,9 +69,12 @@ export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]):
     position += 1;
     const next = position < requests.length ? requests[position] : undefined;
     runStart ??= start;
-    if (next?.bytes !== bytes || next.start !== end + REQUEST_PREFIX_BYTES) {
-      batch.set(end - runStart === bytes.length ? bytes : bytes.subarray(runStart, end), offset);
-      offset += end - runStart + REQUEST_PREFIX_BYTES;
+    const continuesRun = next?.bytes === bytes && next.start === end + REQUEST_PREFIX_BYTES;
+    if (!continuesRun) {
+      const runBytes = end - runStart;
+      const run = runBytes === bytes.length ? bytes : bytes.subarray(runStart, end);
+      batch.set(run, offset);
+      offset += runBytes + REQUEST_PREFIX_BYTES;
       runStart = null;
     }
   }

@@ -60,7 +60,7 @@ export class ByteWriter {
 
   /** Writes a finite, non-negative number as a 64-bit float. */
   duration(value: number): void {
-    if (!(Number.isFinite(value) && value >= 0)) {
+    if (!Number.isFinite(value) || value < 0) {
       throw new RangeError(`${value} is not a duration`);
     }
     const at = this.#take(8);
@@ -142,7 +142,7 @@ export function putCounter(bytes: Uint8Array, at: number, value: number): void {
 }
 
 function requireUint(value: number, max: number): void {
-  if (!(Number.isInteger(value) && value >= 0 && value <= max)) {
+  if (!Number.isInteger(value) || value < 0 || value > max) {
     throw new RangeError(`${value} is not an integer between 0 and ${max}`);
   }
 }
@@ -212,7 +212,8 @@ export class ByteReader {
   duration(): number {
     const { buffer, byteOffset } = this.#bytes;
     const value = new DataView(buffer, byteOffset).getFloat64(this.#skip(8), true);
-    if (!(Number.isFinite(value) && value >= 0) || Object.is(value, -0)) {
+    const isNegative = value < 0 || Object.is(value, -0);
+    if (!Number.isFinite(value) || isNegative) {
       throw this.problem(`${value} is not a duration`);
     }
     return value;

@@ -13,7 +13,11 @@ const SHORT_BYTES = 128;
  * zeros. Together they process four bytes in one step ("slicing-by-4").
  */
 const REMAINDERS = Int32Array.from({ length: 4 * 256 }, (_, at) => {
-  return ~crc32(Uint8Array.of(at & 0xff, 0, 0, 0).subarray(0, 1 + (at >> 8)), 0xffff_ffff);
+  const byte = at % 256;
+  const zeroCount = Math.floor(at / 256);
+  const input = Uint8Array.of(byte, 0, 0, 0).subarray(0, 1 + zeroCount);
+  // `crc32` inverts the value before and after its computation. Both inversions are undone here.
+  return ~crc32(input, 0xffff_ffff);
 });
 
 export const CRC_BYTES = 4;
@@ -26,14 +30,19 @@ export function crcIn(bytes: Uint8Array, start: number, end: number, previous = 
   let crc = ~previous;
   let at = start;
   for (; at + 4 <= end; at += 4) {
+    const first = (crc ^ (bytes[at] ?? 0)) & 0xff;
+    const second = ((crc >>> 8) ^ (bytes[at + 1] ?? 0)) & 0xff;
+    const third = ((crc >>> 16) ^ (bytes[at + 2] ?? 0)) & 0xff;
+    const fourth = (crc >>> 24) ^ (bytes[at + 3] ?? 0);
     crc =
-      (REMAINDERS[768 + ((crc ^ (bytes[at] ?? 0)) & 0xff)] ?? 0) ^
-      (REMAINDERS[512 + (((crc >>> 8) ^ (bytes[at + 1] ?? 0)) & 0xff)] ?? 0) ^
-      (REMAINDERS[256 + (((crc >>> 16) ^ (bytes[at + 2] ?? 0)) & 0xff)] ?? 0) ^
-      (REMAINDERS[(crc >>> 24) ^ (bytes[at + 3] ?? 0)] ?? 0);
+      (REMAINDERS[3 * 256 + first] ?? 0) ^
+      (REMAINDERS[2 * 256 + second] ?? 0) ^
+      (REMAINDERS[256 + third] ?? 0) ^
+      (REMAINDERS[fourth] ?? 0);
   }
   for (; at < end; at += 1) {
-    crc = (REMAINDERS[(crc ^ (bytes[at] ?? 0)) & 0xff] ?? 0) ^ (crc >>> 8);
+    const byte = (crc ^ (bytes[at] ?? 0)) & 0xff;
+    crc = (REMAINDERS[byte] ?? 0) ^ (crc >>> 8);
   }
   return ~crc >>> 0;
 }

@@ -94,9 +94,11 @@ export function readStoredMembership(reader: ByteReader): StoredMembership {
 function readConfig(reader: ByteReader): NodeId[] {
   const config: NodeId[] = [];
   const count = reader.count(ID_BYTES);
-  for (let i = 0, previous = 0; i < count; i++) {
-    previous = readNextId(reader, previous);
-    config.push(previous);
+  let previous = 0;
+  for (let i = 0; i < count; i++) {
+    const id = readNextId(reader, previous);
+    config.push(id);
+    previous = id;
   }
   return config;
 }
@@ -104,9 +106,11 @@ function readConfig(reader: ByteReader): NodeId[] {
 function readNodes(reader: ByteReader): Map<NodeId, BasicNode> {
   const nodes = new Map<NodeId, BasicNode>();
   const count = reader.count(NODE_BYTES_MIN);
-  for (let i = 0, previous = 0; i < count; i++) {
-    previous = readNextId(reader, previous);
-    nodes.set(previous, readNode(reader));
+  let previous = 0;
+  for (let i = 0; i < count; i++) {
+    const id = readNextId(reader, previous);
+    nodes.set(id, readNode(reader));
+    previous = id;
   }
   return nodes;
 }

@@ -67,7 +67,12 @@ export function allocatePayload(size: number): Uint8Array {
  * encoded at most once, and not at all if it comes from `decodeEntries`.
  */
 export function recordOf(entry: CachingEntry): Uint8Array {
-  return entry[RECORD] ?? remember(entry, encodeInPlace(entry) ?? encodeRecord(entry));
+  const cached = entry[RECORD];
+  if (cached !== undefined) {
+    return cached;
+  }
+  const record = encodeInPlace(entry) ?? encodeRecord(entry);
+  return remember(entry, record);
 }
 
 /** Encodes one entry. The caller owns the result. */
@@ -126,7 +131,8 @@ function decodeEach(bytes: Uint8Array, count: number, makeError: MakeError, deco
 
 /** Returns the `count` of the entry whose record starts at `offset`, without verifying the record. */
 export function entryCountAt(bytes: Uint8Array, offset: number): number {
-  return (u32At(bytes, offset + 4) >>> 16) + 1;
+  const countMinusOne = u32At(bytes, offset + 4) >>> 16;
+  return countMinusOne + 1;
 }
 
 /**
@@ -160,13 +166,16 @@ function allocate(size: number): Uint8Array {
 
 function payloadOf(entry: Entry): Uint8Array {
   const { kind, count, membership } = entry;
-  if ((membership !== null) !== (kind === 'membership')) {
+  const hasMembership = membership !== null;
+  const needsMembership = kind === 'membership';
+  if (hasMembership !== needsMembership) {
     throw new RangeError(`a ${kind} entry ${membership === null ? 'must' : 'must not'} have a membership`);
   }
   if (kind !== 'normal' && entry.payload.byteLength > 0) {
     throw new RangeError(`a ${kind} entry must not have a payload`);
   }
-  if (!Number.isInteger(count) || count < 1 || count > (kind === 'normal' ? MAX_ENTRY_COUNT : 1)) {
+  const countMax = kind === 'normal' ? MAX_ENTRY_COUNT : 1;
+  if (!Number.isInteger(count) || count < 1 || count > countMax) {
     throw new RangeError(`a ${kind} entry cannot occupy ${count} indexes`);
   }
   const payload = membership === null ? entry.payload : encodeMembership(membership);
@@ -239,7 +248,9 @@ function parseRecord(record: Uint8Array, problem: MakeError): Entry {
   const id = logId(counterAt(record, 12, problem), counterAt(record, 20, problem));
   const timeMs = counterAt(record, 28, problem);
   const payload = record.subarray(RECORD_HEADER_BYTES);
-  if (id.index > 0 && count - 1 <= Number.MAX_SAFE_INTEGER - id.index) {
+  // The last index is `id.index + count - 1`, but that sum could be rounded.
+  const isLastIndexSafe = count - 1 <= Number.MAX_SAFE_INTEGER - id.index;
+  if (id.index > 0 && isLastIndexSafe) {
     if (kind === KIND_NUMBERS.normal) {
       return normalEntry(id, timeMs, payload, count);
     }

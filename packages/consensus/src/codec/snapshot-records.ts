@@ -58,7 +58,8 @@ class ChunkReader {
 
   async take(length: number): Promise<Uint8Array> {
     const parts: Uint8Array[] = [];
-    for (let missing = length; missing > 0; ) {
+    let missing = length;
+    while (missing > 0) {
       if (this.#left.byteLength === 0) {
         const next = await this.#chunks.next();
         if (next.done === true) {

@@ -35,7 +35,8 @@ export function parseVerdict(json: string): StateVerdict {
   try {
     return is.validate(storedVerdict, JSON.parse(json));
   } catch (cause) {
-    throw corruptionErrorIn('verdict on the state')('it has an unknown form', cause);
+    const corrupt = corruptionErrorIn('verdict on the state');
+    throw corrupt('it has an unknown form', cause);
   }
 }
 
@@ -66,9 +67,8 @@ export function decodeVerdict(stored: StateVerdict | null): Verdict {
   if (divergedFrom === null) {
     return { standing: splitAt === null ? TRUSTED.standing : { type: 'split', at: splitAt, agreeing }, origin };
   }
-  const reason: FenceReason =
-    divergedFrom.method === NO_CHECKSUM.method
-      ? { type: source === null ? 'unreadable' : 'operator' }
-      : { type: 'outvoted', majority: divergedFrom };
+  const withoutMajority: FenceReason = { type: source === null ? 'unreadable' : 'operator' };
+  const hasMajority = divergedFrom.method !== NO_CHECKSUM.method;
+  const reason: FenceReason = hasMajority ? { type: 'outvoted', majority: divergedFrom } : withoutMajority;
   return { standing: { type: 'fenced', reason, agreeing, savedAs: backup, source }, origin };
 }

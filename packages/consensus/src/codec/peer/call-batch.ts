@@ -56,7 +56,10 @@ export function decodeRequestBatch(bytes: Uint8Array): BatchedRequest[] {
   let method = '';
   return decodeBatch(bytes, (reader) => {
     const id = reader.u32();
-    method = reader.boolean() ? reader.string() : method;
+    const hasMethod = reader.boolean();
+    if (hasMethod) {
+      method = reader.string();
+    }
     return { id, request: { method, timeoutMs: reader.duration(), isUrgent: false, body: reader.bytes() } };
   });
 }

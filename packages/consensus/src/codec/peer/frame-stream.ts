@@ -22,14 +22,19 @@ export async function* splitFrames(
   let length: number | null = null;
   for await (const chunk of chunks) {
     queue.push(chunk);
-    while (queue.lengthBytes >= (length === null ? FRAME_LENGTH_BYTES : length + uncountedBytes)) {
+    for (;;) {
+      const neededBytes: number = length === null ? FRAME_LENGTH_BYTES : length + uncountedBytes;
+      if (queue.lengthBytes < neededBytes) {
+        break;
+      }
+      const bytes = queue.take(neededBytes);
       if (length === null) {
-        length = new ByteReader(queue.take(FRAME_LENGTH_BYTES), makeError).u32();
+        length = new ByteReader(bytes, makeError).u32();
         if (length > lengthMax) {
           throw makeError(`invalid frame length ${length}`);
         }
       } else {
-        yield queue.take(length + uncountedBytes);
+        yield bytes;
         length = null;
       }
     }

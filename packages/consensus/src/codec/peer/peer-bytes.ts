@@ -125,9 +125,10 @@ export function encodePeerResponse(response: PeerResponse): Uint8Array[] {
 
 /** Decodes a response. The body is a view of `bytes`. */
 export function decodePeerResponse(bytes: Uint8Array): PeerResponse {
-  return decodeChecksummed('peer response', bytes, (reader) =>
-    reader.boolean() ? { type: 'ok', body: reader.bytes() } : { type: 'failed', error: readRemoteFailure(reader) },
-  );
+  return decodeChecksummed('peer response', bytes, (reader) => {
+    const isOk = reader.boolean();
+    return isOk ? { type: 'ok', body: reader.bytes() } : { type: 'failed', error: readRemoteFailure(reader) };
+  });
 }
 
 export function encodeRemoteFailure(failure: RemoteFailure): Uint8Array {

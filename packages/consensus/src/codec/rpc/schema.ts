@@ -62,7 +62,8 @@ export function encodeBody<T>(schema: Schema<T>, value: T): Uint8Array {
   const text = JSON.stringify(write(schema, value, raw));
   let offset = LENGTH_BYTES + Buffer.byteLength(text);
   const body = Buffer.allocUnsafe(raw.reduce((sum, field) => sum + field.byteLength, offset));
-  putU32(body, 0, body.write(text, LENGTH_BYTES));
+  const jsonBytes = body.write(text, LENGTH_BYTES);
+  putU32(body, 0, jsonBytes);
   for (const field of raw) {
     body.set(field, offset);
     offset += field.byteLength;

@@ -71,9 +71,11 @@ function fieldsToJson(object: object, convert: (member: unknown) => JsonValue): 
     .map((name): [string, JsonValue] => {
       const value: unknown = Reflect.get(object, name);
       const unpacked = name === '$packed' ? tryUnpack(value) : null;
-      return unpacked === null
-        ? [name.startsWith('$') ? `$${name}` : name, convert(value)]
-        : [name, convert(unpacked.value)];
+      if (unpacked !== null) {
+        return [name, convert(unpacked.value)];
+      }
+      const escapedName = name.startsWith('$') ? `$${name}` : name;
+      return [escapedName, convert(value)];
     });
   return Object.fromEntries(fields);
 }
