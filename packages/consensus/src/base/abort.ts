@@ -18,7 +18,8 @@ export function whenAborted(signal: AbortSignal, onAbort: () => void): () => voi
   const { callbacks, callAll } = listeners.get(signal) ?? listen(signal);
   callbacks.add(onAbort);
   return () => {
-    if (!callbacks.delete(onAbort) || callbacks.size > 0) {
+    const wasRegistered = callbacks.delete(onAbort);
+    if (!wasRegistered || callbacks.size > 0) {
       return;
     }
     listeners.delete(signal);

@@ -27,6 +27,8 @@ export class ByteBudget {
 
   /** Returns how many bytes a user that now holds `ownBytes` may hold in total. */
   shareOf(ownBytes: number): number {
-    return Math.max(0, Math.floor((this.#totalBytes - this.#usedBytes + ownBytes) / 2));
+    const freeBytes = this.#totalBytes - this.#usedBytes;
+    const availableBytes = Math.max(0, freeBytes + ownBytes);
+    return Math.floor(availableBytes / 2);
   }
 }

@@ -43,7 +43,8 @@ export function timeLimit(
     checkOptions('this call', options, names);
   }
   const { signal, timeoutMs } = options;
-  if (timeoutMs !== undefined && !(timeoutMs > 0 && Number.isFinite(timeoutMs))) {
+  const isValid = timeoutMs === undefined || (timeoutMs > 0 && Number.isFinite(timeoutMs));
+  if (!isValid) {
     throw new RangeError(`timeoutMs must be a positive number of milliseconds, not ${describeValue(timeoutMs)}`);
   }
   return { signal, timeoutMs: timeoutMs ?? defaultMs };
@@ -88,7 +89,8 @@ export class Deadline implements TimeLimit {
    * An abort becomes `INDETERMINATE`, because the signal's reason would imply that nothing happened.
    */
   afterChange(error: unknown, outcome: string): unknown {
-    if (this.signal?.aborted !== true || error !== this.signal.reason) {
+    const isAbortReason = this.signal?.aborted === true && error === this.signal.reason;
+    if (!isAbortReason) {
       return error;
     }
     return new IndeterminateError(`the caller stopped waiting, but ${outcome}`, { cause: error });
@@ -107,7 +109,7 @@ export async function withTimeout<T>(
   const controller = new AbortController();
   const onAbort = (): void => controller.abort(signal?.reason);
   const timer = timers.setTimer(timeoutMs, () => controller.abort(new Error(`no response within ${timeoutMs} ms`)));
-  const stopListening = signal && whenAborted(signal, onAbort);
+  const stopListening = signal === undefined ? undefined : whenAborted(signal, onAbort);
   if (signal?.aborted === true) {
     onAbort();
   }

@@ -35,7 +35,8 @@ export class EntryList {
     }
     this.#slots[this.#head] = undefined;
     this.#head += 1;
-    if (this.#head >= COMPACT_AT && this.#head * 2 >= this.#slots.length) {
+    const isHalfEmpty = this.#head >= this.#slots.length / 2;
+    if (this.#head >= COMPACT_AT && isHalfEmpty) {
       this.#slots = this.#slots.slice(this.#head);
       this.#head = 0;
     }
@@ -51,9 +52,16 @@ export class EntryList {
   /** Returns the entries that overlap `[fromIndex, toIndex)`. It stops before the first entry that `fits` rejects. */
   slice(fromIndex: LogIndex, toIndex: LogIndex, fits?: (entry: Entry) => boolean): Entry[] {
     const entries: Entry[] = [];
-    for (let slot = this.#slotOf(fromIndex); fromIndex < toIndex; slot += 1) {
+    if (fromIndex >= toIndex) {
+      return entries;
+    }
+    for (let slot = this.#slotOf(fromIndex); slot < this.#slots.length; slot += 1) {
       const entry = this.#slots[slot];
-      if (entry === undefined || entry.logId.index >= toIndex || fits?.(entry) === false) {
+      if (entry === undefined || entry.logId.index >= toIndex) {
+        break;
+      }
+      const isAccepted = fits?.(entry) ?? true;
+      if (!isAccepted) {
         break;
       }
       entries.push(entry);

@@ -15,12 +15,17 @@ export function messageWithCauses(error: unknown): string {
   let text = thrownOf(error).message;
   try {
     let cause = error;
-    for (let depth = 0; depth < CAUSES_MAX && isError(cause) && !ConsensusError.is(cause); depth += 1) {
+    for (let depth = 0; depth < CAUSES_MAX; depth += 1) {
+      if (!isError(cause) || ConsensusError.is(cause)) {
+        break;
+      }
       // Also look into `errors`: a connection to a host name with several addresses fails with an `AggregateError` that
       // has no message.
       cause = cause.cause ?? Object(cause).errors?.[0];
       const message = isError(cause) || typeof cause === 'string' ? thrownOf(cause).message : '';
-      text = text.includes(message) ? text : `${text}${text === '' ? '' : ': '}${message}`;
+      if (!text.includes(message)) {
+        text = text === '' ? message : `${text}: ${message}`;
+      }
     }
   } catch {
     // A getter or proxy threw, so the remaining causes are unknown.

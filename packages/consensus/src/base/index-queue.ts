@@ -75,14 +75,17 @@ export class IndexQueue {
     const heap = this.#heap;
     let slot = 0;
     for (;;) {
-      const [left, right] = [heap[2 * slot + 1], heap[2 * slot + 2]];
+      const leftSlot = 2 * slot + 1;
+      const rightSlot = leftSlot + 1;
+      const left = heap[leftSlot];
+      const right = heap[rightSlot];
       const isRight = left !== undefined && right !== undefined && compare(right, left) < 0;
       const next = isRight ? right : left;
       if (next === undefined || compare(waiter, next) < 0) {
         break;
       }
       heap[slot] = next;
-      slot = 2 * slot + (isRight ? 2 : 1);
+      slot = isRight ? rightSlot : leftSlot;
     }
     heap[slot] = waiter;
   }

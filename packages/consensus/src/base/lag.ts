@@ -18,8 +18,12 @@ export class Lag {
     const mark = this.#mark;
     if (reachedIndex >= goalIndex) {
       this.#mark = null;
-    } else if (mark === null || reachedIndex >= mark.index || goalIndex < mark.index) {
-      this.#mark = { index: goalIndex, sinceMs: nowMs, earlierMs: nowMs - (mark?.sinceMs ?? nowMs) };
+      return;
+    }
+    const isMarkWaiting = mark !== null && reachedIndex < mark.index && mark.index <= goalIndex;
+    if (!isMarkWaiting) {
+      const earlierMs = mark === null ? 0 : nowMs - mark.sinceMs;
+      this.#mark = { index: goalIndex, sinceMs: nowMs, earlierMs };
     }
   }
 

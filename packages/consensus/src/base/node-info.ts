@@ -26,7 +26,9 @@ export function checkedMetadata(metadata: JsonValue): JsonValue {
 }
 
 function checkJson(value: unknown, path: string, ancestors: readonly unknown[]): void {
-  if (value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value)) {
+  const isJsonPrimitive =
+    value === null || typeof value === 'string' || typeof value === 'boolean' || Number.isFinite(value);
+  if (isJsonPrimitive) {
     return;
   }
   if (ancestors.includes(value)) {

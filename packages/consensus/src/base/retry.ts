@@ -64,18 +64,18 @@ export async function sleep(timers: Timers, ms: number, signal?: AbortSignal): P
  * after such an error.
  */
 export function isLeaderChange(error: unknown): boolean {
-  return (
-    ConsensusError.is(error) &&
-    (error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE' || error.code === 'QUORUM_NOT_ENOUGH')
-  );
+  if (!ConsensusError.is(error)) {
+    return false;
+  }
+  return error.code === 'NOT_LEADER' || error.code === 'UNREACHABLE' || error.code === 'QUORUM_NOT_ENOUGH';
 }
 
 /** True if the call had no effect, and another node, or the same node a moment later, may succeed. */
 export function isNodeSpecific(error: unknown): boolean {
-  return (
-    isLeaderChange(error) ||
-    (ConsensusError.is(error) && (error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER'))
-  );
+  if (!ConsensusError.is(error)) {
+    return false;
+  }
+  return isLeaderChange(error) || error.code === 'PEER_REFUSED' || error.code === 'NO_CLUSTER';
 }
 
 /** True if a node has refused a call because an ID, a store or a cluster is not the expected one. */

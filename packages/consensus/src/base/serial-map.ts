@@ -35,7 +35,9 @@ export class SerialMap<Value extends object> {
   /** Sets the value of a key, and returns its previous value. */
   set(key: number, value: Value): Value | undefined {
     const before = this.take(key);
-    if (2 * this.#size > this.#mask && this.#values.length < SLOTS_MAX) {
+    const slotCount = this.#values.length;
+    const isHalfFull = this.#size >= slotCount / 2;
+    if (isHalfFull && slotCount < SLOTS_MAX) {
       this.#grow();
     }
     const slot = key & this.#mask;
@@ -94,10 +96,12 @@ export class SerialMap<Value extends object> {
   /** Returns all keys in ascending order. */
   #allKeys(): number[] {
     const keys = [...this.#displaced.keys()];
-    for (let slot = 0; keys.length < this.#size; slot += 1) {
+    let slot = 0;
+    while (keys.length < this.#size) {
       if (this.#values[slot] !== undefined) {
         keys.push(this.#keys[slot] ?? 0);
       }
+      slot += 1;
     }
     return keys.sort((a, b) => a - b);
   }

@@ -44,7 +44,9 @@ export class Slices {
     const yieldedAtMs = this.#clock.nowMs();
     this.#timers.scheduleImmediate(() => {
       const nowMs = this.#clock.nowMs();
-      this.#endMs = nowMs + Math.min(Math.max(nowMs - yieldedAtMs - SLICE_MS, SLICE_MS), SLICE_MAX_MS);
+      const otherWorkMs = nowMs - yieldedAtMs;
+      const wantedMs = Math.max(otherWorkMs - SLICE_MS, SLICE_MS);
+      this.#endMs = nowMs + Math.min(wantedMs, SLICE_MAX_MS);
       work();
     });
   }
@@ -61,7 +63,8 @@ export class Slices {
    */
   whenInBudget(): Promise<void> {
     return new Promise((resolve) => {
-      if (this.#waiting.add(resolve).size === 1) {
+      this.#waiting.add(resolve);
+      if (this.#waiting.size === 1) {
         void this.#admitWaiting();
       }
     });
@@ -70,7 +73,11 @@ export class Slices {
   /** Resumes the callers one at a time, so that each caller's work runs before the slice is checked again. */
   async #admitWaiting(): Promise<void> {
     for (const resolve of this.#waiting) {
-      await (this.isOver ? this.yield() : null);
+      if (this.isOver) {
+        await this.yield();
+      } else {
+        await null;
+      }
       resolve();
       await null;
       this.#waiting.delete(resolve);

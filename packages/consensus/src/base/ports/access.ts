@@ -115,8 +115,11 @@ export function requestAccess(caller: Caller, calls: readonly AccessCall[]): Pro
 }
 
 function askHook({ identity, authorize }: Caller, call: AccessCall): unknown {
+  if (authorize === undefined || identity.role === 'peer') {
+    return true;
+  }
   try {
-    return authorize === undefined || identity.role === 'peer' || authorize(identity, call);
+    return authorize(identity, call);
   } catch (cause) {
     throw permissionDenied(identity, call.method, 'the authorize hook threw', cause);
   }

@@ -88,7 +88,10 @@ export function planRecovery(input: RecoveryInput): RecoveryPlan {
   const isBumpApplied = bumped !== null && isSameLogId(applied, bumped);
   const action = isBumpApplied ? 'discard' : compareLogWithState(input);
   const discardLog = action === 'discard';
-  const problems = [...checkTerms(input, discardLog), ...(typeof action === 'string' ? [] : [action])];
+  const problems = checkTerms(input, discardLog);
+  if (action !== 'keep' && action !== 'discard') {
+    problems.push(action);
+  }
   if (discardLog) {
     return { problems, applied, discardLog, committed: applied, bumpTo: isBumpApplied ? bumped : null };
   }
@@ -111,7 +114,8 @@ function compareLogWithState(input: RecoveryInput): 'keep' | 'discard' | Recover
       remedy: `put the missing data back, or ${CORRUPTION_HINT}`,
     };
   }
-  const mayDiscard = (snapshot !== null && isSameLogId(snapshot, applied)) || hardState.lostUpTo !== null;
+  const isStateFromSnapshot = snapshot !== null && isSameLogId(snapshot, applied);
+  const mayDiscard = isStateFromSnapshot || hardState.lostUpTo !== null;
   if (lastLogId.index < applied.index) {
     if (mayDiscard || !isStateDurable) {
       return 'discard';
@@ -151,7 +155,8 @@ function checkTerms({ hardState, lastPurged, lastLogId }: RecoveryInput, discard
     ];
   }
   // A node saves a term before it appends entries of that term.
-  if (!discardLog && lastLogId.index > lastPurged.index && lastLogId.term > hardState.term) {
+  const keepsEntries = !discardLog && lastLogId.index > lastPurged.index;
+  if (keepsEntries && lastLogId.term > hardState.term) {
     const message = `the last entry has term ${lastLogId.term}, but the hard state has term ${hardState.term}`;
     return [{ type: 'term-ahead', index: lastLogId.index, message, remedy: CORRUPTION_HINT }];
   }

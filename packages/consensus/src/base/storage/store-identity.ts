@@ -31,12 +31,12 @@ export function checkOwner(
  * @throws IdentityError for any other change
  */
 export function checkAdoption(current: StoreIdentity, next: StoreIdentity): void {
-  const isSame =
+  const isSameStore =
     next.nodeId === current.nodeId &&
     next.instanceId === current.instanceId &&
-    next.clusterName === current.clusterName &&
-    (current.clusterId === null || next.clusterId === current.clusterId);
-  if (!isSame) {
+    next.clusterName === current.clusterName;
+  const changesCluster = current.clusterId !== null && next.clusterId !== current.clusterId;
+  if (!isSameStore || changesCluster) {
     throw new IdentityError(
       `the store of node ${current.nodeId} (instance ${current.instanceId}, cluster ${current.clusterId}) cannot be reassigned to node ${next.nodeId} (instance ${next.instanceId}, cluster ${next.clusterId})`,
     );

@@ -52,7 +52,8 @@ export const systemRandom: Random = Object.freeze({
 const MAX_DELAY_MS = 0x7fff_ffff;
 
 function startTimer(delayMs: number, callback: () => void): NodeJS.Timeout {
-  return withoutCaller(() => setTimeout(callback, Math.min(Math.max(delayMs, 0), MAX_DELAY_MS)));
+  const clampedMs = Math.min(Math.max(delayMs, 0), MAX_DELAY_MS);
+  return withoutCaller(() => setTimeout(callback, clampedMs));
 }
 
 /**

@@ -121,7 +121,8 @@ export class Events {
     if (event.type === 'stopped') {
       this.#isClosed = true;
     }
-    callAll([...this.#listeners].map((listener) => () => listener(event)));
+    const calls = [...this.#listeners].map((listener) => () => listener(event));
+    callAll(calls);
   }
 
   /** Calls `listener` synchronously for every later event. Returns a function that unsubscribes. */
@@ -136,7 +137,8 @@ export class Events {
       if (event.type === 'membership-changed' && event.isCommitted) {
         const { nodes } = event.membership.membership;
         for (const map of maps) {
-          for (const id of [...map.keys()].filter((each) => !nodes.has(each))) {
+          const nonMembers = [...map.keys()].filter((id) => !nodes.has(id));
+          for (const id of nonMembers) {
             map.delete(id);
           }
         }

@@ -30,8 +30,14 @@ export class Histogram {
   }
 
   add(ms: number): void {
-    const bucket = ms <= FIRST_MS ? 0 : Math.min(BUCKETS, 32 - Math.clz32(Math.ceil(ms / FIRST_MS) - 1));
+    const doublings = ms <= FIRST_MS ? 0 : ceilLog2(ms / FIRST_MS);
+    const bucket = Math.min(doublings, BUCKETS);
     this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
     this.#sumMs += ms;
   }
+}
+
+/** Like `Math.ceil(Math.log2(value))` for a value from 1 to 2^32, but faster. */
+function ceilLog2(value: number): number {
+  return 32 - Math.clz32(Math.ceil(value) - 1);
 }
