@@ -90,7 +90,9 @@ function remainsError(directory: string, failure: unknown, cleanupError: unknown
 export async function checkEmpty(directory: string, names: readonly string[]): Promise<void> {
   const found = (await namesIn(directory)) ?? [];
   const leftovers = found.includes(UNFINISHED_RESTORE) ? [UNFINISHED_RESTORE, ...names] : [];
-  if (found.some((name) => name !== 'lost+found' && !name.startsWith('lock.') && !leftovers.includes(name))) {
+  const isIgnored = (name: string): boolean =>
+    name === 'lost+found' || name.startsWith('lock.') || leftovers.includes(name);
+  if (!found.every(isIgnored)) {
     throw new StorageError(`${directory} is not empty: restore into an empty or new directory`);
   }
 }

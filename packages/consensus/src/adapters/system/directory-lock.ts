@@ -149,9 +149,10 @@ async function tryLock(directory: string, allowUnlocked: boolean): Promise<Direc
   let lock: DirectoryLock | null = null;
   try {
     const path = join(directory, name);
+    const isOnlySocket = await removeOtherSockets(directory, name);
     // Check that our own socket still exists. A contender that connected between our bind and listen calls would have
     // removed it as stale.
-    const id = (await removeOtherSockets(directory, name)) ? await fileId(path) : null;
+    const id = isOnlySocket ? await fileId(path) : null;
     lock = id === null ? null : { check: () => checkSocket(path, id), release };
     return lock;
   } finally {
@@ -175,7 +176,8 @@ async function removeOtherSockets(directory: string, ownName: string): Promise<b
 }
 
 async function checkSocket(path: string, id: string): Promise<void> {
-  if ((await retryTransient(() => fileId(path))) !== id) {
+  const currentId = await retryTransient(() => fileId(path));
+  if (currentId !== id) {
     throw new StorageError(`lost the lock ${path}: it or its directory was removed or replaced while in use`);
   }
 }

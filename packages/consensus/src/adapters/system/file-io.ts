@@ -18,7 +18,11 @@ const HINTS = new Map<unknown, string>([
 /** True if the error or one of its causes is `ENOENT`. */
 export function isMissing(error: unknown): boolean {
   const { code, cause } = error as { readonly code?: unknown; readonly cause?: unknown };
-  return code === 'ENOENT' || (cause !== undefined && cause !== null && isMissing(cause));
+  if (code === 'ENOENT') {
+    return true;
+  }
+  const hasCause = cause !== undefined && cause !== null;
+  return hasCause && isMissing(cause);
 }
 
 /** Wraps an error that occurred during `action` on `path`. A `ConsensusError` is returned unchanged. */

@@ -28,12 +28,14 @@ function modesIn(directoryMode: number): Modes {
  * leaves the error to the call that creates `path`.
  */
 export async function modesFor(path: string): Promise<Modes> {
-  return modesIn((await stat(dirname(path)).catch(() => null))?.mode ?? 0);
+  const parent = await stat(dirname(path)).catch(() => null);
+  return modesIn(parent?.mode ?? 0);
 }
 
 /** Returns the mode for a new file at `path`, for synchronous callers. */
 export function fileModeFor(path: string): number {
-  return modesIn(statSync(dirname(path), { throwIfNoEntry: false })?.mode ?? 0).file;
+  const parent = statSync(dirname(path), { throwIfNoEntry: false });
+  return modesIn(parent?.mode ?? 0).file;
 }
 
 /**
@@ -42,7 +44,9 @@ export function fileModeFor(path: string): number {
  */
 export async function setDirectoryAccess(directory: string, isShared: boolean): Promise<void> {
   const { mode, uid } = await stat(directory);
-  if (uid !== process.geteuid?.() || (mode & STICKY) !== 0) {
+  const isOwn = uid === process.geteuid?.();
+  const isSticky = (mode & STICKY) !== 0;
+  if (!isOwn || isSticky) {
     return;
   }
   if (isShared && modesIn(mode) !== SHARED) {
@@ -58,10 +62,11 @@ async function shareContent(directory: string): Promise<void> {
     const path = join(directory, name);
     try {
       const stats = await lstat(path);
-      if (stats.uid === process.geteuid?.() && stats.isDirectory()) {
+      const isOwn = stats.uid === process.geteuid?.();
+      if (isOwn && stats.isDirectory()) {
         await shareContent(path);
         await chmod(path, SHARED.directory);
-      } else if (stats.uid === process.geteuid?.() && stats.isFile()) {
+      } else if (isOwn && stats.isFile()) {
         await chmod(path, SHARED.file);
       }
     } catch (error) {

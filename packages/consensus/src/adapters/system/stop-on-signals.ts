@@ -94,7 +94,9 @@ export function stopOnSignals(
   target: Service | Promise<Service> | (() => Promise<unknown>),
   options: StopOnSignalsOptions = {},
 ): AbortSignal {
-  if (![target, Object(target).shutdown, Object(target).then].some((value) => typeof value === 'function')) {
+  const { shutdown, then } = Object(target);
+  const isValidTarget = typeof target === 'function' || typeof shutdown === 'function' || typeof then === 'function';
+  if (!isValidTarget) {
     throw new TypeError(`stopOnSignals takes a service, its promise or a function, not ${describeValue(target)}`);
   }
   checkOptions('stopOnSignals', options, RULES);
@@ -102,11 +104,13 @@ export function stopOnSignals(
   const server = options.server as Server | undefined;
   const { delayMs = 0, requestTimeoutMs = 10_000 } = options;
   const stopping = new AbortController();
-  const requestsEnded = server && trackRequests(server);
+  const requestsEnded = server === undefined ? undefined : trackRequests(server);
   let stop = typeof target === 'function' ? target : null;
   const shutDown = async (waitMs: number): Promise<void> => {
     stopping.abort();
-    await Promise.all([drainConnections(), waitMs > 0 && sleep(systemTimers, waitMs)]);
+    const drained = drainConnections();
+    const delay = waitMs > 0 ? sleep(systemTimers, waitMs) : null;
+    await Promise.all([drained, delay]);
     if (requestsEnded !== undefined) {
       await requestsEnded(requestTimeoutMs);
     }
@@ -124,7 +128,11 @@ export function stopOnSignals(
   onFirstSignal((signal) => shutDown(signal === 'SIGINT' ? Math.max(delayMs, FORWARDED_SIGNAL_MS) : delayMs));
   const onStarted = (service: Service): void => {
     stop = () => service.shutdown();
-    whenFailed(service, () => stopping.signal.aborted || finishProcess(shutDown(0), () => process.exit(1)));
+    whenFailed(service, () => {
+      if (!stopping.signal.aborted) {
+        finishProcess(shutDown(0), () => process.exit(1));
+      }
+    });
   };
   if (typeof target !== 'function') {
     // The caller awaits the promise too, and handles a failed start.
@@ -176,8 +184,10 @@ function ignoreSignal(): void {
 }
 
 function ignoreForwardedSignals(): void {
-  for (const signal of SIGNALS.filter((each) => !process.listeners(each).includes(ignoreSignal))) {
-    process.on(signal, ignoreSignal);
+  for (const signal of SIGNALS) {
+    if (!process.listeners(signal).includes(ignoreSignal)) {
+      process.on(signal, ignoreSignal);
+    }
   }
   backgroundTimers.setTimer(FORWARDED_SIGNAL_MS, stopIgnoringSignals);
 }
@@ -245,7 +255,9 @@ async function drainConnections(): Promise<void> {
 function rejectWrites(server: Server): void {
   const listeners = server.listeners('request');
   server.removeAllListeners('request').on('request', (request, response) => {
-    if (request.method === 'GET' || request.method === 'HEAD' || HEADERS.protocol in request.headers) {
+    const isRead = request.method === 'GET' || request.method === 'HEAD';
+    const isFromPeer = HEADERS.protocol in request.headers;
+    if (isRead || isFromPeer) {
       for (const listener of listeners) {
         listener.call(server, request, response);
       }

@@ -71,7 +71,8 @@ export function authenticateServer(socket: Duplex, config: AuthConfig, expected:
     throw new PeerRefusedError('cluster', problem);
   }
   requireNode(certified, expected.nodeId);
-  if (certified === null && needsCertificate(config) && !isLocal(socket)) {
+  const lacksRequiredCertificate = certified === null && needsCertificate(config) && !isLocal(socket);
+  if (lacksRequiredCertificate) {
     // A socket that was reset just after it connected has no address. Report the reset instead of an authentication
     // failure, because the server may be on this machine and need no certificate.
     throw addressOf(socket) === undefined

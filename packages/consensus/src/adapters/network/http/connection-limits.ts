@@ -50,7 +50,11 @@ export function limitConnections(
   // the TCP socket below it.
   const waiting = new Map<string, Waiting>();
   const keyOf = (socket: Socket): string => `${socket.localAddress} ${socket.remoteAddress} ${socket.remotePort}`;
-  const release = (key: string, entry: Waiting) => (): void => void (waiting.get(key) === entry && waiting.delete(key));
+  const release = (key: string, entry: Waiting): void => {
+    if (waiting.get(key) === entry) {
+      waiting.delete(key);
+    }
+  };
   const close = (key: string): void => {
     waiting.get(key)?.socket.destroy();
     waiting.delete(key);
@@ -81,8 +85,8 @@ export function limitConnections(
       close(oldest);
     }
     waiting.set(key, entry);
-    releases.set(socket, release(key, entry));
-    socket.once('close', release(key, entry));
+    releases.set(socket, () => release(key, entry));
+    socket.once('close', () => release(key, entry));
     schedule();
   });
   server.prependListener('secureConnection', (socket: Socket) => {
@@ -90,7 +94,7 @@ export function limitConnections(
     const entry = waiting.get(key);
     if (entry !== undefined) {
       entry.socket = socket;
-      releases.set(socket, release(key, entry));
+      releases.set(socket, () => release(key, entry));
     }
   });
 }

@@ -195,7 +195,8 @@ export async function upgrade(attempt: Attempt, envelope: Envelope | null): Prom
     return response;
   }
   const failure = errorOf(response, attempt);
-  const isRejected = isCredentialRejected(response) || (isFromNode(response) && response.status !== NO_STREAM);
+  const isRejectedByNode = isFromNode(response) && response.status !== NO_STREAM;
+  const isRejected = isCredentialRejected(response) || isRejectedByNode;
   const reason = isFromNode(response) ? failure.message : `HTTP ${response.status}`;
   throw isRejected ? failure : new UnreachableError(attempt.addr, explain(reason), failure);
 }
@@ -214,7 +215,9 @@ export function acceptStream(
   streams: PeerStreams,
 ): void {
   const { method, httpVersion, headers } = request;
-  if (method !== 'GET' || httpVersion !== '1.1' || headers.upgrade?.toLowerCase() !== STREAM_PROTOCOL) {
+  const isStreamUpgrade =
+    method === 'GET' && httpVersion === '1.1' && headers.upgrade?.toLowerCase() === STREAM_PROTOCOL;
+  if (!isStreamUpgrade) {
     throw new ProtocolError(`expected an HTTP/1.1 GET request with an upgrade to ${STREAM_PROTOCOL}`);
   }
   const envelope = envelopeIn(headers);
@@ -258,7 +261,8 @@ function requireIdentity(identity: LocalIdentity, { nodeId, instanceId, addr }: 
     const found = `has the instance id ${identity.instanceId} instead of ${instanceId}`;
     throw new PeerRefusedError('instance', `node ${nodeId} at ${addr} ${found}: was its disk replaced?`);
   }
-  if (own.clusterId !== null && identity.clusterId !== null && identity.clusterId !== own.clusterId) {
+  const areClustersKnown = own.clusterId !== null && identity.clusterId !== null;
+  if (areClustersKnown && identity.clusterId !== own.clusterId) {
     throw new PeerRefusedError('cluster', `${addr} is part of another cluster (${identity.clusterId})`);
   }
 }

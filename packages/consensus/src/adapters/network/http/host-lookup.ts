@@ -97,7 +97,8 @@ function queueRefresh(name: string, host: Host): void {
 function refreshNext(): void {
   for (const [name, host] of refreshQueue) {
     if (host.listeners.size > 0 && host.inFlight === null) {
-      startLookup(name, host, { isRefresh: host.addresses.length > 0 }).waiters.add(() => {
+      const started = startLookup(name, host, { isRefresh: host.addresses.length > 0 });
+      started.waiters.add(() => {
         refreshQueue.delete(name);
         refreshNext();
       });
@@ -115,14 +116,17 @@ export function lookupWith(timers: Timers): LookupFunction {
     const waiter: Waiter = (error, addresses) => {
       timer?.cancel();
       inFlight.waiters.delete(waiter);
-      callback(error, all === true ? addresses : (addresses[0]?.address ?? ''), addresses[0]?.family);
+      const first = addresses[0];
+      const result = all === true ? addresses : (first?.address ?? '');
+      callback(error, result, first?.family);
     };
     const useLastResult = (): void => {
       inFlight.isSlow = true;
       waiter(null, host.addresses);
     };
     const hasResult = host.addresses.length > 0;
-    const timer = hasResult ? timers.setTimer(inFlight.isSlow ? 0 : SLOW_LOOKUP_MS, useLastResult) : null;
+    const waitMs = inFlight.isSlow ? 0 : SLOW_LOOKUP_MS;
+    const timer = hasResult ? timers.setTimer(waitMs, useLastResult) : null;
     inFlight.waiters.add(waiter);
   };
 }
@@ -154,8 +158,11 @@ function startLookup(name: string, host: Host, { isRefresh = false } = {}): Look
       waiter(failure, host.addresses);
     }
     const hasNewAddress = host.addresses.some(({ address }) => !before.some((old) => old.address === address));
-    for (const listener of (started.isSlow || isRefresh) && hasNewAddress ? [...host.listeners] : []) {
-      listener();
+    const mayHaveUsedOldAddress = started.isSlow || isRefresh;
+    if (hasNewAddress && mayHaveUsedOldAddress) {
+      for (const listener of [...host.listeners]) {
+        listener();
+      }
     }
   });
   host.inFlight = started;

@@ -60,7 +60,8 @@ export class HttpRejection extends Error {
   constructor(kind: RejectionKind, error: Error, status: number = STATUSES[kind], headers: HttpHeaders = {}) {
     // For `forbidden`, `cause` is the exception that the application's `authorize` hook threw. Add it to this message,
     // which is logged but not sent to the caller.
-    super(kind === 'forbidden' && error.cause !== undefined ? `${error.message}: ${error.cause}` : error.message);
+    const hasHookError = kind === 'forbidden' && error.cause !== undefined;
+    super(hasHookError ? `${error.message}: ${error.cause}` : error.message);
     this.kind = kind;
     this.status = status;
     this.headers = headers;

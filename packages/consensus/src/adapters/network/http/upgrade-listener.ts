@@ -67,14 +67,24 @@ class UpgradeSwitch {
   constructor(server: SwitchedServer) {
     this.#server = server;
     const { emit, shouldUpgradeCallback } = server;
-    const emitOthers = (event: string, ...args: unknown[]): boolean =>
-      // Safe: these are the arguments of the `upgrade` event.
-      (event === 'upgrade' && this.#take(...(args as Parameters<OnUpgrade>))) ||
-      Reflect.apply(emit, server, [event, ...args]);
+    const emitOthers = (event: string, ...args: unknown[]): boolean => {
+      if (event === 'upgrade') {
+        // Safe: these are the arguments of the `upgrade` event.
+        const isTaken = this.#take(...(args as Parameters<OnUpgrade>));
+        if (isTaken) {
+          return true;
+        }
+      }
+      return Reflect.apply(emit, server, [event, ...args]);
+    };
     server.emit = emitOthers as typeof emit;
     if (shouldUpgradeCallback !== undefined) {
-      server.shouldUpgradeCallback = (request) =>
-        this.#serviceOf(request) !== null || (!this.#isOnlyListener && shouldUpgradeCallback.call(server, request));
+      server.shouldUpgradeCallback = (request) => {
+        if (this.#serviceOf(request) !== null) {
+          return true;
+        }
+        return !this.#isOnlyListener && shouldUpgradeCallback.call(server, request);
+      };
     }
   }
 

@@ -188,8 +188,9 @@ export class MemConnection implements PeerConnection {
       throw noNodeError(this.#peer.addr);
     }
     const own = this.#own.inbound.identity();
-    if (this.#rejection !== null && this.#rejection.target === target && isSameIdentity(this.#rejection.own, own)) {
-      throw this.#rejection.error;
+    const cached = this.#rejection;
+    if (cached?.target === target && isSameIdentity(cached.own, own)) {
+      throw cached.error;
     }
     try {
       target.inbound.admit(envelopeTo(this.#peer, own));

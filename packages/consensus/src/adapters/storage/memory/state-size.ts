@@ -30,18 +30,28 @@ export async function estimateBytes(state: unknown, limitBytes: number, slices: 
   const visited = new ObjectMap<number>();
   const stack: Iterator<unknown>[] = [[state].values()];
   let bytes = 0;
-  for (let count = 1, members = stack.at(-1); members !== undefined && bytes <= limitBytes; members = stack.at(-1)) {
+  let count = 1;
+  while (bytes <= limitBytes) {
+    const members = stack.at(-1);
+    if (members === undefined) {
+      break;
+    }
     const { done, value } = members.next();
     if (done === true) {
       stack.pop();
       continue;
     }
-    bytes += BYTES.member + (typeof value === 'string' ? BYTES.string + value.length : 0);
-    if (isObject(value) && visited.get(value) === undefined) {
+    bytes += BYTES.member;
+    if (typeof value === 'string') {
+      bytes += BYTES.string + value.length;
+    } else if (isObject(value) && visited.get(value) === undefined) {
       visited.add(value, 0);
-      const isBinary = ArrayBuffer.isView(value) || types.isArrayBuffer(value);
-      bytes += BYTES.object + (isBinary ? value.byteLength : 0);
-      stack.push(...(isBinary ? [] : membersOf(value)));
+      bytes += BYTES.object;
+      if (ArrayBuffer.isView(value) || types.isArrayBuffer(value)) {
+        bytes += value.byteLength;
+      } else {
+        stack.push(...membersOf(value));
+      }
     }
     count += 1;
     if (count % VALUES_PER_CHECK === 0 && slices.isOver) {
@@ -55,7 +65,8 @@ function membersOf(value: object): readonly Iterator<unknown>[] {
   if (types.isMap(value)) {
     return [value.keys(), value.values()];
   }
-  if (types.isSet(value) || (Array.isArray(value) && !hasHoles(value))) {
+  const isDenseArray = Array.isArray(value) && !hasHoles(value);
+  if (isDenseArray || types.isSet(value)) {
     return [value.values()];
   }
   const names = Object.keys(value);

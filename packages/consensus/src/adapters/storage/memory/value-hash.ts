@@ -64,7 +64,7 @@ const float = new DataView(new ArrayBuffer(8));
 /** The progress of hashing one object. */
 interface Visit {
   readonly value: object | null;
-  /** The object's position in the stack while its members are hashed; -1 once `hash` is final. */
+  /** The object's position in the stack while its members are hashed; `FINISHED` once `hash` is final. */
   depth: number;
   hash: number;
   members: readonly unknown[];
@@ -76,6 +76,9 @@ interface Visit {
   /** The number of members that `hash` covers. */
   count: number;
 }
+
+/** The `depth` of a visit whose hash is final. */
+const FINISHED = -1;
 
 const NO_MEMBERS: readonly unknown[] = [];
 
@@ -133,7 +136,7 @@ export class ValueHasher {
       }
     }
     this.#stack.pop();
-    visit.depth = -1;
+    visit.depth = FINISHED;
     visit.hash = mix(visit.hash, visit.count);
     visit.members = NO_MEMBERS;
     visit.names = null;
@@ -149,7 +152,12 @@ export class ValueHasher {
    */
   #add(visit: Visit, hash: number): void {
     const name = visit.names?.[visit.count];
-    visit.hash = name === undefined ? mix(visit.hash, hash) : (visit.hash + mix(this.#string(name), hash)) | 0;
+    if (name === undefined) {
+      visit.hash = mix(visit.hash, hash);
+    } else {
+      const propertyHash = mix(this.#string(name), hash);
+      visit.hash = (visit.hash + propertyHash) | 0;
+    }
     visit.count += 1;
     this.sizeBytes += 1;
     this.#stepsLeft -= 1;
@@ -161,13 +169,15 @@ export class ValueHasher {
   #object(value: object): number | null {
     const known = this.#visits.get(value);
     if (known !== undefined) {
-      return known.depth === -1 ? known.hash : mix(SEED.cycle, this.#stack.length - known.depth);
+      return known.depth === FINISHED ? known.hash : mix(SEED.cycle, this.#stack.length - known.depth);
     }
     const visit = this.#open(value);
-    if (visit.depth === -1 || visit.members.length > FLAT_MEMBERS_MAX || visit.members.some(isObject)) {
+    const isLeaf = visit.depth === FINISHED;
+    const isWorthCaching = isLeaf || visit.members.length > FLAT_MEMBERS_MAX || visit.members.some(isObject);
+    if (isWorthCaching) {
       this.#visits.add(value, visit);
     }
-    if (visit.depth === -1) {
+    if (isLeaf) {
       return visit.hash;
     }
     this.#stack.push(visit);
@@ -186,7 +196,7 @@ export class ValueHasher {
     const content = copied?.content ?? value;
     const type = copied === undefined ? containerTypeOf(value) : copied.type;
     if (type === null) {
-      return { value, depth: -1, hash: this.#leaf(content), members: NO_MEMBERS, names: null, count: 0 };
+      return { value, depth: FINISHED, hash: this.#leaf(content), members: NO_MEMBERS, names: null, count: 0 };
     }
     const depth = this.#stack.length;
     const isSparse = Array.isArray(content) && hasHoles(content);
@@ -223,7 +233,10 @@ export class ValueHasher {
     if (typeof value !== 'number') {
       return hashOfName(value);
     }
-    this.sizeBytes += (value | 0) === value || Number.isNaN(value) ? 0 : float.byteLength;
+    const isInt32 = (value | 0) === value;
+    if (!isInt32 && !Number.isNaN(value)) {
+      this.sizeBytes += float.byteLength;
+    }
     return hashOfNumber(value);
   }
 
@@ -255,7 +268,11 @@ const values = new ValueCodec('value');
 export function hashOfEntry(name: string, bytes: Uint8Array): number {
   const hash = new EncodedHasher(bytes).run();
   if (!Number.isNaN(hash)) {
-    return mix(mix(0, mix(mix(mix(SEED.array, hashOfString(name)), hash), 2)), 1) >>> 0;
+    // Repeat the steps of `ValueHasher`: hash the array of two members, and then the root, whose one member it is.
+    const membersHash = mix(mix(SEED.array, hashOfString(name)), hash);
+    const arrayHash = mix(membersHash, 2);
+    const rootHash = mix(mix(0, arrayHash), 1);
+    return rootHash >>> 0;
   }
   try {
     return hashOfValue([name, values.decode(bytes)]);
@@ -285,12 +302,13 @@ class EncodedHasher {
   }
 
   #value(depth: number): number {
-    const tag = this.#bytes[this.#at++];
+    const tag = this.#byte();
     if (tag === undefined || depth > VALUE_RULES.depthMax) {
       return UNSUPPORTED;
     }
     if (tag < 0x80 || tag >= 0xe0) {
-      return mix(SEED.integer, (tag << 24) >> 24);
+      const signedByte = (tag << 24) >> 24;
+      return mix(SEED.integer, signedByte);
     }
     if (tag < 0xa0) {
       return tag < 0x90 ? this.#object(tag & 0x0f, depth) : this.#array(tag & 0x0f, depth);
@@ -307,17 +325,20 @@ class EncodedHasher {
       case 0xc9: {
         const length = this.#u32();
         // The first byte of the content is the class of the data.
+        const type = this.#bytes[this.#at];
         this.#at += 2;
-        return this.#bytes[this.#at - 2] === EXT.memory && length > 0 ? this.#binary(length - 1) : UNSUPPORTED;
+        return type === EXT.memory && length > 0 ? this.#binary(length - 1) : UNSUPPORTED;
       }
       case 0xcb:
         return this.#float();
       case 0xd2:
         return mix(SEED.integer, this.#u32());
-      case 0xd7:
-        return this.#bytes[this.#at++] === EXT.date ? mix(SEED.date, this.#float()) : UNSUPPORTED;
+      case 0xd7: {
+        const type = this.#byte();
+        return type === EXT.date ? mix(SEED.date, this.#float()) : UNSUPPORTED;
+      }
       case 0xd9:
-        return this.#text(this.#bytes[this.#at++] ?? 0);
+        return this.#text(this.#byte() ?? 0);
       case 0xdb:
         return this.#text(this.#u32());
       case 0xdd:
@@ -373,12 +394,15 @@ class EncodedHasher {
     let bits = 0;
     let hash = mix(SEED.string, length);
     for (let at = start; at < end; at += 2) {
-      const word = (bytes[at] ?? 0) | (at + 1 < end ? (bytes[at + 1] ?? 0) << 16 : 0);
+      const low = bytes[at] ?? 0;
+      const high = at + 1 < end ? (bytes[at + 1] ?? 0) : 0;
+      const word = low | (high << 16);
       bits |= word;
       hash = mix(hash, word);
     }
     // The loop took each byte for one UTF-16 code unit, which holds only for ASCII. Decode any other string.
-    if ((bits & 0x80_0080) !== 0) {
+    const isAscii = (bits & 0x80_0080) === 0;
+    if (!isAscii) {
       return hashOfString(Buffer.from(bytes.buffer, bytes.byteOffset + start, length).toString());
     }
     return length > SHORT_STRING_LENGTH_MAX ? mix(SEED.string, crcIn(bytes, start, end)) : hash;
@@ -397,10 +421,16 @@ class EncodedHasher {
     return hashOfNumber(float.getFloat64(0));
   }
 
+  #byte(): number | undefined {
+    const byte = this.#bytes[this.#at];
+    this.#at += 1;
+    return byte;
+  }
+
   #u32(): number {
     let word = 0;
-    for (const end = this.#at + 4; this.#at < end; this.#at += 1) {
-      word = (word << 8) | (this.#bytes[this.#at] ?? 0);
+    for (let i = 0; i < 4; i += 1) {
+      word = (word << 8) | (this.#byte() ?? 0);
     }
     return word >>> 0;
   }
@@ -411,7 +441,8 @@ function hashOfName(value: unknown): number {
 }
 
 function hashOfNumber(value: number): number {
-  if ((value | 0) === value) {
+  const isInt32 = (value | 0) === value;
+  if (isInt32) {
     return mix(SEED.integer, value);
   }
   // NaN has many bit patterns, so hash its name instead of its bits.
@@ -429,7 +460,9 @@ function hashOfString(text: string): number {
 function hashOfText(text: string): number {
   let hash = mix(SEED.string, text.length);
   for (let at = 0; at < text.length; at += 2) {
-    hash = mix(hash, text.charCodeAt(at) | (at + 1 < text.length ? text.charCodeAt(at + 1) << 16 : 0));
+    const low = text.charCodeAt(at);
+    const high = at + 1 < text.length ? text.charCodeAt(at + 1) : 0;
+    hash = mix(hash, low | (high << 16));
   }
   return hash;
 }

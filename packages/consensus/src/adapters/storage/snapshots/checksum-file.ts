@@ -51,7 +51,8 @@ export async function writeChecksum(target: ChecksumFile, checksum: StateChecksu
 }
 
 export async function readChecksum({ fileSystem, directory, owner }: ChecksumFile): Promise<StateChecksum | null> {
-  if (!(await fileSystem.list(directory)).includes(NAME)) {
+  const names = await fileSystem.list(directory);
+  if (!names.includes(NAME)) {
     return null;
   }
   const file = await fileSystem.openForReading(join(directory, NAME));
@@ -65,7 +66,11 @@ export async function readChecksum({ fileSystem, directory, owner }: ChecksumFil
 function decode(bytes: Uint8Array, owner: string): StateChecksum | null {
   try {
     const reader = openChecksummed('state checksum', new ByteReader(bytes, corrupt).bytes(), corrupt);
-    return reader.string() === owner ? { at: reader.logId(), method: reader.string(), value: reader.string() } : null;
+    const storedOwner = reader.string();
+    if (storedOwner !== owner) {
+      return null;
+    }
+    return { at: reader.logId(), method: reader.string(), value: reader.string() };
   } catch (error) {
     if (ConsensusError.is(error) && error.code === 'CORRUPTION') {
       return null;

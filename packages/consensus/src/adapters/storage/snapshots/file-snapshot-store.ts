@@ -142,8 +142,9 @@ export class FileSnapshotStore implements SnapshotStore {
       this.#checkOpen('create');
       this.#writer = null;
       const header = encodeHeader({ meta, codecId, owner: this.#owner, blockBytes: this.#blockBytes });
-      const unfinished =
-        (isSame(this.#unfinished?.info.header, header) ? this.#unfinished : null) ?? (await this.#begin(header));
+      const previous = this.#unfinished;
+      const isResumed = previous !== null && isSame(previous.info.header, header);
+      const unfinished = isResumed ? previous : await this.#begin(header);
       const writer: SnapshotWriter = new FileSnapshotWriter(unfinished, {
         exclusive: (run) => this.#exclusive(run),
         isCurrent: () => this.#isOpen && this.#writer === writer,
@@ -161,7 +162,11 @@ export class FileSnapshotStore implements SnapshotStore {
     return this.#exclusive(async () => {
       this.#checkOpen('latest');
       const newest = this.#retained.newest();
-      return newest !== null && (await tryPin(newest)) ? this.#retained.read(newest) : null;
+      if (newest === null) {
+        return null;
+      }
+      const isPinned = await tryPin(newest);
+      return isPinned ? this.#retained.read(newest) : null;
     });
   }
 
@@ -236,9 +241,11 @@ export class FileSnapshotStore implements SnapshotStore {
   async checkFiles(): Promise<void> {
     const newest = this.#retained.newest();
     const path = newest?.path ?? this.#directory;
+    const exists = await this.#fileSystem.exists(path);
     // Ignore a missing file if the newest snapshot has changed during the check, because the store itself may then have
     // removed or renamed the file.
-    if (!(await this.#fileSystem.exists(path)) && this.#isOpen && this.#retained.newest() === newest) {
+    const isStillInUse = this.#isOpen && this.#retained.newest() === newest;
+    if (!exists && isStillInUse) {
       throw new StorageError(`${path} was removed or replaced while in use`);
     }
   }
@@ -361,8 +368,8 @@ async function tryPin(retained: RetainedSnapshot): Promise<boolean> {
 }
 
 /** True if both headers describe the same snapshot in the same format. */
-function isSame(header: FileHeader | undefined, other: FileHeader): boolean {
-  return header !== undefined && Buffer.compare(header.bytes, other.bytes) === 0;
+function isSame(header: FileHeader, other: FileHeader): boolean {
+  return Buffer.compare(header.bytes, other.bytes) === 0;
 }
 
 function requireWithin(name: string, value: number, [min, max]: readonly [number, number]): void {

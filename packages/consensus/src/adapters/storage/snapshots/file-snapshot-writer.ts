@@ -75,7 +75,7 @@ export class FileSnapshotWriter implements SnapshotWriter {
 
   async close({ keep }: { readonly keep: boolean }): Promise<void> {
     await this.#store.exclusive(async () => {
-      if (!this.#isDone && this.#reader === null && this.#failure === null && this.#store.isCurrent()) {
+      if (this.#failure === null && this.#isWriting) {
         await this.#flushOrDiscard(keep);
       }
       this.#isDone = true;
@@ -112,12 +112,17 @@ export class FileSnapshotWriter implements SnapshotWriter {
     });
   }
 
+  /** True until this writer is closed or replaced, or has published its snapshot. */
+  get #isWriting(): boolean {
+    return !this.#isDone && this.#reader === null && this.#store.isCurrent();
+  }
+
   /** Rejects a writer that was replaced, because its successor may have resumed the same file. */
   #checkCurrent(action: string): void {
     if (this.#failure !== null) {
       throw this.#failure.error;
     }
-    if (this.#isDone || this.#reader !== null || !this.#store.isCurrent()) {
+    if (!this.#isWriting) {
       const { id } = this.#unfinished.info.header.meta;
       throw new SnapshotError(`${action}: snapshot ${id} is no longer being written here`);
     }
@@ -184,12 +189,14 @@ export class UnfinishedSnapshot {
   async append(chunk: Uint8Array): Promise<void> {
     let start = 0;
     while (start < chunk.byteLength) {
-      const slice = chunk.subarray(start, start + this.info.header.blockBytes - this.#fill);
+      const freeBytes = this.info.header.blockBytes - this.#fill;
+      const slice = chunk.subarray(start, start + freeBytes);
       this.#block.set(slice, BLOCK_HEADER_BYTES + this.#fill);
       this.#checksum = crcOf([slice], this.#checksum);
       this.#offsetBytes += slice.byteLength;
       start += slice.byteLength;
-      if (this.#fill === 0) {
+      const isBlockComplete = this.#fill === 0;
+      if (isBlockComplete) {
         await this.#writeBlock(this.info.header.blockBytes);
       }
     }

@@ -199,9 +199,8 @@ export class RetainedSnapshot {
     try {
       const file = await this.#openFile();
       const source = { path: this.#path, file, header: this.#header, sizeBytes: this.snapshot.sizeBytes };
-      for await (const chunk of fromOffset === 0
-        ? readChecked(source, this.snapshot)
-        : readBlocks(source, fromOffset)) {
+      const chunks = fromOffset === 0 ? readChecked(source, this.snapshot) : readBlocks(source, fromOffset);
+      for await (const chunk of chunks) {
         yield chunk;
         this.#checkOpen();
       }
@@ -233,7 +232,8 @@ export class RetainedSnapshot {
   async #closeFile(): Promise<void> {
     const file = this.#file;
     this.#file = null;
-    await (await file)?.close().catch(() => {});
+    const opened = await file;
+    await opened?.close().catch(() => {});
   }
 
   /** Removes the file. A failure is ignored, because the store removes obsolete files when it is next opened. */

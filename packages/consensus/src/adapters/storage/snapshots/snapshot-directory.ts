@@ -119,7 +119,7 @@ export async function verifySnapshotFile(
 ): Promise<VerifiedFile> {
   const files = checkedFileSystem(fileSystem);
   let snapshot: StoredSnapshot | null = null;
-  const problem = await findProblem(async () => {
+  try {
     const opened = await openSnapshotFile(files, path);
     snapshot = opened.snapshot;
     const file = await files.openForReading(path);
@@ -128,18 +128,10 @@ export async function verifySnapshotFile(
     } finally {
       await file.close();
     }
-  });
-  return { path, snapshot, problem };
-}
-
-/** Runs `read`. Returns the message of the `CorruptionError` that it throws, or `null` if it succeeds. */
-async function findProblem(read: () => Promise<void>): Promise<string | null> {
-  try {
-    await read();
-    return null;
+    return { path, snapshot, problem: null };
   } catch (error) {
     if (isCorruption(error)) {
-      return error.message;
+      return { path, snapshot, problem: error.message };
     }
     throw error;
   }
@@ -147,8 +139,9 @@ async function findProblem(read: () => Promise<void>): Promise<string | null> {
 
 /** Reads all chunks and discards them. */
 export async function drain(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-  const iterator = chunks[Symbol.asyncIterator]();
-  while ((await iterator.next()).done !== true) {}
+  for await (const _chunk of chunks) {
+    // Reading a chunk verifies it.
+  }
 }
 
 interface NumberedSnapshot {

@@ -158,7 +158,8 @@ export function blockStart({ bytes, blockBytes }: FileHeader, index: number): nu
 
 /** The file offset of the trailer for a snapshot of `sizeBytes`. */
 export function blocksEnd({ bytes, blockBytes }: FileHeader, sizeBytes: number): number {
-  return bytes.byteLength + Math.ceil(sizeBytes / blockBytes) * BLOCK_HEADER_BYTES + sizeBytes;
+  const blockCount = Math.ceil(sizeBytes / blockBytes);
+  return bytes.byteLength + blockCount * BLOCK_HEADER_BYTES + sizeBytes;
 }
 
 /** Fills in the header of `block`, which must be exactly one block and already contain the payload. */
@@ -211,7 +212,8 @@ function decodeTrailer(bytes: Uint8Array, header: FileHeader, corrupt: MakeError
   if (crc !== expectedCrc) {
     throw corrupt(`trailer checksum is ${hex(crc)} instead of ${hex(expectedCrc)}`);
   }
-  if (reader.u32() !== TRAILER_MARK) {
+  const mark = reader.u32();
+  if (mark !== TRAILER_MARK) {
     throw corrupt('the file does not end with a trailer');
   }
   const trailer = { sizeBytes: reader.counter(), checksum: reader.u32() };
@@ -258,10 +260,11 @@ export async function openSnapshotFile(fileSystem: FileSystem, path: string): Pr
     const header = await readHeader(file, path);
     const fileBytes = await file.sizeBytes();
     const at = Math.max(fileBytes - TRAILER_BYTES, header.bytes.byteLength);
-    const { sizeBytes, checksum } = decodeTrailer(await file.read(at, TRAILER_BYTES), header, corruptionAt(path, at));
+    const corrupt = corruptionAt(path, at);
+    const { sizeBytes, checksum } = decodeTrailer(await file.read(at, TRAILER_BYTES), header, corrupt);
     const end = blocksEnd(header, sizeBytes);
     if (end !== at) {
-      throw corruptionAt(path, at)(`the trailer of ${sizeBytes} bytes should be at byte ${end}`);
+      throw corrupt(`the trailer of ${sizeBytes} bytes should be at byte ${end}`);
     }
     const { meta, codecId } = header;
     return { path, header, snapshot: { meta, codecId, sizeBytes, checksum } };
@@ -284,10 +287,11 @@ export async function* readBlocks(source: BlockSource, fromOffset: number): Asyn
   const { blockBytes } = source.header;
   let index = Math.floor(fromOffset / blockBytes);
   let skip = fromOffset - index * blockBytes;
-  for (; index * blockBytes + skip < source.sizeBytes; index += 1) {
+  while (index * blockBytes + skip < source.sizeBytes) {
     const payload = await readBlock(source, index);
     yield skip === 0 ? payload : payload.subarray(skip);
     skip = 0;
+    index += 1;
   }
 }
 
@@ -308,7 +312,8 @@ export async function* readChecked(
     return;
   }
   const end = blocksEnd(source.header, source.sizeBytes);
-  throw corruptionAt(source.path, end)(`snapshot checksum is ${hex(crc)} instead of ${hex(checksum)}`);
+  const corrupt = corruptionAt(source.path, end);
+  throw corrupt(`snapshot checksum is ${hex(crc)} instead of ${hex(checksum)}`);
 }
 
 async function readBlock({ path, file, header, sizeBytes }: BlockSource, index: number): Promise<Uint8Array> {

@@ -44,7 +44,8 @@ export async function writeVerdict(target: ChecksumFile, verdict: StateVerdict |
  * @throws CorruptionError if the file is corrupt
  */
 export async function readVerdict({ fileSystem, directory, owner }: ChecksumFile): Promise<StateVerdict | null> {
-  if (!(await fileSystem.list(directory)).includes(NAME)) {
+  const names = await fileSystem.list(directory);
+  if (!names.includes(NAME)) {
     return null;
   }
   const file = await fileSystem.openForReading(join(directory, NAME));
@@ -54,7 +55,8 @@ export async function readVerdict({ fileSystem, directory, owner }: ChecksumFile
       await file.read(0, await file.sizeBytes()),
       corruptionErrorIn(NAME),
     );
-    return reader.string() === owner ? parseVerdict(reader.string()) : null;
+    const storedOwner = reader.string();
+    return storedOwner === owner ? parseVerdict(reader.string()) : null;
   } finally {
     await file.close();
   }

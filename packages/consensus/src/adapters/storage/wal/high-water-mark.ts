@@ -34,7 +34,11 @@ export interface HighWaterMark {
 /** Returns `null` if the bytes are corrupt, or belong to another store. @throws StorageError for a newer format */
 export function decodeHighWaterMark(bytes: Uint8Array, storeCrc: number): HighWaterMark | null {
   const reader = new ByteReader(bytes, corruptionErrorIn('high-water mark'));
-  if (bytes.byteLength !== HIGH_WATER_BYTES || reader.u32() !== crcIn(bytes, 4, HIGH_WATER_BYTES, storeCrc)) {
+  if (bytes.byteLength !== HIGH_WATER_BYTES) {
+    return null;
+  }
+  const expectedCrc = reader.u32();
+  if (expectedCrc !== crcIn(bytes, 4, HIGH_WATER_BYTES, storeCrc)) {
     return null;
   }
   const version = reader.u8();
@@ -60,7 +64,8 @@ export class HighWaterFile {
   ): Promise<HighWaterFile> {
     const path = join(directory, HIGH_WATER_NAME);
     if (isMissing) {
-      await (await fileSystem.openForWriting(path)).close();
+      const created = await fileSystem.openForWriting(path);
+      await created.close();
       await fileSystem.syncDirectory(directory);
     }
     return new HighWaterFile(await fileSystem.openForDurableWriting(path), storeCrc);

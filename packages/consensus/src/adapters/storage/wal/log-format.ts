@@ -109,6 +109,11 @@ export function putSegmentHeader(target: Uint8Array, { number, storeCrc, firstBa
   return crc;
 }
 
+/** Returns the checksum of the header that `putSegmentHeader` has written to the start of `bytes`. */
+export function segmentHeaderCrc(bytes: Uint8Array): number {
+  return u32At(bytes, MAGIC.byteLength);
+}
+
 /** Encodes the successor field, to be written at `SUCCESSOR_AT`. */
 export function encodeSuccessor(number: number): Uint8Array {
   const bytes = new Uint8Array(SUCCESSOR_BYTES);
@@ -120,7 +125,8 @@ export function encodeSuccessor(number: number): Uint8Array {
 /** @throws the error from `makeError` if the header is truncated or corrupt; StorageError if its format is newer */
 export function readSegmentHeader(bytes: Uint8Array, makeError: MakeError): ParsedSegmentHeader {
   const reader = new ByteReader(bytes, makeError);
-  if (Buffer.compare(reader.raw(MAGIC.byteLength), MAGIC) !== 0) {
+  const magic = reader.raw(MAGIC.byteLength);
+  if (Buffer.compare(magic, MAGIC) !== 0) {
     throw makeError('not a log segment (wrong magic number)');
   }
   const expectedCrc = reader.u32();
@@ -151,7 +157,9 @@ function readSuccessor(reader: ByteReader, number: number, makeError: MakeError)
   const next = Math.min(number + 1, Number.MAX_SAFE_INTEGER);
   // A crash may have left only the first bytes of the successor field. The next segment exists in that case too,
   // because the field is written only after that segment is durable.
-  if (Buffer.compare(bytes.subarray(0, writtenBytes), encodeSuccessor(next).subarray(0, writtenBytes)) === 0) {
+  const written = bytes.subarray(0, writtenBytes);
+  const expected = encodeSuccessor(next).subarray(0, writtenBytes);
+  if (Buffer.compare(written, expected) === 0) {
     return next;
   }
   const successor = new ByteReader(bytes, makeError);
@@ -246,7 +254,8 @@ export class BatchBuffer {
     putU32(batch, 8, batch.byteLength - BATCH_HEADER_BYTES);
     putCounter(batch, 12, number);
     putU32(batch, HEAD_CRC_AT, crcIn(batch, MARK_AT, HEAD_CRC_AT, seed));
-    putU32(batch, 0, crcOfChecksums(frames, crcIn(batch, MARK_AT, BATCH_HEADER_BYTES, seed)));
+    const headerCrc = crcIn(batch, MARK_AT, BATCH_HEADER_BYTES, seed);
+    putU32(batch, 0, crcOfChecksums(frames, headerCrc));
     putEndMarker(bytes.subarray(end), { number, upTo }, seed);
     return bytes;
   }
@@ -285,8 +294,12 @@ export function endMarkerAt(bytes: Uint8Array, offset: number, number: number, c
   const numberBytes = new Uint8Array(8);
   putCounter(numberBytes, 0, number);
   const reader = new ByteReader(marker, corruptionErrorIn('end marker'));
-  const isValid = reader.u32() === crcOf([numberBytes, marker.subarray(MARK_AT)], crc);
-  return isValid && Buffer.compare(reader.raw(END_MARK.byteLength), END_MARK) === 0 ? reader.logId() : null;
+  const expectedCrc = reader.u32();
+  if (expectedCrc !== crcOf([numberBytes, marker.subarray(MARK_AT)], crc)) {
+    return null;
+  }
+  const mark = reader.raw(END_MARK.byteLength);
+  return Buffer.compare(mark, END_MARK) === 0 ? reader.logId() : null;
 }
 
 /**
@@ -300,7 +313,9 @@ export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedB
     return null;
   }
   const head = new DataView(bytes.buffer, bytes.byteOffset + offset, BATCH_HEADER_BYTES);
-  if (crcOf([bytes.subarray(offset + MARK_AT, offset + HEAD_CRC_AT)], crc) !== head.getUint32(HEAD_CRC_AT, true)) {
+  const checkedBytes = bytes.subarray(offset + MARK_AT, offset + HEAD_CRC_AT);
+  const expectedCrc = head.getUint32(HEAD_CRC_AT, true);
+  if (crcOf([checkedBytes], crc) !== expectedCrc) {
     return null;
   }
   rejectNewerFormat('a batch of the log', head.getUint8(MARK_AT), FRAME_VERSION);
@@ -310,15 +325,21 @@ export function batchAt(bytes: Uint8Array, offset: number, crc: number): ParsedB
   const end = start + head.getUint32(8, true);
   const headerCrc = crcIn(bytes, offset + MARK_AT, start, crc);
   const isIntact = end <= bytes.byteLength && crcOfIntactFrames(bytes, start, end, headerCrc) === u32At(bytes, offset);
-  return { number: head.getUint32(16, true) * TWO_TO_32 + head.getUint32(12, true), start, end, isIntact };
+  const numberLow = head.getUint32(12, true);
+  const numberHigh = head.getUint32(16, true);
+  return { number: numberHigh * TWO_TO_32 + numberLow, start, end, isIntact };
 }
 
 /** Returns `crcOfChecksums` of the frames that fill `[start, end)`, or `null` if one of them is corrupt. */
 function crcOfIntactFrames(bytes: Uint8Array, start: number, end: number, previous: number): number | null {
   let crc = previous;
-  for (let at = start; at < end; ) {
-    const headerBytes = (bytes[at + 5] ?? 0) < BATCH_KIND ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES;
-    const next = at + headerBytes + u32At(bytes, at + 8);
+  let at = start;
+  while (at < end) {
+    const kind = bytes[at + 5] ?? 0;
+    const contentBytes = u32At(bytes, at + 8);
+    const isEntry = kind < BATCH_KIND;
+    const headerBytes = isEntry ? RECORD_HEADER_BYTES : FRAME_HEADER_BYTES;
+    const next = at + headerBytes + contentBytes;
     if (next > end || crcIn(bytes, at + CRC_BYTES, next) !== u32At(bytes, at)) {
       return null;
     }

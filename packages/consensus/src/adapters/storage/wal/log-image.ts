@@ -37,7 +37,8 @@ export class LogImage {
   /** Records an appended entry. Returns false if the entry does not follow the last one. */
   tryAdd(entry: EntryExtent, segment: number, offset: number): boolean {
     this.isClosed = false;
-    if (!this.bounds.tryAdd(entry)) {
+    const isAdded = this.bounds.tryAdd(entry);
+    if (!isAdded) {
       return false;
     }
     this.positions.add(entry.logId.index, segment, offset);
@@ -86,7 +87,8 @@ export class LogImage {
 
   #onRemoval(): void {
     const { last, lastPurged } = this.bounds;
-    this.positions.truncate(last.index === lastPurged.index ? 0 : last.index + 1);
+    const isEmpty = last.index === lastPurged.index;
+    this.positions.truncate(isEmpty ? 0 : last.index + 1);
     this.positions.purge(lastPurged.index + 1);
     this.removalCount += 1;
   }
@@ -124,7 +126,8 @@ export class LogBounds {
 
   /** Appends an entry. Returns false if it does not continue the log. */
   tryAdd(entry: EntryExtent): boolean {
-    if (!canFollow(entry, this.#last, this.#last.index === this.#lastPurged.index)) {
+    const isEmpty = this.#last.index === this.#lastPurged.index;
+    if (!canFollow(entry, this.#last, isEmpty)) {
       return false;
     }
     const next = entry.logId;
@@ -163,7 +166,9 @@ export class LogBounds {
     if (this.#last.index === this.#lastPurged.index) {
       this.#terms = [];
     }
-    while ((this.#terms[1]?.index ?? Number.POSITIVE_INFINITY) <= this.#lastPurged.index + 1) {
+    // The first term has no entries left if the second begins at or before the first index of the log.
+    const firstIndex = this.#lastPurged.index + 1;
+    while (this.#terms[1] !== undefined && this.#terms[1].index <= firstIndex) {
       this.#terms.shift();
     }
   }
@@ -209,7 +214,8 @@ export class LogPositions {
    */
   add(index: LogIndex, segment: number, offset: number): void {
     const last = this.#positions.at(-1);
-    if (this.#needsPosition || last?.segment !== segment || offset - last.offset >= SPACING_BYTES) {
+    const isNearLast = last?.segment === segment && offset - last.offset < SPACING_BYTES;
+    if (this.#needsPosition || !isNearLast) {
       this.#positions.push({ index, segment, offset });
       this.#needsPosition = false;
     }

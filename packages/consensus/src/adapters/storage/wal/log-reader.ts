@@ -108,7 +108,11 @@ export class LogReader {
         );
       const bytes = await file.read(offset, length);
       const cursor = new FrameCursor(bytes, 0, corrupt);
-      while (index < toIndex && !found.isFull && cursor.next()) {
+      while (index < toIndex && !found.isFull) {
+        const hasFrame = cursor.next();
+        if (!hasFrame) {
+          break;
+        }
         if (cursor.type !== 'entry') {
           continue;
         }
@@ -125,7 +129,9 @@ export class LogReader {
         }
         index += count;
       }
-      if (index < toIndex && !found.isFull && bytes.byteLength < length) {
+      const needsMore = index < toIndex && !found.isFull;
+      const isEndOfFile = bytes.byteLength < length;
+      if (needsMore && isEndOfFile) {
         throw corrupt('unexpected end of file');
       }
       offset += cursor.start;
@@ -138,7 +144,11 @@ export class LogReader {
     this.#files.delete(number);
     this.#files.set(number, file);
     // Remove a failed open from the cache, where it would make the segment unreadable until the next restart.
-    file.catch(() => this.#files.get(number) === file && this.#files.delete(number));
+    file.catch(() => {
+      if (this.#files.get(number) === file) {
+        this.#files.delete(number);
+      }
+    });
     return file;
   }
 
@@ -181,7 +191,12 @@ class RecordCollector {
    * before `nextIndex`.
    */
   wants(index: LogIndex, count: number): boolean {
-    return index === this.nextIndex || (this.count === 0 && index < this.nextIndex && this.nextIndex < index + count);
+    if (index === this.nextIndex) {
+      return true;
+    }
+    const isFirst = this.count === 0;
+    const containsNextIndex = index < this.nextIndex && this.nextIndex < index + count;
+    return isFirst && containsNextIndex;
   }
 
   /** Adds the record of the next entry, which ends before `toIndex`, if it fits within the limit. */
@@ -209,7 +224,8 @@ class RecordCollector {
   /** The records as one buffer. A small slice of a large read is copied, so that it does not pin the read buffer. */
   joined(): Uint8Array {
     const [first] = this.#slices;
-    if (this.#slices.length === 1 && first !== undefined && 2 * first.byteLength >= first.buffer.byteLength) {
+    const fillsHalfOfBuffer = first !== undefined && first.byteLength >= first.buffer.byteLength / 2;
+    if (this.#slices.length === 1 && fillsHalfOfBuffer) {
       return first;
     }
     const joined = new Uint8Array(this.#bytes);

@@ -85,7 +85,11 @@ export class LogView {
       const cursor = new FrameCursor(bytes, 0, (problem) => new CorruptionError(problem));
       const found: ScannedRecord[] = [];
       try {
-        while (index < toIndex && cursor.next()) {
+        while (index < toIndex) {
+          const hasFrame = cursor.next();
+          if (!hasFrame) {
+            break;
+          }
           if (cursor.type === 'entry') {
             const at = { index, segment: position.segment, offset: offset + cursor.start };
             const record = bytes.subarray(cursor.start, cursor.end);
@@ -152,7 +156,8 @@ async function recover(directory: string, isInUse: boolean): Promise<RecoveredLo
       }
       throw new StorageError(`${directory}: the log is empty (no segment files)`);
     } catch (error) {
-      const isTransient = isMissing(error) || (isInUse && error instanceof CorruptionError);
+      const mayBeWriteInProgress = isInUse && error instanceof CorruptionError;
+      const isTransient = isMissing(error) || mayBeWriteInProgress;
       if (!isTransient || attempt === ATTEMPTS_MAX) {
         throw error;
       }

@@ -135,19 +135,21 @@ export class LogRecovery {
     }
     const isConfirmed = highWater.batchNumber >= end.batchNumber;
     const logged = image.hardState;
-    image.hardState = highWater.batchNumber >= end.batchNumber - 1 ? highWater.hardState : logged;
+    const lastValidBatch = end.batchNumber - 1;
+    const isMarkCurrent = highWater.batchNumber >= lastValidBatch;
+    image.hardState = isMarkCurrent ? highWater.hardState : logged;
     if (hasEndMarker && !isConfirmed) {
       return isDeepStrictEqual(logged, image.hardState) ? null : 'an earlier repair of the log was interrupted';
     }
     // If only the content of one batch is corrupt, its end marker still says which entries it had.
-    const batchEnd = highWater.batchNumber > end.batchNumber ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
+    const areSeveralLost = highWater.batchNumber > end.batchNumber;
+    const batchEnd = areSeveralLost ? undefined : batchAt(bytes, end.offset, header.crc)?.end;
     const upTo = batchEnd === undefined ? null : endMarkerAt(bytes, batchEnd, end.batchNumber, header.crc);
-    if (upTo === null || compareLogIds(upTo, image.bounds.last) > 0) {
+    const mayHaveLostEntries = upTo === null || compareLogIds(upTo, image.bounds.last) > 0;
+    if (mayHaveLostEntries) {
       image.hardState = withLossMark(image.hardState, { upTo: upTo ?? undefined, isConfirmed });
     }
-    return hasEndMarker
-      ? `the log ends at batch ${end.batchNumber - 1}, but ${highWater.batchNumber} were written`
-      : torn;
+    return hasEndMarker ? `the log ends at batch ${lastValidBatch}, but ${highWater.batchNumber} were written` : torn;
   }
 
   /** Applies the batches to a new image in order, up to the first batch that is not intact. */
@@ -194,13 +196,17 @@ export class LogRecovery {
       this.#corrupt(number, `the batch at byte ${batch.start - BATCH_HEADER_BYTES} cannot be read: ${problem}`);
     const cursor = new FrameCursor(bytes.subarray(0, batch.end), batch.start, corrupt);
     while (cursor.end < batch.end) {
-      if (!cursor.next()) {
+      const isComplete = cursor.next();
+      if (!isComplete) {
         throw corrupt('its last frame is truncated');
       }
       cursor.checkVersion();
       if (cursor.type === 'change') {
         image.apply(decodeChange(bytes.subarray(cursor.start, cursor.end), corrupt));
-      } else if (cursor.type !== 'entry' || !image.tryAdd(cursor.extent(), number, cursor.start)) {
+        continue;
+      }
+      const isAdded = cursor.type === 'entry' ? image.tryAdd(cursor.extent(), number, cursor.start) : false;
+      if (!isAdded) {
         throw corrupt(`entry ${image.bounds.last.index} is not followed by the next entry`);
       }
     }
@@ -217,7 +223,8 @@ export class LogRecovery {
   ): Promise<Map<number, number>> {
     const storeCrc = storeCrcOf(identity);
     const fileBytes = new Map<number, number>();
-    for (const number of new Set([...positions.all.map(({ segment }) => segment), newest.number])) {
+    const needed = new Set([...positions.all.map(({ segment }) => segment), newest.number]);
+    for (const number of needed) {
       if (!numbers.includes(number)) {
         const { index } = positions.all.find(({ segment }) => segment === number) ?? { index: 0 };
         throw this.#missing(number, `it contained the entries from ${index} on`);
@@ -308,10 +315,13 @@ function rangeSizes({ positions: { all }, bounds }: LogImage, endOf: (segment: n
   return all.map(({ index, segment, offset }, slot) => {
     const next = all[slot + 1];
     const lastIndex = next === undefined ? bounds.last.index : next.index - 1;
+    const endOffset = next?.segment === segment ? next.offset : endOf(segment);
     // The distance can be negative if an older segment's file was cut short. That is reported when the segment is read.
-    const bytes = Math.max(0, (next?.segment === segment ? next.offset : endOf(segment)) - offset);
+    const bytes = Math.max(0, endOffset - offset);
     // The first range may begin with entries that are purged.
-    const liveShare = Math.min(1, (lastIndex - bounds.lastPurged.index) / (lastIndex - index + 1));
+    const indexCount = lastIndex - index + 1;
+    const countSincePurge = lastIndex - bounds.lastPurged.index;
+    const liveShare = Math.min(1, countSincePurge / indexCount);
     return { lastIndex, sizeBytes: Math.round(bytes * liveShare) };
   });
 }
