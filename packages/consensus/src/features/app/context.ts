@@ -139,7 +139,9 @@ function timesOf(when: AnyWhen, nowMs: number): Pick<TimerRow, 'atMs' | 'repeat'
   checkOptions('schedule', when, WHEN);
   const { atMs, afterMs, everyMs, recurring } = when;
   const starts = [atMs, afterMs, recurring].filter((value) => value !== undefined).length;
-  if (everyMs === undefined ? starts !== 1 : starts > 1 || recurring === true) {
+  const isValidWithoutInterval = everyMs === undefined && starts === 1;
+  const isValidInterval = everyMs !== undefined && starts <= 1 && recurring !== true;
+  if (!isValidWithoutInterval && !isValidInterval) {
     throw new TypeError(
       'schedule takes one of atMs, afterMs and recurring, or everyMs with an optional atMs or afterMs',
     );
@@ -147,8 +149,8 @@ function timesOf(when: AnyWhen, nowMs: number): Pick<TimerRow, 'atMs' | 'repeat'
   if (recurring === true) {
     return { atMs: null, repeat: 'next-time' };
   }
-  const firstMs =
-    atMs === undefined ? nowMs + checkedTime('the delay', afterMs === undefined ? everyMs : afterMs) : atMs;
+  const delayMs = afterMs === undefined ? everyMs : afterMs;
+  const firstMs = atMs === undefined ? nowMs + checkedTime('the delay', delayMs) : atMs;
   return { atMs: checkedTime('the time of a timer', firstMs), repeat: everyMs ?? null };
 }
 

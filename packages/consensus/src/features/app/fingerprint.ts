@@ -23,16 +23,22 @@ export function fingerprintOf(value: unknown): string | null {
   let isComplete = true;
   const textOf = (part: unknown): string => {
     if (typeof part !== 'object' || part === null) {
-      isComplete &&= typeof part !== 'function' && typeof part !== 'symbol';
-      return typeof part === 'string'
-        ? JSON.stringify(part)
-        : `${typeof part} ${Object.is(part, -0) ? '-0' : String(part)}`;
+      if (typeof part === 'function' || typeof part === 'symbol') {
+        isComplete = false;
+      }
+      if (typeof part === 'string') {
+        return JSON.stringify(part);
+      }
+      const shown = Object.is(part, -0) ? '-0' : String(part);
+      return `${typeof part} ${shown}`;
     }
     let text = seen.get(part);
     if (text === undefined) {
       seen.set(part, `cycle ${seen.size}`);
       const content = contentOf(part);
-      isComplete &&= content !== null;
+      if (content === null) {
+        isComplete = false;
+      }
       text = `(${content?.map(textOf).join()})`;
       text = text.length > TEXT_LENGTH_MAX ? hashOf(text) : text;
       seen.set(part, text);
@@ -54,7 +60,8 @@ function contentOf(object: object): unknown[] | null {
   }
   if (FORMS.has(tag)) {
     // The sort is stable, so the values of one field keep their order.
-    return ['form', ...[...members].sort(([a], [b]) => Number(a > b) - Number(a < b))];
+    const fields = [...members].sort(([a], [b]) => compareNames(a, b));
+    return ['form', ...fields];
   }
   if (types.isDate(object) || tag === 'URL') {
     return [tag ?? 'Date', types.isDate(object) ? object.getTime() : String(object)];
@@ -62,7 +69,8 @@ function contentOf(object: object): unknown[] | null {
   if (ArrayBuffer.isView(object) || types.isArrayBuffer(object)) {
     return [tag, hashOf(bytesOf(object))];
   }
-  if ((type === null && hasMethods(object)) || Object.getOwnPropertySymbols(object).length > 0) {
+  const mayHavePrivateContent = type === null && hasMethods(object);
+  if (mayHavePrivateContent || Object.getOwnPropertySymbols(object).length > 0) {
     return null;
   }
   const names = Object.getOwnPropertyNames(object).sort();
@@ -79,6 +87,13 @@ function hasMethods(object: object): boolean {
     return false;
   }
   return Reflect.ownKeys(prototype).some((name) => name !== 'constructor') || hasMethods(prototype);
+}
+
+function compareNames(a: string, b: string): number {
+  if (a < b) {
+    return -1;
+  }
+  return a > b ? 1 : 0;
 }
 
 function hashOf(content: string | Uint8Array): string {

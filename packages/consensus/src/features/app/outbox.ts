@@ -113,7 +113,12 @@ export class Outbox {
   resolve(tables: Tables, request: System<'retry' | 'discard' | 'discard-pending'>, at: ApplyContext): boolean {
     const { system, key } = request;
     const found = find(tables, key, emittedEffects(tables));
-    if (found === undefined || (found.stage === 'dead') === (system === 'discard-pending')) {
+    if (found === undefined) {
+      return false;
+    }
+    const isDead = found.stage === 'dead';
+    const isForDeadLetter = system !== 'discard-pending';
+    if (isDead !== isForDeadLetter) {
       return false;
     }
     if (system === 'retry') {
@@ -131,8 +136,12 @@ export class Outbox {
    */
   #match(tables: ReadTables, { effect, key, seenAt }: EffectOutcome): Found | undefined {
     const exact = find(tables, key, [effect]);
-    if (exact !== undefined || this.#removed.keys.has(key) || this.#removedEarlier.keys.has(key)) {
+    if (exact !== undefined) {
       return exact;
+    }
+    const wasRemoved = this.#removed.keys.has(key) || this.#removedEarlier.keys.has(key);
+    if (wasRemoved) {
+      return undefined;
     }
     const renamed = find(tables, key, emittedEffects(tables));
     if (renamed === undefined && seenAt < this.#removedEarlier.sinceIndex) {
@@ -149,7 +158,8 @@ export class Outbox {
 
   #remove(tables: Tables, { effect, stage, row }: Found, reportedKey: string, index: LogIndex): void {
     tables.remove(effectTable(stage, effect), row.key);
-    if (this.#removed.keys.add(reportedKey).size === REMOVALS_MIN) {
+    this.#removed.keys.add(reportedKey);
+    if (this.#removed.keys.size === REMOVALS_MIN) {
       this.#removedEarlier = this.#removed;
       this.#removed = { sinceIndex: index, keys: new Set() };
     }

@@ -144,7 +144,8 @@ export function isRejectedWithError(response: unknown): boolean {
       return true;
     }
     if (typeof value === 'object' && value !== null && !ArrayBuffer.isView(value)) {
-      for (const member of types.isMap(value) || types.isSet(value) ? value : Object.values(value)) {
+      const members = types.isMap(value) || types.isSet(value) ? value : Object.values(value);
+      for (const member of members) {
         values.add(member);
       }
     }

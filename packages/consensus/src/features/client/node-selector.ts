@@ -57,7 +57,8 @@ export class NodeSelector {
     const added = [...known].filter((address) => !this.#addresses.includes(address));
     this.#addresses = [...this.#addresses.filter((address) => known.has(address)), ...added];
     for (const byAddress of [this.#contacts, this.#backoffUntilMs, this.#avoidedUntilMs]) {
-      for (const address of [...byAddress.keys()].filter((each) => !known.has(each))) {
+      const obsolete = [...byAddress.keys()].filter((address) => !known.has(address));
+      for (const address of obsolete) {
         byAddress.delete(address);
       }
     }
@@ -71,12 +72,13 @@ export class NodeSelector {
     const pauseMs = areCallsFailing ? BACKOFF_MS : PROBE_INTERVAL_MS;
     const due: string[] = [];
     for (const [address, contact] of this.#contacts) {
+      const isDue = contact.type === 'silent' && this.#clock.nowMs() - contact.sinceMs >= pauseMs;
+      if (!isDue) {
+        continue;
+      }
       // While calls are failing, their retries already try the configured endpoints, so those need no probe.
-      if (
-        contact.type === 'silent' &&
-        this.#clock.nowMs() - contact.sinceMs >= pauseMs &&
-        !(areCallsFailing && this.#endpoints.includes(address))
-      ) {
+      const isTriedByCalls = areCallsFailing && this.#endpoints.includes(address);
+      if (!isTriedByCalls) {
         this.#contacts.set(address, { type: 'probing' });
         due.push(address);
       }
@@ -100,7 +102,9 @@ export class NodeSelector {
     const usable = this.#addresses.filter((address) => this.#endpoints.includes(address) || this.#isReachable(address));
     let [best = ''] = usable;
     for (const address of usable) {
-      best = dueInMs(address) < dueInMs(best) ? address : best;
+      if (dueInMs(address) < dueInMs(best)) {
+        best = address;
+      }
     }
     return { address: best, inMs: backoffMs(best) };
   }
@@ -145,7 +149,9 @@ export class NodeSelector {
    */
   demote(address: string): void {
     this.#addresses = [...this.#addresses.filter((other) => other !== address), address];
-    this.#preferred = this.#preferred === address ? null : this.#preferred;
+    if (this.#preferred === address) {
+      this.#preferred = null;
+    }
   }
 
   /** Demotes the node that the next call would go to. */

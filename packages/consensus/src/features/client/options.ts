@@ -73,15 +73,16 @@ export function resolveClientOptions<Request, Response>(
   // An explicit `undefined` is probably an unset environment variable. Pass it on, so that the network rejects it.
   const token = 'authToken' in options ? { authToken: options.authToken as AuthToken } : {};
   const network = options.network ?? new HttpNetwork({ ...token, ...(tls && { tls }) });
-  const isList = Array.isArray(endpoints) && endpoints.length > 0;
-  const wrong = isList
-    ? endpoints.map((address) => network.addressProblem(address)).find((rule) => rule !== null)
-    : null;
-  if (!isList || wrong !== undefined) {
-    const rule = wrong ?? 'must be the addresses of one or more nodes';
-    throw new ConfigError([{ field: 'endpoints', value: endpoints, rule }]);
+  if (!Array.isArray(endpoints) || endpoints.length === 0) {
+    throw new ConfigError([
+      { field: 'endpoints', value: endpoints, rule: 'must be the addresses of one or more nodes' },
+    ]);
   }
-  if (!(timeoutMs > 0 && Number.isFinite(timeoutMs))) {
+  const violatedRule = endpoints.map((address) => network.addressProblem(address)).find((rule) => rule !== null);
+  if (violatedRule !== undefined) {
+    throw new ConfigError([{ field: 'endpoints', value: endpoints, rule: violatedRule }]);
+  }
+  if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) {
     throw new ConfigError([{ field: 'timeoutMs', value: timeoutMs, rule: 'must be a positive number of ms' }]);
   }
   return {

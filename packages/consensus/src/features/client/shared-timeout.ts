@@ -27,7 +27,7 @@ export class SharedTimeout {
     this.signal = controller.signal;
     this.#deadline = deadline;
     this.#timer = timers.setTimer(timeoutMs, () => controller.abort(new Error(`no response within ${timeoutMs} ms`)));
-    this.#stopListening = signal && whenAborted(signal, onAbort);
+    this.#stopListening = signal === undefined ? undefined : whenAborted(signal, onAbort);
     if (signal?.aborted === true) {
       onAbort();
     }

@@ -83,13 +83,16 @@ export class ApplyGuard {
     this.#guardsPlainData ||= subject.isInMemory;
     const checked = (state: State, request: Request, context: Context): Response => {
       const startedMs = clock.nowMs();
-      if (mode === 'report' && this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE) {
+      const isBudgetUsed = this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE;
+      if (mode === 'report' && isBudgetUsed) {
         return apply(state, request, context);
       }
       try {
         return this.#check(state, context, subject, () => apply(state, request, context));
       } finally {
-        this.#refilledAtMs = Math.max(this.#refilledAtMs, startedMs) + (clock.nowMs() - startedMs) / TIME_SHARE;
+        const elapsedMs = clock.nowMs() - startedMs;
+        const refillMs = elapsedMs / TIME_SHARE;
+        this.#refilledAtMs = Math.max(this.#refilledAtMs, startedMs) + refillMs;
       }
     };
     return mode === 'off' ? apply : checked;
@@ -142,7 +145,8 @@ export class ApplyGuard {
       const what = 'passed an Error to reject, which takes plain data: use reject({ code, message: error.message })';
       this.#fail('Error in a rejection', violation(at, what));
     }
-    for (const found of isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX, this.#options.mode === 'strict') : []) {
+    const unsavables = isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX, this.#options.mode === 'strict') : [];
+    for (const found of unsavables) {
       if (this.#reportedObjects.has(found.object)) {
         continue;
       }
@@ -188,7 +192,10 @@ interface Unsavable {
  */
 function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): Generator<Unsavable, void> {
   // A Map's iterator also visits what is added meanwhile.
-  const paths = new Map<object, () => string>(Object(state) === state ? [[Object(state), () => 'state']] : []);
+  const paths = new Map<object, () => string>();
+  if (isReference(state)) {
+    paths.set(state, () => 'state');
+  }
   const memory = new MemoryRanges();
   let left = valuesMax;
   for (const [object, path] of paths) {
@@ -197,13 +204,16 @@ function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): G
     if (what !== null) {
       yield { object, what, path: path() };
     }
+    if (left <= 0) {
+      continue;
+    }
     const pathOf = (key: unknown): string =>
-      `${path()}${types.isMap(object) ? `.get(${shown(key)})` : `.${String(key)}`}`;
-    for (const [key, member] of left > 0 ? membersOf(object) : []) {
+      types.isMap(object) ? `${path()}.get(${shown(key)})` : `${path()}.${String(key)}`;
+    for (const [key, member] of membersOf(object)) {
       if (typeof member === 'symbol') {
         yield { object, what: 'a symbol', path: pathOf(key) };
-      } else if (Object(member) === member && !paths.has(Object(member))) {
-        paths.set(Object(member), () => pathOf(key));
+      } else if (isReference(member) && !paths.has(member)) {
+        paths.set(member, () => pathOf(key));
       }
       left -= 1;
       if (left === 0) {
@@ -250,7 +260,15 @@ function* membersOf(object: object): Generator<readonly [key: unknown, member: u
 }
 
 function shown(key: unknown): string {
-  return typeof key === 'string' ? `'${key}'` : Object(key) === key ? 'an object' : String(key);
+  if (typeof key === 'string') {
+    return `'${key}'`;
+  }
+  return isReference(key) ? 'an object' : String(key);
+}
+
+/** True for an object or a function. */
+function isReference(value: unknown): value is object {
+  return Object(value) === value;
 }
 
 function atPlaceOf(call: Error): string {

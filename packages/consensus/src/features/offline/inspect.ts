@@ -198,12 +198,11 @@ async function readEntries(
       fromIndex,
       toIndex,
       progress: new ProgressTracker({ signal }),
-      onEntry: (entry, record) =>
-        entries.push(
-          ...inspectEntry(entry, record.byteLength).filter(
-            ({ logId }) => logId.index >= fromIndex && logId.index < toIndex,
-          ),
-        ),
+      onEntry: (entry, record) => {
+        const inspected = inspectEntry(entry, record.byteLength);
+        const inRange = inspected.filter(({ logId }) => logId.index >= fromIndex && logId.index < toIndex);
+        entries.push(...inRange);
+      },
       onIssue: (issue) => issues.push(issue),
     });
   }

@@ -57,7 +57,8 @@ const MICROSECONDS_PER_MS = 1000;
  */
 export function recoveryIndex({ lastIndex, bumpIndex }: BumpOptions & { readonly lastIndex: LogIndex }): LogIndex {
   const index = bumpIndex ?? Math.floor(systemClock.wallMs()) * MICROSECONDS_PER_MS;
-  if (bumpIndex === 0 || (index > lastIndex && index < COUNTER_MAX)) {
+  const isInRange = index > lastIndex && index < COUNTER_MAX;
+  if (bumpIndex === 0 || isInRange) {
     return index;
   }
   const range = `must be above the last log index, ${lastIndex}, and below ${COUNTER_MAX}`;
@@ -85,9 +86,12 @@ export interface RecoveredEnd {
  * @throws RangeError if `bumpIndex` is out of range
  */
 export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): RecoveredEnd {
-  const lastIndex = last.index + (options.bumpIndex === 0 ? 1 : 2);
+  const appendedCount = options.bumpIndex === 0 ? 1 : 2;
+  const lastIndex = last.index + appendedCount;
   const bumpIndex = recoveryIndex({ lastIndex, bumpIndex: options.bumpIndex });
-  const usedTerm = Math.max(term > TERM_MAX ? 0 : term, last.term, Math.floor(bumpIndex / MICROSECONDS_PER_MS));
+  const carriedTerm = term > TERM_MAX ? 0 : term;
+  const bumpedTerm = Math.floor(bumpIndex / MICROSECONDS_PER_MS);
+  const usedTerm = Math.max(carriedTerm, last.term, bumpedTerm);
   return { lastLogId: { term: usedTerm + 1, index: lastIndex }, bumpIndex };
 }
 

@@ -337,7 +337,8 @@ async function scanSurvivor(paths: StoragePaths, view: LogView, options: Offline
     onIssue: OnIssue,
   ): Promise<readonly SnapshotStatus[]> => {
     for (const [i, { path }] of all.entries()) {
-      if (await verifySnapshot(path, progress, onIssue)) {
+      const isIntact = await verifySnapshot(path, progress, onIssue);
+      if (isIntact) {
         return all.slice(i);
       }
     }
@@ -393,7 +394,8 @@ function checkRecoverable(
   // useful: the directory may be an old copy, and must then skip the log indexes that the original node has used since.
   // If the copy has a pending bump from an earlier recovery, that does not help, because the original node made the
   // same bump.
-  if (canRun && bumpIndex === 0 && configs.flat().every((id) => id === nodeId)) {
+  const isOnlyVoter = configs.flat().every((id) => id === nodeId);
+  if (canRun && isOnlyVoter && bumpIndex === 0) {
     throw new MembershipError(`node ${nodeId} is already the only voter of its cluster: start it without a recovery`);
   }
 }
@@ -424,10 +426,8 @@ function createPlan(
   // The ID of a recovered cluster records the IDs of its last few predecessors. Repeated use of `skipEntry` creates
   // clusters that never start. Leave their IDs out, so that they do not displace the ID that clients and old members
   // know.
-  const formerId =
-    options.skipEntry !== undefined && clusterId !== null && endsWithRecovery(scan)
-      ? predecessorOf(clusterId)
-      : clusterId;
+  const isRepeatedSkip = options.skipEntry !== undefined && endsWithRecovery(scan);
+  const formerId = isRepeatedSkip && clusterId !== null ? predecessorOf(clusterId) : clusterId;
   return {
     directory: paths.directory,
     nodeId,
@@ -451,10 +451,12 @@ function createPlan(
  * begins a term with a membership entry; a leader begins it with a blank entry.
  */
 function endsWithRecovery({ plan, membership, log, end }: StorageScan): boolean {
-  return (
-    plan.bumpTo !== null ||
-    (membership.effective.logId.index === end.index && log.logIdAt(end.index - 1)?.term !== end.term)
-  );
+  if (plan.bumpTo !== null) {
+    return true;
+  }
+  const endsWithMembership = membership.effective.logId.index === end.index;
+  const beginsTerm = log.logIdAt(end.index - 1)?.term !== end.term;
+  return endsWithMembership && beginsTerm;
 }
 
 function planWrites(plan: RecoverQuorumPlan, { lastPurged, lastTimeMs }: StorageScan): readonly LogWrite[] {

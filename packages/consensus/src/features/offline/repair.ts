@@ -57,7 +57,9 @@ export async function setAddress(options: SetAddressOptions): Promise<SetAddress
       scanStorage({ paths, view }, options),
     );
     const known = findOtherMember(member, identity.nodeId, membership.effective.membership.nodes);
-    await writeMovedMembers(directory, new Map([...(await readMovedMembers(directory)), [member, address]]));
+    const moved = new Map(await readMovedMembers(directory));
+    moved.set(member, address);
+    await writeMovedMembers(directory, moved);
     return { directory, member, address, loggedAddress: known.addr };
   } finally {
     await lock.release();

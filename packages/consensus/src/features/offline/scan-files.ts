@@ -98,7 +98,8 @@ export async function walkLog(options: WalkOptions): Promise<void> {
 function decode(record: ScannedRecord, toIndex: LogIndex): { entry: Entry; bytes: Uint8Array } | string {
   if (record.type === 'corrupt') {
     const [first, last] = [record.index, Math.min(record.toIndex, toIndex) - 1];
-    return `${record.problem}; lost: ${last === first ? `entry ${first}` : `entries ${first} to ${last}`}`;
+    const lost = last === first ? `entry ${first}` : `entries ${first} to ${last}`;
+    return `${record.problem}; lost: ${lost}`;
   }
   try {
     return { entry: decodeRecord(record.bytes, 0).entry, bytes: record.bytes };
@@ -133,8 +134,14 @@ export async function listSnapshots(
   for (const path of unfinished) {
     onIssue({ severity: 'note', file: path, index: null, problem: 'an unfinished snapshot; it is not used' });
   }
-  const owned = snapshots.filter((file) => belongsTo(identity, file, onIssue));
-  return { snapshots: owned.map(({ path, snapshot }) => ({ path, snapshot })).toReversed(), corruptPaths };
+  const owned: SnapshotStatus[] = [];
+  for (const file of snapshots) {
+    const isOwned = checkOwnership(identity, file, onIssue);
+    if (isOwned) {
+      owned.push({ path: file.path, snapshot: file.snapshot });
+    }
+  }
+  return { snapshots: owned.toReversed(), corruptPaths };
 }
 
 async function listFiles(directory: string): ReturnType<typeof listSnapshotFiles> {
@@ -175,8 +182,9 @@ export async function* readSnapshot(path: string, progress: ProgressTracker): As
 /** Reads every byte of a snapshot. Returns false, after reporting the issue, if it is corrupt. */
 export async function verifySnapshot(path: string, progress: ProgressTracker, onIssue: OnIssue): Promise<boolean> {
   const result = await catchCorruption(path, onIssue, async () => {
-    const chunks = readSnapshot(path, progress);
-    while ((await chunks.next()).done !== true) {}
+    for await (const _chunk of readSnapshot(path, progress)) {
+      // Reading a chunk verifies it.
+    }
     return true;
   });
   return result !== null;
@@ -185,7 +193,8 @@ export async function verifySnapshot(path: string, progress: ProgressTracker, on
 /** Returns the path of the current state of an `LmdbStateMachine`; `null` if there is none. */
 async function findState(directory: string): Promise<string | null> {
   const names = (await listDirectory(directory)) ?? [];
-  const newest = Math.max(0, ...names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0)));
+  const numbers = names.map((name) => Number(STATE_NAME.exec(name)?.[1] ?? 0));
+  const newest = Math.max(0, ...numbers);
   return newest === 0 ? null : join(directory, `state-${newest}`);
 }
 
@@ -205,9 +214,10 @@ export async function readState(
   if (path === null) {
     return null;
   }
-  return await withStateReader(path, options, async ({ owner, applied }) =>
-    belongsTo(identity, { path, owner }, options.onIssue) ? { path, applied } : null,
-  );
+  return await withStateReader(path, options, async ({ owner, applied }) => {
+    const isOwned = checkOwnership(identity, { path, owner }, options.onIssue);
+    return isOwned ? { path, applied } : null;
+  });
 }
 
 /** Reads every row of a state, and returns the number of rows that could be read. */
@@ -246,7 +256,8 @@ export async function listDirectory(path: string): Promise<readonly string[] | n
   try {
     return await systemFileSystem.list(path);
   } catch (error) {
-    if (isError(error) && 'code' in error && (error.code === 'ENOENT' || error.code === 'ENOTDIR')) {
+    const code = isError(error) && 'code' in error ? error.code : null;
+    if (code === 'ENOENT' || code === 'ENOTDIR') {
       return null;
     }
     throw storageFailure('list the directory', path, error);
@@ -254,7 +265,7 @@ export async function listDirectory(path: string): Promise<readonly string[] | n
 }
 
 /** Returns false, after reporting the issue, if the file belongs to another log. A node would not start with it. */
-function belongsTo(
+function checkOwnership(
   identity: StoreIdentity,
   { path, owner }: { path: string; owner: string },
   onIssue: OnIssue,

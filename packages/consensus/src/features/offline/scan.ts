@@ -116,7 +116,8 @@ export async function findStorage(directory: string): Promise<StoragePaths> {
   }
   await checkDirectoryFormat(path);
   await checkLogMarker(path);
-  if (((await listDirectory(paths.log)) ?? []).length > 0) {
+  const logFiles = (await listDirectory(paths.log)) ?? [];
+  if (logFiles.length > 0) {
     return paths;
   }
   throw new StorageError(
@@ -134,7 +135,8 @@ export async function findOwningPackage({ directory }: StoragePaths): Promise<'s
   if ((await listDirectory(join(directory, 'groups', 'journal'))) !== null) {
     return 'groups';
   }
-  return (await listDirectory(directory))?.includes('db-node') === true ? 'sqlite' : null;
+  const names = (await listDirectory(directory)) ?? [];
+  return names.includes('db-node') ? 'sqlite' : null;
 }
 
 /** Returns `{ isCatalogue: true }` for the directory of a host of groups, to be included in a report. */
@@ -287,9 +289,10 @@ type Bases = Pick<StorageContent, 'snapshots' | 'state' | 'lastPurged'>;
 
 function findSnapshotToRestore({ snapshots: [newest], state, lastPurged }: Bases): SnapshotStatus | null {
   const applied = state?.applied.lastApplied ?? NO_LOG_ID;
-  return newest !== undefined && shouldRestore({ snapshot: newest.snapshot.meta.lastLogId, applied, lastPurged })
-    ? newest
-    : null;
+  if (newest === undefined) {
+    return null;
+  }
+  return shouldRestore({ snapshot: newest.snapshot.meta.lastLogId, applied, lastPurged }) ? newest : null;
 }
 
 /** Returns the state on top of which a start would replay the log. */

@@ -179,16 +179,24 @@ function findRetries(
 ): readonly LogIndex[] {
   const number = numberInSession(original.request);
   const { key, retentionMs = 0 } = idempotencyOf(original.request);
-  const isRetry = (request: Uint8Array, timeMs: number): boolean =>
-    (number !== null && numberInSession(request) === number) ||
-    (key !== undefined && timeMs < original.timeMs + retentionMs && idempotencyOf(request).key === key);
-  return entries
-    .filter(({ kind }) => kind === 'normal')
-    .flatMap(({ logId, timeMs, payload, count }) =>
-      requestsOf(payload, count).flatMap((request, position) =>
-        logId.index + position > original.index && isRetry(request, timeMs) ? [logId.index + position] : [],
-      ),
-    );
+  const isRetry = (request: Uint8Array, timeMs: number): boolean => {
+    if (number !== null && numberInSession(request) === number) {
+      return true;
+    }
+    const isKeyRetained = key !== undefined && timeMs < original.timeMs + retentionMs;
+    return isKeyRetained && idempotencyOf(request).key === key;
+  };
+  const retryIndexes: LogIndex[] = [];
+  for (const { logId, kind, timeMs, payload, count } of entries) {
+    const requests = kind === 'normal' ? requestsOf(payload, count) : [];
+    for (const [position, request] of requests.entries()) {
+      const index = logId.index + position;
+      if (index > original.index && isRetry(request, timeMs)) {
+        retryIndexes.push(index);
+      }
+    }
+  }
+  return retryIndexes;
 }
 
 function numberInSession(request: Uint8Array): string | null {
@@ -198,7 +206,9 @@ function numberInSession(request: Uint8Array): string | null {
 
 /** Reads `CommandRequest.idempotency`; the result is empty for any other request. */
 function idempotencyOf(request: Uint8Array): { readonly key?: string; readonly retentionMs?: number } {
-  return Object(Object(tryDecode(requestIn(request))).idempotency);
+  const decoded = tryDecode(requestIn(request));
+  const { idempotency } = Object(decoded);
+  return Object(idempotency);
 }
 
 /**
@@ -230,7 +240,9 @@ async function nameOriginal({ paths, end }: StorageScan): Promise<string> {
   const names = await files.list(paths.directory);
   const first = `before-recovery-${end.term}-${end.index}`;
   let name = first;
-  for (let number = 2; names.includes(name); number++) {
+  let number = 1;
+  while (names.includes(name)) {
+    number += 1;
     name = `${first}-${number}`;
   }
   return join(paths.directory, name);

@@ -52,25 +52,31 @@ export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
       return { path, value: { $ref: [...target] } };
     }
     const isInCollection = parent !== undefined && !isRecord(parent.container);
-    if (!hasMembers(value) || (isInCollection && isRecord(value) && !Object.values(value).some(isContainer))) {
+    if (!hasMembers(value)) {
+      return { path, value: toTaggedJson(value) };
+    }
+    const isFlatItem = isInCollection && isRecord(value) && !Object.values(value).some(isContainer);
+    if (isFlatItem) {
       return { path, value: toTaggedJson(value) };
     }
     listed.set(value, path);
     open.push({ container: value, path, members: membersOf(value), reachesCycle: false });
     return null;
   };
-  let row = visit([], state);
-  for (let current = open.at(-1); ; current = open.at(-1)) {
-    if (row !== null) {
-      yield row;
-    }
-    if (current === undefined) {
-      return;
-    }
+  const rootRow = visit([], state);
+  if (rootRow !== null) {
+    yield rootRow;
+  }
+  for (let current = open.at(-1); current !== undefined; current = open.at(-1)) {
     const next = current.members.next();
-    row = next.done === true ? null : visit([...current.path, next.value[0]], next.value[1], current);
     if (next.done === true) {
       close(open, listed);
+      continue;
+    }
+    const [step, member] = next.value;
+    const row = visit([...current.path, step], member, current);
+    if (row !== null) {
+      yield row;
     }
   }
 }
@@ -112,7 +118,15 @@ function isRecord(container: object): boolean {
  * not show its length.
  */
 function hasMembers(value: unknown): value is object {
-  return isContainer(value) && !(Array.isArray(value) && hasHoles(value)) && membersOf(value).next().done !== true;
+  if (!isContainer(value)) {
+    return false;
+  }
+  const isSparse = Array.isArray(value) && hasHoles(value);
+  if (isSparse) {
+    return false;
+  }
+  const first = membersOf(value).next();
+  return first.done !== true;
 }
 
 function* membersOf(container: object): Generator<Member, void> {
