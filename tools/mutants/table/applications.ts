@@ -90,8 +90,8 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/features/app/outbox.ts',
-        search: 'exact !== undefined || this.#removed.keys.has(key)',
-        replace: "key !== '' || this.#removed.keys.has(key)",
+        search: 'const wasRemoved = this.#removed.keys.has(key)',
+        replace: "const wasRemoved = key !== '' || this.#removed.keys.has(key)",
       },
     ],
     test: 'packages/consensus/test/features/app/effect-outcomes.test.ts',

@@ -109,7 +109,7 @@ export const STORE_MUTANTS: readonly TestMutant[] = [
     patches: [
       {
         file: `${STORAGE}/snapshots/file-snapshot-store.ts`,
-        search: ' && Buffer.compare(header.bytes, other.bytes) === 0',
+        search: ' && isSame(previous.info.header, header)',
         replace: '',
       },
     ],
