@@ -4,6 +4,7 @@
  */
 import { BusyError } from 'zlayer-consensus';
 import { checkDescriptors } from 'zlayer-consensus/toolkit';
+import { primaryCodeOf } from './result-codes.ts';
 
 const SQLITE_CANTOPEN = 14;
 
@@ -18,7 +19,7 @@ export function isDescriptorShortage(error: unknown): boolean {
     return true;
   }
   // SQLite does not say why it cannot open a file.
-  return errcode % 256 === SQLITE_CANTOPEN && !hasFreeDescriptors();
+  return primaryCodeOf(errcode) === SQLITE_CANTOPEN && !hasFreeDescriptors();
 }
 
 function hasFreeDescriptors(): boolean {

@@ -52,11 +52,13 @@ export interface IgnoredStatement {
 
 /** Returns null unless `text` begins with a statement that is ignored. */
 export function findIgnored(text: string): IgnoredStatement | null {
-  const [statement, spelled = '', value] =
-    PREPARES_SEQUENCE.exec(text) ?? PRAGMA.exec(text) ?? CLEARS_OFFSET.exec(text) ?? RESTORES_SAMPLES.exec(text) ?? [];
-  if (statement === undefined) {
+  const match =
+    PREPARES_SEQUENCE.exec(text) ?? PRAGMA.exec(text) ?? CLEARS_OFFSET.exec(text) ?? RESTORES_SAMPLES.exec(text);
+  if (match === null) {
     return null;
   }
+  // Only `PRAGMA` captures a name. The statements that the other patterns match are always ignored.
+  const [statement, spelled = '', value] = match;
   const name = spelled.toLowerCase();
   const { length } = statement;
   if (TUNING_PRAGMAS.has(name)) {
@@ -65,5 +67,6 @@ export function findIgnored(text: string): IgnoredStatement | null {
   // Turning foreign keys on can be ignored. They are off only within certain transactions, and SQLite itself ignores
   // this pragma within a transaction.
   const enablesForeignKeys = name === 'foreign_keys' && /^(?:on|1|true|yes)$/i.test(value ?? '');
-  return name === '' || enablesForeignKeys || MAINTENANCE_PRAGMAS.has(name) ? { length, substitute: NOTHING } : null;
+  const isIgnored = name === '' || enablesForeignKeys || MAINTENANCE_PRAGMAS.has(name);
+  return isIgnored ? { length, substitute: NOTHING } : null;
 }

@@ -44,37 +44,52 @@ const EXPRESSION = -2;
 const VIRTUAL = 2;
 
 export function listComputedIndexes(database: DatabaseSync): readonly ComputedIndex[] {
-  const all = (text: string) => database.prepare(text).all();
-  const objects = all(OBJECTS);
+  const objects = database.prepare(OBJECTS).all();
   const definitions = new Map(objects.map(({ name, sql }) => [name, String(sql ?? '')]));
-  const isComputed = (name: unknown, table: string, definition: string): boolean => {
-    const columns = /\bas\b/i.test(definitions.get(table) ?? '')
-      ? all(`PRAGMA main.table_xinfo(${quoteName(table)})`)
-      : [];
-    const virtual = columns.filter(({ hidden }) => hidden === VIRTUAL);
-    if (virtual.length === 0 && (definition === '' || PLAIN_INDEX.test(definition))) {
-      return false;
-    }
-    const keys = all(`PRAGMA main.index_xinfo(${quoteName(name)})`).map(({ cid }) => cid);
-    const condition = /\bwhere\b(.*)/is.exec(definition)?.[1]?.toLowerCase() ?? '';
-    return (
-      keys.includes(EXPRESSION) ||
-      COMPUTATION.test(condition) ||
-      virtual.some((column) => keys.includes(column['cid']) || condition.includes(String(column['name']).toLowerCase()))
-    );
-  };
-  const rows = definitions.has('zlayer_index') ? all('SELECT * FROM main.zlayer_index') : [];
+  const rows = definitions.has('zlayer_index') ? database.prepare('SELECT * FROM main.zlayer_index').all() : [];
   const versions = new Map(rows.map((row) => [row['name'], String(row['versions']).split(',')]));
-  return objects
-    .filter(
-      ({ type, name, tbl_name, sql }) => type === 'index' && isComputed(name, String(tbl_name), String(sql ?? '')),
-    )
-    .map(({ name, tbl_name, rootpage }) => ({
-      name: String(name),
-      table: String(tbl_name),
-      rootPage: Number(rootpage),
-      versions: versions.get(name) ?? [],
-    }));
+  const indexes: ComputedIndex[] = [];
+  for (const { name, tbl_name, rootpage, sql } of objects.filter(({ type }) => type === 'index')) {
+    const table = String(tbl_name);
+    const virtualColumns = listVirtualColumns(database, table, definitions.get(table) ?? '');
+    if (isComputed(database, { name: String(name), definition: String(sql ?? '') }, virtualColumns)) {
+      indexes.push({ name: String(name), table, rootPage: Number(rootpage), versions: versions.get(name) ?? [] });
+    }
+  }
+  return indexes;
+}
+
+interface VirtualColumn {
+  readonly cid: unknown;
+  /** In lower case. */
+  readonly name: string;
+}
+
+function listVirtualColumns(database: DatabaseSync, table: string, definition: string): readonly VirtualColumn[] {
+  const mayHaveGeneratedColumns = /\bas\b/i.test(definition);
+  if (!mayHaveGeneratedColumns) {
+    return [];
+  }
+  const columns = database.prepare(`PRAGMA main.table_xinfo(${quoteName(table)})`).all();
+  const virtual = columns.filter(({ hidden }) => hidden === VIRTUAL);
+  return virtual.map(({ cid, name }) => ({ cid, name: String(name).toLowerCase() }));
+}
+
+/** True if the keys or the WHERE clause of an index use a computed value. The index of a constraint has no definition. */
+function isComputed(
+  database: DatabaseSync,
+  { name, definition }: { readonly name: string; readonly definition: string },
+  virtualColumns: readonly VirtualColumn[],
+): boolean {
+  const namesOnlyColumns = definition === '' || PLAIN_INDEX.test(definition);
+  if (namesOnlyColumns && virtualColumns.length === 0) {
+    return false;
+  }
+  const keyColumns = database.prepare(`PRAGMA main.index_xinfo(${quoteName(name)})`).all();
+  const keys: readonly unknown[] = keyColumns.map(({ cid }) => cid);
+  const condition = /\bwhere\b(.*)/is.exec(definition)?.[1]?.toLowerCase() ?? '';
+  const isUsed = (column: VirtualColumn): boolean => keys.includes(column.cid) || condition.includes(column.name);
+  return keys.includes(EXPRESSION) || COMPUTATION.test(condition) || virtualColumns.some(isUsed);
 }
 
 /**
@@ -102,8 +117,10 @@ export function recordWrite(
   let hasChanged = false;
   for (const { name, versions } of after) {
     const isNew = before !== after && !before.some((index) => index.name === name);
-    if (isNew || (versions.length > 0 && !versions.includes(SQLITE_VERSION))) {
-      record(database, name, [...(isNew ? [] : versions), SQLITE_VERSION]);
+    const hasOnlyOtherVersions = versions.length > 0 && !versions.includes(SQLITE_VERSION);
+    if (isNew || hasOnlyOtherVersions) {
+      const earlierVersions = isNew ? [] : versions;
+      record(database, name, [...earlierVersions, SQLITE_VERSION]);
       hasChanged = true;
     }
   }

@@ -5,7 +5,7 @@
  * error without a message instead.
  */
 
-import { isError } from 'zlayer-consensus/toolkit';
+import { hasResultCode } from './result-codes.ts';
 
 /** SQLite's result code for a failed function. */
 const SQLITE_ERROR = 1;
@@ -33,7 +33,7 @@ export function requireResult<T extends object>(call: () => T | undefined): T {
   try {
     return call() ?? throwLostError();
   } catch (error) {
-    if (isError(error) && 'errcode' in error && error.errcode === SQLITE_ERROR && error.message === '') {
+    if (hasResultCode(error, SQLITE_ERROR) && error.message === '') {
       throwLostError();
     }
     // If `result` has also thrown during the cleanup, its error has replaced the first one.

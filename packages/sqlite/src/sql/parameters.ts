@@ -68,9 +68,9 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
   if (values.length === placeholders.length && placeholders.every((placeholder) => placeholder === null)) {
     return values;
   }
-  const others = placeholders.filter((placeholder) => !isNamed(placeholder));
-  if (values.length !== others.length) {
-    throw new RangeError(`Too ${values.length < others.length ? 'few' : 'many'} parameter values were provided`);
+  const unnamed = placeholders.filter((placeholder) => !isNamed(placeholder));
+  if (values.length !== unnamed.length) {
+    throw new RangeError(`Too ${values.length < unnamed.length ? 'few' : 'many'} parameter values were provided`);
   }
   const entries = placeholders.filter(isNamed).map((name) => {
     const key = Object.hasOwn(named, name) ? name : name.slice(1);
@@ -80,10 +80,17 @@ export function toArguments(placeholders: Placeholders, query: Sql): readonly Sq
     checkValue(named[key], name, text);
     return [name, toBindable(named[key])];
   });
-  const isByPosition = (index: number): boolean => NUMBERED_BIND_BY_POSITION || others[index] === null;
-  const numbered = values.flatMap((value, index) => (isByPosition(index) ? [] : [[others[index], value]]));
+  const positional: SqlValue[] = [];
+  for (const [index, value] of values.entries()) {
+    const placeholder = unnamed[index];
+    if (NUMBERED_BIND_BY_POSITION || placeholder === null) {
+      positional.push(value);
+    } else {
+      entries.push([placeholder, value]);
+    }
+  }
   // The methods of `StatementSync` accept an object of named values before the positional ones.
-  return [Object.fromEntries([...entries, ...numbered]), ...values.filter((_, index) => isByPosition(index))];
+  return [Object.fromEntries(entries), ...positional];
 }
 
 /**

@@ -5,6 +5,7 @@
 
 import { isError } from 'zlayer-consensus/toolkit';
 import { DESCRIPTOR_SHORTAGE, isDescriptorShortage } from './descriptor-shortage.ts';
+import { primaryCodeOf } from './result-codes.ts';
 import { findTemporaryFolder } from './system/temporary-folder.ts';
 
 /** The names of the primary result codes in numeric order, starting with code 1: https://sqlite.org/rescode.html. */
@@ -33,15 +34,16 @@ export function withSqliteCode(error: unknown): unknown {
   if (!(isError(error) && 'errcode' in error)) {
     return error;
   }
-  const number = Number(error.errcode);
-  const primary = PRIMARY[(number & 0xff) - 1] ?? 'ERROR';
-  const extended = EXTENDED.get(primary)?.[(number >> 8) - 1];
+  const primary = PRIMARY[primaryCodeOf(error.errcode) - 1] ?? 'ERROR';
+  const extendedNumber = Number(error.errcode) >> 8;
+  const extended = EXTENDED.get(primary)?.[extendedNumber - 1];
   const advice = primary === 'FULL' ? describeFullDisk() : describeShortage(error);
   // An error passes here twice if it comes from a statement within a function of another statement.
   if (advice !== null && error.name !== 'SqliteError') {
     error.message += `. The statement was not applied: ${advice}`;
   }
-  return Object.assign(error, { name: 'SqliteError', code: `SQLITE_${primary}${extended ? `_${extended}` : ''}` });
+  const code = extended === undefined ? `SQLITE_${primary}` : `SQLITE_${primary}_${extended}`;
+  return Object.assign(error, { name: 'SqliteError', code });
 }
 
 function describeShortage(error: Error): string | null {
@@ -67,7 +69,8 @@ export function appendCallerStack(error: unknown): unknown {
   if (isError(error) && 'sql' in error) {
     const caller = { stack: '' };
     Error.captureStackTrace(caller, appendCallerStack);
-    error.stack += caller.stack.replace(/^.*/, '');
+    const withoutFirstLine = caller.stack.replace(/^.*/, '');
+    error.stack += withoutFirstLine;
   }
   return error;
 }

@@ -4,7 +4,7 @@
  * SQLite. SQLite then fails every statement that needs any table, and most pragmas.
  */
 import type { DatabaseSync } from 'node:sqlite';
-import { isError } from 'zlayer-consensus/toolkit';
+import { hasResultCode } from './result-codes.ts';
 
 /** SQLite's result code for a damaged file, and also for a schema that it cannot parse. */
 export const SQLITE_CORRUPT = 11;
@@ -33,7 +33,7 @@ export function despiteSchema<T>(database: DatabaseSync, run: () => T, onError?:
   try {
     return run();
   } catch (error) {
-    if (!(isError(error) && 'errcode' in error && error.errcode === SQLITE_CORRUPT)) {
+    if (!hasResultCode(error, SQLITE_CORRUPT)) {
       throw error;
     }
     onError?.(error);
