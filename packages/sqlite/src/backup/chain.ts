@@ -64,13 +64,20 @@ export class Chain {
     let mergedTo: Point | null = null;
     for (const segment of segments.toSorted((left, right) => left.from.index - right.from.index)) {
       const from = routes.has(nameOf(segment.from)) ? segment.from : startWithin(segment, mergedTo);
-      const before = unusable.size > 0 && unusable.has(segmentKey(segment)) ? undefined : routes.get(nameOf(from));
+      // The size is checked first, because building the key of every segment is slow.
+      const isUnusable = unusable.size > 0 && unusable.has(segmentKey(segment));
+      const before = isUnusable ? undefined : routes.get(nameOf(from));
       const route = before === undefined ? null : { snapshot: before.snapshot, last: { segment, before } };
       spans.push({ from, to: segment.to, clockOffsetMs: segment.clockOffsetMs, route });
-      if (route !== null && isMerged(segment) && segment.to.index > (mergedTo?.index ?? -1)) {
+      if (route === null) {
+        continue;
+      }
+      const mergedToIndex: number = mergedTo?.index ?? -1;
+      if (isMerged(segment) && segment.to.index > mergedToIndex) {
         mergedTo = segment.to;
       }
-      if (route !== null && snapshotIndexOf(route) > snapshotIndexOf(routes.get(nameOf(segment.to)) ?? null)) {
+      const knownRoute = routes.get(nameOf(segment.to)) ?? null;
+      if (snapshotIndexOf(route) > snapshotIndexOf(knownRoute)) {
         routes.set(nameOf(segment.to), route);
       }
     }
@@ -104,15 +111,18 @@ export class Chain {
 /** Returns the segments of a route, in log order. */
 export function segmentsOf(route: Route): readonly Segment[] {
   const segments: Segment[] = [];
-  for (let { last } = route; last !== null; last = last.before.last) {
-    segments.push(last.segment);
+  let rest = route;
+  while (rest.last !== null) {
+    segments.push(rest.last.segment);
+    rest = rest.last.before;
   }
   return segments.reverse();
 }
 
 /** Returns `point` if it lies within the segment, and otherwise the beginning of the segment. */
 function startWithin({ from, to }: Segment, point: Point | null): Point {
-  return point !== null && from.index < point.index && point.index < to.index ? point : from;
+  const isWithin = point !== null && from.index < point.index && point.index < to.index;
+  return isWithin ? point : from;
 }
 
 function snapshotIndexOf(route: Route | null): number {

@@ -87,21 +87,23 @@ export class ContinuousBackup {
     const reported = await log.report(
       previous?.status ?? { lagMs: 0, problem: null, retentionProblem: null, neededIndex: 0 },
     );
-    const leadership = reported ?? (before && { ...before, isLeader: false });
-    const isUnchanged = leadership?.term === before?.term && leadership?.isLeader === before?.isLeader;
-    if (
-      leadership === undefined ||
-      isUnchanged ||
-      previous !== this.#uploader ||
-      this.#isFinishing ||
-      state.closed.aborted
-    ) {
+    // Without a current report, this node continues in its last term as a follower.
+    const asFollower = before === undefined ? undefined : { ...before, isLeader: false };
+    const leadership = reported ?? asFollower;
+    if (leadership === undefined) {
+      return;
+    }
+    const isUnchanged = leadership.term === before?.term && leadership.isLeader === before.isLeader;
+    const wasReplacedMeanwhile = previous !== this.#uploader;
+    const isEnding = this.#isFinishing || state.closed.aborted;
+    if (isUnchanged || wasReplacedMeanwhile || isEnding) {
       return;
     }
     this.#stepping.abort();
     previous?.stop();
     const uploader = new Uploader({ ...this.#deps, source: sourceOf(state), clock: { nowMs, pause } }, leadership);
-    [this.#uploader, this.#stepping] = [uploader, new AbortController()];
+    this.#uploader = uploader;
+    this.#stepping = new AbortController();
     const { signal } = this.#stepping;
     this.#stepsEnded = this.#stepsEnded.then(() => previous?.whenIdle()).then(() => this.#step(uploader, signal));
   }

@@ -53,7 +53,8 @@ export function findRun(route: readonly Segment[], count: number): Run | null {
     let run: Segment[] = [];
     for (const segment of settled) {
       const isInput = levelOf(segment) < level;
-      const stepMs = Math.abs(segment.clockOffsetMs - (run[0] ?? segment).clockOffsetMs);
+      const first = run[0] ?? segment;
+      const stepMs = Math.abs(segment.clockOffsetMs - first.clockOffsetMs);
       if (!isInput || stepMs > OFFSET_TOLERANCE_MS) {
         // No later segment can extend this run.
         if (run.length > 1) {
@@ -61,7 +62,9 @@ export function findRun(route: readonly Segment[], count: number): Run | null {
         }
         run = [];
       }
-      run.push(...(isInput ? [segment] : []));
+      if (isInput) {
+        run.push(segment);
+      }
       if (run.length >= count && levelOf(segment) === level - 1) {
         return { segments: run.slice(0, count), level };
       }
@@ -82,11 +85,12 @@ export async function storeMerged(
   const inputs: Segment[] = [];
   const batches: LoggedBatch[][] = [];
   let bytes = 0;
-  while (inputs.length < segments.length && (bytes < SEGMENT_BYTES || inputs.length < 2)) {
+  const hasRoom = (): boolean => bytes < SEGMENT_BYTES || inputs.length < 2;
+  while (inputs.length < segments.length && hasRoom()) {
     const group = segments.slice(inputs.length, inputs.length + DOWNLOADS_MAX);
     const read = async (segment: Segment) => ({ segment, body: await getObject(store, segmentKey(segment), signal) });
     for (const { segment, body } of await Promise.all(group.map(read))) {
-      if (bytes < SEGMENT_BYTES || inputs.length < 2) {
+      if (hasRoom()) {
         // An input may overlap the one before it.
         batches.push([...decodeBatches(body, inputs.at(-1)?.to.index)]);
         inputs.push(segment);
@@ -94,8 +98,12 @@ export async function storeMerged(
       }
     }
   }
-  const [first, last] = [inputs[0], inputs.at(-1)];
-  const hasGap = inputs.some(({ from }, at) => from.index > (inputs[at - 1]?.to ?? from).index);
+  const first = inputs[0];
+  const last = inputs.at(-1);
+  const hasGap = inputs.some(({ from }, at) => {
+    const previous = inputs[at - 1];
+    return previous !== undefined && from.index > previous.to.index;
+  });
   if (first === undefined || last === undefined || hasGap) {
     throw new RangeError('a run must consist of consecutive segments');
   }
@@ -137,7 +145,8 @@ export class SegmentReader {
       this.#latest = this.#latest.then((known) =>
         known !== null && contains(known.segment, segment) ? known : this.#findReplacement(segment),
       );
-      return (await this.#latest)?.body ?? Promise.reject(error);
+      const replacement = await this.#latest;
+      return replacement === null ? Promise.reject(error) : replacement.body;
     }
   }
 
@@ -147,7 +156,8 @@ export class SegmentReader {
    */
   async #findReplacement(missing: Segment): Promise<ReadSegment | null> {
     const { store, clusterId, signal } = this.#scope;
-    for (const tried = new Set([segmentKey(missing)]); ; ) {
+    const tried = new Set([segmentKey(missing)]);
+    for (;;) {
       const listed = await readSegments(this.#scope, [`log/${clusterId}/`]);
       const segment = listed.find((each) => isMerged(each) && contains(each, missing) && !tried.has(segmentKey(each)));
       if (segment === undefined) {

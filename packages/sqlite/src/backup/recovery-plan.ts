@@ -47,7 +47,8 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   const valueAt = (span: Span, point: Point): number => momentIn(objects, span, point)[target.unit];
   const startOf = (span: Span) => valueAt(span, span.from);
   const endOf = (span: Span) => valueAt(span, span.to);
-  const [first, last] = [chain.periods[0]?.first, chain.spans.at(-1)];
+  const first = chain.periods[0]?.first;
+  const last = chain.spans.at(-1);
   if (first === undefined || last === undefined) {
     throw new CorruptionError('the backup is incomplete: it has no complete snapshot');
   }
@@ -56,16 +57,18 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   if (target.unit === 'position' && target.value > endOf(last)) {
     throw new RangeError(`${format(target.value)} is after the end of the backup, ${format(endOf(last))}`);
   }
-  const planFor = (span: Span | undefined, limit: Target): RecoveryPlan | undefined =>
-    span?.route
-      ? {
-          snapshot: span.route.snapshot,
-          segments: segmentsOf(span.route),
-          limit,
-          momentOf: (entry) => momentIn(objects, span, entry),
-          isLatest: span === last && limit === END,
-        }
-      : undefined;
+  const planFor = (span: Span | undefined, limit: Target): RecoveryPlan | undefined => {
+    if (!span?.route) {
+      return undefined;
+    }
+    return {
+      snapshot: span.route.snapshot,
+      segments: segmentsOf(span.route),
+      limit,
+      momentOf: (entry) => momentIn(objects, span, entry),
+      isLatest: span === last && limit === END,
+    };
+  };
   const restorable = chain.spans.filter(({ route }) => route !== null);
   if (target.value >= endOf(last)) {
     return planFor(last, END) ?? throwGap(objects, chain, last);
@@ -73,12 +76,13 @@ export function planRecovery(objects: Objects, target: Target): RecoveryPlan {
   // After a clock was set back, two spans can contain the same time. Use the later span, whose clock was corrected.
   const contains = (span: Span): boolean => startOf(span) <= target.value && target.value <= endOf(span);
   const containing = chain.spans.findLast(contains);
-  if (containing === undefined && !restorable.some((span) => startOf(span) <= target.value)) {
-    throw new RangeError(`${format(target.value)} is before the oldest backup, which is at ${format(startOf(first))}`);
-  }
   if (containing !== undefined) {
     const span = restorable.findLast((each) => contains(each) && each.to.index >= containing.from.index);
     return planFor(span, target) ?? throwGap(objects, chain, containing);
+  }
+  const isBeforeOldest = restorable.every((span) => startOf(span) > target.value);
+  if (isBeforeOldest) {
+    throw new RangeError(`${format(target.value)} is before the oldest backup, which is at ${format(startOf(first))}`);
   }
   // The target lies between two spans. If their indexes are adjacent, the clock was only set forward and nothing is
   // missing, so restore up to the end of the earlier span.
@@ -96,7 +100,8 @@ function throwGap(objects: Objects, { periods }: Chain, span: Span): never {
     return `${new Date(time).toISOString()} (position ${position})`;
   };
   const before = periods.findLast(({ last }) => last.to.index < span.to.index)?.last;
-  const after = periods.find(({ first }) => first.from.index > (before?.to.index ?? -1))?.first;
+  const lastIndexBefore = before?.to.index ?? -1;
+  const after = periods.find(({ first }) => first.from.index > lastIndexBefore)?.first;
   const from = before === undefined ? 'its beginning' : describe(before, before.to);
   const to = after === undefined ? `its end, at or after ${describe(span, span.to)}` : describe(after, after.from);
   const gap = `has a gap from ${from} to ${to}; \`history\` shows what can be restored`;

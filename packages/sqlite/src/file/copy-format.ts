@@ -20,22 +20,21 @@ export class CopyVerifier {
   #usedPages = 0;
   /** The bytes after the last complete page. */
   #rest: Uint8Array = new Uint8Array(0);
-  readonly #onSize: (sizeBytes: number) => void;
 
-  /** @param onSize - Called once with the size that the header states, before any page is returned. */
-  constructor(onSize: (sizeBytes: number) => void) {
-    this.#onSize = onSize;
+  /** The size of the database as its header states it, or null until the header has arrived. */
+  get sizeBytes(): number | null {
+    return this.#pageBytes === null ? null : this.#usedPages * this.#pageBytes;
   }
 
   /** Returns the pages that `chunk` completes. */
   add(chunk: Uint8Array): Uint8Array {
     const bytes = this.#rest.byteLength === 0 ? chunk : Buffer.concat([this.#rest, chunk]);
     if (this.#pageBytes === null && bytes.byteLength >= HEADER_BYTES) {
-      [this.#pageBytes, this.#usedPages] = [readPageBytes(bytes), readUsedPages(bytes)];
+      this.#pageBytes = readPageBytes(bytes);
+      this.#usedPages = readUsedPages(bytes);
       if (this.#pageBytes === null) {
         throw new SnapshotError('the database copy is damaged: its header has no valid page size');
       }
-      this.#onSize(this.#usedPages * this.#pageBytes);
     }
     const pages = this.#pageBytes === null ? [] : pagesOf(this.#pageCount + 1, bytes, this.#pageBytes);
     this.#pageCount += pages.length;

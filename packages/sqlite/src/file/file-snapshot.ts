@@ -56,7 +56,7 @@ export class FileSnapshot {
    */
   preserve({ written, replaced }: Batch): void {
     for (const page of replaced.pages) {
-      this.#preserve(page.number, page);
+      this.#spill(page.number, page);
     }
     runSteps(this.preserveInSteps([], written.pageCount));
   }
@@ -66,15 +66,15 @@ export class FileSnapshot {
    * database with `pageCount` pages.
    */
   *preserveInSteps(pageNumbers: readonly number[], pageCount: number): Steps<void> {
-    const length = Math.max(0, this.#minPageCount - pageCount);
-    const truncated = Array.from({ length }, (_, index) => pageCount + 1 + index);
+    const truncatedCount = Math.max(0, this.#minPageCount - pageCount);
+    const truncated = Array.from({ length: truncatedCount }, (_, index) => pageCount + 1 + index);
     for (const numbers of inSteps(pageNumbers.concat(truncated))) {
       for (const number of numbers) {
-        this.#preserve(number);
+        this.#spill(number);
       }
       yield;
     }
-    this.#minPageCount -= length;
+    this.#minPageCount -= truncatedCount;
   }
 
   /**
@@ -87,8 +87,10 @@ export class FileSnapshot {
     }
     const { pageBytes, pageCount, pages, checksum, verify } = this.#options;
     const first = this.#nextPage;
-    const count = Math.min(pagesMax, pageCount - first + 1);
+    const remainingCount = pageCount - first + 1;
+    const count = Math.min(pagesMax, remainingCount);
     if (count <= 0) {
+      // The checksum takes the place of the page after the last one. Nothing follows it.
       this.#nextPage += 1;
       return count === 0 ? encodeCopyEnd(checksum) : null;
     }
@@ -121,13 +123,15 @@ export class FileSnapshot {
     this.#options.onClose();
   }
 
-  #preserve(number: number, page?: Page): void {
+  #spill(number: number, page?: Page): void {
     const { pages, pageCount, pageBytes } = this.#options;
-    if (!this.#isOpen || number < this.#nextPage || number > pageCount || this.#spillOffsets.has(number)) {
+    const isUnread = this.#nextPage <= number && number <= pageCount;
+    if (!this.#isOpen || !isUnread || this.#spillOffsets.has(number)) {
       return;
     }
     try {
-      writeFileSync(this.#descriptor, (page ?? pages.readPage(number)).bytes);
+      const { bytes } = page ?? pages.readPage(number);
+      writeFileSync(this.#descriptor, bytes);
       this.#spillOffsets.set(number, this.#spillBytes);
       this.#spillBytes += pageBytes;
     } catch (error) {

@@ -87,13 +87,15 @@ export class PageChecksums implements HashedState {
 
   /** Records new contents of pages. */
   update({ pages, pageCount }: PageCommit): void {
-    for (const some of inSteps(pages)) {
-      this.#record(withHashes(some), pageCount);
+    for (const stepPages of inSteps(pages)) {
+      this.#record(withHashes(stepPages), pageCount);
     }
   }
 
   #record(pages: readonly Required<Page>[], pageCount: number): void {
-    ({ sum: this.#sum, usedPages: this.#usedPages } = stateAfter(this, { pages, pageCount }));
+    const { sum, usedPages } = stateAfter(this, { pages, pageCount });
+    this.#sum = sum;
+    this.#usedPages = usedPages;
     for (const { number, hash } of pages) {
       if (number > this.#hashes.length) {
         const larger = new BigUint64Array(Math.max(number, 2 * this.#hashes.length));
@@ -115,7 +117,8 @@ export class PageChecksums implements HashedState {
   /** Returns a copy that later commits do not change. */
   clone(): PageChecksums {
     const copy = new PageChecksums(this.#hashes.slice());
-    [copy.#sum, copy.#usedPages] = [this.#sum, this.#usedPages];
+    copy.#sum = this.#sum;
+    copy.#usedPages = this.#usedPages;
     copy.#lastUnsavedPage = this.#lastUnsavedPage;
     for (const block of this.#unsavedBlocks) {
       copy.#unsavedBlocks.add(block);
@@ -133,7 +136,8 @@ export class PageChecksums implements HashedState {
     try {
       for (const block of this.#unsavedBlocks) {
         const hashes = this.#hashes.subarray(block * BLOCK_PAGES, (block + 1) * BLOCK_PAGES);
-        for (let done = 0; done < hashes.byteLength; ) {
+        let done = 0;
+        while (done < hashes.byteLength) {
           done += writeSync(descriptor, hashes, done, hashes.byteLength - done, hashes.byteOffset + done);
         }
       }
@@ -200,10 +204,12 @@ export function stateAfter(
   return { sum, usedPages };
 }
 
+/** Returns the sum of `state` if it had `usedPages` pages. XOR both adds a hash and removes it. */
 function resizedSum(state: HashedState, usedPages: number): bigint {
   let { sum } = state;
+  const first = Math.min(state.usedPages, usedPages) + 1;
   const last = Math.max(state.usedPages, usedPages);
-  for (let number = Math.min(state.usedPages, usedPages) + 1; number <= last; number += 1) {
+  for (let number = first; number <= last; number += 1) {
     sum ^= state.hashOf(number);
   }
   return sum;
@@ -245,7 +251,8 @@ function murmurHash(bytes: Uint8Array, seed: number): bigint {
   const sum = ((h1 ^ length) + (h2 ^ length) + (h3 ^ length) + (h4 ^ length)) | 0;
   const second = avalanche((h2 ^ length) + sum);
   const low = avalanche(sum) + second + avalanche((h3 ^ length) + sum) + avalanche((h4 ^ length) + sum);
-  return (BigInt((low + second) >>> 0) << 32n) | BigInt(low >>> 0);
+  const high = low + second;
+  return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);
 }
 
 function rotate(word: number, bits: number): number {

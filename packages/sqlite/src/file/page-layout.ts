@@ -16,6 +16,7 @@ export const FREE_PAGE = 2;
 const LOCK_BYTE = 0x40000000;
 /** Offset in the database header of the number of reserved bytes per page. */
 const RESERVED_AT = 20;
+const FIRST_MAP_PAGE = 2;
 
 /**
  * Returns the page count in SQLite's header. The file has more pages than this while it holds the parts of an
@@ -29,12 +30,16 @@ export function readUsedPages(firstPage: Uint8Array): number {
 export function readPageBytes(header: Uint8Array): number | null {
   const value = new DataView(header.buffer, header.byteOffset).getUint16(16);
   const pageBytes = value === 1 ? 65_536 : value;
-  return pageBytes >= 512 && Number.isInteger(Math.log2(pageBytes)) ? pageBytes : null;
+  const isPowerOfTwo = Number.isInteger(Math.log2(pageBytes));
+  return isPowerOfTwo && pageBytes >= 512 ? pageBytes : null;
 }
 
 /** True for a leaf page of a table (type 13) that has one cell. It does not recognize page 1. */
 export function isSingleRowLeaf(page: Uint8Array): boolean {
-  return page[0] === 13 && page[3] === 0 && page[4] === 1;
+  const isTableLeaf = page[0] === 13;
+  // The number of cells is a big-endian u16 at offset 3.
+  const hasOneCell = page[3] === 0 && page[4] === 1;
+  return isTableLeaf && hasOneCell;
 }
 
 /** Returns the number of the lock-byte page, which never holds data. */
@@ -48,7 +53,10 @@ export function lockPageOf(pageBytes: number): number {
  */
 export function mapPageOf(pageNumber: number, firstPage: Uint8Array): number {
   const pageBytes = firstPage.byteLength;
-  const step = Math.floor((pageBytes - (firstPage[RESERVED_AT] ?? 0)) / POINTER_BYTES) + 1;
-  const map = Math.floor((pageNumber - 2) / step) * step + 2;
+  const usableBytes = pageBytes - (firstPage[RESERVED_AT] ?? 0);
+  // A group is a map page and the pages that it describes.
+  const groupPages = 1 + Math.floor(usableBytes / POINTER_BYTES);
+  const group = Math.floor((pageNumber - FIRST_MAP_PAGE) / groupPages);
+  const map = FIRST_MAP_PAGE + group * groupPages;
   return map === lockPageOf(pageBytes) ? map + 1 : map;
 }

@@ -6,7 +6,8 @@ import type { Entry } from 'zlayer-consensus/ports';
 import { BaseDatabase } from '../../src/database/database.ts';
 import { DatabaseReader } from '../../src/node/thread/database-node.ts';
 import type { ApplyOutcome } from '../../src/replica/replica.ts';
-import { type Proposer, SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
+import type { Proposer } from '../../src/replica/state-machine/entry-proposer.ts';
+import { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-state-machine.ts';
 import { newPath } from '../support/replica.ts';
 import { applyEntries } from '../support/steps.ts';
 

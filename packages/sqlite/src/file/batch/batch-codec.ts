@@ -59,8 +59,9 @@ export function* encodeBatch(
   const pages = written.pages.toSorted(byNumber);
   const pagesBefore = replaced.pages.toSorted(byNumber);
   const pageBytes = pages[0]?.bytes.byteLength ?? 0;
-  const nothing = arena.allocate(pageBytes).fill(0);
-  const writer = new VarintWriter(arena.allocate(Math.min(pages.length * pageBytes, 2 * ENTRY_BYTES_MAX)));
+  const zeros = arena.allocate(pageBytes).fill(0);
+  const bufferBytes = Math.min(pages.length * pageBytes, 2 * ENTRY_BYTES_MAX);
+  const writer = new VarintWriter(arena.allocate(bufferBytes));
   for (const value of [FORMAT_VERSION, pageBytes, usedPages, written.pageCount, pages.length]) {
     writer.number(value);
   }
@@ -70,12 +71,16 @@ export function* encodeBatch(
     if (writer.byteLength > ENTRY_BYTES_MAX) {
       yield writer.take();
     }
-    while ((pagesBefore[at]?.number ?? number) < number) {
+    // Both lists are sorted, so the search for the old contents continues where the last one ended.
+    let candidate = pagesBefore[at];
+    while (candidate !== undefined && candidate.number < number) {
       at += 1;
+      candidate = pagesBefore[at];
     }
-    const before = number <= usedPages && pagesBefore[at]?.number === number ? pagesBefore[at] : undefined;
+    const wasUsed = number <= usedPages;
+    const before = wasUsed && candidate?.number === number ? candidate : undefined;
     writer.number(number - previous);
-    writeChanges(writer, findChanges(before?.bytes ?? nothing, bytes));
+    writeChanges(writer, findChanges(before?.bytes ?? zeros, bytes));
     previous = number;
   }
   yield writer.take();
@@ -92,11 +97,11 @@ export function decodeBatch(bytes: Uint8Array, database: PageSource, more?: Iter
   const reader = new VarintReader(bytes, more);
   const { usedPages, pageCount, length } = decoding(() => readHead(reader, database));
   const { pageBytes } = database;
-  let left = length;
+  let remainingCount = length;
   let previous = 0;
   const read = (countMax: number, arena: BufferArena): readonly Page[] => {
     const pages: Page[] = [];
-    for (; left > 0 && pages.length < countMax; left -= 1) {
+    while (remainingCount > 0 && pages.length < countMax) {
       const number = previous + reader.number(pageCount - previous);
       if (number === previous) {
         throw new RangeError(`page ${number} appears twice`);
@@ -105,8 +110,9 @@ export function decodeBatch(bytes: Uint8Array, database: PageSource, more?: Iter
       const before = number > usedPages ? into.fill(0) : database.readPage(number, into).bytes;
       pages.push({ number, bytes: applyChanges(before, readChanges(reader, pageBytes)) });
       previous = number;
+      remainingCount -= 1;
     }
-    if (left === 0) {
+    if (remainingCount === 0) {
       reader.finish();
     }
     return pages;
@@ -159,7 +165,9 @@ function writeChanges(writer: VarintWriter, changes: readonly PageChange[]): voi
 
 function readChanges(reader: VarintReader, pageBytes: number): readonly PageChange[] {
   const changes: PageChange[] = [];
-  for (let left = reader.number(pageBytes), end = 0; left > 0; left -= 1) {
+  const changeCount = reader.number(pageBytes);
+  let end = 0;
+  while (changes.length < changeCount) {
     const start = end + reader.number(pageBytes - end);
     const bytes = reader.bytes(reader.number(pageBytes - start));
     changes.push({ start, bytes });
@@ -185,9 +193,11 @@ const WORD_BYTES = 4;
  * of 4 bytes.
  */
 export function findChanges(before: Uint8Array, after: Uint8Array): readonly PageChange[] {
-  const [left, right] = [wordsOf(before), wordsOf(after)];
+  const left = wordsOf(before);
+  const right = wordsOf(after);
   const changes: PageChange[] = [];
-  for (let word = nextChanged(left, right, 0); word < right.length; ) {
+  let word = nextChanged(left, right, 0);
+  while (word < right.length) {
     const end = endOfChange(left, right, word);
     changes.push(trim(before, after, word * WORD_BYTES, end * WORD_BYTES));
     word = nextChanged(left, right, end);
@@ -202,7 +212,11 @@ function nextChanged(left: Int32Array, right: Int32Array, from: number): number 
   const differs = (at: number): number => (left[at] ?? 0) ^ (right[at] ?? 0);
   const { length } = right;
   let word = from;
-  while (word + 4 <= length && (differs(word) | differs(word + 1) | differs(word + 2) | differs(word + 3)) === 0) {
+  while (word + 4 <= length) {
+    const changedBits = differs(word) | differs(word + 1) | differs(word + 2) | differs(word + 3);
+    if (changedBits !== 0) {
+      break;
+    }
     word += 4;
   }
   while (word < length && differs(word) === 0) {
@@ -213,7 +227,11 @@ function nextChanged(left: Int32Array, right: Int32Array, from: number): number 
 
 function endOfChange(left: Int32Array, right: Int32Array, first: number): number {
   let last = first;
-  for (let next = first + 1; next < right.length && next - last <= GAP_WORDS_MAX + 1; next += 1) {
+  for (let next = first + 1; next < right.length; next += 1) {
+    const gapWords = next - last - 1;
+    if (gapWords > GAP_WORDS_MAX) {
+      break;
+    }
     if (left[next] !== right[next]) {
       last = next;
     }
@@ -231,7 +249,8 @@ export function applyChanges(page: Uint8Array, changes: readonly PageChange[]): 
 
 /** Removes the equal bytes at both ends of a range. The range must contain a difference. */
 function trim(before: Uint8Array, after: Uint8Array, from: number, to: number): PageChange {
-  let [start, end] = [from, to];
+  let start = from;
+  let end = to;
   while (before[start] === after[start]) {
     start += 1;
   }
@@ -260,8 +279,10 @@ class VarintWriter {
   number(value: number): void {
     this.#reserve(5);
     let rest = value;
-    for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) {
+    while (rest >= 0x80) {
+      // The highest bit of a byte says that another byte follows.
       this.#put((rest % 0x80) + 0x80);
+      rest = Math.floor(rest / 0x80);
     }
     this.#put(rest);
   }
@@ -315,15 +336,19 @@ class VarintReader {
     const at = this.#offset;
     let value = 0;
     let factor = 1;
-    let byte = 0x80;
-    for (; byte >= 0x80; factor *= 0x80) {
-      byte = this.#byte();
+    for (;;) {
+      const byte = this.#byte();
       value += (byte % 0x80) * factor;
-      if (value > max || factor > 2 ** 28) {
+      const isTooLong = factor > 2 ** 28;
+      if (value > max || isTooLong) {
         throw new RangeError(`the varint at byte ${at} exceeds ${max}`);
       }
+      const isLastByte = byte < 0x80;
+      if (isLastByte) {
+        return value;
+      }
+      factor *= 0x80;
     }
-    return value;
   }
 
   /** Returns a view of the next `byteCount` bytes. */
@@ -349,7 +374,8 @@ class VarintReader {
   /** Advances by `byteCount` bytes and returns the previous offset. */
   #advance(byteCount: number): number {
     while (this.#offset + byteCount > this.#bytes.byteLength) {
-      if (!this.#load()) {
+      const hasLoaded = this.#load();
+      if (!hasLoaded) {
         throw new RangeError(`truncated input: ${this.#bytes.byteLength} bytes, expected ${this.#offset + byteCount}`);
       }
     }
@@ -363,12 +389,14 @@ class VarintReader {
    */
   #load(): boolean {
     const chunk = this.#more?.next().value;
-    if (chunk !== undefined) {
-      this.#bytes = Buffer.concat([this.#bytes.subarray(this.#offset), chunk]);
-      this.#joined.push(this.#bytes);
-      this.#joined.splice(0, this.#joined.length - 2).forEach(releaseBuffer);
-      this.#offset = 0;
+    if (chunk === undefined) {
+      return false;
     }
-    return chunk !== undefined;
+    this.#bytes = Buffer.concat([this.#bytes.subarray(this.#offset), chunk]);
+    this.#joined.push(this.#bytes);
+    const outdated = this.#joined.splice(0, this.#joined.length - 2);
+    outdated.forEach(releaseBuffer);
+    this.#offset = 0;
+    return true;
   }
 }

@@ -81,11 +81,13 @@ export class SplitBatch {
       throw error;
     }
     this.#byteCount = byteCount;
-    this.#firstPage = firstFreePage(pageCount, Math.ceil(this.#byteCount / pageBytes), pageBytes);
+    const stagedPageCount = Math.ceil(byteCount / pageBytes);
+    this.#firstPage = firstFreePage(pageCount, stagedPageCount, pageBytes);
     this.reference[0] = REFERENCE;
-    for (const [index, value] of [this.#firstPage, this.#byteCount, crc].entries()) {
-      viewOf(this.reference).setUint32(1 + 4 * index, value);
-    }
+    const view = viewOf(this.reference);
+    view.setUint32(1, this.#firstPage);
+    view.setUint32(5, byteCount);
+    view.setUint32(9, crc);
   }
 
   /**
@@ -98,7 +100,8 @@ export class SplitBatch {
     for (let offset = 0; offset < this.#byteCount; offset += ENTRY_BYTES_MAX) {
       const byteCount = Math.min(ENTRY_BYTES_MAX, this.#byteCount - offset);
       viewOf(part).setUint32(1, this.#firstPage + offset / this.#pageBytes);
-      if (readSync(this.#descriptor, part, PART_HEAD_BYTES, byteCount, offset) < byteCount) {
+      const readCount = readSync(this.#descriptor, part, PART_HEAD_BYTES, byteCount, offset);
+      if (readCount < byteCount) {
         throw new StorageError('cannot read a large transaction from its temporary file');
       }
       yield part.subarray(0, PART_HEAD_BYTES + byteCount);
@@ -114,19 +117,20 @@ export class SplitBatch {
 /** Returns the pages that stage a part. */
 export function readPart(bytes: Uint8Array, { pageBytes, pageCount }: PageSource): PageStream {
   const first = viewOf(bytes).getUint32(1);
-  const last = first - 1 + Math.ceil((bytes.byteLength - PART_HEAD_BYTES) / pageBytes);
+  const last = lastPageOf(first, bytes.byteLength - PART_HEAD_BYTES, pageBytes);
   // Zero the pages between the end of the database and the part: they may be truncated pages, whose contents differ
   // between nodes.
   let number = Math.min(first, pageCount + 1);
   const read = (countMax: number, arena: BufferArena): readonly Page[] => {
     const pages: Page[] = [];
-    for (; number <= last && pages.length < countMax; number += 1) {
+    while (number <= last && pages.length < countMax) {
       const page = arena.allocate(pageBytes).fill(0);
       const offset = PART_HEAD_BYTES + (number - first) * pageBytes;
       if (number >= first) {
         page.set(bytes.subarray(offset, offset + pageBytes));
       }
       pages.push({ number, bytes: page });
+      number += 1;
     }
     return pages;
   };
@@ -165,7 +169,7 @@ export function* decodeAnyBatch(
   const { pageBytes } = database;
   const first = view.getUint32(1);
   const byteCount = view.getUint32(5);
-  if (first + Math.ceil(byteCount / pageBytes) - 1 > database.pageCount) {
+  if (lastPageOf(first, byteCount, pageBytes) > database.pageCount) {
     return null;
   }
   const chunk = new Uint8Array(STEP_PAGES * pageBytes);
@@ -173,7 +177,8 @@ export function* decodeAnyBatch(
     for (let offset = 0; offset < byteCount; offset += chunk.byteLength) {
       const length = Math.min(chunk.byteLength, byteCount - offset);
       for (let at = 0; at < length; at += pageBytes) {
-        database.readVerifiedPage(first + (offset + at) / pageBytes, chunk.subarray(at, at + pageBytes));
+        const pageNumber = first + (offset + at) / pageBytes;
+        database.readVerifiedPage(pageNumber, chunk.subarray(at, at + pageBytes));
       }
       yield chunk.subarray(0, length);
     }
@@ -186,9 +191,16 @@ export function* decodeAnyBatch(
   return crc === view.getUint32(9) ? decodeBatch(new Uint8Array(0), database, readStaged()) : null;
 }
 
+/** Returns the last of the pages that hold `byteCount` bytes from page `first` on. */
+function lastPageOf(first: number, byteCount: number, pageBytes: number): number {
+  return first + Math.ceil(byteCount / pageBytes) - 1;
+}
+
+/** Returns where `count` consecutive pages can begin after the end of the database. */
 function firstFreePage(pageCount: number, count: number, pageBytes: number): number {
   const lockPage = lockPageOf(pageBytes);
-  return pageCount < lockPage && pageCount + count >= lockPage ? lockPage + 1 : pageCount + 1;
+  const wouldIncludeLockPage = pageCount < lockPage && lockPage <= pageCount + count;
+  return wouldIncludeLockPage ? lockPage + 1 : pageCount + 1;
 }
 
 function viewOf({ buffer, byteOffset, byteLength }: Uint8Array): DataView {

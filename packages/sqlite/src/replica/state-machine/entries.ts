@@ -36,8 +36,8 @@ export function takeSteps(commands: Commands<Uint8Array, ApplyOutcome>): readonl
     steps.push({ entry, applied: commands.applied });
   }
   const { applied } = commands;
-  const isLast = steps.at(-1)?.applied.lastApplied.index === applied.lastApplied.index;
-  return isLast ? steps : [...steps, { entry: null, applied }];
+  const isAppliedCovered = steps.at(-1)?.applied.lastApplied.index === applied.lastApplied.index;
+  return isAppliedCovered ? steps : [...steps, { entry: null, applied }];
 }
 
 export function respondAll(commands: Commands<Uint8Array, ApplyOutcome>, outcomes: Outcomes): void {

@@ -11,8 +11,9 @@ const LARGE_FRAMES = 2 * HOLD_FRAMES;
  */
 const LARGE_FOR_MS = 5000;
 
+const LARGE_MIB = (LARGE_FRAMES * PAGE_BYTES) / 2 ** 20;
 const PROBLEM =
-  `has had a WAL of over ${(LARGE_FRAMES * PAGE_BYTES) / 2 ** 20} MiB for ${LARGE_FOR_MS} ms or more, and each write ` +
+  `has had a WAL of over ${LARGE_MIB} MiB for ${LARGE_FOR_MS} ms or more, and each write ` +
   'adds to it: end long or nested read-only transactions, and those of other programs that have the file open';
 
 export interface WalMonitorOwner extends ReaderGateOwner {
