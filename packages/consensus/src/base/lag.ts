@@ -20,8 +20,8 @@ export class Lag {
       this.#mark = null;
       return;
     }
-    const isMarkWaiting = mark !== null && reachedIndex < mark.index && mark.index <= goalIndex;
-    if (!isMarkWaiting) {
+    const isMarkStillAhead = mark !== null && reachedIndex < mark.index && mark.index <= goalIndex;
+    if (!isMarkStillAhead) {
       const earlierMs = mark === null ? 0 : nowMs - mark.sinceMs;
       this.#mark = { index: goalIndex, sinceMs: nowMs, earlierMs };
     }

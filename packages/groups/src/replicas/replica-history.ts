@@ -1,6 +1,6 @@
 /**
- * What a host remembers about its replicas after they have stopped, when `Slots` has forgotten them: failed migrations,
- * and states that were not compared. It is kept only in memory.
+ * What a host remembers about a replica across its stops and starts: failed migrations, and states that were not
+ * compared. It is kept only in memory.
  */
 
 import type { FailureMemory, MigrationFailure } from 'zlayer-consensus/extension';

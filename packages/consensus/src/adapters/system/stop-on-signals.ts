@@ -256,8 +256,8 @@ function rejectWrites(server: Server): void {
   const listeners = server.listeners('request');
   server.removeAllListeners('request').on('request', (request, response) => {
     const isRead = request.method === 'GET' || request.method === 'HEAD';
-    const isFromPeer = HEADERS.protocol in request.headers;
-    if (isRead || isFromPeer) {
+    const usesOurProtocol = HEADERS.protocol in request.headers;
+    if (isRead || usesOurProtocol) {
       for (const listener of listeners) {
         listener.call(server, request, response);
       }

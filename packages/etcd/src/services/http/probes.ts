@@ -70,8 +70,9 @@ export async function probe(
   let text = '';
   for (const [checkPath, check] of CHECKS) {
     const name = checkPath.slice(checkPath.lastIndexOf('/') + 1);
-    const isIncludedBelowPath = checkPath === `${path}/${name}` && !query.getAll('exclude').includes(name);
-    if (checkPath === path || isIncludedBelowPath) {
+    const isBelowPath = checkPath === `${path}/${name}`;
+    const isSelected = isBelowPath ? !query.getAll('exclude').includes(name) : checkPath === path;
+    if (isSelected) {
       const failure = await check(member);
       isOk &&= failure === null;
       text += failure === null ? `[+]${name} ok\n` : `[-]${name} failed: ${failure}\n`;

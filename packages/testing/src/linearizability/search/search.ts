@@ -49,8 +49,8 @@ class Farthest {
 
   /** Records a dead end if it is the furthest so far, or equally far with a shorter trail. */
   note(frontier: number, required: number, trail: readonly number[]): void {
-    const isShorter = frontier === this.#frontier ? required < this.#required : frontier < this.#frontier;
-    if (isShorter) {
+    const isBehind = frontier === this.#frontier ? required < this.#required : frontier < this.#frontier;
+    if (isBehind) {
       return;
     }
     const isLonger = frontier > this.#frontier || required > this.#required;

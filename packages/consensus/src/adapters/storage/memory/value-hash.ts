@@ -268,7 +268,7 @@ const values = new ValueCodec('value');
 export function hashOfEntry(name: string, bytes: Uint8Array): number {
   const hash = new EncodedHasher(bytes).run();
   if (!Number.isNaN(hash)) {
-    // Repeat the steps of `ValueHasher`: hash the array of two members, and then the root, whose one member it is.
+    // `ValueHasher` hashes the array `[name, value]`, and then a root that contains only this array. Do the same.
     const membersHash = mix(mix(SEED.array, hashOfString(name)), hash);
     const arrayHash = mix(membersHash, 2);
     const rootHash = mix(mix(0, arrayHash), 1);
