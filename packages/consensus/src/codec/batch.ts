@@ -61,13 +61,20 @@ export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]):
   putCounter(batch, 0, tag.nodeId);
   putCounter(batch, 8, tag.startId);
   putCounter(batch, 16, tag.sequence);
+  copyRequests(batch, requests);
+  putLengthPrefixes(batch, requests);
+  return batch;
+}
+
+/** Copies each run of adjacent requests to its place in the batch, together with the bytes between them. */
+function copyRequests(batch: Uint8Array, requests: readonly RequestRange[]): void {
   let offset = BATCH_HEADER_BYTES + REQUEST_PREFIX_BYTES;
-  let position = 0;
+  let nextIndex = 0;
   let runStart: number | null = null;
   for (const { bytes, start, byteLength } of requests) {
     const end = start + byteLength;
-    position += 1;
-    const next = position < requests.length ? requests[position] : undefined;
+    nextIndex += 1;
+    const next = nextIndex < requests.length ? requests[nextIndex] : undefined;
     runStart ??= start;
     const continuesRun = next?.bytes === bytes && next.start === end + REQUEST_PREFIX_BYTES;
     if (!continuesRun) {
@@ -78,12 +85,14 @@ export function batchOfRanges(tag: BatchTag, requests: readonly RequestRange[]):
       runStart = null;
     }
   }
-  offset = BATCH_HEADER_BYTES;
+}
+
+function putLengthPrefixes(batch: Uint8Array, requests: readonly RequestRange[]): void {
+  let offset = BATCH_HEADER_BYTES;
   for (const { byteLength } of requests) {
     putU32(batch, offset, byteLength);
     offset += REQUEST_PREFIX_BYTES + byteLength;
   }
-  return batch;
 }
 
 /** @throws CorruptionError, or the error from `makeError`, if the header is malformed */

@@ -28,7 +28,14 @@ export interface SnapshotInboxDeps {
   readonly receive: (from: NodeId, header: SnapshotHeader) => Promise<SnapshotReception>;
 }
 
+/** An offer that this node does not need, with the response to its sender. */
+interface Declined {
+  readonly type: 'declined';
+  readonly response: Message;
+}
+
 interface Incoming {
+  readonly type: 'accepted';
   readonly from: NodeId;
   readonly header: SnapshotHeader;
   readonly sink: SnapshotSink;
@@ -76,8 +83,8 @@ export class SnapshotInbox {
     this.#tail = taken.catch(() => undefined);
     try {
       const incoming = await taken;
-      if ('type' in incoming) {
-        return { type: 'snapshot-settled', message: incoming };
+      if (incoming.type === 'declined') {
+        return { type: 'snapshot-settled', message: incoming.response };
       }
       const arrived = { type: 'snapshot-arrived', offsetBytes: incoming.offsetBytes } as const;
       // The sender aborts after `timeoutMs` without a response, so a long installation must respond before it has
@@ -98,10 +105,10 @@ export class SnapshotInbox {
    * Processes one chunk, or ignores it if its offset is unexpected. The response tells the sender which offset is
    * expected.
    */
-  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Message> {
-    let incoming: Incoming | Message | null = this.#find(from, header);
+  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Declined> {
+    let incoming: Incoming | Declined | null = this.#find(from, header);
     incoming ??= await this.#begin(from, header);
-    if ('type' in incoming || incoming.outcome !== null) {
+    if (incoming.type === 'declined' || incoming.outcome !== null) {
       return incoming;
     }
     if (bytes.byteLength === 0) {
@@ -124,7 +131,7 @@ export class SnapshotInbox {
     return isSameOffer ? incoming : null;
   }
 
-  async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Message> {
+  async #begin(from: NodeId, header: SnapshotHeader): Promise<Incoming | Declined> {
     // Abort an unfinished transfer first. The new transfer may be the same snapshot from another sender, and two
     // writers would interleave its bytes.
     if (this.#incoming !== null && this.#incoming.outcome === null) {
@@ -132,10 +139,10 @@ export class SnapshotInbox {
     }
     const reception = await this.#deps.receive(from, header);
     if (!reception.accept) {
-      return reception.response;
+      return { type: 'declined', response: reception.response };
     }
     const { sink } = reception;
-    this.#incoming = { from, header, sink, offsetBytes: sink.offsetBytes, outcome: null };
+    this.#incoming = { type: 'accepted', from, header, sink, offsetBytes: sink.offsetBytes, outcome: null };
     return this.#incoming;
   }
 

@@ -173,7 +173,7 @@ export class FileView {
       this.get('SELECT count(*) FROM sqlite_schema');
       const after = files.readIndex();
       if (isSameIndex(before, after)) {
-        const end = this.#hasCurrentIndex ? after : this.#findEndDespiteIndex(files, after);
+        const end = this.#hasCurrentIndex ? after : this.#findEndAtReadStart(files, after);
         if (end !== null) {
           return end;
         }
@@ -183,13 +183,13 @@ export class FileView {
   }
 
   /**
-   * Returns the end of the WAL at the time when its index was `index`. SQLite ignores an index that no running process
-   * maintains, and reads the WAL instead, so this method does the same.
+   * Returns the end of the WAL at the time when the read began. SQLite ignores an index that no running process
+   * maintains, and reads the WAL instead, so this method does the same. An index that changes is maintained.
    */
-  #findEndDespiteIndex(files: OpenFiles, index: WalEnd | null): WalEnd | null {
+  #findEndAtReadStart(files: OpenFiles, indexAtReadStart: WalEnd | null): WalEnd | null {
     const scanned = scanWal(files, this.pageBytes);
-    const isNodeWriting = !isSameIndex(index, files.readIndex());
-    return isNodeWriting ? index : scanned;
+    const isIndexMaintained = !isSameIndex(indexAtReadStart, files.readIndex());
+    return isIndexMaintained ? indexAtReadStart : scanned;
   }
 
   #readLatestEnd(): WalEnd {

@@ -116,10 +116,10 @@ function differencesOf(state: KeyValueState, prefix: string, output: KeyValueOut
   }
   const entries = output as ListedEntries;
   const listed = new Map(entries);
-  const isTwice = listed.size < entries.length;
+  const hasDuplicateKeys = listed.size < entries.length;
   const differences = [...listed.keys()].filter((key) => {
-    const isListed = key.startsWith(prefix) && listed.get(key) !== null;
-    return isTwice || !isListed || state.get(key) !== listed.get(key);
+    const isValidEntry = key.startsWith(prefix) && listed.get(key) !== null;
+    return hasDuplicateKeys || !isValidEntry || state.get(key) !== listed.get(key);
   });
   for (const key of state.keys()) {
     if (key.startsWith(prefix) && !listed.has(key)) {

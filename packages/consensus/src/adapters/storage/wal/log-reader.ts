@@ -134,8 +134,11 @@ export class LogReader {
       if (needsMore && isEndOfFile) {
         throw corrupt('unexpected end of file');
       }
-      offset += cursor.start;
-      length = Math.max(CHUNK_BYTES, cursor.end - cursor.start);
+      // If more is needed, the cursor is at the frame that did not fit into this chunk.
+      const consumedBytes = cursor.start;
+      const incompleteFrameBytes = cursor.end - cursor.start;
+      offset += consumedBytes;
+      length = Math.max(CHUNK_BYTES, incompleteFrameBytes);
     }
   }
 
