@@ -1,8 +1,8 @@
 /**
  * Predicts whether a caller is about to write again. Callers often send their next write as soon as the previous one is
  * confirmed. So the writer **lingers** after each confirmed entry: it waits briefly before it gives up its turn to
- * write (the write token, see write-token.ts). A transaction that arrives during that wait is a **follow-up**, after
- * which the writer expects one after its next entry too.
+ * write (the write token, see write-token.ts). A transaction that arrives during that wait is a **follow-up**. The
+ * writer then expects another follow-up after its next entry.
  */
 import type { TimerHandle, Timers } from 'zlayer-consensus/ports';
 import type { Work } from './waiting-transaction.ts';

@@ -8,7 +8,7 @@ import { encodeEnvelope } from './envelope.ts';
 import { RENEWAL_INTERVAL_MS } from './write-token.ts';
 
 /**
- * - `taken`: an entry whose purpose was to take the lease has just been confirmed.
+ * - `taken`: an entry that only takes the lease, or that adds the pages of an import, has just been confirmed.
  * - `kept`: the lease came with a commit of this node, or from another node. It is not renewed, and may have expired.
  *   `sinceMs` is when this node appended that commit, or its request for the write token.
  * - `inUse`: a transaction runs under the lease, or awaits its outcome. The lease is renewed for at most `limitMs`.

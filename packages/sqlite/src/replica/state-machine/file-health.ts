@@ -47,7 +47,7 @@ export class FileHealth {
     }
   }
 
-  /** Call after a start. A schema that is unreadable then needs no scrub, because the start has read all pages. */
+  /** Records whether the schema is unreadable at the start. That needs no scrub, since the start has read all pages. */
   onRecovered(file: ReplicaFile): void {
     this.#schemaProblem = schemaProblemOf(file);
   }

@@ -244,7 +244,7 @@ export class StoredDatabase {
   #replaceFile(applied: AppliedState, checksums: PageChecksums): void {
     const { queue } = this.#options;
     const wasValid = this.condition === 'valid';
-    // A corrupt database can be replaced even after it has been closed.
+    // `condition` has thrown if the file is closed, unless the database is corrupt.
     const { nodeId } = this.#phase.type === 'closed' ? this.#phase : this.#requireOpen();
     let isInstalled = false;
     queue.detach();
