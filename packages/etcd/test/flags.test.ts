@@ -45,6 +45,8 @@ test('names unknown flags and invalid values', () => {
     ['--initial-cluster=n1=http://a:1,n1=http://b:1', /duplicate name or URL/],
     ['--auto-compaction-mode=daily --auto-compaction-retention=1', /periodic or revision, not daily/],
     ['--name', /--name requires a value/],
+    ['--log-level --client-cert-auth', /--log-level requires a value/],
+    ['--log-level -client-cert-auth', /--log-level requires a value/],
     ['--client-cert-auth=yes', /true or false, not yes/],
     ['--election-timeout=1s', /integer number of milliseconds, not 1s/],
     ['--initial-cluster=http://a:1', /NAME=URL,NAME=URL/],
