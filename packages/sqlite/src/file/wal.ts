@@ -285,7 +285,7 @@ export class Wal {
     this.#acceptEnd(this.#readEnd());
   }
 
-  /** Makes the file unusable for good. Returns the error, for the caller to throw. */
+  /** Makes the file permanently unusable. Returns the error, for the caller to throw. */
   fail(code: ReplicaFileErrorCode, message: string, cause?: unknown): ReplicaFileError {
     this.#failure = new ReplicaFileError(code, message, cause);
     return this.#failure;

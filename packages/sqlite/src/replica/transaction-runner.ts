@@ -16,7 +16,7 @@ export class TransactionRunner {
   readonly #log: AppliedStateSource;
   #running: readonly WaitingTransaction[] = [];
   /**
-   * True while several leased transactions may share a SQLite commit. It becomes false for good once one transaction
+   * True while several leased transactions may share a SQLite commit. It stays false once one transaction
    * has rolled back a whole group, for example with INSERT OR ROLLBACK, because the application will probably run that
    * statement again.
    */
