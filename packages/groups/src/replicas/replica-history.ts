@@ -1,6 +1,6 @@
 /**
- * What a host remembers about a replica across its stops and starts: failed migrations, and states that were not
- * compared. It is kept only in memory.
+ * Records the failed migrations of a host's replicas, and the states that were not compared. The records outlast a
+ * restart of the replica, but not of the host.
  */
 
 import type { FailureMemory, MigrationFailure } from 'zlayer-consensus/extension';

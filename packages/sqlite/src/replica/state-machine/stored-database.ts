@@ -1,5 +1,5 @@
 /**
- * What a `SqliteStateMachine` keeps on disk: the database file, its metadata, and the applied state that they represent.
+ * The persistent state of a `SqliteStateMachine`: the database file, its metadata, and their applied state.
  * This class opens, persists, replaces and closes them together, and knows whether the file can be trusted.
  * docs/internals/sqlite.md has a diagram of the states.
  */
