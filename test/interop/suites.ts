@@ -36,7 +36,10 @@ export async function common(options: SuiteOptions): Promise<void> {
 
 /** The tests of `k8s.io/apiserver/pkg/storage/etcd3`. */
 export async function storage(options: SuiteOptions): Promise<void> {
-  await runGoTests(await options.module.storageTests(), options, { server: await serverOf(options) });
+  const tests = await options.module.storageTests();
+  // Each member takes two addresses, and some tests run many members at once.
+  const env = { FREE_ADDRESSES: (await freeAddresses(200)).join() };
+  await runGoTests(tests, options, { server: await serverOf(options), env });
 }
 
 /** etcd's robustness validators, with a killed leader and with partitions. */

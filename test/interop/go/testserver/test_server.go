@@ -3,10 +3,14 @@
 package testserver
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,23 +31,31 @@ func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
 	if config == nil {
 		config = NewTestConfig(t)
 	}
-	clientURL, peerURL := freeURL(t), freeURL(t)
+	clientURL, peerURL := nextURL(), nextURL()
 	member := exec.Command(os.Getenv("SERVER_PROGRAM"),
 		"--data-dir="+t.TempDir(),
 		"--listen-client-urls="+clientURL, "--advertise-client-urls="+clientURL,
 		"--listen-peer-urls="+peerURL, "--initial-advertise-peer-urls="+peerURL, "--initial-cluster=default="+peerURL,
 		fmt.Sprintf("--watch-progress-notify-interval=%dms", config.WatchProgressNotifyInterval.Milliseconds()))
+	var output bytes.Buffer
+	member.Stdout, member.Stderr = &output, &output
 	check(t, member.Start())
 	t.Cleanup(func() {
 		member.Process.Kill()
 		member.Wait()
+		if t.Failed() {
+			t.Logf("the member ended with %v, and printed:\n%s", member.ProcessState, &output)
+		}
 	})
 	awaitListener(t, clientURL[len("http://"):])
 
 	client, err := kubernetes.New(clientv3.Config{Endpoints: []string{clientURL}, Logger: zap.NewNop()})
 	check(t, err)
 	t.Cleanup(func() { client.Close() })
-	_, err = client.KV.Get(t.Context(), "ready")
+	// Without a deadline, the client waits forever for a member that has exited.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err = client.KV.Get(ctx, "ready")
 	check(t, err)
 	recorder := storagetesting.NewKubernetesRecorder(client.Kubernetes)
 	client.KV, client.Kubernetes = storagetesting.NewKVRecorder(client.KV, recorder), recorder
@@ -60,11 +72,13 @@ func awaitListener(t testing.TB, address string) {
 	t.Fatal("the member did not start")
 }
 
-func freeURL(t testing.TB) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	defer listener.Close()
-	return "http://" + listener.Addr().String()
+var usedAddressCount atomic.Int64
+
+// nextURL cycles through FREE_ADDRESSES. A port that the kernel chose could be given to another process before the
+// member listens on it.
+func nextURL() string {
+	addresses := strings.Split(os.Getenv("FREE_ADDRESSES"), ",")
+	return "http://" + addresses[int(usedAddressCount.Add(1))%len(addresses)]
 }
 
 func check(t testing.TB, err error) {
