@@ -37,7 +37,7 @@ export async function common(options: SuiteOptions): Promise<void> {
 /** The tests of `k8s.io/apiserver/pkg/storage/etcd3`. */
 export async function storage(options: SuiteOptions): Promise<void> {
   const tests = await options.module.storageTests();
-  // Each member takes two addresses, and some tests run many members at once.
+  // Each member takes two addresses, and some tests start many members.
   const env = { FREE_ADDRESSES: (await freeAddresses(200)).join() };
   await runGoTests(tests, options, { server: await serverOf(options), env });
 }

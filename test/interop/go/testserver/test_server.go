@@ -31,7 +31,7 @@ func RunEtcd(t testing.TB, config *embed.Config) *kubernetes.Client {
 	if config == nil {
 		config = NewTestConfig(t)
 	}
-	clientURL, peerURL := nextURL(), nextURL()
+	clientURL, peerURL := nextURL(t), nextURL(t)
 	member := exec.Command(os.Getenv("SERVER_PROGRAM"),
 		"--data-dir="+t.TempDir(),
 		"--listen-client-urls="+clientURL, "--advertise-client-urls="+clientURL,
@@ -74,11 +74,15 @@ func awaitListener(t testing.TB, address string) {
 
 var usedAddressCount atomic.Int64
 
-// nextURL cycles through FREE_ADDRESSES. A port that the kernel chose could be given to another process before the
-// member listens on it.
-func nextURL() string {
+// nextURL takes an unused address from FREE_ADDRESSES. A port that the kernel chose could be given to another process
+// before the member listens on it.
+func nextURL(t testing.TB) string {
 	addresses := strings.Split(os.Getenv("FREE_ADDRESSES"), ",")
-	return "http://" + addresses[int(usedAddressCount.Add(1))%len(addresses)]
+	count := int(usedAddressCount.Add(1))
+	if count > len(addresses) {
+		t.Fatalf("all %d addresses in FREE_ADDRESSES are used", len(addresses))
+	}
+	return "http://" + addresses[count-1]
 }
 
 func check(t testing.TB, err error) {
