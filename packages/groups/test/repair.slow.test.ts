@@ -184,6 +184,28 @@ test('the scrub finds a corrupt replica of a hibernating group, which is then re
   assert.deepEqual(await hosts.run(hosts.host(3).group('list', '0').query(null)), ['0', 'a long and unique text']);
 });
 
+test('a host stops reporting a group as unrepaired once its corrupt replica has moved to another host', async () => {
+  const hosts = await startWithGroups(1, { hostCount: 4 });
+  await write(hosts, '0', 'a long and unique text');
+  await hosts.advance(5000);
+  const { id: group, replicas } = recordOf(hosts, '0');
+  const { host: damaged } = replicas[0] ?? assert.fail();
+  const { log, repair } = hosts.host(damaged).parts;
+  await hosts.run(corruptArchive(hosts, damaged, 'a long and unique text'));
+  assert.equal(await hosts.run(log.scrub(group)), false);
+  // As after a start, the first comparison finds the corruption.
+  repair.restart();
+  await hosts.run(repair.run());
+  // A message from the group would cause a failed start, and with it another comparison.
+  const reconnect = hosts.isolate(damaged);
+  const hasMoved = (): boolean => recordOf(hosts, '0').replicas.every(({ host }) => host !== damaged);
+  await hosts.until(() => hasMoved() && hosts.awakeCount === 0, 'the move');
+  reconnect();
+  await settle(hosts, hasMoved);
+  await whenCompared(hosts);
+  assert.deepEqual(repair.unrepaired(), []);
+});
+
 test('a replica whose state machine finds corruption when it wakes is replaced', async () => {
   const hosts = await startWithGroups(1);
   const isReplaced = ({ id, replicas }: GroupRecord): boolean => replicas.some(({ generation }) => generation > id);
