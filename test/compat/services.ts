@@ -166,7 +166,9 @@ export async function checkVite(project: Project): Promise<void> {
   addOptions(project);
   project.addRecipes('lib/consensus.js', 'vite.config.mjs', 'routes.mjs');
   const { env, address } = await singleNode();
-  await checkEdits(project, () => project.start(`npx vite --host 127.0.0.1 --port ${env['PORT']}`, env), address, 0);
+  // Vite refuses to start while its previous process exists. Under `npx`, a killed one exists until init reaps it.
+  const command = `node_modules/.bin/vite --host 127.0.0.1 --port ${env['PORT']}`;
+  await checkEdits(project, () => project.start(command, env), address, 0);
 }
 
 /** Edits the amount that a visit adds twice, and restarts the server. Every write must succeed, and be kept. */
