@@ -13,8 +13,8 @@ import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 
-/** The commit of release 0.7.0. Change it after each release. */
-const PREVIOUS_RELEASE = 'c0dbb7cc';
+/** The commit of release 0.8.0. Change it after each release. */
+const PREVIOUS_RELEASE = 'aff236fd';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
