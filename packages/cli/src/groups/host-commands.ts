@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { ClusterClient } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
 import { formatCount } from '../format.ts';
+import { formatReasons, needsOperator, reasonsOf } from '../health-reasons.ts';
 import { parseAddress, parsePositive } from '../options.ts';
 import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
 import { formatStatus } from './format-status.ts';
@@ -16,12 +17,8 @@ export function addHostCommands(program: Command, context: Context): void {
   groupsCommand(program, 'status')
     .summary('show the hosts, and the largest, busiest and unhealthy groups')
     .description('Works with any host, also without a quorum. It wakes no group.')
-    .option('--check', 'exit with 1 unless the cluster is healthy')
-    .action(async (options: GroupsOptions & { check?: boolean }) => {
-      const status = await withClient(context, options, (client, limit) => client.status(limit));
-      const hasFailed = options.check === true && status.health !== 'healthy';
-      context.finish(status, () => formatStatus(status), hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok);
-    });
+    .option('--check', 'exit with 1 unless the cluster is healthy, and no host has a health warning')
+    .action((options: GroupsOptions & { check?: boolean }) => showStatus(context, options));
   withId(groupsCommand(program, 'add'))
     .summary('add a host')
     .description('The host must be running with an empty directory. Its share of the replicas then moves to it.')
@@ -58,6 +55,20 @@ export function addHostCommands(program: Command, context: Context): void {
       await runAction(context, options, 'removeMember', { id: options.id });
       finish(context, `host ${options.id} was removed`);
     });
+}
+
+async function showStatus(context: Context, options: GroupsOptions & { check?: boolean }): Promise<void> {
+  // Every host sends its health reasons to the leader of the catalogue.
+  const catalogueClient = await ClusterClient.open(options, context.signal);
+  const catalogue = await catalogueClient.status(options.timeoutMs);
+  const status = await withClient(context, options, (client, limit) => client.status(limit));
+  const isHealthy = status.health === 'healthy' && !needsOperator(catalogue);
+  const hasFailed = options.check === true && !isHealthy;
+  context.finish(
+    { ...status, reasons: reasonsOf(catalogue) },
+    () => [formatStatus(status), ...formatReasons(catalogue)].join('\n\n'),
+    hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok,
+  );
 }
 
 function withId(command: Command): Command {
