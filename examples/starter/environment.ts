@@ -9,7 +9,7 @@ const Variables = z.object({
   // The host:port of this node, and those of the voters, separated by commas.
   ADDRESS: z.string(),
   PEERS: z.string().transform((text) => text.split(',')),
-  // Whether empty nodes may create a cluster. A file takes precedence, and a change of it needs no restart.
+  // Whether empty nodes may create a cluster. A file takes precedence, and means `existing` while it is missing.
   CLUSTER_STATE: z.enum(['new', 'existing']).optional(),
   CLUSTER_STATE_FILE: z.string().optional(),
   DATA: z.string(),

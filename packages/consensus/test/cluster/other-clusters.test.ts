@@ -23,7 +23,10 @@ test('detects a second cluster with the same name through the peer list, as afte
     assert.equal(await node.bootstrapIfNeeded({ peers: ['n1:1', 'n2:1'] }), false);
   }
   for (const rejection of rejections) {
-    assert.match(await rejection, /there are two clusters 'test'.*Decide which one to keep/);
+    assert.match(
+      await rejection,
+      /there are two clusters 'test'.*find out which cluster has your writes.*remove their data/,
+    );
   }
 });
 
