@@ -232,3 +232,33 @@ test('requires a peer certificate at a separate listen URL', async (t) => {
   assert.equal(response.resume().statusCode, 200);
   await assert.rejects(once(get(`${url}/raft/metrics`, options), 'response'), /certificate required|ECONNRESET/);
 });
+
+test('keeps a working peer certificate at a separate listen URL, and loads a right one', async (t) => {
+  const root = quickDirectory();
+  t.after(() => rmSync(root, { recursive: true }));
+  const authority = makeCertificate('authority');
+  const [file, peerTrustedCaFile] = [join(root, 'member.pem'), join(root, 'ca.pem')];
+  const renew = (name: string, hasExpired = false): void => {
+    const { cert, key } = makeCertificate(name, undefined, { issuer: authority, hasExpired });
+    writeFileSync(file, cert + key);
+  };
+  writeFileSync(peerTrustedCaFile, authority.cert);
+  renew('first');
+  const url = (await peerUrls()).n1.replace('http', 'https');
+  const addresses = { advertisePeerUrl: url.replace('127.0.0.1', '192.0.2.1'), listenPeerUrls: [url] };
+  const etcd = await startMember(t, { ...addresses, peerCertFile: file, peerKeyFile: file, peerTrustedCaFile });
+  const shownName = async (): Promise<unknown> => {
+    const [response] = await once(get(`${url}/livez`, { ...authority, ca: authority.cert, agent: false }), 'response');
+    const { subject } = response.socket.getPeerCertificate();
+    response.resume();
+    return subject.CN;
+  };
+  const reasons = () => storeNodeOf(etcd.keys).health().reasons;
+  renew('expired', true);
+  await until(() =>
+    reasons().some(({ code, message }) => code === 'CERTIFICATE_INVALID' && /valid only/.test(message)),
+  );
+  assert.equal(await shownName(), 'first');
+  renew('second');
+  await until(async () => (await shownName()) === 'second');
+});

@@ -14,11 +14,14 @@ const OID_SUBJECT_ALT_NAME = '551d11';
 const OID_BASIC_CONSTRAINTS = '551d13';
 const OID_NAME_CONSTRAINTS = '551d1e';
 const OID_EXTENDED_KEY_USAGE = '551d25';
+const OID_SERVER_AUTH = '2b06010505070301';
 const OID_CLIENT_AUTH = '2b06010505070302';
 
 interface CertificateOptions {
   /** Limits the certificate to client authentication. */
   readonly isClientOnly?: boolean;
+  /** Limits the certificate to server authentication. */
+  readonly isServerOnly?: boolean;
   /** Ends its validity in 2020. */
   readonly hasExpired?: boolean;
   /** The certificate may not sign others. */
@@ -35,6 +38,7 @@ export function makeCertificate(
   uri?: string,
   {
     isClientOnly = false,
+    isServerOnly = false,
     hasExpired = false,
     isLeaf = false,
     excludesLocalhost = false,
@@ -50,11 +54,12 @@ export function makeCertificate(
   );
   const uris = uri === undefined ? [] : [tlv(0x86, Buffer.from(uri))];
   const altNames = sequence(tlv(0x87, Buffer.from([127, 0, 0, 1])), tlv(0x82, Buffer.from('localhost')), ...uris);
-  const usage = sequence(tlv(0x06, hex(OID_EXTENDED_KEY_USAGE)), tlv(0x04, sequence(tlv(0x06, hex(OID_CLIENT_AUTH)))));
+  const onlyUsage = isClientOnly ? OID_CLIENT_AUTH : OID_SERVER_AUTH;
+  const usage = sequence(tlv(0x06, hex(OID_EXTENDED_KEY_USAGE)), tlv(0x04, sequence(tlv(0x06, hex(onlyUsage)))));
   const excluded = sequence(tlv(0xa1, sequence(tlv(0x82, Buffer.from('localhost')))));
   const extensions = sequence(
     ...(excludesLocalhost ? [sequence(tlv(0x06, hex(OID_NAME_CONSTRAINTS)), tlv(0x04, excluded))] : []),
-    ...(isClientOnly ? [usage] : []),
+    ...(isClientOnly || isServerOnly ? [usage] : []),
     sequence(tlv(0x06, hex(OID_SUBJECT_ALT_NAME)), tlv(0x04, altNames)),
     // Marks the certificate as a CA, so that it can be its own trust anchor.
     sequence(tlv(0x06, hex(OID_BASIC_CONSTRAINTS)), tlv(0x04, isLeaf ? sequence() : sequence(tlv(0x01, hex('ff'))))),

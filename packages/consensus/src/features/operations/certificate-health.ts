@@ -1,6 +1,6 @@
-/** Reports when a node's certificate expires, as a metric and as a health warning. */
+/** Reports a node's certificate as a health warning if it is wrong or expires soon, and its expiry as a metric. */
 
-import type { Validity } from '../../adapters/network/http/tls.ts';
+import type { TlsRotation, Validity } from '../../adapters/network/http/tls.ts';
 import { type MetricSpec, one } from '../../base/telemetry/metric-spec.ts';
 import type { NodeHandle } from '../../node/handles/node-handle.ts';
 
@@ -25,8 +25,8 @@ export function certificateMetric(daysLeft: () => number | null): MetricSpec {
   };
 }
 
-/** Adds the metric to the node. Returns a function that updates the health warning; call it periodically. */
-export function watchExpiry(node: NodeHandle, tls: { readonly validity: Validity | null }): () => void {
+/** Adds the metric to the node. Returns a function that updates the health warnings; call it periodically. */
+export function watchCertificate(node: NodeHandle, tls: Pick<TlsRotation, 'validity' | 'problem'>): () => void {
   const { env, health } = node;
   const daysLeft = (): number | null => {
     if (tls.validity === null) {
@@ -37,7 +37,12 @@ export function watchExpiry(node: NodeHandle, tls: { readonly validity: Validity
   };
   node.extend({ metrics: [certificateMetric(daysLeft)] });
   return () => {
-    const { validity } = tls;
+    const { validity, problem } = tls;
+    if (problem === null) {
+      health.withdraw('CERTIFICATE_INVALID');
+    } else {
+      health.state('CERTIFICATE_INVALID', problem);
+    }
     if (validity === null || validity.toMs - env.clock.wallMs() >= warningMsOf(validity)) {
       health.withdraw('CERTIFICATE_EXPIRING');
       return;
