@@ -3,6 +3,7 @@ import { inspect } from 'node:util';
 import Table from 'cli-table3';
 import { Help } from 'commander';
 import { type LogId, type Membership, msgpackCodec, type NodeId } from 'zlayer-consensus';
+import type { SnapshotProgress } from 'zlayer-consensus/operations';
 
 /** The cells of a table row. Numbers are right-aligned and get thousands separators. */
 export type Row = readonly (string | number)[];
@@ -67,6 +68,11 @@ export function formatSize(bytes: number): string {
   }
   const decimals = size < 10 ? 2 : 1;
   return unit === 'B' ? `${bytes} B` : `${size.toFixed(decimals)} ${unit}`;
+}
+
+/** Formats the progress of a snapshot's transfer: `12.0 MiB of 1.50 GiB, 8.00 MiB/s`. */
+export function formatSnapshotProgress({ receivedBytes, totalBytes, bytesPerSecond }: SnapshotProgress): string {
+  return `${formatSize(receivedBytes)} of ${formatSize(totalBytes)}, ${formatSize(bytesPerSecond)}/s`;
 }
 
 /** Formats a time in UTC, or as a plain number if it is outside the range of `Date`. */

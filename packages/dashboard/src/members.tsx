@@ -74,9 +74,10 @@ interface MemberProps extends Pick<MembersProps, 'status' | 'isCurrent'> {
 }
 
 function Member({ member, status, isCurrent, onAsk }: MemberProps) {
-  const { id, address, role, contactAgeMs, details } = member;
+  const { id, address, role, contactAgeMs, details, snapshotProgress } = member;
   const { name, level, label } = stateOf(member);
   const isLeader = id === status.leader?.id;
+  const reasons = name === 'unreachable' ? [unreachableReason(member, status)] : (details?.reasons ?? []);
   return (
     <tbody>
       <tr>
@@ -92,6 +93,9 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
             <small>
               {contactAgeMs === null ? `from node ${status.nodeId}` : `for ${formatDuration(contactAgeMs)}`}
             </small>
+          )}
+          {name === 'installing' && (
+            <small>{snapshotProgress ? `at ${formatBytes(snapshotProgress.bytesPerSecond)}/s` : 'being built'}</small>
           )}
         </td>
         <Facts member={member} />
@@ -110,7 +114,7 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
             ))}
         </td>
       </tr>
-      {details?.reasons.map((reason) => (
+      {reasons.map((reason) => (
         <tr key={reason.code} class={`reasons ${level}`}>
           <td colSpan={COLUMNS.length + 1}>
             <Reason {...reason} />
@@ -121,19 +125,44 @@ function Member({ member, status, isCurrent, onAsk }: MemberProps) {
   );
 }
 
+/** Returns the cause and the remedy for a member that cannot report a reason itself. */
+function unreachableReason({ id, connectionError }: MemberStatus, { faultTolerance }: ClusterStatus) {
+  const cause = connectionError ?? `node ${id} does not respond, although no connection has failed`;
+  // Removing a member needs a quorum. Without one, the summary has the advice.
+  const hasQuorum = faultTolerance !== null && faultTolerance >= 0;
+  const replacement = hasQuorum
+    ? ` If its data is lost, replace it, beginning with \`zlayer-consensus remove --id ${id}\`.`
+    : '';
+  return {
+    code: 'UNREACHABLE',
+    message: `${cause}. Start its process, or read its log if it is running.${replacement}`,
+  };
+}
+
+/** Returns the value and the note of the column "To receive". */
+function toReceive({ lag, contactAgeMs, details, snapshotProgress }: MemberStatus): readonly (string | null)[] {
+  if (snapshotProgress) {
+    const { receivedBytes, totalBytes } = snapshotProgress;
+    return [formatBytes(totalBytes - receivedBytes), `of a snapshot of ${formatBytes(totalBytes)}`];
+  }
+  const note = details && `applied ${formatCount(details.appliedIndex)} at last report`;
+  if (lag !== null) {
+    return [plural(lag, 'entry', 'entries'), note];
+  }
+  const isLeadersView = contactAgeMs !== null;
+  return [isLeadersView ? 'Unknown' : null, note];
+}
+
 /**
  * A member's cells after the column "State". Each has a value and an optional note. On a narrow screen, `data-label` is
  * shown instead of the column headings.
  */
-function Facts({ member: { lag, details } }: Pick<MemberProps, 'member'>) {
+function Facts({ member }: Pick<MemberProps, 'member'>) {
+  const { details } = member;
   const bytes = (count: number | null | undefined, word: string): string | null =>
     typeof count === 'number' ? `${formatBytes(count)} ${word}` : null;
   const facts = [
-    [
-      'To receive',
-      lag === null ? null : plural(lag, 'entry', 'entries'),
-      details && `applied ${formatCount(details.appliedIndex)} at last report`,
-    ],
+    ['To receive', ...toReceive(member)],
     ['Snapshot', details && (details.snapshotIndex === 0 ? 'None' : `at ${formatCount(details.snapshotIndex)}`), null],
     ['Disk', bytes(details?.freeDiskBytes, 'free'), bytes(details?.usedDiskBytes, 'used')],
     ['Version', details?.libraryVersion, details && `requests up to v${details.maxRequestVersion}`],

@@ -85,7 +85,8 @@ export function summarize({ status, leader, leaderError }: Latest, isAnswering: 
   }
   const noLeader = health.reasons.find(({ code }) => code === 'NO_LEADER')?.message;
   if (noLeader !== undefined && isCutOff({ status, leader, leaderError })) {
-    return { level: 'bad', title: 'No leader', advice: `Writes wait. ${noLeader.replace(/^node/, 'Node')}.` };
+    const sentence = noLeader.replace(/^node/, 'Node').replaceAll('`', '');
+    return { level: 'bad', title: 'No leader', advice: `Writes wait. ${sentence}.` };
   }
   if (status.leader === null || noLeader !== undefined) {
     const advice =
@@ -123,17 +124,38 @@ function appFindings({ app, atMs }: ClusterStatus): readonly string[] {
   ].filter((finding) => finding !== false);
 }
 
-/** The maximum number of members with problems that the summary names. The table shows all of them. */
+/** The maximum number of the members' problems, and of members with one warning, that the summary names. */
 const NAMED_MAX = 4;
+
+/** Returns a sentence for each member that has a problem. A warning is named once, with the members that report it. */
+function memberFindings(members: readonly MemberStatus[]): readonly string[] {
+  const findings: string[] = [];
+  const idsByWarning = new Map<string, number[]>();
+  for (const member of members) {
+    const { name, phrase } = stateOf(member);
+    if (name === 'warning') {
+      for (const { code } of member.details?.reasons ?? []) {
+        idsByWarning.set(code, [...(idsByWarning.get(code) ?? []), member.id]);
+      }
+    } else if (phrase !== null) {
+      findings.push(`Node ${member.id} ${phrase}.`);
+    }
+  }
+  for (const [code, ids] of idsByWarning) {
+    findings.push(ids.length === 1 ? `Node ${ids[0]} reports ${code}.` : `${nameNodes(ids)} report ${code}.`);
+  }
+  const hiddenCount = findings.length - NAMED_MAX;
+  return hiddenCount > 0 ? [...findings.slice(0, NAMED_MAX), `See below for ${hiddenCount} more.`] : findings;
+}
+
+function nameNodes(ids: readonly number[]): string {
+  return ids.length > NAMED_MAX ? `${ids.length} nodes` : `Nodes ${ids.slice(0, -1).join(', ')} and ${ids.at(-1)}`;
+}
 
 function summarizeCluster(status: ClusterStatus): Summary {
   const { faultTolerance, members, health } = status;
-  const troubled = members.map((each) => ({ id: each.id, ...stateOf(each) })).filter(({ phrase }) => phrase !== null);
-  const findings = troubled.slice(0, NAMED_MAX).map(({ id, phrase }) => `Node ${id} ${phrase}.`);
-  if (troubled.length > NAMED_MAX) {
-    findings.push(`See below for ${troubled.length - NAMED_MAX} more.`);
-  }
-  findings.push(...appFindings(status));
+  const troubled = members.map(stateOf).filter(({ phrase }) => phrase !== null);
+  const findings = [...memberFindings(members), ...appFindings(status)];
   const verdict = (level: Level, title: string, outlook: string): Summary => ({
     level,
     title,

@@ -20,6 +20,8 @@ function memberOf({ code, ...given }: Member, index: number): MemberStatus {
     canStop: true,
     health: 'healthy',
     isReceivingSnapshot: false,
+    snapshotProgress: null,
+    connectionError: null,
     verdict: 'trusted',
     details: {
       libraryVersion: '1.0.0',
@@ -79,7 +81,12 @@ const VERDICTS: readonly (readonly [string, StatusUpdate, RegExp])[] = [
   ['a diverged state', updateOf([{}, {}, { code: 'STATE_DIVERGED' }]), /^bad Replicas differ: Node 3 has diverged/],
   ['a split', updateOf([{}, { code: 'STATES_DIFFER' }]), /^bad Replicas differ: Node 2 has a state that no majority/],
   ['a diverged log', updateOf([{}, {}, { code: 'LOG_DIVERGED', health: 'lagging' }]), /^bad Replicas differ/],
-  ["a follower's warning", updateOf([{}, {}, { code: 'DISK_SLOW' }]), /^risk Degraded: Node 3 needs attention/],
+  ["a follower's warning", updateOf([{}, {}, { code: 'DISK_SLOW' }]), /^risk Degraded: Node 3 reports DISK_SLOW\./],
+  [
+    'a warning that all members share',
+    updateOf([{ code: 'BACKUP_FAILS' }, { code: 'BACKUP_FAILS' }, { code: 'BACKUP_FAILS' }]),
+    /^risk Degraded: Nodes 1, 2 and 3 report BACKUP_FAILS\. Writes survive/,
+  ],
   ['a stalled log', updateOf([{}, {}, {}], { health: STALLED }), /^bad Writes are stalled/],
   ['pending timers and effects', withApp(99_000, 0, 0), /^good Healthy/],
   ['a late timer', withApp(70_000, 0, 0), /^risk Needs attention: A timer is 30 s late\./],

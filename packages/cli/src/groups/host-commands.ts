@@ -1,6 +1,7 @@
 /** The commands that show, add and remove the hosts of a cluster. */
 
 import type { Command } from 'commander';
+import { ADD_TIMEOUT_MS, addMember } from '../add-member.ts';
 import { ClusterClient } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
 import { formatCount } from '../format.ts';
@@ -19,14 +20,14 @@ export function addHostCommands(program: Command, context: Context): void {
     .description('Works with any host, also without a quorum. It wakes no group.')
     .option('--check', 'exit with 1 unless the cluster is healthy, and no host has a health warning')
     .action((options: GroupsOptions & { check?: boolean }) => showStatus(context, options));
-  withId(groupsCommand(program, 'add'))
+  withId(groupsCommand(program, 'add', String(ADD_TIMEOUT_MS)))
     .summary('add a host')
     .description('The host must be running with an empty directory. Its share of the replicas then moves to it.')
     .requiredOption('--address <host:port>', 'the address at which other hosts reach it', parseAddress)
     .action(async (options: HostOptions & { address: string }) => {
-      const { id, address } = options;
-      await runAction(context, options, 'addLearner', { id, address });
-      finish(context, `host ${id} was added`);
+      const client = await ClusterClient.open(options, context.signal);
+      await addMember(context, client, { ...options, role: 'learner' });
+      finish(context, `host ${options.id} was added`);
     });
   withId(groupsCommand(program, 'drain', 'none'))
     .summary('move all replicas off a host')
@@ -52,7 +53,9 @@ export function addHostCommands(program: Command, context: Context): void {
       if (options.drain) {
         await drain(context, options);
       }
-      await runAction(context, options, 'removeMember', { id: options.id });
+      // Every host is a member of the catalogue, the Raft group that lists the groups.
+      const client = await ClusterClient.open(options, context.signal);
+      await client.runAction('removeMember', { id: options.id }, options.timeoutMs);
       finish(context, `host ${options.id} was removed`);
     });
 }
@@ -77,12 +80,6 @@ function withId(command: Command): Command {
 
 function finish(context: Context, done: string): void {
   context.finish({ done }, () => done);
-}
-
-/** Runs a membership action on the catalogue, the Raft group of which every host is a member. */
-async function runAction(context: Context, options: GroupsOptions, name: string, request: object): Promise<void> {
-  const client = await ClusterClient.open(options, context.signal);
-  await client.runAction(name, request, options.timeoutMs);
 }
 
 async function drain(context: Context, options: HostOptions): Promise<void> {

@@ -46,6 +46,15 @@ interface Transfer {
   readonly controller: AbortController;
 }
 
+/** How much of a snapshot the leader has sent to a member. */
+export interface SnapshotProgress {
+  /** The bytes that the member has confirmed. Once it has all of them, it installs the snapshot. */
+  readonly receivedBytes: number;
+  readonly totalBytes: number;
+  /** The average rate since the member's first response in this transfer; 0 until its second. */
+  readonly bytesPerSecond: number;
+}
+
 export class SnapshotSender {
   readonly #env: Environment;
   readonly #deps: SnapshotSenderDeps;
@@ -58,6 +67,8 @@ export class SnapshotSender {
   readonly #minIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
   readonly #repairs = new Set<AbortController>();
+  /** The progress of each transfer that has begun to stream its snapshot. */
+  readonly #progress = new WeakMap<AbortController, SnapshotProgress>();
 
   constructor(env: Environment, deps: SnapshotSenderDeps) {
     this.#env = env;
@@ -66,6 +77,12 @@ export class SnapshotSender {
 
   get isSending(): boolean {
     return this.#transfers.size + this.#repairs.size > 0;
+  }
+
+  /** Returns `null` unless a snapshot is being streamed to the peer, as while the snapshot is still being built. */
+  progressOf(peer: NodeId): SnapshotProgress | null {
+    const controller = this.#transfers.get(peer);
+    return controller === undefined ? null : (this.#progress.get(controller) ?? null);
   }
 
   /**
@@ -206,6 +223,7 @@ export class SnapshotSender {
     const { snapshot } = reader;
     const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
     const progress = this.#watchProgress(to, controller);
+    const recordProgress = this.#startProgress(controller, snapshot.sizeBytes);
     let arrivedBytes = 0;
     const send = async (chunk: SnapshotChunk): Promise<SnapshotResponse> => {
       this.#assertNotFenced();
@@ -213,6 +231,7 @@ export class SnapshotSender {
       progress.note();
       if (response.type === 'snapshot-arrived') {
         arrivedBytes = Math.max(arrivedBytes, response.offsetBytes);
+        recordProgress(arrivedBytes);
       }
       return response;
     };
@@ -234,6 +253,19 @@ export class SnapshotSender {
     } finally {
       progress.stop();
     }
+  }
+
+  /** Returns a function that records how many bytes the peer has. A resumed transfer begins above 0. */
+  #startProgress(controller: AbortController, totalBytes: number): (receivedBytes: number) => void {
+    const { clock } = this.#env;
+    let first: { readonly bytes: number; readonly atMs: number } | null = null;
+    this.#progress.set(controller, { receivedBytes: 0, totalBytes, bytesPerSecond: 0 });
+    return (receivedBytes) => {
+      const nowMs = clock.nowMs();
+      first ??= { bytes: receivedBytes, atMs: nowMs };
+      const bytesPerSecond = Math.round((1000 * (receivedBytes - first.bytes)) / Math.max(1, nowMs - first.atMs));
+      this.#progress.set(controller, { receivedBytes, totalBytes, bytesPerSecond });
+    };
   }
 
   async #sendChunk(to: NodeId, chunk: SnapshotChunk, signal: AbortSignal): Promise<SnapshotResponse> {
