@@ -17,7 +17,7 @@ export async function checkTutorial(project: Project): Promise<void> {
   assert.equal(project.read('seats/app.ts'), listing?.code);
   assert.match(project.read('seats/.gitignore'), /^\*\.key$/m);
   assert.match(project.read('seats/.dockerignore'), /^\*\*\/\*\.key$/m);
-  assert.match(project.read('seats/.gitignore'), /^\*\.backup$/m);
+  assert.match(project.read('seats/.gitignore'), /^\*\.backup\n\*\.partial$/m);
   assert.match(project.read('seats/.dockerignore'), /^\*\*\/\*\.backup$/m);
   // The last step needs Kubernetes.
   const [, chart] = /^helm install seats (\S+)/m.exec(steps.pop()?.code ?? '') ?? [];

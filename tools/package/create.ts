@@ -12,7 +12,8 @@ const TEMPLATES = {
 };
 const DEV_SCRIPT = 'node --watch --watch-preserve-output dev.ts dev';
 const TARBALL_FOLDER = 'vendor';
-const IGNORED = 'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n*.key\n*.pem\n*.backup\n';
+const IGNORED =
+  'node_modules/\ndata/\n.env\n*.log\n*.pid\n*.token\n*.key\n*.pem\n*.backup\n*.partial\ndata-in-memory-*/\n';
 const COMPILER_OPTIONS = {
   module: 'nodenext',
   types: ['node'],

@@ -169,6 +169,8 @@ describe('backup and restore', () => {
     const { code, stdout } = await runProgram(restore);
     assert.equal(code, 0);
     assert.match(stdout, /^Created .*restored\n {2}node .* 4 at d:1, the only voter\n.*bumped to 500 .*start node 4/s);
+    const [, written] = /written (.*)/.exec(made.output) ?? [];
+    assert.match(stdout, new RegExp(`data as of +${written}; later writes are not restored`));
     const { output } = await runCommand(['inspect', restored]);
     assert.match(output, /Members since 2:4, committed\n.*\n {2}4 {5}voter {2}d:1 /);
     assert.equal((await runCommand(restore)).code, 1);
