@@ -11,23 +11,14 @@ import { freeAddresses } from '../support/free-addresses.ts';
 import { NodeProcess } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
+import { blocksOf, PROGRAM } from './site.ts';
 
-const MAIN = fileURLToPath(new URL('../../packages/cli/src/main.ts', import.meta.url));
-const PROGRAM = `"${process.execPath}" --conditions=zlayer-source --no-warnings "${MAIN}"`;
 const IDS = [1, 2, 3];
 const APP = `
 import { appBuilder } from 'zlayer-consensus/app';
 const { command, define } = appBuilder(() => ({ visits: 0 }));
 const app = define({ commands: { visit: command({ run: (state) => ++state.visits }) } });
 `;
-
-function blocksOf(page: string, title: string): string[] {
-  const sections = findSections(readRepositoryFile(`docs/operations/${page}.md`), 2);
-  const section = sections.find(({ heading }) => heading === title);
-  assert.ok(section !== undefined, `${page}.md has no section "${title}"`);
-  return findCodeBlocks(section.text).map(({ code }) => code);
-}
 
 test('starts a cluster, secures it, backs it up, restores it and replaces a node', async (t) => {
   const folder = temporaryDirectory();
@@ -55,11 +46,15 @@ test('starts a cluster, secures it, backs it up, restores it and replaces a node
     mkdirSync(machine(id));
   }
 
-  const [createToken = '', program = '', status = ''] = blocksOf('running', 'Starting a cluster');
-  await run(createToken);
+  const [createToken = '', program = '', permit = '', status = '', withdraw = ''] = blocksOf(
+    'running',
+    'Starting a cluster',
+  );
+  await run(createToken + permit);
   writeFileSync(join(folder, 'node.mjs'), APP + localize(program));
   const plainNodes = IDS.map(start);
   await until(() => succeeds(`${status.trim()} --check`));
+  await run(withdraw);
   await stop(plainNodes);
 
   const [createCertificates = '', secureStart = '', secureStatus = ''] = blocksOf('security', 'Securing a cluster');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { ROOT } from '../../tools/package/workspaces.ts';
 import { freeAddressPrefix } from '../compat/programs.ts';
 import { Project } from '../compat/project.ts';
@@ -12,15 +12,16 @@ import { fileNameOf, findCodeBlocks, readRepositoryFile } from './markdown.ts';
 const tutorial = readRepositoryFile('docs/guide/tutorial.md');
 const SHELL_FUNCTIONS = tutorial.match(/^\w+\(\) \{.*\}$/gm) ?? [];
 
-const TUTORIAL_DATA = `
-start 1; start 2; start 3; ready 1; ready 2; ready 3
-for booking in A1/Ada A2/Bob B1/Cleo B2/Cleo B3/Cleo; do curl -fs -X PUT 127.0.0.1:8001/seats/$booking; done
-curl -fs --retry 6 -X DELETE 127.0.0.1:8001/seats/A1
-stop 1; stop 2; stop 3`;
+const START = 'start 1; start 2; start 3; ready 1; ready 2; ready 3';
+const STOP = 'stop 1; stop 2; stop 3';
+const FIRST_BOOKINGS = 'for booking in A1/Ada A2/Bob; do curl -fs -X PUT 127.0.0.1:8001/seats/$booking; done';
+const LATER_BOOKINGS = `
+for booking in B1/Cleo B2/Cleo B3/Cleo; do curl -fs -X PUT 127.0.0.1:8001/seats/$booking; done
+curl -fs --retry 6 -X DELETE 127.0.0.1:8001/seats/A1`;
 
-function writeTutorialProject(project: Project): void {
-  project.write('package.json', '{ "type": "module" }');
-  symlinkSync(join(ROOT, 'node_modules'), join(project.folder, 'node_modules'));
+const ISO_TIME = /\d{4}-\d\d-\d\dT\S+Z/;
+
+function writeTutorialRelease(project: Project): void {
   for (const file of ['app.ts', 'server.ts']) {
     project.write(file, readRepositoryFile(`examples/starter/${file}`));
   }
@@ -30,7 +31,8 @@ function writeTutorialProject(project: Project): void {
   }
 }
 
-test("the guide moves the tutorial's service to LMDB, where three voters serve its data", async (t) => {
+/** A project with the tutorial's final code, whose commands use free ports. */
+async function createProject(t: TestContext) {
   const project = new Project(t, '');
   const ports = { '800': await freeAddressPrefix(), '900': await freeAddressPrefix() };
   const withFreePorts = (code: string): string =>
@@ -42,10 +44,18 @@ test("the guide moves the tutorial's service to LMDB, where three voters serve i
     project.write('steps.sh', script.replaceAll('npx --no zlayer-consensus', cli));
     return project.start('bash -e steps.sh', { NODE_OPTIONS: '--conditions=zlayer-source' }).succeeded();
   };
-  writeTutorialProject(project);
-  project.write('environment.ts', withFreePorts(readRepositoryFile('examples/starter/environment.ts')));
-  await run([TUTORIAL_DATA]);
+  project.write('package.json', '{ "type": "module" }');
+  symlinkSync(join(ROOT, 'node_modules'), join(project.folder, 'node_modules'));
+  writeTutorialRelease(project);
+  const environment = withFreePorts(readRepositoryFile('examples/starter/environment.ts'));
+  project.write('environment.ts', environment);
+  return { project, run, environment };
+}
 
+type Setup = Awaited<ReturnType<typeof createProject>>;
+
+/** Writes the files of the guide, and returns its shell commands and their output. */
+function writeLmdbRelease(project: Project): { readonly steps: string[]; readonly expected: string } {
   const steps: string[] = [];
   let expected = '';
   for (const { language, code } of findCodeBlocks(readRepositoryFile('docs/guide/moving-to-lmdb.md'))) {
@@ -59,10 +69,57 @@ test("the guide moves the tutorial's service to LMDB, where three voters serve i
       expected += code;
     }
   }
+  return { steps, expected };
+}
+
+/** Follows the guide, and checks that three voters serve the tutorial's data. */
+async function move({ project, run }: Setup): Promise<void> {
+  const { steps, expected } = writeLmdbRelease(project);
   const log = await run([
-    'rm node-*.log',
+    'rm -f node-*.log output',
     ...steps,
     "until grep -q 'the voters are 1, 2, 3' node-1.log; do sleep 0.2; done",
   ]);
-  assert.equal(project.read('output'), expected, log);
+  const [time = ''] = ISO_TIME.exec(project.read('output')) ?? [];
+  assert.ok(Math.abs(Date.now() - Date.parse(time)) < 600_000, `the last entry was written at ${time}`);
+  assert.equal(project.read('output'), expected.replace(ISO_TIME, time), log);
+}
+
+test("the guide moves the tutorial's service to LMDB, and takes no data from a rehearsal in the same folder", async (t) => {
+  const setup = await createProject(t);
+  const { project, run } = setup;
+  await run([START, FIRST_BOOKINGS, STOP, 'cp -a data original']);
+  const [convert = ''] = writeLmdbRelease(project).steps;
+  await run([convert, 'rm -r data', 'mv original data']);
+  writeTutorialRelease(project);
+  await run([START, LATER_BOOKINGS, STOP]);
+  // Without `-e`, as in a terminal: the data must stay in place, so that the restore is refused too.
+  const refusal = await run(['set +e', convert, 'test -d data/node-1']);
+  assert.match(refusal, /lmdb.backup already exists: remove it/);
+  await run(['rm lmdb.backup']);
+  await move(setup);
+});
+
+test('the guide moves a cluster that has grown from one node, and was then restored', async (t) => {
+  const setup = await createProject(t);
+  const { project, run, environment } = setup;
+  const withToken = environment.replace(/directory: `data\/node-.*`/, "$&, authToken: { file: 'token.key' }");
+  const operations = findCodeBlocks(readRepositoryFile('docs/guide/tutorial-operations.md')).map(({ code }) => code);
+  const blockWith = (text: string): string => operations.find((code) => code.includes(text)) ?? assert.fail(text);
+  const addOthers = blockWith('zlayer-consensus add');
+  project.write(
+    'environment.ts',
+    withToken.replace('peers, directory', 'peers: id === 1 ? peers.slice(0, 1) : peers, directory'),
+  );
+  await run([
+    blockWith('> token.key'),
+    'start 1; until curl -fs 127.0.0.1:8001/seats; do sleep 0.2; done',
+    FIRST_BOOKINGS,
+    addOthers,
+    STOP,
+  ]);
+  project.write('environment.ts', withToken);
+  const restore = blockWith('zlayer-consensus restore').replace('../seats-old-data', 'seats-old-data');
+  await run([START, blockWith('zlayer-consensus backup'), restore, addOthers, LATER_BOOKINGS, STOP]);
+  await move(setup);
 });
