@@ -133,7 +133,17 @@ async function recoverCopy(site: Site): Promise<void> {
   }
 }
 
-export const PROCEDURES = {
+type ProcedureName =
+  | 'replaceFirstNode'
+  | 'addAndRemoveNode'
+  | 'transferLeadership'
+  | 'changeAllAddresses'
+  | 'backUpAndRestore'
+  | 'restoreScheduledBackup'
+  | 'recoverCopy'
+  | 'replaceByAutopilot';
+
+export const PROCEDURES: Readonly<Record<ProcedureName, Procedure>> = {
   replaceFirstNode,
   addAndRemoveNode,
   transferLeadership,

@@ -1,6 +1,6 @@
 /**
  * Operators combine and repeat the procedures of docs/operations. With `ALL_PROCEDURES=1`, each procedure also runs alone
- * after each history, which takes about 20 minutes.
+ * after each history, which takes about 15 minutes.
  */
 import { test } from 'node:test';
 import { addNode, PROCEDURES, type Procedure, runBetweenWrites, startCluster } from './procedures.ts';

@@ -50,7 +50,7 @@ export class Site {
   /** The acknowledged writes that the cluster should have. A restore sets it back. */
   expected: readonly number[] = [];
   /** The option `peers` of each machine's program, as node IDs. */
-  readonly peers = new Map<number, readonly number[]>();
+  readonly peers: Map<number, readonly number[]> = new Map();
   /** Further options of every machine's `startNode`, as source text. */
   extraOptions = '';
   readonly #t: TestContext;
