@@ -69,7 +69,7 @@ describe('learners', () => {
     assert.ok(error instanceof TimeoutError);
     assert.match(
       error.message,
-      /catching up of node 2 .* holds 0 of 3 entries, and is not reachable; it is a learner now/,
+      /catching up of node 2 .* has confirmed no entry yet, and is not reachable; it is a learner now/,
     );
     assert.doesNotMatch(error.message, /nothing was changed/);
     assert.deepEqual(cluster.node(1).learnerIds(), [2]);
