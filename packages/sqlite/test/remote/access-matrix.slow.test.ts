@@ -1,10 +1,11 @@
 /** Every credential against every endpoint and kind of statement, as in the library's access matrix. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { get } from 'node:https';
 import { test } from 'node:test';
+import { until } from '../../../../test/support/until.ts';
 import { makeCertificate } from '../../../consensus/test/adapters/network/http/self-signed.ts';
 import { ENDPOINTS } from '../../src/remote/server.ts';
 import type { TestOptions } from '../support/databases.ts';
@@ -99,6 +100,27 @@ test("uses the node's TLS certificate, and then requires credentials", async (t)
   const tls = { ca: ca.cert, ...ca };
   await assert.rejects(serveAlone(t, {}, { tls }), /remote.*requires credentials/s);
   const { url } = await serveAlone(t, {}, { ...SECURED, tls });
+  const options = { ca: ca.cert, headers: { authorization: `Bearer ${tokenOf('read')}` } };
+  const [response] = await once(get(`${url.replace('http', 'https')}/v3`, options), 'response');
+  assert.equal(response.resume().statusCode, 200);
+});
+
+test('keeps a working certificate after a wrong renewal, as the node does', async (t) => {
+  const ca = makeCertificate('authority');
+  const file = `${newPath(t)}.pem`;
+  const renew = (hasExpired: boolean): void => {
+    const { cert, key } = makeCertificate('node', undefined, { issuer: ca, hasExpired });
+    writeFileSync(file, cert + key);
+  };
+  renew(false);
+  let refusalCount = 0;
+  const warn = (_fields: object, message: string): void => {
+    refusalCount += message.startsWith('cannot load new TLS certificates') ? 1 : 0;
+  };
+  const logger = { debug() {}, info() {}, warn, error() {} };
+  const { url } = await serveAlone(t, {}, { ...SECURED, logger, tls: { ca: ca.cert, certFile: file, keyFile: file } });
+  renew(true);
+  await until(() => refusalCount === 2, 'the node and the server to refuse the renewal');
   const options = { ca: ca.cert, headers: { authorization: `Bearer ${tokenOf('read')}` } };
   const [response] = await once(get(`${url.replace('http', 'https')}/v3`, options), 'response');
   assert.equal(response.resume().statusCode, 200);

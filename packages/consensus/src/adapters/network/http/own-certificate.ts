@@ -3,7 +3,7 @@
  * accept lets the old certificate expire, so only what is certain counts as a problem.
  */
 import type { X509Certificate } from 'node:crypto';
-import type { ConnectionOptions, SecureContextOptions } from 'node:tls';
+import type { ConnectionOptions, PeerCertificate, SecureContextOptions } from 'node:tls';
 import { type CertifiedNode, identifyByAltName } from './auth.ts';
 import { SERVER_AUTH_OID } from './callers.ts';
 import { authoritiesIn } from './partial-chains.ts';
@@ -29,13 +29,12 @@ const CLIENT_AUTH_OID = '1.3.6.1.5.5.7.3.2';
 
 /** Returns why the certificate in `options` would be refused at the time `wallMs`, or `null`. */
 export function certificateProblem(options: SecureContextOptions, use: CertificateUse, wallMs: number): string | null {
-  const chain = certificatesIn(options.cert);
-  const [own] = chain;
+  const [own, ...intermediates] = certificatesIn(options.cert);
   // A certificate in `pfx` cannot be inspected.
   if (own === undefined) {
     return null;
   }
-  if (wallMs < Date.parse(own.validFrom) || wallMs > Date.parse(own.validTo)) {
+  if (!isValidAt(own, wallMs)) {
     return `it is valid only from ${own.validFrom} to ${own.validTo}`;
   }
   const problem = nameProblem(own, use);
@@ -44,13 +43,15 @@ export function certificateProblem(options: SecureContextOptions, use: Certifica
   if (problem !== null || !isVerifiedByPeers) {
     return problem;
   }
-  return usageProblem(own, use) ?? hostProblem(own, use, options) ?? issuerProblem(chain, options);
+  return (
+    usageProblem(own, use) ?? hostProblem(own, use, options) ?? issuerProblem([own, ...intermediates], options, wallMs)
+  );
 }
 
 function nameProblem(own: X509Certificate, use: CertificateUse): string | null {
   const { clusterName, nodeId } = use;
   const needed = `URI:zlayer-consensus:/${encodeURIComponent(clusterName)}/${nodeId}`;
-  const named = identifyByAltName(own.toLegacyObject());
+  const named = identifyByAltName(asPeerCertificate(own));
   if (named === null) {
     // Without credentials, nodes on one machine accept each other anonymously.
     const mayBeAnonymous = !use.hasCredentials && mayBeLoopback(use.address);
@@ -63,6 +64,12 @@ function nameProblem(own: X509Certificate, use: CertificateUse): string | null {
     return null;
   }
   return `it was issued to node ${named.nodeId} of the cluster "${named.clusterName}", and needs the name ${needed}`;
+}
+
+/** Loads `node:tls` first. If `toLegacyObject` loads it, the module lacks `createSecureContext` for good. */
+function asPeerCertificate(certificate: X509Certificate): PeerCertificate {
+  process.getBuiltinModule('node:tls');
+  return certificate.toLegacyObject();
 }
 
 function mayBeLoopback(address: string): boolean {
@@ -84,19 +91,43 @@ function hostProblem(own: X509Certificate, use: CertificateUse, options: Connect
   if (!use.isServed || isReplaced || host === undefined) {
     return null;
   }
-  const mismatch = process.getBuiltinModule('node:tls').checkServerIdentity(host, own.toLegacyObject());
+  const mismatch = process.getBuiltinModule('node:tls').checkServerIdentity(host, asPeerCertificate(own));
   return mismatch === undefined ? null : `it does not name ${host}, the host of this node's address`;
 }
 
-/** Assumes that the peers trust the same authorities as this node. */
-function issuerProblem(chain: readonly X509Certificate[], { ca, pfx }: SecureContextOptions): string | null {
+/**
+ * Follows the issuers from the node's certificate to one of its authorities, which the peers are assumed to share. That
+ * says nothing about a self-signed certificate, which each peer may list on its own.
+ */
+function issuerProblem(
+  [own, ...intermediates]: readonly [X509Certificate, ...X509Certificate[]],
+  { ca, pfx }: SecureContextOptions,
+  wallMs: number,
+): string | null {
   // A `pfx` adds authorities that are not visible here.
-  if (pfx !== undefined) {
+  if (pfx !== undefined || own.issuer === own.subject) {
     return null;
   }
   const authorities = authoritiesIn(ca);
-  // Only the issuer's key is read, because `publicKey` throws for an algorithm that the runtime lacks.
-  const isAnchored = (each: X509Certificate): boolean =>
-    authorities.some((one) => one.raw.equals(each.raw) || (each.checkIssued(one) && each.verify(one.publicKey)));
-  return chain.some(isAnchored) ? null : "its issuer is not among this node's authorities (ca)";
+  const isAnchored = (certificate: X509Certificate, unused: readonly X509Certificate[]): boolean => {
+    if (authorities.some((authority) => authority.raw.equals(certificate.raw) || isSignedBy(certificate, authority))) {
+      return true;
+    }
+    const issuers = unused.filter((issuer) => isValidAt(issuer, wallMs) && isSignedBy(certificate, issuer));
+    const remaining = unused.filter((other) => !issuers.includes(other));
+    return issuers.some((issuer) => isAnchored(issuer, remaining));
+  };
+  if (isAnchored(own, intermediates)) {
+    return null;
+  }
+  return "its issuer is not among this node's authorities: add the issuer to ca, or append a valid intermediate certificate";
+}
+
+/** Reads the key only of the real issuer, because `publicKey` throws for an algorithm that the runtime lacks. */
+function isSignedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
+  return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
+}
+
+function isValidAt({ validFrom, validTo }: X509Certificate, wallMs: number): boolean {
+  return wallMs >= Date.parse(validFrom) && wallMs <= Date.parse(validTo);
 }

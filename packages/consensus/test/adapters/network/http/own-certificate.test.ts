@@ -37,6 +37,8 @@ const clientOnly = issue('zlayer/1', { isClientOnly: true });
 const foreign = issue('zlayer/1', { issuer: otherAuthority });
 const intermediate = makeCertificate('intermediate', undefined, { issuer: authority });
 const indirect = issue('zlayer/1', { issuer: intermediate });
+const expired = makeCertificate('expired', undefined, { issuer: authority, hasExpired: true });
+const belowExpired = issue('zlayer/1', { issuer: expired });
 const trustedForm = authority.cert.replaceAll('CERTIFICATE', 'TRUSTED CERTIFICATE');
 const REMOTE = { address: 'node-1.example:9000' };
 
@@ -65,6 +67,14 @@ const CASES: readonly (readonly [string, ConnectionOptions, Partial<CertificateU
   ["one for another host, with the application's server", right, { ...REMOTE, isServed: false }, null],
   ['one of another issuer', foreign, {}, /its issuer is not among/],
   ['one that comes with its intermediate authority', { cert: indirect.cert + intermediate.cert }, {}, null],
+  [
+    'one that comes with the intermediate of others',
+    { cert: foreign.cert + intermediate.cert },
+    {},
+    /its issuer is not/,
+  ],
+  ['one whose intermediate has expired', { cert: belowExpired.cert + expired.cert }, {}, /append a valid intermediate/],
+  ['a self-signed one, which its peers may list', makeCertificate('self', 'zlayer-consensus:/zlayer/1'), {}, null],
   ['one that lacks its intermediate authority', indirect, {}, /its issuer is not among/],
   ['one whose issuer is a TRUSTED CERTIFICATE', { ...right, ca: [otherAuthority.cert, trustedForm] }, {}, null],
 ];
