@@ -1,7 +1,7 @@
 /** Adds a node to a running cluster and shows its progress, for `add` and `groups add`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { MemberStatus } from 'zlayer-consensus/operations';
+import type { ClusterStatus } from 'zlayer-consensus/operations';
 import type { ClusterClient } from './cluster-client.ts';
 import type { Context } from './context.ts';
 import { formatCount, formatSnapshotProgress } from './format.ts';
@@ -38,8 +38,7 @@ async function printProgress(context: Context, client: ClusterClient, id: number
     let progress: string;
     try {
       await sleep(PROGRESS_INTERVAL_MS, undefined, { signal });
-      const { members } = await client.status(undefined, signal);
-      progress = describeProgress(members.find((member) => member.id === id));
+      progress = describeProgress(await client.status(undefined, signal), id);
     } catch (error) {
       progress = `its progress is unknown (${String(error)})`;
     }
@@ -50,13 +49,20 @@ async function printProgress(context: Context, client: ClusterClient, id: number
   }
 }
 
-function describeProgress(member: MemberStatus | undefined): string {
-  if (member?.snapshotProgress) {
+function describeProgress({ leader, members }: ClusterStatus, id: number): string {
+  if (leader === null) {
+    return 'waiting, because the cluster has no leader; see the status command';
+  }
+  const member = members.find((each) => each.id === id);
+  if (member === undefined) {
+    return 'not a member yet; the leader may be building a snapshot for it';
+  }
+  if (member.snapshotProgress) {
     return `receiving a snapshot: ${formatSnapshotProgress(member.snapshotProgress)}`;
   }
-  if (member?.connectionError) {
+  if (member.connectionError) {
     return 'not reachable; see the status command';
   }
-  const lag = member?.lag ?? null;
+  const { lag } = member;
   return lag === null ? 'waiting for data' : `${formatCount(lag, 'entry', 'entries')} behind`;
 }

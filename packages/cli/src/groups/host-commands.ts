@@ -63,13 +63,15 @@ export function addHostCommands(program: Command, context: Context): void {
 async function showStatus(context: Context, options: GroupsOptions & { check?: boolean }): Promise<void> {
   // Every host sends its health reasons to the leader of the catalogue.
   const catalogueClient = await ClusterClient.open(options, context.signal);
-  const catalogue = await catalogueClient.status(options.timeoutMs);
+  const catalogue = await catalogueClient.relayedStatus(options.timeoutMs);
   const status = await withClient(context, options, (client, limit) => client.status(limit));
-  const isHealthy = status.health === 'healthy' && !needsOperator(catalogue);
+  const knowsAllReasons = catalogue.leader?.id === catalogue.nodeId;
+  const isHealthy = status.health === 'healthy' && knowsAllReasons && !needsOperator(catalogue);
+  const notes = knowsAllReasons ? [] : ["The other hosts' health warnings are unknown without the catalogue's leader."];
   const hasFailed = options.check === true && !isHealthy;
   context.finish(
     { ...status, reasons: reasonsOf(catalogue) },
-    () => [formatStatus(status), ...formatReasons(catalogue)].join('\n\n'),
+    () => [formatStatus(status), ...formatReasons(catalogue), ...notes].join('\n\n'),
     hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok,
   );
 }
