@@ -147,3 +147,34 @@ test('a state that differs is fenced through a restart, and is replaced by an op
     await cluster.close();
   }
 });
+
+test('a full table keeps its newest idempotency keys after keyRetentionMs was lowered', async (t) => {
+  const folder = temporaryDirectory();
+  const { command, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const release = (keyRetentionMs: number) => {
+    const app = define({
+      commands: { at: command({ run: (_rows, _input, { logId }) => logId.index }) },
+      keyRetentionMs,
+      maxKeys: 4,
+    });
+    return { app: (name: string) => lmdbApp(app, { directory: join(folder, name) }) };
+  };
+  const cluster = await startTestCluster(release(86_400_000));
+  t.after(() => cluster.close());
+  const callEach = async (keys: string): Promise<number[]> => {
+    const indexes: number[] = [];
+    for (const idempotencyKey of keys) {
+      await cluster.advance(2);
+      indexes.push((await cluster.run(cluster.node(1).commands.at(undefined, { idempotencyKey }))).value);
+    }
+    return indexes;
+  };
+  await callEach('abcd');
+  await cluster.upgrade(release(60_000));
+  assert.deepEqual(await callEach('efg'), await callEach('efg'));
+  await cluster.advance(10_000);
+  const indexes = await callEach('hij');
+  assert.deepEqual(await callEach('hij'), indexes);
+  await cluster.advance(60_000);
+  assert.notDeepEqual(await callEach('hij'), indexes);
+});
