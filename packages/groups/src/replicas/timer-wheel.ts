@@ -53,6 +53,10 @@ export class TimerWheel implements Timers {
     return this.#timers.isThreadPoolBlocked?.() === true;
   }
 
+  countUncaughtExceptions(): number {
+    return this.#timers.countUncaughtExceptions?.() ?? 0;
+  }
+
   #slotAt(dueMs: number): Slot {
     const position = this.#positionOf(dueMs);
     let slot = this.#slots[position];

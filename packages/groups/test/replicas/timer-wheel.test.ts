@@ -84,3 +84,8 @@ describe('SharedTurn', () => {
     assert.equal(steps, 'abc|dA|');
   });
 });
+
+test("TimerWheel passes on the count of the process's uncaught exceptions", () => {
+  const time = Object.assign(new FakeTime(), { countUncaughtExceptions: () => 3 });
+  assert.equal(new TimerWheel(time, time).countUncaughtExceptions(), 3);
+});

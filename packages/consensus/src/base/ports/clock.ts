@@ -32,6 +32,11 @@ export interface Timers {
    * such pool.
    */
   isThreadPoolBlocked?(): boolean;
+  /**
+   * Returns a number that rises with each uncaught exception on this event loop. A node compares it before and after an
+   * attempt of an effect. Omit it if a process cannot outlive such an exception.
+   */
+  countUncaughtExceptions?(): number;
 }
 
 /** The source of randomness. */

@@ -28,6 +28,7 @@ export const systemTimers: Timers = Object.freeze({
     withoutCaller(() => setImmediate(callback));
   },
   isThreadPoolBlocked,
+  countUncaughtExceptions,
 });
 
 /**
@@ -76,4 +77,18 @@ function isThreadPoolBlocked(): boolean {
     });
   }
   return Math.max(lastProbeDurationMs, nowMs - probeStartedMs) > BLOCKED_POOL_MS;
+}
+
+/** The number of uncaught exceptions since the first call of `countUncaughtExceptions`; `null` before that call. */
+let uncaughtCount: number | null = null;
+
+function countUncaughtExceptions(): number {
+  if (uncaughtCount === null) {
+    uncaughtCount = 0;
+    // Unlike a listener for `uncaughtException`, a monitor does not keep the process from exiting.
+    process.on('uncaughtExceptionMonitor', () => {
+      uncaughtCount = (uncaughtCount ?? 0) + 1;
+    });
+  }
+  return uncaughtCount;
 }
