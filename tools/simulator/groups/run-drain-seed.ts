@@ -1,7 +1,7 @@
 /**
  * Runs one seed of the workload `group-drains`: an operator drains and restarts hosts, while callers, timers and effects keep
  * the groups busy. Other hosts may be down, be low on disk space or have lagging replicas. A drain must be neither
- * too strict nor too lenient.
+ * too strict nor too lenient. Finally, a leader's replica is moved to another host, which must repeat no effect.
  */
 
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
@@ -15,6 +15,8 @@ const DRAIN_COUNT = 2;
 
 /** A safe stop must be granted within ten election timeouts. */
 const DRAIN_LIMIT = { timeoutMs: 2400 };
+
+const MOVE_LIMIT = { timeoutMs: 30_000 };
 
 /** A round trip is not much shorter than the interval of the timers, so the replicas never come to rest by themselves. */
 const HARDWARE = { latencyMaxMs: 12, syncMaxMs: 8 };
@@ -30,6 +32,7 @@ const SITUATIONS = [
   'stop beside a fault',
   'drain refused for lag',
   'stop despite lag',
+  'leader moved during an effect',
 ] as const;
 
 /** The hosts that have a fault during one drain. */
@@ -86,8 +89,12 @@ class DrainRun {
       await hosts.run(bank.startHosts(hosts.ids.filter((each) => hosts.machine(each).running === null)));
       await hosts.until(() => hosts.running.every(({ node }) => node.health().ready), 'all hosts to be ready');
     }
-    callers.abort();
     await this.#impose({ low: [], down: [] });
+    const moveFailure = await this.#moveLeader();
+    if (moveFailure !== null) {
+      return moveFailure;
+    }
+    callers.abort();
     await hosts.run(Promise.all(keys.map((key) => hosts.host(1).group('wallet', key).commands.cancelOrder())));
     return await bank.audit();
   }
@@ -103,6 +110,29 @@ class DrainRun {
       hosts.crash(id, false);
     }
     await hosts.advance(SETTLE_MS);
+  }
+
+  /** Empties the host of a leader that is running an effect, if another host can take the replica. */
+  async #moveLeader(): Promise<Verdict | null> {
+    const { hosts, attempts } = this.#bank;
+    const busyLeader = () =>
+      hosts.running
+        .flatMap(({ parts }) => [...parts.replicas.awake.values()])
+        .find(({ handle }) => handle.isLeader && handle.isRunningEffect);
+    await hosts.until(() => busyLeader() !== undefined, 'an effect');
+    const handle = busyLeader()?.handle;
+    if (handle === undefined || handle.status.membership.membership.nodes.size === hosts.ids.length) {
+      return null;
+    }
+    const attemptsBefore = attempts.length;
+    const draining = hosts.host(1).drain(handle.env.nodeId, MOVE_LIMIT);
+    await hosts.until(() => handle.isHandingOver || !handle.isLeader, 'the move of the leader');
+    this.situations.count('leader moved during an effect', handle.isHandingOver && handle.isRunningEffect);
+    await hosts.run(draining);
+    await hosts.advance(SETTLE_MS);
+    const repeated = attempts.slice(attemptsBefore).filter((key, at, all) => all.indexOf(key) !== at);
+    const message = `the effects [${repeated}] ran again while host ${handle.env.nodeId} was emptied`;
+    return repeated.length > 0 ? { outcome: 'safety', property: 'a move repeats no effect', message } : null;
   }
 
   /** Stops the host if its drain is granted. */

@@ -46,19 +46,22 @@ export interface WalletOptions {
   readonly effectMs: number;
   /** If false, a drain does not compare the states, as for tenants. Default true. */
   readonly hasChecksums?: boolean;
+  /** Called with the key of an effect when an attempt begins. */
+  readonly onAttempt?: (key: string) => void;
   /** Called with the error of each write of an effect that fails. */
   readonly onFailure?: (error: unknown, hasReplicaStopped: boolean) => void;
 }
 
 export function walletKinds(
   hosts: () => TestHosts<WalletKinds>,
-  { maxAttempts, effectMs, hasChecksums = true, onFailure }: WalletOptions,
+  { maxAttempts, effectMs, hasChecksums = true, onAttempt, onFailure }: WalletOptions,
 ): WalletKinds {
   const wallet: WalletKinds['wallet'] = {
     instantiate(host, { local }) {
       const running = hosts().machine(local.hostId).running ?? assert.fail('the host is down');
       let isStopped = (): boolean => false;
       const app = walletApp(maxAttempts, async (to, idempotencyKey) => {
+        onAttempt?.(idempotencyKey);
         await new Promise<void>((resolve) => running.process.setTimer(effectMs, resolve));
         const started = running.host ?? assert.fail('the host is starting');
         try {
