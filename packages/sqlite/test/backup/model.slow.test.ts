@@ -6,7 +6,7 @@ import { BackupModel, type Tally } from './model.ts';
 import { StateTree } from './state-tree.ts';
 
 const FIRST_SEED = Number(process.env['TEST_SEED'] ?? 1);
-const SEED_COUNT = Number(process.env['BACKUP_SEEDS'] ?? 20);
+const SEED_COUNT = Number(process.env['BACKUP_SEEDS'] ?? 100);
 
 test('every restore is exact or fails clearly, and clean health implies a backup', {
   timeout: 15_000 * SEED_COUNT,

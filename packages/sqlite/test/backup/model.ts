@@ -1,15 +1,19 @@
 /**
  * The real uploader and restore, on a simulated log, clock and store. The seed determines writes, failovers, compactions,
- * reverted disks, clock steps, and a store that reorders listings, fails, and loses and corrupts objects.
+ * reverted disks, clock steps, and restarts with a lower retention, and a store that reorders listings, fails, fills up, and loses
+ * and corrupts objects.
  *
  * - Every restore equals the reference at the position that it reports, or fails with a clear error.
  * - Both ends of every period that `history` shows can be restored, unless an object is corrupt and not yet found.
+ * - No deletion removes the newest state that could be restored, whether or not the corrupt objects have been found.
  * - After the next check, clean health implies that the latest position restores.
  */
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Random } from '../../../../test/support/random.ts';
+import { Chain } from '../../src/backup/chain.ts';
+import { parseSegmentKey, parseSnapshotKey, partKeys } from '../../src/backup/format.ts';
 import { readSegment } from '../../src/backup/log-source.ts';
 import { CHECK_INTERVAL_MS, Uploader, type UploaderDeps } from '../../src/backup/uploader.ts';
 import {
@@ -51,12 +55,21 @@ class FaultyStore implements BackupStore {
   readonly #random: Random;
   #failureCount = 0;
   isFailing = false;
+  /** The number of objects beyond which uploads are refused. */
+  capacity = Number.POSITIVE_INFINITY;
+  /** The deletions that have removed the newest restorable state. The uploader would catch an exception. */
+  readonly harmfulDeletions: string[] = [];
+  /** The number of snapshots that were deleted while the store was full. */
+  prunedWhileFull = 0;
 
   constructor(random: Random) {
     this.#random = random;
   }
 
   async put(key: string, bytes: Uint8Array): Promise<void> {
+    if (this.objects.size >= this.capacity) {
+      throw Object.assign(new Error('the store is full'), { code: 'EPERM' });
+    }
     if (this.isFailing && this.#random.once(4)) {
       this.#late.push(() => this.objects.set(key, bytes));
       throw this.#failure('timeout');
@@ -81,7 +94,21 @@ class FaultyStore implements BackupStore {
   async delete(keys: readonly string[]): Promise<void> {
     for (const key of keys) {
       this.#mayFail();
+      const clusterId = key.replace('damaged/', '').split('/')[1];
+      const before = this.#newestRestorable(clusterId);
+      this.prunedWhileFull += key.startsWith('snapshots/') && this.objects.size >= this.capacity ? 1 : 0;
       this.objects.delete(key);
+      if (this.#newestRestorable(clusterId) < before) {
+        this.harmfulDeletions.push(`${key} was needed for position ${before}`);
+      }
+    }
+  }
+
+  /** Corrupts the newest `count` snapshots. */
+  corruptSnapshots(count: number): void {
+    const snapshots = [...this.objects.keys()].flatMap((key) => parseSnapshotKey(key) ?? []);
+    for (const key of snapshots.slice(-count).flatMap(partKeys)) {
+      this.#corrupt(key);
     }
   }
 
@@ -92,12 +119,31 @@ class FaultyStore implements BackupStore {
   }
 
   damage(kind: 'lose' | 'corrupt' | 'empty'): void {
-    const [key, bytes] = [...this.objects].at(-1 - this.#random.below(Math.min(this.objects.size, 12) || 1)) ?? [];
+    const [key] = [...this.objects].at(-1 - this.#random.below(Math.min(this.objects.size, 12) || 1)) ?? [];
     if (kind === 'empty') {
       this.objects.clear();
     } else if (key !== undefined && kind === 'lose') {
       this.objects.delete(key);
-    } else if (key !== undefined && bytes !== undefined) {
+    } else if (key !== undefined) {
+      this.#corrupt(key);
+    }
+  }
+
+  /** Returns the newest position that intact objects lead to, or -1. It knows which are corrupt, and ignores the marks. */
+  #newestRestorable(clusterId: string | undefined): number {
+    const intact = new Set([...this.objects].filter(([, bytes]) => !this.corrupted.has(bytes)).map(([key]) => key));
+    const snapshots = [...intact]
+      .flatMap((key) => parseSnapshotKey(key) ?? [])
+      .filter((snapshot) => snapshot.clusterId === clusterId && partKeys(snapshot).every((key) => intact.has(key)));
+    const segments = [...intact]
+      .flatMap((key) => parseSegmentKey(key) ?? [])
+      .filter((each) => each.clusterId === clusterId);
+    return new Chain({ snapshots, segments, unusable: new Set() }).end?.to.index ?? -1;
+  }
+
+  #corrupt(key: string): void {
+    const bytes = this.objects.get(key);
+    if (bytes !== undefined) {
       const damaged = Uint8Array.from(bytes);
       const at = this.#random.below(damaged.byteLength);
       damaged[at] = (damaged[at] ?? 0) + 1;
@@ -125,7 +171,7 @@ export class BackupModel {
   readonly #to: string;
   readonly #tally: Tally;
   readonly #store: FaultyStore;
-  readonly #config: UploaderDeps['config'];
+  #config: UploaderDeps['config'];
   readonly #tuning: NonNullable<UploaderDeps['tuning']>;
   /** By log index. */
   #log: Entry[];
@@ -143,7 +189,7 @@ export class BackupModel {
     [this.#tree, this.#to, this.#tally] = [tree, join(directory, 'restored'), tally];
     this.#store = new FaultyStore(new Random(seed + 1));
     const [snapshotIntervalMs, retentionMs] = [
-      this.#random.pick([3000, 24 * HOUR_MS]),
+      this.#random.pick([1000, 3000, 24 * HOUR_MS]),
       this.#random.pick([1, 9000, 99 * HOUR_MS]),
     ];
     this.#config = { store: this.#store, intervalMs: 500, snapshotIntervalMs, retentionMs };
@@ -156,10 +202,12 @@ export class BackupModel {
   async run(): Promise<void> {
     for (let step = 0; step < STEPS; step += 1) {
       this.#advance(this.#random.once(30) ? HOUR_MS : 1 + this.#random.below(1000));
-      await this.#act(this.#random.below(100));
+      await this.#act(this.#random.below(106));
+      assert.deepEqual(this.#store.harmfulDeletions, []);
     }
     await this.#check();
     this.#store.isFailing = false;
+    this.#store.capacity = Number.POSITIVE_INFINITY;
     for (let count = 0; count < 2; count += 1) {
       this.#advance(CHECK_INTERVAL_MS);
       await this.#step(this.#leader, 2);
@@ -167,6 +215,10 @@ export class BackupModel {
     assert.equal(this.#leader.uploader.status.problem, null, 'the backup does not recover');
     await this.#restoreCorrectedTime();
     await this.#restoreAtRandom();
+    assert.deepEqual(this.#store.harmfulDeletions, []);
+    if (this.#store.prunedWhileFull > 0) {
+      this.#count('full stores that were pruned');
+    }
     if ([...this.#store.objects.keys()].some((key) => /_[12][\da-f]{8}_/.test(key))) {
       this.#count('stores with merged segments');
     }
@@ -197,9 +249,30 @@ export class BackupModel {
       this.#store.damage(this.#random.pick(['lose', 'lose', 'lose', 'corrupt', 'corrupt', 'corrupt', 'empty']));
     } else if (kind < 93) {
       await this.#close();
-    } else {
+    } else if (kind < 100) {
       await (kind < 96 ? this.#check() : this.#restoreAtRandom());
+    } else if (kind < 103) {
+      this.#store.capacity = Number.POSITIVE_INFINITY;
+    } else {
+      await this.#fillStore();
     }
+  }
+
+  /** The store fills up, perhaps while its newest snapshots are corrupt. An operator may then lower the retention. */
+  async #fillStore(): Promise<void> {
+    this.#count('full stores');
+    this.#store.capacity = this.#store.objects.size + this.#random.pick([0, 0, 1, 3]);
+    if (this.#random.once(2)) {
+      this.#count('corrupt snapshots');
+      this.#store.corruptSnapshots(this.#random.pick([1, 2, 2, 3]));
+    }
+    if (!this.#random.once(3)) {
+      this.#count('lowered retentions');
+      this.#config = { ...this.#config, retentionMs: 1 };
+      this.#elect();
+    }
+    this.#write();
+    await this.#step(this.#leader, 2);
   }
 
   get #leader(): ModelNode {

@@ -86,7 +86,7 @@ async function periodsIn(store: MemoryStore): Promise<string> {
 }
 
 function expire(store: MemoryStore, retentionMs: number, clusterId = 'cluster'): Promise<void> {
-  return deleteExpired({ store, clusterId }, { retentionMs, snapshotIntervalMs: 4000 });
+  return deleteExpired({ store, clusterId }, { retentionMs, snapshotIntervalMs: 4000 }, async () => []);
 }
 
 test('restores exactly the transactions up to a time or a position', async (t) => {
