@@ -6,7 +6,7 @@
 import { type Logger, StorageError } from 'zlayer-consensus';
 import { readOffset } from '../replica/position-offset.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
-import { nowMs, pause, within } from '../sql/system/pause.ts';
+import { nowMs, pause, SYSTEM_TIME, within } from '../sql/system/pause.ts';
 import type { Point } from './format.ts';
 import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
@@ -101,7 +101,8 @@ export class ContinuousBackup {
     }
     this.#stepping.abort();
     previous?.stop();
-    const uploader = new Uploader({ ...this.#deps, source: sourceOf(state), clock: { nowMs, pause } }, leadership);
+    const time = { clock: { nowMs, pause }, timers: SYSTEM_TIME.timers };
+    const uploader = new Uploader({ ...this.#deps, ...time, source: sourceOf(state) }, leadership);
     this.#uploader = uploader;
     this.#stepping = new AbortController();
     const { signal } = this.#stepping;

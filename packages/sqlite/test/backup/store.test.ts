@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
-import { type BackupStore, withRetries } from '../../src/backup/store.ts';
+import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
+import { type BackupStore, CALL_LIMIT_MS, resolveStore, withRetries } from '../../src/backup/store.ts';
 import { MemoryStore } from './support.ts';
 
 function retrying(store: BackupStore): { readonly store: BackupStore; readonly pausesMs: readonly number[] } {
@@ -44,4 +45,18 @@ test('a call fails after 26 seconds, or at once if the store refuses it', async 
       totalMs,
     );
   }
+});
+
+test('a call to a directory that hangs is reported, but is not repeated', async (t) => {
+  const [time, failures] = [new FakeTime(), new Set<{ method: 'get'; error: unknown }>()];
+  const directory = resolveStore('backups');
+  const read = Promise.withResolvers<null>();
+  const { mock } = t.mock.method(directory, 'get', () => read.promise);
+  const reading = withRetries(directory, { firstPauseMs: 1, pause: async () => undefined, failures, timers: time }).get(
+    'a',
+  );
+  time.tick(2 * CALL_LIMIT_MS);
+  assert.match(String([...failures][0]?.error), /store's get did not finish/);
+  read.resolve(null);
+  assert.deepEqual([await reading, mock.callCount(), failures.size], [null, 1, 0]);
 });
