@@ -35,7 +35,9 @@ export class DiskSpace {
   constructor(env: DiskSpaceEnvironment, deps: DiskSpaceDeps) {
     this.#env = env;
     this.#deps = deps;
-    this.#measurement = new BackgroundTask(env.clock, (error) => this.#onFailure(error));
+    const { nodeId, logger, config } = env;
+    const watched = { nodeId, logger, action: 'measure its disk space', limitMs: config.storageTimeoutMs };
+    this.#measurement = new BackgroundTask(env.clock, (error) => this.#onFailure(error), watched);
     this.#usedBytesDueMs = env.clock.nowMs() + USED_BYTES_INTERVAL_MS;
   }
 
@@ -53,7 +55,7 @@ export class DiskSpace {
     this.freeBytes = known.length === 0 ? null : Math.min(...known);
     this.hasSpace = known.every((bytes) => bytes >= config.minFreeDiskBytes);
     if (clock.nowMs() >= this.#usedBytesDueMs) {
-      this.#usedBytesDueMs += USED_BYTES_INTERVAL_MS;
+      this.#usedBytesDueMs = clock.nowMs() + USED_BYTES_INTERVAL_MS;
       const used = await Promise.all([logStore.usedBytes?.(), snapshotStore.usedBytes?.()]);
       const sizes = used.filter((bytes) => bytes !== undefined);
       this.usedBytes = sizes.length === 0 ? null : sizes.reduce((sum, bytes) => sum + bytes);

@@ -1,5 +1,5 @@
 /** The operations on which `Keys` is built. A node and a remote client each implement them. */
-import type { CallOptions, ReadOptions } from 'zlayer-consensus';
+import type { CallOptions, Logger, ReadOptions } from 'zlayer-consensus';
 import type { Freshness } from 'zlayer-consensus/client';
 import type { RangeRequest, RangeResponse, Request, Response } from '../core/requests.ts';
 import type { Renewals } from '../lease/renewals.ts';
@@ -11,6 +11,8 @@ export interface KeysAccess {
   /** Aborts when the node has stopped or the client is closed. Its reason is `STOPPED` or `FATAL`. */
   readonly signal: AbortSignal;
   readonly renewals: Renewals;
+  /** The node's logger. A client has none, and uses the console. */
+  readonly logger?: Pick<Logger, 'warn'>;
   readonly queues: Pick<LockQueues, 'whenFirst'>;
   freshness(): Freshness;
   propose(request: Request, options: CallOptions): Promise<Response>;

@@ -84,3 +84,35 @@ test('restarts a task after a transient cluster error and rejects with any other
     await assert.rejects(ended, own);
   }
 });
+
+test('logs a task that outlasts its lease, and restarts it only after it has ended', async (t) => {
+  const cluster = await Cluster.start(t);
+  const [, { keys, time }] = await cluster.roles();
+  const warn = t.mock.fn((_fields: object, _message: string) => undefined);
+  Reflect.get(keys, 'access').logger = { warn };
+  type Task = () => Promise<void>;
+  for (const run of [
+    (task: Task) => keys.leaderTask('a', SHORT, task),
+    (task: Task) => keys.register('a', '', SHORT, task),
+  ]) {
+    const [started, stuck] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const task = t.mock.fn(() => {
+      started.resolve();
+      return stuck.promise;
+    });
+    const running = run(task);
+    await started.promise;
+    const lost = time.whenSet(5000);
+    time.spend(SHORT.ttlMs);
+    time.tick(1);
+    await lost;
+    warn.mock.resetCalls();
+    time.tick(5000);
+    assert.match(String(warn.mock.calls[0]?.arguments[1]), /task of the (lock|key) 'a' is still running/);
+    assert.equal(task.mock.callCount(), 1);
+    void time.whenSet(1000).then(() => time.tick(1000));
+    stuck.resolve();
+    await running;
+    assert.equal(task.mock.callCount(), 2);
+  }
+});
