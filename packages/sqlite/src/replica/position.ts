@@ -5,9 +5,9 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import type { Checksum } from '../file/page-checksums.ts';
+import type { ReplicaFile } from '../file/replica-file.ts';
 import { Connection } from '../sql/connection.ts';
 import { sql } from '../sql/sql.ts';
-import { randomId } from '../sql/system/random-id.ts';
 import { despiteSchema } from '../sql/unreadable-schema.ts';
 
 export interface Position {
@@ -59,6 +59,7 @@ export function readPosition(connection: Connection): Position {
 export function movePosition(
   writer: DatabaseSync,
   { previousId, previousChecksum, appliedBefore }: NextPosition,
+  randomId: ReplicaFile['randomId'],
 ): string {
   const connection = Connection.of(writer);
   connection.prepareOwn(CREATE).get();

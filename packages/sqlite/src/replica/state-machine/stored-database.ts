@@ -30,7 +30,7 @@ export type FileCondition = 'valid' | 'unverified' | 'corrupt';
 export interface StoredDatabaseOptions {
   /** The database file, which `open` creates if it does not exist. */
   readonly path: string;
-  readonly fileOptions: Pick<ReplicaFileOptions, 'code' | 'minFreeDiskBytes'>;
+  readonly fileOptions: Pick<ReplicaFileOptions, 'code' | 'minFreeDiskBytes' | 'randomId'>;
   readonly timers: Timers;
   /** The writer. It is attached to the file when the file is opened or replaced, unless the file is corrupt. */
   readonly queue: Pick<TransactionQueue, 'attach' | 'detach' | 'requestEntry'>;
