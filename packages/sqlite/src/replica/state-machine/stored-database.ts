@@ -243,9 +243,9 @@ export class StoredDatabase {
   /** If the copy cannot be installed, the old file is opened again. */
   #replaceFile(applied: AppliedState, checksums: PageChecksums): void {
     const { queue } = this.#options;
+    // The database may have been closed while the copy was written. Its files may belong to another process by now.
+    const { nodeId } = this.#requireOpen();
     const wasValid = this.condition === 'valid';
-    // `condition` has thrown if the file is closed, unless the database is corrupt.
-    const { nodeId } = this.#phase.type === 'closed' ? this.#phase : this.#requireOpen();
     let isInstalled = false;
     queue.detach();
     this.file?.close();
