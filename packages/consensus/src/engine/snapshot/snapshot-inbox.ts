@@ -1,6 +1,6 @@
 /** Serializes incoming snapshot chunks: one transfer at a time, and its chunks in order of arrival. */
 
-import { BusyError } from '../../base/errors.ts';
+import { BusyError, SnapshotError } from '../../base/errors.ts';
 import type { Timers } from '../../base/ports/clock.ts';
 import type { SnapshotHeader } from '../../base/ports/snapshot-store.ts';
 import type { SnapshotChunk, SnapshotResponse } from '../../codec/rpc/methods.ts';
@@ -60,6 +60,7 @@ export class SnapshotInbox {
   #tail: Promise<unknown> = Promise.resolve();
   #waiting = 0;
   #waitingBytes = 0;
+  #isStopped = false;
 
   constructor(deps: SnapshotInboxDeps) {
     this.#deps = deps;
@@ -96,8 +97,13 @@ export class SnapshotInbox {
     }
   }
 
-  /** Aborts a transfer that is still streaming. An installation continues. */
+  /**
+   * Waits for the chunk in progress, rejects the queued and later ones, and aborts a transfer that is still streaming. The
+   * store can then be closed. An installation continues.
+   */
   async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#tail;
     await this.#incoming?.sink.abort();
   }
 
@@ -106,6 +112,9 @@ export class SnapshotInbox {
    * expected.
    */
   async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Declined> {
+    if (this.#isStopped) {
+      throw new SnapshotError('this node is stopping');
+    }
     let incoming: Incoming | Declined | null = this.#find(from, header);
     incoming ??= await this.#begin(from, header);
     if (incoming.type === 'declined' || incoming.outcome !== null) {

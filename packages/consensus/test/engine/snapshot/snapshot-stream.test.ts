@@ -239,6 +239,21 @@ describe('the snapshot inbox', () => {
     assert.equal(receiver.open, 0);
   });
 
+  test('stops only after the chunk in progress, and begins no transfer for a queued one', async () => {
+    const receiver = new Receiver();
+    const disk = Promise.withResolvers<void>();
+    receiver.beforeWrite = () => disk.promise;
+    const writing = receiver.send(first(headerOf('s', 1000), bytesOf(100)));
+    const queued = assert.rejects(receiver.send(first(headerOf('t', 1000, 6)), 2), /is stopping/);
+    await receiver.time.runTurns();
+    const stopped = receiver.inbox.stop();
+    await receiver.time.runTurns();
+    assert.equal(receiver.open, 1);
+    disk.resolve();
+    await Promise.all([writing, queued, stopped]);
+    assert.deepEqual([receiver.open, [...receiver.stored.keys()]], [0, ['s']]);
+  });
+
   test('limits the number of queued chunks', async () => {
     const receiver = new Receiver();
     const disk = Promise.withResolvers<void>();
