@@ -70,6 +70,7 @@ export class MemNetwork implements Network {
   readonly addr: string;
   readonly #router: MemRouter;
   readonly #connections = new Set<MemConnection>();
+  #isClosed = false;
   readonly #calls = new PendingCalls();
   #endpoint: MemEndpoint | null = null;
 
@@ -95,6 +96,9 @@ export class MemNetwork implements Network {
       onClose: () => this.#connections.delete(connection),
     });
     this.#connections.add(connection);
+    if (this.#isClosed) {
+      connection.close();
+    }
     return connection;
   }
 
@@ -112,6 +116,7 @@ export class MemNetwork implements Network {
     if (this.#endpoint === null) {
       return;
     }
+    this.#isClosed = true;
     this.#router.unregister(this.#endpoint);
     this.#endpoint.close();
     this.#calls.failAll(new UnreachableError(this.addr, 'its network was closed'));
