@@ -91,6 +91,11 @@ export class NodeSelector {
     this.#contacts.set(address, hasResponded ? RESPONDED : { type: 'silent', sinceMs: this.#clock.nowMs() });
   }
 
+  /** True if the last call or probe of the address got a response. */
+  hasResponded(address: string): boolean {
+    return this.#contacts.get(address)?.type === 'responded';
+  }
+
   /** Returns the node to call, and how long to wait before calling it. */
   next(): { readonly address: string; readonly inMs: number } {
     const nowMs = this.#clock.nowMs();
@@ -176,6 +181,6 @@ export class NodeSelector {
   }
 
   #isReachable(address: string): boolean {
-    return !this.#keepsToEndpoints && this.#contacts.get(address)?.type === 'responded';
+    return !this.#keepsToEndpoints && this.hasResponded(address);
   }
 }
