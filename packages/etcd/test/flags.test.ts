@@ -109,3 +109,10 @@ test('reads the options of JSON Web Tokens, and rejects unknown ones', () => {
     assert.throws(() => read(value), /must be simple, or jwt/);
   }
 });
+
+test('a command that is switched off does not run', () => {
+  const commandsOf = (...args: string[]) => readFlags(args, {}).commands;
+  assert.deepEqual(commandsOf('--demo=false', '--version=0', '--help=false'), []);
+  assert.deepEqual([commandsOf('--demo'), commandsOf('--version=true')], [['demo'], ['version']]);
+  assert.throws(() => commandsOf('--demo=no'), /--demo must be true or false/);
+});
