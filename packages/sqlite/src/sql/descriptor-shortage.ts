@@ -22,6 +22,11 @@ export function isDescriptorShortage(error: unknown): boolean {
   return primaryCodeOf(errcode) === SQLITE_CANTOPEN && !hasFreeDescriptors();
 }
 
+/** Returns the probable cause of a timeout that has just occurred, if the process lacks file descriptors. Otherwise null. */
+export function describeShortageNow(): string | null {
+  return hasFreeDescriptors() ? null : DESCRIPTOR_SHORTAGE;
+}
+
 function hasFreeDescriptors(): boolean {
   try {
     checkDescriptors();

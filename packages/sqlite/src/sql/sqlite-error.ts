@@ -3,10 +3,13 @@
  * shows their caller.
  */
 
+import type { DatabaseSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/toolkit';
 import { DESCRIPTOR_SHORTAGE, isDescriptorShortage } from './descriptor-shortage.ts';
 import { primaryCodeOf } from './result-codes.ts';
 import { findTemporaryFolder } from './system/temporary-folder.ts';
+
+const ROW_ID_MAX = 2n ** 63n - 1n;
 
 /** The names of the primary result codes in numeric order, starting with code 1: https://sqlite.org/rescode.html. */
 const PRIMARY: readonly string[] = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
@@ -29,15 +32,17 @@ const EXTENDED: ReadonlyMap<string, readonly string[]> = new Map([
 /**
  * If `error` comes from SQLite, sets its `code` to a name such as SQLITE_CONSTRAINT_UNIQUE. If the statement has lacked
  * a resource, the message also gets the remedy. Returns `error`.
+ * @param database the connection on which the statement has run
  */
-export function withSqliteCode(error: unknown): unknown {
+export function withSqliteCode(error: unknown, database?: DatabaseSync): unknown {
   if (!(isError(error) && 'errcode' in error)) {
     return error;
   }
   const primary = PRIMARY[primaryCodeOf(error.errcode) - 1] ?? 'ERROR';
   const extendedNumber = Number(error.errcode) >> 8;
   const extended = EXTENDED.get(primary)?.[extendedNumber - 1];
-  const advice = primary === 'FULL' ? describeFullDisk() : describeShortage(error);
+  const advice =
+    primary === 'FULL' ? (describeExhaustedSequence(database) ?? describeFullDisk()) : describeShortage(error);
   // An error passes here twice if it comes from a statement within a function of another statement.
   if (advice !== null && error.name !== 'SqliteError') {
     error.message += `. The statement was not applied: ${advice}`;
@@ -48,6 +53,25 @@ export function withSqliteCode(error: unknown): unknown {
 
 function describeShortage(error: Error): string | null {
   return isDescriptorShortage(error) ? DESCRIPTOR_SHORTAGE : null;
+}
+
+/**
+ * SQLite reports an AUTOINCREMENT that has run out like a full disk. Returns the remedy if a table of `database` is in that
+ * state.
+ */
+function describeExhaustedSequence(database: DatabaseSync | undefined): string | null {
+  let name: unknown;
+  try {
+    name = database?.prepare(`SELECT name FROM main.sqlite_sequence WHERE seq = ${ROW_ID_MAX}`).get()?.['name'];
+  } catch {
+    // The table exists only once AUTOINCREMENT has been used.
+    return null;
+  }
+  if (name === undefined) {
+    return null;
+  }
+  const remedy = 'insert with explicit IDs, or delete its highest rows and lower its value in sqlite_sequence';
+  return `the AUTOINCREMENT of table ${name} has reached ${ROW_ID_MAX}: ${remedy}. If the statement does not insert into it, check the free space`;
 }
 
 /** SQLite does not say which disk is full, and has already removed its temporary files. */
