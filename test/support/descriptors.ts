@@ -1,8 +1,8 @@
 /** Makes this process run out of file descriptors. */
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { openSync } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { setTimeout } from 'node:timers/promises';
 import { skipUnless } from './programs.ts';
@@ -23,6 +23,31 @@ export async function exhaustDescriptors(): Promise<() => Promise<unknown>> {
     shell.stdin.end();
     return once(shell, 'exit');
   };
+}
+
+/**
+ * Runs `work` while all descriptors of this process are in use. Unlike with `exhaustDescriptors`, a descriptor that
+ * `work` closes can be used again.
+ */
+export function withAllDescriptorsInUse<T>(work: () => T): T {
+  const prlimit = (...options: string[]): string =>
+    execFileSync('prlimit', ['--pid', `${process.pid}`, ...options], { encoding: 'utf8' }).trim();
+  const limit = prlimit('--nofile', '--output=SOFT', '--noheadings');
+  prlimit('--nofile=1024:');
+  const descriptors: number[] = [];
+  try {
+    assert.throws(() => {
+      for (;;) {
+        descriptors.push(openSync(devNull, 'r'));
+      }
+    }, /EMFILE/);
+    return work();
+  } finally {
+    for (const descriptor of descriptors) {
+      closeSync(descriptor);
+    }
+    prlimit(`--nofile=${limit}:`);
+  }
 }
 
 /** Starts `work` during a shortage of 100 ms. */

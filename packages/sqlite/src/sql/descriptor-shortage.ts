@@ -1,9 +1,10 @@
 /**
  * Handles a process that is out of file descriptors. A burst of connections to the application's own server can cause
- * that, so it must not stop the node: work is postponed, or only its caller fails.
+ * that, so it must not stop the node: idle connections are closed, and work is postponed or only its caller fails.
  */
 import { BusyError } from 'zlayer-consensus';
 import { checkDescriptors } from 'zlayer-consensus/toolkit';
+import { closeAllIdle } from './idle-connections.ts';
 import { primaryCodeOf } from './result-codes.ts';
 
 const SQLITE_CANTOPEN = 14;
@@ -12,8 +13,26 @@ const SQLITE_CANTOPEN = 14;
 export const DESCRIPTOR_SHORTAGE =
   'the process has too many files open; raise its limit, or limit the connections of its servers, and retry';
 
-/** True if `error`, which was thrown just now, is caused by a lack of file descriptors. */
-export function isDescriptorShortage(error: unknown): boolean {
+/**
+ * The errors that `relieveShortage` has recognized. An error can pass several handlers, and once the first has freed
+ * descriptors, the others could no longer tell why SQLite has failed to open a file.
+ */
+const shortages = new WeakSet<object>();
+
+/**
+ * If `error`, which was thrown just now, is caused by a lack of file descriptors, closes the idle connections of this
+ * thread and returns true.
+ */
+export function relieveShortage(error: unknown): boolean {
+  const isShortage = shortages.has(Object(error)) || isDescriptorShortage(error);
+  if (isShortage) {
+    shortages.add(Object(error));
+    closeAllIdle();
+  }
+  return isShortage;
+}
+
+function isDescriptorShortage(error: unknown): boolean {
   const { code, errcode } = Object(error);
   if (code === 'EMFILE' || code === 'ENFILE') {
     return true;
@@ -42,10 +61,24 @@ export function tryWithDescriptors(action: () => void): boolean {
     action();
     return true;
   } catch (error) {
-    if (!isDescriptorShortage(error)) {
+    const isShortage = relieveShortage(error);
+    if (!isShortage) {
       throw error;
     }
     return false;
+  }
+}
+
+/** Calls `open`. If that fails for lack of file descriptors, closes the idle connections and calls it once more. */
+export function retryAfterShortage<T>(open: () => T): T {
+  try {
+    return open();
+  } catch (error) {
+    const isShortage = relieveShortage(error);
+    if (!isShortage) {
+      throw error;
+    }
+    return open();
   }
 }
 
@@ -54,7 +87,8 @@ export function tryWithDescriptors(action: () => void): boolean {
  * descriptors, and otherwise `error` itself.
  */
 export function explainShortage(error: unknown): unknown {
-  if (!isDescriptorShortage(error)) {
+  const isShortage = relieveShortage(error);
+  if (!isShortage) {
     return error;
   }
   const busy = new BusyError('file-descriptors', `the call was not applied: ${DESCRIPTOR_SHORTAGE}`);

@@ -5,7 +5,7 @@
 
 import type { DatabaseSync } from 'node:sqlite';
 import { isError } from 'zlayer-consensus/toolkit';
-import { DESCRIPTOR_SHORTAGE, isDescriptorShortage } from './descriptor-shortage.ts';
+import { DESCRIPTOR_SHORTAGE, relieveShortage } from './descriptor-shortage.ts';
 import { primaryCodeOf } from './result-codes.ts';
 import { findTemporaryFolder } from './system/temporary-folder.ts';
 
@@ -42,7 +42,7 @@ export function withSqliteCode(error: unknown, database?: DatabaseSync): unknown
   const extendedNumber = Number(error.errcode) >> 8;
   const extended = EXTENDED.get(primary)?.[extendedNumber - 1];
   const advice =
-    primary === 'FULL' ? (describeExhaustedSequence(database) ?? describeFullDisk()) : describeShortage(error);
+    primary === 'FULL' ? (describeExhaustedSequence(database) ?? describeFullDisk()) : handleShortage(error);
   // An error passes here twice if it comes from a statement within a function of another statement.
   if (advice !== null && error.name !== 'SqliteError') {
     error.message += `. The statement was not applied: ${advice}`;
@@ -51,8 +51,10 @@ export function withSqliteCode(error: unknown, database?: DatabaseSync): unknown
   return Object.assign(error, { name: 'SqliteError', code });
 }
 
-function describeShortage(error: Error): string | null {
-  return isDescriptorShortage(error) ? DESCRIPTOR_SHORTAGE : null;
+/** Returns the remedy if the statement has lacked a file descriptor, and frees some for a retry. */
+function handleShortage(error: Error): string | null {
+  const isShortage = relieveShortage(error);
+  return isShortage ? DESCRIPTOR_SHORTAGE : null;
 }
 
 /**
