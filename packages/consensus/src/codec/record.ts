@@ -19,6 +19,7 @@ import {
   normalEntry,
 } from '../core/entry.ts';
 import { logId } from '../core/ids.ts';
+import { ByteSlabs, SHARED_BYTES_MAX } from './byte-slabs.ts';
 import { corruptionErrorIn, type MakeError, putCounter, putU32, u32At } from './bytes.ts';
 import { hex } from './checksummed-bytes.ts';
 import { CRC_BYTES, crcIn } from './crc.ts';
@@ -39,6 +40,8 @@ const TWO_TO_32 = 0x1_0000_0000;
 const HIGH_MAX = 0x1f_ffff;
 
 const corruption = corruptionErrorIn('log record');
+
+const slabs = new ByteSlabs();
 
 /**
  * The property under which an entry caches its record. A `WeakMap` would keep the bytes alive for one more garbage
@@ -158,9 +161,15 @@ function remember(entry: Entry, record: Uint8Array): Uint8Array {
   return record;
 }
 
-/** Allocates uninitialized memory for one record. Small allocations come from the `Buffer` pool. */
+/**
+ * Allocates uninitialized memory for one record. A record stays in the log cache, or in a log in memory, so it shares
+ * memory only with the records that were created around the same time, and are released around the same time.
+ */
 function allocate(size: number): Uint8Array {
-  const { buffer, byteOffset } = Buffer.allocUnsafe(size);
+  if (size <= SHARED_BYTES_MAX) {
+    return slabs.take(size);
+  }
+  const { buffer, byteOffset } = Buffer.allocUnsafeSlow(size);
   return new Uint8Array(buffer, byteOffset, size);
 }
 

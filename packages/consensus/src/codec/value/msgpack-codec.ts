@@ -2,6 +2,7 @@
 import { SerializationError } from '../../base/errors.ts';
 import type { Codec } from '../../base/ports/codec.ts';
 import { isError } from '../../base/realm.ts';
+import { ByteSlabs } from '../byte-slabs.ts';
 import { REQUEST_RULES, VALUE_RULES, type ValueRules } from './value-format.ts';
 import { ValueReader } from './value-reader.ts';
 import { ValueFault, ValueWriter } from './value-writer.ts';
@@ -164,28 +165,4 @@ function errorOfFields(parts: unknown): Error {
   Object.defineProperty(error, 'name', { ...hidden, value: name });
   Object.defineProperty(error, 'stack', { ...hidden, value: `${name}: ${message}` });
   return Object.assign(error, fields);
-}
-
-/** Allocations of up to a quarter of this size share a slab. */
-const SLAB_BYTES = 4096;
-const SHARED_BYTES_MAX = SLAB_BYTES / 4;
-
-/** Allocates small write-once byte arrays from shared slabs, because a separate `ArrayBuffer` for each is expensive. */
-class ByteSlabs {
-  #slab = new ArrayBuffer(0);
-  #used = 0;
-
-  /** Returns zeroed bytes that the caller owns. */
-  take(size: number): Uint8Array {
-    if (size > SHARED_BYTES_MAX) {
-      return new Uint8Array(size);
-    }
-    if (this.#used + size > this.#slab.byteLength) {
-      this.#slab = new ArrayBuffer(SLAB_BYTES);
-      this.#used = 0;
-    }
-    const from = this.#used;
-    this.#used += size;
-    return new Uint8Array(this.#slab, from, size);
-  }
 }
