@@ -2,6 +2,7 @@
 
 import { UsageError } from '../shared/command.ts';
 import { etcd } from './packages/etcd.ts';
+import { follow } from './packages/follow.ts';
 import { scale } from './packages/scale.ts';
 import { sqlite, sqliteBackup, sqliteRemote } from './packages/sqlite.ts';
 import { sqliteLarge } from './packages/sqlite-large.ts';
@@ -26,6 +27,7 @@ export const SCENARIOS: readonly Scenario[] = [
   watches,
   peers,
   etcd,
+  follow,
   scale,
   sqlite,
   sqliteBackup,

@@ -13,10 +13,12 @@ export type SqliteMethods = {
     readonly params: { readonly operation: Operation; readonly schedule: Schedule };
     readonly result: readonly TimedCall[];
   };
-} & Readonly<Record<Operation, { readonly params: LoadOptions; readonly result: LoadResult }>>;
+} & Readonly<Record<Operation | 'wide-schema', { readonly params: LoadOptions; readonly result: LoadResult }>>;
 
 let database: Database;
 let count = 0;
+/** Null until the first load on the wide schema has created it. */
+let readWideSchema: (() => Promise<unknown>) | null = null;
 
 function insertion(number: number) {
   const [v, n] = rowValues(number);
@@ -54,4 +56,10 @@ serveRpc<SqliteMethods>({
   insert: (load) => runLoad(() => insert(++count), load),
   read: (load) => runLoad(() => read(++count), load),
   transaction: (load) => runLoad(() => transact(++count), load),
+  async 'wide-schema'(load) {
+    // Imported here, so that the other loads run without Drizzle.
+    const { createWideSchema } = await import('../../../packages/sqlite/test/orm/wide-schema.ts');
+    readWideSchema ??= await createWideSchema(database);
+    return await runLoad(readWideSchema, load);
+  },
 });

@@ -32,7 +32,11 @@ const CALLERS = { leader: [1], follower: [2], 'all nodes': [1, 2, 3] };
 
 interface Cluster extends AsyncDisposable {
   /** Divides the callers among the nodes `ids`. The latencies are those of the slowest node. */
-  readonly load: (ids: readonly number[], operation: Operation, all: LoadOptions) => Promise<LoadResult>;
+  readonly load: (
+    ids: readonly number[],
+    operation: Operation | 'wide-schema',
+    all: LoadOptions,
+  ) => Promise<LoadResult>;
   /** Returns a caller in each node's process, the leader's first. */
   readonly callers: (operation: Operation) => FixedRateSystem['callers'];
 }
@@ -88,7 +92,7 @@ export async function startCluster(
 
 export const sqlite: Scenario = {
   name: 'sqlite',
-  title: 'inserts and linearizable reads on three processes; CPU time of the calling nodes',
+  title: 'inserts, linearizable reads and read-only transactions on three processes; CPU time of the calling nodes',
   async *measure(settings) {
     await using cluster = await startCluster();
     await cluster.load(CALLERS.leader, 'insert', { inFlight: 64, length: { operations: FIRST_ROWS } });
@@ -98,6 +102,13 @@ export const sqlite: Scenario = {
     for (const { name, operation, ids } of chosenCases(settings, cases)) {
       for (const inFlight of chosenLevels(settings, [1, 16, 64, 256])) {
         const run = (load: LoadOptions) => cluster.load(ids, operation, load);
+        yield await measureLoad(settings, { name: `${name}, ${inFlight} in flight`, inFlight }, run);
+      }
+    }
+    // This case is the last, because it adds its tables to the database.
+    for (const { name } of chosenCases(settings, [{ name: 'Drizzle, 50 wide tables, read-only' }])) {
+      for (const inFlight of chosenLevels(settings, [1, 64])) {
+        const run = (load: LoadOptions) => cluster.load(CALLERS.leader, 'wide-schema', load);
         yield await measureLoad(settings, { name: `${name}, ${inFlight} in flight`, inFlight }, run);
       }
     }
