@@ -37,7 +37,9 @@ export class Workload {
       remoteBatch: 1,
       remoteTransaction: 1,
     });
-    const statements = this.#transaction(schemaShare > 0);
+    const changesSchema = schemaShare > 0;
+    const changesColumns = changesSchema && random.chance(0.25);
+    const statements = changesColumns ? this.#readsAroundColumnChanges() : this.#transaction(changesSchema);
     if (method === 'exec') {
       const script = statements.map((statement) => this.#forScript(statement));
       return { method, statements: [this.#forScript(this.#change()), ...script], commits: true };
@@ -79,6 +81,32 @@ export class Workload {
   #forScript({ type, text }: Statement): Statement {
     const withLiterals = text.replace(PARAMETER_OR_QUOTED, (found) => (found === '?' ? this.#terms.literal() : found));
     return { type, text: `${withLiterals}\n;`, values: [] };
+  }
+
+  /**
+   * Returns a transaction that repeats one query while its columns change, because a node caches them. The changes come
+   * from ALTER TABLE, from a temporary table that hides the real one, and from rollbacks to a savepoint.
+   */
+  #readsAroundColumnChanges(): readonly Statement[] {
+    const { random } = this.#terms;
+    const { name, columns } = this.#terms.relation('table');
+    const read: Statement = { type: 'query', text: `SELECT * FROM ${name}`, values: [] };
+    const change = (): readonly Statement[] => {
+      const added = random.pick(['p', 'q', 'r']);
+      if (random.chance(0.3)) {
+        return [control(`CREATE TEMP TABLE ${name} AS SELECT 1 AS ${added}`), read, control(`DROP TABLE temp.${name}`)];
+      }
+      const old = random.pick(columns.filter((column) => column !== 'id').concat('a'));
+      const action = random.pick([`RENAME COLUMN ${old} TO ${added}`, `ADD COLUMN ${added}`, `DROP COLUMN ${old}`]);
+      return [{ type: 'schema', text: `ALTER TABLE ${name} ${action}`, values: [] }];
+    };
+    const steps = Array.from({ length: random.integer(1, 3) }, () => {
+      if (random.chance(0.5)) {
+        return [...change(), read];
+      }
+      return [control('SAVEPOINT s'), ...change(), read, control('ROLLBACK TO s'), read, control('RELEASE s')];
+    });
+    return [read, ...steps.flat()];
   }
 
   /** Returns the statements of a transaction, which may use a savepoint and a temporary table. */
