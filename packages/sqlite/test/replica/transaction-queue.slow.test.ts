@@ -211,6 +211,7 @@ describe('transactions on several nodes', () => {
       startRenewing: nothing,
       stopRenewing: nothing,
       appliedState: () => new Uint8Array(4),
+      isOnlyMember: () => false,
     };
     const queue = new TransactionQueue(Replica.open(file), log, { waitingMax: 1 });
     queue.start(() => 1);

@@ -6,13 +6,16 @@ import type { SqliteStateMachine } from '../../src/replica/state-machine/sqlite-
 
 const CODEC = msgpackCodec<Uint8Array, unknown>();
 
-/** The payload of each normal entry is one entry of a writer. The membership does not change. */
+/** The payload of each normal entry is one entry of a writer. */
 export function applyEntries(machine: SqliteStateMachine, entries: readonly Entry[]): Outcomes {
-  const { membership } = machine.applied();
+  let { membership } = machine.applied();
   return machine.applySteps(
-    entries.map(({ logId, timeMs, kind, payload }) => ({
-      entry: kind === 'normal' ? CODEC.decodeRequest(payload) : null,
-      applied: { lastApplied: logId, lastTimeMs: timeMs, membership },
-    })),
+    entries.map(({ logId, timeMs, kind, payload, membership: changed }) => {
+      membership = changed === null ? membership : { logId, membership: changed };
+      return {
+        entry: kind === 'normal' ? CODEC.decodeRequest(payload) : null,
+        applied: { lastApplied: logId, lastTimeMs: timeMs, membership },
+      };
+    }),
   );
 }

@@ -98,6 +98,12 @@ export class StoredDatabase {
     return this.#applied;
   }
 
+  /** True if the applied membership has this node and no other, not even a learner. */
+  get isOnlyMember(): boolean {
+    const { nodes } = this.#applied.membership.membership;
+    return this.#phase.type === 'open' && nodes.size === 1 && nodes.has(this.#phase.nodeId);
+  }
+
   /** See `SqliteStateMachine.isSaved`. */
   get isSaved(): boolean {
     return this.#isSaved;
