@@ -41,7 +41,7 @@ export function removeIdle(connection: IdleConnection): void {
 }
 
 /**
- * Call it before a connection is opened. The new one then replaces the oldest idle one, so that only concurrent
+ * Call it before a file's only connection in use is opened. That one then replaces the oldest idle one, so that only concurrent
  * transactions raise the number of connections. Otherwise, reading 128 tenants in turn would leave 128 open.
  */
 export function replaceOldestIdle(): void {
