@@ -33,8 +33,8 @@ export interface Timers {
    */
   isThreadPoolBlocked?(): boolean;
   /**
-   * Returns a number that rises with each uncaught exception on this event loop. A node compares it before and after an
-   * attempt of an effect. Omit it if a process cannot outlive such an exception.
+   * Returns a number that rises with each uncaught exception or unhandled rejection on this event loop. A node
+   * compares it before and after an attempt of an effect. Omit it if these always end the process.
    */
   countUncaughtExceptions?(): number;
 }

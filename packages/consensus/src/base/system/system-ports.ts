@@ -79,16 +79,46 @@ function isThreadPoolBlocked(): boolean {
   return Math.max(lastProbeDurationMs, nowMs - probeStartedMs) > BLOCKED_POOL_MS;
 }
 
-/** The number of uncaught exceptions since the first call of `countUncaughtExceptions`; `null` before that call. */
-let uncaughtCount: number | null = null;
+/**
+ * The property of `process` that holds the number of uncaught exceptions and unhandled rejections. All copies of the library
+ * share it. With a listener each, they would take each other for the application in `monitorRejections`.
+ */
+const UNCAUGHT = Symbol.for('zlayer-consensus.uncaught');
 
 function countUncaughtExceptions(): number {
-  if (uncaughtCount === null) {
-    uncaughtCount = 0;
+  const shared: NodeJS.Process & { [UNCAUGHT]?: { count: number } } = process;
+  if (shared[UNCAUGHT] === undefined) {
+    const uncaught = { count: 0 };
+    const countOne = (): void => {
+      uncaught.count += 1;
+    };
+    shared[UNCAUGHT] = uncaught;
     // Unlike a listener for `uncaughtException`, a monitor does not keep the process from exiting.
-    process.on('uncaughtExceptionMonitor', () => {
-      uncaughtCount = (uncaughtCount ?? 0) + 1;
-    });
+    process.on('uncaughtExceptionMonitor', countOne);
+    monitorRejections(countOne);
   }
-  return uncaughtCount;
+  return shared[UNCAUGHT].count;
+}
+
+/**
+ * Calls `monitor` for each unhandled rejection that the application listens for. Any listener for `unhandledRejection`
+ * keeps the process from exiting, so `monitor` is installed only while the application has one. Without a listener,
+ * Node.js raises the rejection as an uncaught exception.
+ */
+function monitorRejections(monitor: () => void): void {
+  const emitter: NodeJS.EventEmitter = process;
+  const rejection = 'unhandledRejection';
+  emitter.on('newListener', (event: string | symbol, listener: unknown) => {
+    if (event === rejection && listener !== monitor && emitter.listenerCount(rejection, monitor) === 0) {
+      emitter.prependListener(rejection, monitor);
+    }
+  });
+  emitter.on('removeListener', (event: string | symbol) => {
+    if (event === rejection && emitter.listenerCount(rejection) === 1) {
+      emitter.off(rejection, monitor);
+    }
+  });
+  if (emitter.listenerCount(rejection) > 0) {
+    emitter.prependListener(rejection, monitor);
+  }
 }
