@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type AppLimits, appBuilder } from 'zlayer-consensus/app';
 import { handleOf } from 'zlayer-consensus/extension';
+import { KeyedCall } from '../../../src/features/app/idempotency.ts';
 import { startReleases, untyped } from './support.ts';
 
 const HOUR_MS = 3_600_000;
@@ -14,8 +15,8 @@ function release(limits: AppLimits) {
   return define({ commands: { count }, maxKeys: MAX_KEYS, ...limits });
 }
 
-/** Starts a cluster whose table is full of keys that last for a day. */
-async function startFull() {
+/** Starts a cluster whose table is full of keys that last for a day. The node `without` is down meanwhile. */
+async function startFull({ without }: { readonly without?: number } = {}) {
   const { cluster, deploy } = await startReleases(release({ keyRetentionMs: 24 * HOUR_MS }));
   /** Resolves with the number of times that a call with this key has been applied. */
   const call = async (key: string, nodeId = 1): Promise<number | undefined> => {
@@ -38,7 +39,14 @@ async function startFull() {
   };
   const versionOf = (nodeId: number): number => handleOf(untyped(cluster.node(nodeId))).clusterVersion.active;
   const raised = () => cluster.until(() => [1, 2, 3].every((nodeId) => versionOf(nodeId) === 6));
-  await checkEviction('first', [1, 2, 3]);
+  if (without !== undefined) {
+    cluster.crash(without);
+    await cluster.leader();
+  }
+  await checkEviction(
+    'first',
+    [1, 2, 3].filter((nodeId) => nodeId !== without),
+  );
   return { cluster, deploy, deployAll, call, checkEviction, versionOf, raised };
 }
 
@@ -118,3 +126,50 @@ test('a request in the format of 0.8.0 finds and keeps the order of keys that ar
   const counts = await cluster.agreedState();
   assert.deepEqual([counts.get('later'), counts.get('outdated')], [1, 1]);
 });
+
+test('a node that has none of the keys chooses the retention only once it has caught up, and keeps its calls in order', async () => {
+  const { cluster, deploy, call } = await startFull({ without: 3 });
+  cluster.partition([3]);
+  const { commands } = await deploy(3, release({ keyRetentionMs: HOUR_MS }));
+  const calls = [commands.count('early', { idempotencyKey: 'early' }), commands.count('early')];
+  cluster.heal();
+  assert.deepEqual(
+    (await cluster.run(Promise.all(calls))).map(({ value }) => value),
+    [1, 2],
+  );
+  await call('newer');
+  assert.equal(await call('early'), 1);
+});
+
+test('a keyed call on a node that has never found a leader is rejected, and does not hold up later calls', async () => {
+  const { cluster, call } = await startFull();
+  for (const nodeId of [1, 2, 3]) {
+    cluster.crash(nodeId);
+  }
+  await cluster.restart(1);
+  await assert.rejects(call('alone'), { code: 'NOT_LEADER' });
+  await cluster.restart(2);
+  assert.equal(await call('alone'), 1);
+});
+
+for (const [title, { byAgeCount, requests }] of Object.entries({
+  'a key that is newer than the applied time does not raise the cluster version': { byAgeCount: 0, requests: [] },
+  'restored keys that are stored by age raise the cluster version': { byAgeCount: 1, requests: [6] },
+})) {
+  test(title, () => {
+    const requested: number[] = [];
+    const tables = { latestDueMs: () => 5000 + HOUR_MS, size: () => byAgeCount };
+    const proposer = {
+      registry: { limits: { keyRetentionMs: HOUR_MS, maxKeys: MAX_KEYS } },
+      handle: {
+        clusterVersion: { active: 1, request: (version: number) => requested.push(version) },
+        appliedTimeMs: 4000,
+        logTimeMs: () => 4998,
+      },
+      store: { readTables: (read: (given: object) => unknown) => read(tables) },
+    };
+    // Safe: the object has all members that the method reads.
+    const { retentionMs } = new KeyedCall('count', 'key', null).idempotency(proposer as never, null);
+    assert.deepEqual([retentionMs, requested], [HOUR_MS, requests]);
+  });
+}
