@@ -58,7 +58,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
   const { nodeId, config, logger, logStore, snapshotStore, stateMachine, random } = deps;
   const { clusterName, storageTimeoutMs } = config;
   const onCleanupFailure = (error: unknown): void =>
-    logger.warn({ nodeId, error }, 'failed to remove an obsolete file; the next start tries again');
+    logger.warn({ nodeId, error }, 'failed to remove an obsolete file; it is tried again later');
   const logState = await logStore.open({
     nodeId,
     clusterName,

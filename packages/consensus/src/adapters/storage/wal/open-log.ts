@@ -1,10 +1,12 @@
 /** Opens a log for reading and writing: creates a new log, or recovers and repairs an existing one. */
 import { join } from 'node:path';
 import { CorruptionError, StorageError } from '../../../base/errors.ts';
+import type { TimerHandle } from '../../../base/ports/clock.ts';
 import type { LogStoreOpenOptions, StoreIdentity } from '../../../base/ports/log-store.ts';
 import { checkOwner } from '../../../base/storage/store-identity.ts';
 import type { Entry } from '../../../core/entry.ts';
 import type { LogIndex } from '../../../core/ids.ts';
+import { isMissing } from '../../system/file-io.ts';
 import { HighWaterFile } from './high-water-mark.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -44,6 +46,8 @@ export class OpenedLog {
   readonly #highWater: HighWaterFile;
   readonly #reader: LogReader;
   readonly #onCleanupFailure: OpenedLogDeps['onCleanupFailure'];
+  /** The numbers of the segments whose removal has failed. */
+  readonly #undropped: number[] = [];
   #firstSegment: number;
   #dropping: Promise<void> = Promise.resolve();
 
@@ -123,13 +127,18 @@ export class OpenedLog {
     return this.#segments.isCurrentFilePresent();
   }
 
-  /** Recycles the segments that contain only purged entries. A failed removal is retried at the next start. */
-  dropPurged(): void {
+  /**
+   * Recycles the segments that contain only purged entries. A failed removal is retried by the next call.
+   * @param watch Starts a timer when the removal of a segment begins. The timer is cancelled when the removal ends.
+   */
+  dropPurged(watch: (number: number) => TimerHandle | undefined): void {
     const firstNeeded = this.image.positions.all[0]?.segment ?? this.#segments.number;
+    const numbers = this.#undropped.splice(0);
     for (let number = this.#firstSegment; number < firstNeeded; number += 1) {
-      this.#dropping = this.#dropping
-        .then(() => this.#drop(number))
-        .catch((error: unknown) => this.#onCleanupFailure?.(error));
+      numbers.push(number);
+    }
+    for (const number of numbers) {
+      this.#dropping = this.#dropping.then(() => this.#drop(number, watch(number)));
     }
     this.#firstSegment = Math.max(this.#firstSegment, firstNeeded);
   }
@@ -146,9 +155,18 @@ export class OpenedLog {
     await this.#highWater.close();
   }
 
-  async #drop(number: number): Promise<void> {
-    await this.#reader.forget(number);
-    await this.#segments.drop(number);
+  async #drop(number: number, overdue: TimerHandle | undefined): Promise<void> {
+    try {
+      await this.#reader.forget(number);
+      await this.#segments.drop(number);
+    } catch (error) {
+      if (!isMissing(error)) {
+        this.#undropped.push(number);
+      }
+      this.#onCleanupFailure?.(error);
+    } finally {
+      overdue?.cancel();
+    }
   }
 }
 
