@@ -9,6 +9,7 @@
 import { ADDRCONFIG, type LookupAddress, lookup } from 'node:dns';
 import { isIP, type LookupFunction } from 'node:net';
 import type { TimerHandle, Timers } from '../../../base/ports/clock.ts';
+import type { Logger } from '../../../base/ports/telemetry.ts';
 import { withoutCaller } from '../../../base/system/async-context.ts';
 import { backgroundTimers } from '../../../base/system/system-ports.ts';
 import { parseAddress } from './peer-address.ts';
@@ -33,6 +34,8 @@ type Waiter = (error: Error | null, addresses: LookupAddress[]) => void;
 interface Lookup {
   readonly waiters: Set<Waiter>;
   isSlow: boolean;
+  /** The number of refreshes that have become due during the lookup. */
+  missedRefreshes: number;
 }
 
 interface Host {
@@ -42,6 +45,11 @@ interface Host {
   readonly listeners: Set<() => void>;
   /** The timer of the next background lookup. It is set only while the host has listeners. */
   refreshTimer: TimerHandle | null;
+}
+
+interface FollowOptions {
+  readonly timers?: Timers;
+  readonly logger?: Pick<Logger, 'warn'> | undefined;
 }
 
 const hosts = new Map<string, Host>();
@@ -55,9 +63,13 @@ const refreshQueue = new Map<string, Host>();
 /**
  * Keeps the host of `address` resolved in the background. Calls `onChange` whenever a refresh or a slow lookup finds a
  * new address, because connections may have tried the old one meanwhile. Returns a function that stops following the
- * host.
+ * host. `logger` is told of a lookup that lasts from one refresh to the next.
  */
-export function followHost(address: string, onChange: () => void, timers: Timers = backgroundTimers): () => void {
+export function followHost(
+  address: string,
+  onChange: () => void,
+  { timers = backgroundTimers, logger }: FollowOptions = {},
+): () => void {
   const name = parseAddress(address)?.host;
   if (name === undefined || isIP(name) !== 0) {
     return () => undefined;
@@ -70,6 +82,16 @@ export function followHost(address: string, onChange: () => void, timers: Timers
   const schedule = (): TimerHandle =>
     timers.setTimer(REFRESH_INTERVAL_MS, () => {
       host.refreshTimer = schedule();
+      if (host.inFlight !== null) {
+        host.inFlight.missedRefreshes += 1;
+      }
+      if (host.inFlight?.missedRefreshes === 2) {
+        const problem = `the lookup of ${name} has taken more than ${REFRESH_INTERVAL_MS} ms`;
+        logger?.warn(
+          {},
+          `${problem}; until it ends, other host names may be resolved only when a connection needs them`,
+        );
+      }
       queueRefresh(name, host);
     });
   host.refreshTimer ??= withoutCaller(schedule);
@@ -147,7 +169,7 @@ function hostNamed(name: string): Host {
 }
 
 function startLookup(name: string, host: Host, { isRefresh = false } = {}): Lookup {
-  const started: Lookup = { waiters: new Set(), isSlow: false };
+  const started: Lookup = { waiters: new Set(), isSlow: false, missedRefreshes: 0 };
   lookup(name, LOOKUP_OPTIONS, (error, found) => {
     const before = host.addresses;
     host.inFlight = null;

@@ -15,7 +15,9 @@ function follow(t: TestContext, ...names: readonly string[]) {
   const lookup = t.mock.method(dns, 'lookup', (...args: Parameters<LookupFunction>) => lookups.push(args));
   syncBuiltinESMExports();
   const changed: string[] = [];
-  const stops = names.map((name) => followHost(`${name}:1`, () => changed.push(name), time));
+  const warnings: string[] = [];
+  const logger = { warn: (_fields: object, message: string) => void warnings.push(message) };
+  const stops = names.map((name) => followHost(`${name}:1`, () => changed.push(name), { timers: time, logger }));
   const answer = (address: string | null): void =>
     lookups.shift()?.[2](
       address === null ? new Error('no response') : null,
@@ -28,7 +30,7 @@ function follow(t: TestContext, ...names: readonly string[]) {
     lookup.mock.restore();
     syncBuiltinESMExports();
   });
-  return { time, changed, stops, answer, inFlight: () => lookups.map(([name]) => name) };
+  return { time, changed, warnings, stops, answer, inFlight: () => lookups.map(([name]) => name) };
 }
 
 test('refreshes a followed name, so that a connection gets its new address while lookups hang', async (t) => {
@@ -66,4 +68,15 @@ test('the timer of a refresh keeps no process alive', (t) => {
   const stop = followHost('idle.example:1', () => undefined);
   assert.deepEqual(process.getActiveResourcesInfo(), before);
   stop();
+});
+
+test('reports a lookup that hangs once, and resumes the refreshes when it ends', async (t) => {
+  const { time, warnings, answer, inFlight } = follow(t, 'hung.example', 'other.example');
+  await time.advance(REFRESH_INTERVAL_MS);
+  assert.equal(warnings.length, 0);
+  await time.advance(3 * REFRESH_INTERVAL_MS);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings.join(), /the lookup of hung.example has taken more than/);
+  answer(null);
+  assert.deepEqual(inFlight(), ['other.example']);
 });
