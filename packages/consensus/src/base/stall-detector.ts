@@ -5,6 +5,7 @@
 
 import type { Clock } from './ports/clock.ts';
 
+/** Reports a call that has lasted for `limitMs`, when `check` is next called. */
 export class StallDetector {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #limitMs: number;
