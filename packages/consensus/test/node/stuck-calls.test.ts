@@ -20,7 +20,7 @@ type Call = 'apply' | 'snapshot' | 'chunks' | 'checksum' | 'tryMigration' | 'che
 type Fault = 'never settles' | 'always fails';
 
 /** Starts a single node, in which `call` has the fault from `begin` until `repair`. */
-async function start(t: TestContext, call: Call, fault: Fault) {
+async function start(t: TestContext, call: Call, fault: Fault, config: { readonly handoverTimeoutMs?: number } = {}) {
   const [time, logger] = [new FakeTime(), new RecordingLogger()];
   const repaired = Promise.withResolvers<void>();
   const faulty = { isOn: false, callCount: 0 };
@@ -61,7 +61,7 @@ async function start(t: TestContext, call: Call, fault: Fault) {
   const timeouts = { heartbeatIntervalMs: 50, electionTimeoutMinMs: 300, electionTimeoutMaxMs: 600 };
   const node = await time.run(
     new ConsensusNodeBuilder<number, number>(1, 'node-1')
-      .withConfig({ ...timeouts, snapshotLogsSinceLast: 5, storageTimeoutMs: STORAGE_TIMEOUT_MS })
+      .withConfig({ ...timeouts, ...config, snapshotLogsSinceLast: 5, storageTimeoutMs: STORAGE_TIMEOUT_MS })
       .withPorts({ clock: time, timers: time })
       .withLogger(logger)
       .buildWith({ logStore, snapshotStore: new MemSnapshotStore() }, machine, new MemHub().network('node-1')),
@@ -139,6 +139,22 @@ test('a node whose calls are healthy reports nothing', async (t) => {
   await node.raft.runtime.leaderWork.handOver(async () => undefined);
   await writeFor(STUCK_MS);
   assert.equal(warnings(), '');
+});
+
+test('a task of whileLeader that ends soon after its signal is not reported if handoverTimeoutMs is 0', async (t) => {
+  const { time, node, writeFor, warnings } = await start(t, 'task', 'never settles', { handoverTimeoutMs: 0 });
+  const task = t.mock.fn(
+    (signal: AbortSignal) =>
+      new Promise<void>((resolve) => signal.addEventListener('abort', () => time.setTimer(200, resolve))),
+  );
+  node.whileLeader(task);
+  await time.until(() => task.mock.callCount() === 1);
+  await time.run(
+    node.raft.runtime.leaderWork.handOver(() => new Promise<void>((resolve) => time.setTimer(100, resolve))),
+  );
+  await writeFor(2000);
+  assert.equal(task.mock.callCount(), 2);
+  assert.doesNotMatch(warnings(), /after its signal aborted/);
 });
 
 test('a task of whileLeader that ignores its signal is reported, and starts again once it has ended', async (t) => {
