@@ -103,7 +103,7 @@ describe('the shell commands in the documents', () => {
     execFileSync('bash', ['-e'], { cwd, stdio: 'pipe', input: scripts.find((code) => code.includes('openssl req')) });
     const certificateOf = (name: string): X509Certificate => new X509Certificate(readFileSync(join(cwd, name)));
     assert.ok(certificateOf('node-1.pem').verify(certificateOf('ca.pem').publicKey));
-    assert.match(certificateOf('node-1.pem').subjectAltName ?? '', /URI:zlayer-consensus:\/orders\/1/);
+    assert.match(certificateOf('node-1.pem').subjectAltName ?? '', /URI:zlayer-consensus:\/zlayer\/1/);
   });
 });
 

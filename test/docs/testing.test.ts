@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { TestCluster } from '../../packages/testing/src/cluster/test-cluster.ts';
+import { freeAddresses } from '../support/free-addresses.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { findCodeBlocks, readRepositoryFile } from './markdown.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -13,16 +17,21 @@ const page = readRepositoryFile('docs/guide/testing.md');
 const run = promisify(execFile);
 
 describe('docs/guide/testing.md', () => {
-  test('shows a cluster test that passes', async () => {
-    const code = findCodeBlocks(page).find((block) => block.code.includes('startTestCluster'))?.code ?? '';
-    const { stdout } = await run(
-      process.execPath,
-      ['--conditions=zlayer-source', '--input-type=module-typescript', '--eval', code],
-      // Run inside the repository, where the package name resolves.
-      { cwd: ROOT, timeout: DEADLINE_MS, env: { ...process.env, NODE_TEST_CONTEXT: undefined } },
-    );
-    assert.match(stdout, /^[^\w]*pass 1$/m);
-  });
+  for (const [name, call] of [
+    ['cluster', 'startTestCluster'],
+    ['SQLite', 'openDatabase'],
+  ] as const) {
+    test(`shows a ${name} test that passes`, async () => {
+      const [address = ''] = await freeAddresses(1);
+      const shown = findCodeBlocks(page).find((block) => block.code.includes(call))?.code ?? '';
+      const cwd = temporaryDirectory();
+      symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
+      writeFileSync(join(cwd, 'shown.mts'), shown.replace('127.0.0.1:9100', address));
+      const options = { cwd, timeout: DEADLINE_MS, env: { ...process.env, NODE_TEST_CONTEXT: undefined } };
+      const { stdout } = await run(process.execPath, ['--conditions=zlayer-source', 'shown.mts'], options);
+      assert.match(stdout, /^[^\w]*pass 1$/m);
+    });
+  }
 
   test('lists every call of a test cluster', () => {
     const listed = [...page.matchAll(/^\| (`.+?`) \| /gm)].flatMap(([, calls = '']) => calls.match(/\w+(?=\()/g) ?? []);
