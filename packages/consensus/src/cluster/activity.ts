@@ -14,7 +14,7 @@ export interface ActivitySample {
   /** The rate at which the commit index advanced. Each request occupies one index. */
   readonly entriesPerSecond: number;
   /**
-   * The 99th percentile of the time that callers waited, rounded up to a histogram bucket; `null` if no write completed.
+   * The 99th percentile of the callers' waiting time, rounded up to a histogram bucket; `null` if no write completed.
    * It covers the writes of all members while this node is the leader, and otherwise only this node's writes.
    */
   readonly latencyP99Ms: number | null;
@@ -38,9 +38,9 @@ export class Activity {
   #sampledMs: number;
   /** The entries up to this index belong to earlier samples, or were written before this node started. */
   #countedIndex: LogIndex;
-  /** The latest latency counts of each node. */
+  /** Each node's latest latency histogram, which counts all its writes since it started. */
   readonly #totals = new Map<NodeId, readonly number[]>();
-  /** The latency counts of the current interval; empty if there are none. */
+  /** The latency histogram of the current interval, summed over the nodes; empty if no write has completed. */
   #counts: readonly number[] = [];
 
   constructor(env: Environment, deps: ActivityDeps) {
@@ -48,7 +48,7 @@ export class Activity {
     this.#deps = deps;
     this.#sampledMs = env.clock.nowMs();
     this.#countedIndex = deps.group.status.last.index;
-    this.#totals.set(env.nodeId, []);
+    this.#totals.set(env.nodeId, []); // A baseline of zero, so that this node's first writes count too.
     this.#add(env.clock.wallMs(), 0, null);
   }
 
@@ -81,7 +81,8 @@ export class Activity {
     }
     this.#sampledMs += elapsedMs;
     const { committed, catchUpIndex, role } = group.status;
-    // Entries that were committed before this node made contact with its leader are not current writes.
+    // A follower at index 100 reconnects to a leader that has committed 5000 (`catchUpIndex`). Counting the entries up
+    // to 5000 would show a burst of writes that did not happen now.
     const lastOldIndex = Math.max(this.#countedIndex, catchUpIndex ?? 0);
     const entries = Math.max(0, committed.index - lastOldIndex);
     this.#countedIndex = Math.max(this.#countedIndex, committed.index);
@@ -106,8 +107,9 @@ export class Activity {
     }
     const atMs = this.#env.clock.wallMs();
     const startedMs = atMs - elapsedMs;
-    const endsIdlePeriod = wasIdle && startedMs - last.atMs >= INTERVAL_MS / 2;
-    if (endsIdlePeriod) {
+    // Add the last sample of an idle period that had skipped samples. Half an interval allows for jitter of the ticks.
+    const hasSkippedSamples = wasIdle && startedMs - last.atMs >= INTERVAL_MS / 2;
+    if (hasSkippedSamples) {
       this.#add(startedMs, 0, null);
     }
     const entriesPerSecond = (1000 * entries) / elapsedMs;

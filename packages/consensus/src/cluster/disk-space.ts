@@ -36,8 +36,8 @@ export class DiskSpace {
     this.#env = env;
     this.#deps = deps;
     const { nodeId, logger, config } = env;
-    const watched = { nodeId, logger, action: 'measure its disk space', limitMs: config.storageTimeoutMs };
-    this.#measurement = new BackgroundTask(env.clock, (error) => this.#onFailure(error), watched);
+    const stallWarning = { nodeId, logger, action: 'measure its disk space', limitMs: config.storageTimeoutMs };
+    this.#measurement = new BackgroundTask(env.clock, (error) => this.#onFailure(error), stallWarning);
     this.#usedBytesDueMs = env.clock.nowMs() + USED_BYTES_INTERVAL_MS;
   }
 

@@ -38,6 +38,7 @@ export async function probe(
     try {
       return await network.handshake(address, { signal, caller });
     } catch (error) {
+      // `signal` aborts on the timeout too, and `options.signal` only if the caller has cancelled.
       options.signal?.throwIfAborted();
       throw signal.aborted
         ? new UnreachableError(address, `no response within ${Math.ceil(limitMs)} ms`, error)
@@ -47,8 +48,8 @@ export async function probe(
 }
 
 /**
- * Verifies that this node can connect to the sender of a handshake at its announced address. Without this check, a wrong
- * address or a one-way firewall would go unnoticed until the first leader change.
+ * Verifies that this node can connect to the sender of a handshake at its announced address. Without this check, a
+ * wrong address or a one-way firewall would go unnoticed until the first leader change.
  * @throws PeerRefusedError if no node, or a different one, responds there
  */
 export async function callBack(
@@ -56,12 +57,12 @@ export async function callBack(
   caller: Peer,
   signal: AbortSignal,
 ): Promise<void> {
+  const describeWrongNode = ({ nodeId, instanceId, clusterName }: HandshakeResponse): string | null =>
+    instanceId === caller.instanceId ? null : `node ${nodeId} with cluster name '${clusterName}' responds there`;
+  const describeError = (error: unknown): string => (isError(error) ? error.message : String(error));
   // Wait for only half of the caller's own timeout, so that the caller receives the outcome.
-  const problem = await probe(deps, caller.addr, { signal, timeoutMs: deps.config.rpcTimeoutMs / 2 }).then(
-    ({ nodeId, instanceId, clusterName }) =>
-      instanceId === caller.instanceId ? null : `node ${nodeId} with cluster name '${clusterName}' responds there`,
-    (error: unknown) => (isError(error) ? error.message : String(error)),
-  );
+  const timeoutMs = deps.config.rpcTimeoutMs / 2;
+  const problem = await probe(deps, caller.addr, { signal, timeoutMs }).then(describeWrongNode, describeError);
   if (problem !== null) {
     throw new PeerRefusedError(
       'address',
