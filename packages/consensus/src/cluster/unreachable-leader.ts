@@ -3,10 +3,10 @@
  *
  * Heartbeats and their responses use connections that the leader has opened, so the leader keeps its quorum even if its
  * proxy or firewall accepts no connection. No follower or client can then write. The leader notices this because the
- * followers' periodic reports are missing.
+ * followers' periodic status reports, which they send on connections of their own, are missing.
  *
- * A transfer ends the leader's term whether or not the successor can win. The leader therefore first looks for a voter
- * that cannot reach the leader, but does reach a quorum. If there is no such voter, the leader does not change.
+ * If leader A transfers to B, B campaigns in a higher term, which deposes A even if B cannot win. A therefore first
+ * looks for a voter that cannot reach A, but does reach a quorum. If there is no such voter, A stays the leader.
  */
 
 import { BackgroundTask } from '../base/background-task.ts';
@@ -29,7 +29,7 @@ export interface UnreachableLeaderDeps {
   readonly peers: Pick<Peers, 'connection'>;
   readonly reporter: Reporter;
   readonly leaderWork: Pick<LeaderWork, 'handOver'>;
-  /** Returns the extra time, beyond an election timeout, for which it is normal to receive no reports. */
+  /** Returns how long reports may be missing, beyond an election timeout, because members report only that often. */
   readonly silenceMs: () => number;
 }
 
@@ -76,7 +76,8 @@ export class UnreachableLeader {
     const { nodeId, config } = this.#env;
     const { group, reporter } = this.#deps;
     const report = reporter.report();
-    if (!report.mayLead || electionPriority(report) < 0 || reporter.wasUnreachable) {
+    const isUnfitToLead = !report.mayLead || electionPriority(report) < 0;
+    if (isUnfitToLead || reporter.wasUnreachable) {
       return false;
     }
     const { membership } = group.status.membership;
