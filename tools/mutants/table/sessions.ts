@@ -16,7 +16,7 @@ export const SESSION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: STATE_MACHINE,
-        search: 'isSeparate ? this.#table.copy() : []',
+        search: 'storesTableInSnapshot ? this.#table.copy() : []',
         replace: 'this.#table.copy().slice(0, 0)',
       },
     ],

@@ -10,8 +10,8 @@ import type { LogId, LogIndex } from '../../core/ids.ts';
 
 export interface ApplyQueueDeps {
   /**
-   * Tells whether the state is durable. A durable state machine must not get ahead of the durable part of this node's
-   * log.
+   * A durable state must not get ahead of this node's durable log. If it stored entry 10 while the disk has the log
+   * only up to 9, a crash would leave a state whose last entry is missing from the log.
    */
   readonly stateMachine: { readonly isDurable: boolean };
   readonly log: { readonly durableIndex: LogIndex };

@@ -9,8 +9,9 @@ import type { Codec } from '../../base/ports/codec.ts';
 import type { LogId } from '../../core/ids.ts';
 
 /**
- * A response that was encoded when its entry was applied, or the error with which encoding failed. A state machine may
- * return one without bytes for a response that it cannot build. The caller then gets `INDETERMINATE` with `isApplied`.
+ * A response that was encoded when its entry was applied, or the error with which encoding failed. A state machine that
+ * has applied a request but cannot build its response may return an instance with `bytes: null`. The caller then gets
+ * `INDETERMINATE` with `isApplied`.
  */
 export class EncodedResponse {
   readonly bytes: Uint8Array | null;
@@ -44,10 +45,7 @@ export function captureResponse(codec: Codec<unknown, unknown>, response: unknow
   }
 }
 
-/**
- * Like `ResultMapper`, but also receives the payload that was passed to `Proposals.add`,
- * so that one function can serve many requests.
- */
+/** Converts a response into the caller's result. It gets the proposal's payload, so it can serve many requests. */
 export type PayloadResultMapper<T> = (logId: LogId, response: unknown, payload: Uint8Array) => T;
 
 export class ResultCodec {
@@ -59,14 +57,14 @@ export class ResultCodec {
 
   /** Returns a copy of a response for a local caller, or throws the error that the caller must receive. */
   copy(logId: LogId, response: unknown): unknown {
-    checkApplied(logId, response);
-    const held = captureResponse(this.#codec, response);
-    return held instanceof EncodedResponse ? this.decode(logId, bytesOf(logId, held)) : held;
+    throwIfFailure(logId, response);
+    const captured = captureResponse(this.#codec, response);
+    return captured instanceof EncodedResponse ? this.decode(logId, bytesOf(logId, captured)) : captured;
   }
 
   /** Encodes a response for a caller on another node, or throws the error that the caller must receive. */
   encode(logId: LogId, response: unknown): Uint8Array {
-    checkApplied(logId, response);
+    throwIfFailure(logId, response);
     if (response instanceof EncodedResponse) {
       return bytesOf(logId, response);
     }
@@ -90,7 +88,7 @@ function isFailure(response: unknown): boolean {
   return response instanceof FailedRequest || response instanceof RejectedResult;
 }
 
-function checkApplied(logId: LogId, response: unknown): void {
+function throwIfFailure(logId: LogId, response: unknown): void {
   if (response instanceof FailedRequest) {
     const { isUndone, thrown, source, error } = response;
     throw new ApplyFailedError(logId, isUndone, thrown, { source, cause: detachedError(error) });

@@ -43,10 +43,10 @@ function* recordsOf(codec: AnyCodec, session: SessionState): Generator<StateReco
 /** Yields the records that changed since the last call. A `null` value marks a deleted record. */
 export function* changedRecords(codec: AnyCodec, table: SessionTable): Generator<StateRecord, void> {
   for (const [session, numbers] of table.takeChanges()) {
-    const isKnown = table.get(session.id) === session;
-    yield [`${session.id}`, isKnown ? encodeSession(session) : null];
+    const stillExists = table.get(session.id) === session;
+    yield [`${session.id}`, stillExists ? encodeSession(session) : null];
     for (const number of numbers) {
-      const isKept = isKnown && session.responses.has(number);
+      const isKept = stillExists && session.responses.has(number);
       yield [`${session.id}/${number}`, isKept ? encodeCachedResponse(codec, session.responses.get(number)) : null];
     }
   }
@@ -61,6 +61,7 @@ export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): rea
   const sessions = new Map<number, SessionState>();
   const responses: [id: number, number: number, bytes: Uint8Array][] = [];
   for (const [name, bytes] of records) {
+    // "17" is a session and "17/4" a response. Any other name, such as "version", gives an `id` of NaN.
     const [id = 0, number] = name.split('/').map(Number);
     const isOfSession = !Number.isNaN(id);
     if (!isOfSession || bytes === null) {
@@ -69,7 +70,7 @@ export function sessionsIn(codec: AnyCodec, records: Iterable<StateRecord>): rea
     if (number !== undefined) {
       responses.push([id, number, bytes]);
     } else {
-      sessions.set(id, sessionIn(id, bytes));
+      sessions.set(id, decodeSession(id, bytes));
     }
   }
   responses.sort(([, numberA], [, numberB]) => numberA - numberB);
@@ -97,7 +98,7 @@ function encodeSession({ owner, ttlMs, usedMs, responses }: SessionState): Uint8
   return writer.finish();
 }
 
-function sessionIn(id: number, bytes: Uint8Array): SessionState {
+function decodeSession(id: number, bytes: Uint8Array): SessionState {
   const reader = new ByteReader(
     bytes,
     (problem, cause) => new CorruptionError(`client session ${id} is corrupt: ${problem}`, cause),
@@ -123,7 +124,7 @@ export function formatWithSessions(codecId: string): string {
 export function checksumOfSessions({ sessions, others }: CapturedSessions): number {
   const writer = new ByteWriter();
   for (const record of others) {
-    put(writer, record);
+    writeRecord(writer, record);
   }
   for (const session of sessions) {
     writer.counter(session.id);
@@ -140,7 +141,7 @@ export function checksumWithSessions({ method, value }: ContentChecksum, session
 /** A copy of the session table, taken at the same index as the state. */
 export interface CapturedSessions {
   readonly sessions: readonly SessionState[];
-  /** See `SessionTable.otherRecords`. */
+  /** The records that are not sessions: the versions, the failed migration and the checksum of failed requests. */
   readonly others: readonly StateRecord[];
 }
 
@@ -182,18 +183,19 @@ export class AppliedSnapshot implements StateSnapshot {
   async *#chunksWithSessions(): AsyncGenerator<Uint8Array, void> {
     let block = beginChecksummed('client sessions');
     for (const record of this.#others) {
-      put(block, record);
+      writeRecord(block, record);
     }
     for (const session of this.#sessions) {
       for (const record of recordsOf(this.#codec, session)) {
-        put(block, record);
+        writeRecord(block, record);
       }
       if (block.length >= BLOCK_BYTES) {
-        yield* this.#end(block);
+        yield* this.#encodeBlock(block);
         block = beginChecksummed('client sessions');
       }
     }
-    yield* this.#end(block);
+    yield* this.#encodeBlock(block);
+    // A length of 0 ends the blocks.
     yield new Uint8Array(LENGTH_BYTES);
     yield* this.#inner.chunks();
   }
@@ -210,7 +212,7 @@ export class AppliedSnapshot implements StateSnapshot {
     return this.#inner.close();
   }
 
-  *#end(block: ByteWriter): Generator<Uint8Array, void> {
+  *#encodeBlock(block: ByteWriter): Generator<Uint8Array, void> {
     const bytes = finishChecksummed(block);
     const length = new ByteWriter(LENGTH_BYTES);
     length.u32(bytes.byteLength);
@@ -219,7 +221,7 @@ export class AppliedSnapshot implements StateSnapshot {
   }
 }
 
-function put(block: ByteWriter, [name, bytes]: StateRecord): void {
+function writeRecord(block: ByteWriter, [name, bytes]: StateRecord): void {
   block.string(name);
   block.bytes(bytes ?? new Uint8Array(0));
 }
