@@ -8,10 +8,7 @@ import type { LogId, LogIndex, Term } from '../../core/ids.ts';
 
 type Config = Pick<ConsensusConfig, 'electionTimeoutMaxMs' | 'maxQueueDelayMs'>;
 
-/**
- * A backlog is considered to drain by itself while the ratio of arriving entries to applied entries is below this
- * value.
- */
+/** A backlog drains by itself while fewer than this many entries arrive for each entry that is applied. */
 const ARRIVAL_SHARE_MIN = 0.75;
 
 /**
@@ -24,15 +21,12 @@ interface Pass {
   readonly appliedIndex: LogIndex;
   readonly lastIndex: LogIndex;
   /**
-   * The two longest times in which nothing was applied. There are two because one long request stalls first the leader,
-   * and then its followers.
+   * The two longest gaps in which nothing was applied. One slow request causes two such stalls without any queue: one
+   * while the leader works on it, and one while the followers do.
    */
   stallMs: number;
   secondStallMs: number;
-  /**
-   * How long entries have been arriving too fast for the backlog to drain (see `ARRIVAL_SHARE_MIN`), not counting the
-   * two stalls.
-   */
+  /** The age of the pass minus its two stalls. Updated only while entries arrive too fast for the backlog to drain. */
   delayMs: number;
   /**
    * `delayMs` of the previous pass. This delay is still reported during the current pass, so that rejections continue
@@ -41,10 +35,11 @@ interface Pass {
   readonly earlierDelayMs: number;
 }
 
-/** A series of calls that have ended before the leader confirmed their arrival. */
+/** Consecutive calls on a follower that ended, usually by timeout, before the leader confirmed their append. */
 interface UnconfirmedCalls {
   readonly firstEndMs: number;
   readonly lastEndMs: number;
+  /** How long the last of these calls had waited when it ended. */
   readonly lastWaitMs: number;
 }
 
@@ -52,7 +47,7 @@ interface UnconfirmedCalls {
 export class Backlog {
   readonly term: Term;
   readonly #config: Config;
-  #appliedMs = Number.NEGATIVE_INFINITY;
+  #lastAppliedAtMs = Number.NEGATIVE_INFINITY;
   #lastStall: { readonly durationMs: number; readonly endMs: number } | null = null;
   #pass: Pass | null = null;
   #unconfirmed: UnconfirmedCalls | null = null;
@@ -67,48 +62,54 @@ export class Backlog {
   /** How long entries wait until this node applies them; 0 without a backlog. */
   logDelayMs(nowMs: number): number {
     const delayMs = this.#pass === null ? 0 : Math.max(this.#pass.delayMs, this.#pass.earlierDelayMs);
-    return this.#isBacklog(delayMs, nowMs - this.#appliedMs) ? delayMs : 0;
+    return this.#isBacklog(delayMs, nowMs - this.#lastAppliedAtMs) ? delayMs : 0;
   }
 
   /** How long requests wait on their way to the leader, before they are in any log; 0 without a backlog. */
   forwardDelayMs(nowMs: number): number {
-    if (this.#unconfirmed === null || this.#explainsUnconfirmed(nowMs - this.#appliedMs)) {
+    if (this.#unconfirmed === null || this.#stallExplainsUnconfirmed(nowMs - this.#lastAppliedAtMs)) {
       return 0;
     }
     const { firstEndMs, lastEndMs, lastWaitMs } = this.#unconfirmed;
     const durationMs = lastEndMs - firstEndMs;
+    // The backlog can only have delayed a call for as long as it has existed.
     return this.#isBacklog(durationMs, nowMs - lastEndMs) ? Math.min(lastWaitMs, durationMs) : 0;
   }
 
   /** `knownIndex` is the last entry that this node has, or knows to be committed. */
   onApplied(nowMs: number, appliedIndex: LogIndex, knownIndex: LogIndex): void {
     const lastIndex = Math.max(knownIndex, this.#abandonedIndex);
-    const gapMs = nowMs - this.#appliedMs;
+    const gapMs = nowMs - this.#lastAppliedAtMs;
     if (gapMs > this.#config.maxQueueDelayMs) {
       this.#lastStall = { durationMs: gapMs, endMs: nowMs };
     }
-    if (this.#explainsUnconfirmed(gapMs)) {
+    if (this.#stallExplainsUnconfirmed(gapMs)) {
       this.#unconfirmed = null;
     }
     let pass = this.#pass;
     if (pass !== null) {
-      pass.secondStallMs = Math.max(pass.secondStallMs, Math.min(pass.stallMs, gapMs));
-      pass.stallMs = Math.max(pass.stallMs, gapMs);
+      if (gapMs > pass.stallMs) {
+        pass.secondStallMs = pass.stallMs;
+        pass.stallMs = gapMs;
+      } else if (gapMs > pass.secondStallMs) {
+        pass.secondStallMs = gapMs;
+      }
       const arrivedEntries = lastIndex - pass.lastIndex;
       const appliedEntries = appliedIndex - pass.appliedIndex;
       if (arrivedEntries >= ARRIVAL_SHARE_MIN * appliedEntries) {
         pass.delayMs = nowMs - pass.sinceMs - pass.stallMs - pass.secondStallMs;
       } else if (Math.max(pass.delayMs, pass.earlierDelayMs) < this.#config.maxQueueDelayMs) {
-        // There is no backlog so far, so begin a new pass. Otherwise a quick start, such as the first commit of a new
-        // leader, would hide that the queue grows afterwards.
+        // No backlog so far, so begin a new pass. Say a new leader applies 1,000 entries at once, and then 10 for every
+        // 20 that arrive. A pass that included the 1,000 would long show a draining queue, although it grows.
         pass = null;
       }
     }
-    this.#appliedMs = nowMs;
+    this.#lastAppliedAtMs = nowMs;
     if (appliedIndex >= lastIndex) {
       this.#pass = null;
       return;
     }
+    // A pass ends when its last entry is applied, or when the log is truncated below that entry.
     const continuesPass = pass !== null && appliedIndex < pass.lastIndex && lastIndex >= pass.lastIndex;
     if (!continuesPass) {
       const earlierDelayMs = pass?.delayMs ?? 0;
@@ -125,9 +126,9 @@ export class Backlog {
   }
 
   /**
-   * Ends the series of unconfirmed calls if a response is timely, which shows that requests reach the leader. A
-   * response is timely if it took less than the wait of the last unconfirmed call, or less than `maxQueueDelayMs`. The
-   * second limit is needed because that call may have been rejected or aborted after a very short wait.
+   * Forgets the unconfirmed calls if a response is timely, which shows that requests reach the leader. Timely means
+   * faster than the last unconfirmed call, or than `maxQueueDelayMs`: if that call was aborted after 1 ms, a response
+   * in 5 ms is still timely.
    */
   onResponse(latencyMs: number): void {
     if (this.#unconfirmed === null) {
@@ -149,7 +150,7 @@ export class Backlog {
     }
     const stall = this.#lastStall;
     const pastStallMs = stall !== null && stall.endMs > sinceMs ? stall.durationMs : 0;
-    const stallMs = Math.max(nowMs - this.#appliedMs, pastStallMs);
+    const stallMs = Math.max(nowMs - this.#lastAppliedAtMs, pastStallMs);
     const waitMs = nowMs - sinceMs;
     // Ignore the call if a stall took at least half of its wait. The stall then explains the wait without a queue.
     if (logId === null && stallMs < waitMs / 2) {
@@ -159,10 +160,11 @@ export class Backlog {
   }
 
   /**
-   * True if a stall of this length explains the unconfirmed calls without a backlog. A large request first delays the
-   * calls behind it on their way to the leader, and stalls the log only afterwards.
+   * True if a stall of this length explains the unconfirmed calls without a backlog. Say a huge request occupies the
+   * connection to the leader for 2 s, and the calls behind it time out. That looks like a backlog until the request
+   * reaches the log and stalls it too.
    */
-  #explainsUnconfirmed(stallMs: number): boolean {
+  #stallExplainsUnconfirmed(stallMs: number): boolean {
     const lastWaitMs = this.#unconfirmed?.lastWaitMs ?? 0;
     return stallMs > Math.max(this.#config.maxQueueDelayMs, lastWaitMs / 2);
   }

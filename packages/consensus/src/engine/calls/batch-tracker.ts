@@ -19,10 +19,11 @@ import { rejectionError } from './rejection-error.ts';
 
 /** A batch of this node's proposals, or one that a follower has forwarded to this leader. */
 export abstract class Batch {
+  /** Identifies the batch. It is part of the payload, so this node recognizes the batch in the log. */
   readonly tag: BatchTag;
   /** The only term in which the batch may be appended. */
   readonly term: Term;
-  /** See `codec/batch.ts`. */
+  /** The tag and the `count` requests, in the format of `codec/batch.ts`. */
   readonly payload: Uint8Array;
   readonly count: number;
   /** The requests as the leader decoded them when it checked them. The applier may use them once. */
@@ -33,7 +34,10 @@ export abstract class Batch {
   isForwarding = false;
   /** True once the applier has reached the batch. */
   isCommitted = false;
-  /** The last index of the latest snapshot that may contain the batch; 0 if there is none. */
+  /**
+   * The last index of the latest snapshot that this node installed in place of entries that may include the batch; 0 if
+   * there is none.
+   */
   skippedIndex: LogIndex = 0;
 
   constructor(tag: BatchTag, term: Term, payload: Uint8Array, count: number) {
@@ -45,9 +49,10 @@ export abstract class Batch {
 
   /** False once no caller waits for the batch any longer. */
   abstract get isAwaited(): boolean;
+  /** False if no caller needs the state machine's responses, so that the applier need not copy them. */
   abstract get needsResponses(): boolean;
   abstract onAppended(first: LogId): void;
-  /** See `BatchReceiver`. */
+  /** Called for each request in order, once it is applied. `position` is its place in the batch, from 0. */
   abstract onResult(position: number, logId: LogId, response: unknown, nowMs: number): void;
   /** Called if the batch will never be applied. `error` is `null` if it was lost in a leader change. */
   abstract onNotApplied(error: ConsensusError | null): void;
@@ -62,12 +67,12 @@ export class BatchTracker {
   /** The batches that the core is processing. It emits one `proposed` effect for each, in order. */
   readonly #proposed: Batch[] = [];
   /** The last index of the last entry that the applier has begun. */
-  #claimedIndex: LogIndex;
+  #begunIndex: LogIndex;
   #applied: LogId;
 
   constructor(nodeId: NodeId, applied: LogId) {
     this.#nodeId = nodeId;
-    this.#claimedIndex = applied.index;
+    this.#begunIndex = applied.index;
     this.#applied = applied;
   }
 
@@ -119,11 +124,11 @@ export class BatchTracker {
   }
 
   /**
-   * See `ApplierDeps.claim`. If the state has diverged (`isFenced`), callers get an unknown outcome instead of its
-   * results.
+   * Called before each entry is applied. If the entry is a tracked batch, returns the receiver of its results. If this
+   * node's state differs from the majority's (`isFenced`), its results may be wrong, so callers get an unknown outcome.
    */
   claim(entry: Entry, isFenced: boolean = false): BatchReceiver | null {
-    this.#claimedIndex = lastIndexOf(entry);
+    this.#begunIndex = lastIndexOf(entry);
     if (entry.kind !== 'normal' || this.#batches.length === 0) {
       return null;
     }
@@ -158,15 +163,15 @@ export class BatchTracker {
    * `applied`.
    */
   onApplied(applied: LogId): void {
-    const isSkip = applied.index > this.#claimedIndex;
+    const isFromSnapshot = applied.index > this.#begunIndex;
     const isNewTerm = applied.term !== this.#applied.term;
     this.#applied = applied;
-    if (!isSkip && !isNewTerm) {
+    if (!isFromSnapshot && !isNewTerm) {
       return;
     }
-    this.#claimedIndex = Math.max(this.#claimedIndex, applied.index);
+    this.#begunIndex = Math.max(this.#begunIndex, applied.index);
     for (const batch of [...this.#batches]) {
-      if (isSkip && batch.term <= applied.term) {
+      if (isFromSnapshot && batch.term <= applied.term) {
         batch.skippedIndex = applied.index;
       }
       this.review(batch);
@@ -175,7 +180,9 @@ export class BatchTracker {
 
   /** Ends the batch if it is lost or a snapshot may contain it. Call after `isForwarding` or `firstIndex` changes. */
   review(batch: Batch): void {
-    const mayBeInSnapshot = batch.skippedIndex >= (batch.firstIndex ?? 1);
+    // A snapshot up to index 100 cannot contain a batch at 101, but may contain one whose index is unknown.
+    const lowestPossibleIndex = batch.firstIndex ?? 1;
+    const mayBeInSnapshot = lowestPossibleIndex <= batch.skippedIndex;
     const isLost = batch.term < this.#applied.term && !batch.isCommitted;
     // If a snapshot may contain the batch, an outstanding response of the leader can still bring its outcome.
     const hasEnded = mayBeInSnapshot ? !batch.isForwarding : isLost;

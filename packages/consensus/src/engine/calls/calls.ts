@@ -35,9 +35,10 @@ export interface CallKind {
 const ignore = (): void => undefined;
 
 /**
- * A pending call. Like the other per-request records, it is a class rather than an object literal. If the objects from
- * one literal survive a garbage collection, V8 allocates that literal's later objects in the old generation. From there
- * they keep everything that they refer to alive, and collections take ten times as long.
+ * A pending call. The base class `Ticket` holds what admission control knows about it.
+ * Like the other per-request records, it is a class rather than an object literal. If the objects from one literal
+ * survive a garbage collection, V8 allocates that literal's later objects in the old generation. From there they keep
+ * everything that they refer to alive, and collections take ten times as long.
  */
 export class Call extends Ticket {
   /** Identifies the call in inputs to the core and in the effects that complete it. `Calls.open` assigns it. */
@@ -47,7 +48,7 @@ export class Call extends Ticket {
   readonly timeoutMs: number;
   resolve: (value: unknown) => void = ignore;
   reject: (error: unknown) => void = ignore;
-  /** See `CallKind`. For a proposal, this becomes true when it is passed to the core or forwarded. */
+  /** True once the call may take effect. For a proposal, that is when it is passed to the core or forwarded. */
   mayHaveEffect: boolean;
   /** False once the call has ended. */
   isWaiting = true;
@@ -58,6 +59,7 @@ export class Call extends Ticket {
   /** Removes the listener from the call's abort signal. */
   stopListening: (() => void) | null = null;
 
+  /** `count` is the number of requests. `byteLength` starts at 0, and is set once there is a payload. */
   constructor(kind: CallKind, limit: TimeLimit, nowMs: number, count: number = 1) {
     super(0, count);
     this.kind = kind;
@@ -82,11 +84,8 @@ const PEER_REQUESTS_MAX = 16_384;
 
 const CHANGES_MAX = 1024;
 
-/**
- * The expiry timer pauses for at least `pending calls / SWEPT_PER_MS` ms between two runs. Under load, calls therefore
- * expire in batches.
- */
-const SWEPT_PER_MS = 500;
+/** Between two runs, the expiry timer pauses 1 ms per this many pending calls, so that they expire in batches. */
+const CALLS_PER_PAUSE_MS = 500;
 
 export class Calls {
   readonly #env: Environment;
@@ -95,15 +94,15 @@ export class Calls {
   readonly #calls = new SerialMap<Call>();
   #peerRequests = new SerialMap<Reply>();
   /**
-   * The calls with IDs up to `#sortedId`, ordered by deadline. Calls are added only when the expiry timer fires, so
-   * most calls end without ever being sorted.
+   * The calls with IDs up to `#lastSortedId`. The "index" of each in this queue is its deadline. Calls are added only
+   * when the expiry timer fires, so most calls end without ever being sorted.
    */
-  readonly #sorted = new IndexQueue((id) => this.isWaiting(id));
-  #sortedId = 0;
+  readonly #byDeadline = new IndexQueue((id) => this.isWaiting(id));
+  #lastSortedId = 0;
   #lastId = 0;
   readonly #counts = { read: 0, request: 0, change: 0 };
   #stopped: Error | null = null;
-  #rejection: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
+  #lastBusy: { readonly error: BusyError; readonly promise: Promise<never> } | null = null;
 
   constructor(env: Environment, deps: CallsDeps) {
     this.#env = env;
@@ -113,7 +112,9 @@ export class Calls {
 
   /** Registers a call and passes it to `start`, which begins the work. If `start` throws, the call is rejected. */
   wait<T>(kind: CallKind, limit: TimeLimit, start: (call: Call) => void): Promise<T> {
-    const call = new Call(kind, limit, limit.deadlineMs === undefined ? this.#env.clock.nowMs() : 0);
+    // The time is needed only to compute a missing deadline.
+    const nowMs = limit.deadlineMs === undefined ? this.#env.clock.nowMs() : 0;
+    const call = new Call(kind, limit, nowMs);
     const promise = this.promise<T>(call);
     try {
       const isOpen = this.open(call, limit.signal);
@@ -136,8 +137,9 @@ export class Calls {
   }
 
   /**
-   * Registers a call. With a `caller`, it is subject to admission control, and its `byteLength` must be set. Returns
-   * false if the call was rejected instead: with `BusyError`, the signal's reason, or the error that stopped the node.
+   * Registers a call. A proposal passes the location of its `caller`, and must have its `byteLength` set; it is then
+   * subject to admission control. Returns false if the call was rejected instead: with `BusyError`, the signal's
+   * reason, or the error that stopped the node.
    */
   open(call: Call, signal: AbortSignal | undefined, caller?: CallerLocation): boolean {
     const { kind, count, deadlineMs, timeoutMs } = call;
@@ -175,13 +177,13 @@ export class Calls {
     if (error === null || this.#stopped !== null) {
       return null;
     }
-    if (this.#rejection?.error !== error) {
-      this.#rejection = { error, promise: Promise.reject(error) };
+    if (this.#lastBusy?.error !== error) {
+      this.#lastBusy = { error, promise: Promise.reject(error) };
     }
     this.#env.observer.count('request.failed.BUSY', 1);
     // Return a derived promise, which rejects only after the caller has attached a handler. That is faster, because
     // Node.js tracks every promise that rejects without a handler.
-    return this.#rejection.promise.then();
+    return this.#lastBusy.promise.then();
   }
 
   /** Registers a peer's request to the core, and returns the ID under which the core may `respond`. */
@@ -212,7 +214,7 @@ export class Calls {
     return true;
   }
 
-  /** Delivers the core's response to the origin of the request. Returns false if the request is no longer known. */
+  /** Passes the core's response to the peer request or the call with this ID. Returns false if there is neither. */
   respond(id: number, message: Message): boolean {
     const reply = this.#peerRequests.take(id);
     if (reply === undefined) {
@@ -243,7 +245,7 @@ export class Calls {
 
   /** Returns false if the call had already ended. Callers that know the time pass `nowMs` to save a clock read. */
   resolve(id: number, value: unknown, nowMs?: number): boolean {
-    const call = this.#take(id, true, nowMs);
+    const call = this.#take(id, 'resolved', nowMs);
     call?.resolve(value);
     return call !== undefined;
   }
@@ -329,7 +331,8 @@ export class Calls {
     }
   }
 
-  #take(id: number, isResolved: boolean = false, nowMs?: number): Call | undefined {
+  /** Unregisters a call, which the caller must then settle. Returns `undefined` if it had already ended. */
+  #take(id: number, outcome?: 'resolved', nowMs?: number): Call | undefined {
     const call = this.#calls.take(id);
     if (call === undefined) {
       return undefined;
@@ -341,10 +344,11 @@ export class Calls {
     const { clock, observer } = this.#env;
     const { admission } = this.#deps;
     let respondedMs: number | null = null;
-    if (isResolved && call.kind.countedAs === 'request') {
+    if (outcome === 'resolved' && call.kind.countedAs === 'request') {
       respondedMs = nowMs ?? clock.nowMs();
       const remainingMs = call.deadlineMs - respondedMs;
-      observer.record('propose.ms', call.timeoutMs - remainingMs);
+      const elapsedMs = call.timeoutMs - remainingMs;
+      observer.record('propose.ms', elapsedMs);
     }
     if (call.caller !== null) {
       admission.leave(call, respondedMs);
@@ -353,12 +357,13 @@ export class Calls {
     return call;
   }
 
+  /** Ends the calls whose deadlines have passed, and returns the time at which to run again. */
   #expire(nowMs: number): number {
-    for (const { id, deadlineMs } of this.#calls.valuesIn(this.#sortedId + 1, this.#lastId + 1)) {
-      this.#sorted.add(deadlineMs, id);
+    for (const { id, deadlineMs } of this.#calls.valuesIn(this.#lastSortedId + 1, this.#lastId + 1)) {
+      this.#byDeadline.add(deadlineMs, id);
     }
-    this.#sortedId = this.#lastId;
-    let id = this.#sorted.take(nowMs);
+    this.#lastSortedId = this.#lastId;
+    let id = this.#byDeadline.take(nowMs);
     while (id !== null) {
       const call = this.#calls.get(id);
       if (call?.mayHaveEffect === true) {
@@ -366,10 +371,10 @@ export class Calls {
       } else if (call !== undefined) {
         this.reject(id, call.lastError ?? new TimeoutError(call.kind.what, call.timeoutMs, call.kind.outcome));
       }
-      id = this.#sorted.take(nowMs);
+      id = this.#byDeadline.take(nowMs);
     }
-    const nextDeadlineMs = this.#sorted.firstIndex();
-    const pauseMs = Math.floor(this.#calls.size / SWEPT_PER_MS);
+    const nextDeadlineMs = this.#byDeadline.firstIndex();
+    const pauseMs = Math.floor(this.#calls.size / CALLS_PER_PAUSE_MS);
     return Math.max(nextDeadlineMs, nowMs + pauseMs);
   }
 }

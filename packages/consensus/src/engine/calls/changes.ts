@@ -13,6 +13,7 @@ import { rejectionError } from './rejection-error.ts';
 export interface ChangesDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
+  /** Queues an input for the Raft core. */
   readonly post: (input: Input) => void;
 }
 

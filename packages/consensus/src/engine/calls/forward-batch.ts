@@ -53,7 +53,7 @@ export class BatchSender {
     this.#deps = deps;
   }
 
-  /** See `StepOutput.forward`. */
+  /** Sends a batch to the leader, again if the response is lost. Resolves when no resend is needed; never rejects. */
   async send(batch: LocalBatch): Promise<void> {
     const { timers, config, stopSignal } = this.#env;
     const { group } = this.#deps;
@@ -62,13 +62,13 @@ export class BatchSender {
       batch.firstIndex === null && batch.term === core.term && batch.isAwaited && batches.has(batch);
     this.#sending.push(batch.tag.sequence);
     try {
-      let isDecided = await this.#attempt(batch, true);
+      let isDecided = await this.#attempt(batch, 'first');
       while (!isDecided && isWorthResending()) {
         await sleep(timers, config.heartbeatIntervalMs, stopSignal);
         if (!isWorthResending()) {
           break;
         }
-        isDecided = await this.#attempt(batch, false);
+        isDecided = await this.#attempt(batch, 'resend');
       }
     } catch (error) {
       // The node has stopped, or the response was not a valid decision.
@@ -81,7 +81,7 @@ export class BatchSender {
   }
 
   /** Sends the batch once. Returns false if the leader may or may not have the batch. */
-  async #attempt(batch: LocalBatch, isFirst: boolean): Promise<boolean> {
+  async #attempt(batch: LocalBatch, attempt: 'first' | 'resend'): Promise<boolean> {
     const { clock } = this.#env;
     const { group, forwarder } = this.#deps;
     const { term, payload, count, previousSequence, proposals } = batch;
@@ -107,9 +107,9 @@ export class BatchSender {
     let isDecided = true;
     if (!('thrown' in outcome)) {
       this.#onDecision(batch, outcome);
-    } else if (isFirst && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
-      // An error proves that the batch was not appended only if this is the first attempt. After a resend, an earlier
-      // attempt may have reached the leader.
+    } else if (attempt === 'first' && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
+      // On a resend, an error proves nothing. Say leader A appends the batch and its response is lost. The resend then
+      // gets `NOT_LEADER`, but A's successor may still commit the batch.
       this.#onRejected(batch, outcome.thrown);
     } else {
       isDecided = false;
@@ -150,6 +150,7 @@ export class BatchSender {
     }
     for (const { position, error } of errors) {
       const proposal = batch.proposals[position];
+      // No call has the ID 0, so a position outside the batch is ignored.
       calls.reject(proposal?.id ?? 0, errorOf(error));
     }
     for (const proposal of batch.proposals) {
@@ -188,7 +189,7 @@ export class BatchSender {
       if (result !== undefined && proposal.isWaiting) {
         const response =
           'error' in result
-            ? new RejectedResult(errorOf(result.error, true))
+            ? new RejectedResult(errorOf(result.error, 'appended'))
             : new EncodedResponse(result.payload, null);
         this.#complete(proposal, firstIndex + position, response);
       }
@@ -202,8 +203,8 @@ export class BatchSender {
   #complete(proposal: Proposal, index: LogIndex, response: unknown): void {
     const { proposals, reads } = this.#deps.group;
     const complete = (): void => proposals.complete(proposal, response);
-    const isRejectedUnapplied = response instanceof RejectedResult && response.error.code !== 'APPLY_FAILED';
-    proposal.isApplied = !isRejectedUnapplied;
+    // `APPLY_FAILED` is the only error that counts as applied.
+    proposal.isApplied = !(response instanceof RejectedResult) || response.error.code === 'APPLY_FAILED';
     if (!proposal.route.waitsForApply) {
       complete();
       return;
@@ -215,18 +216,18 @@ export class BatchSender {
 }
 
 /** Recreates an error that the leader has sent. An unknown error code is safe to retry only if nothing was appended. */
-function errorOf(failure: RemoteFailure, mayHaveAppended: boolean = false): ConsensusError {
-  return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended });
+function errorOf(failure: RemoteFailure, batchState?: 'appended'): ConsensusError {
+  return fromRemoteFailure(failure, { peerAddr: 'the leader', mayHaveAppended: batchState === 'appended' });
 }
 
 export interface ForwardHandlerDeps {
   readonly group: Group;
   readonly responses: ResultCodec;
-  /** Like `ProposalsDeps.check`, for one whole request. */
+  /** Throws for a request that must not be appended. Returns the decoded request if the applier may reuse it. */
   readonly check: (payload: Uint8Array) => unknown;
 }
 
-/** The leader's decisions in the current term about the batches from one follower process. */
+/** The leader's decisions in the current term about the batches from one follower, since that follower's start. */
 interface Decisions {
   /** The follower no longer sends batches with a lower sequence number, so their decisions are dropped. */
   oldestSequence: number;
@@ -238,9 +239,8 @@ interface Decisions {
 const invalidBatch = protocolErrorIn('forwarded batch');
 
 /**
- * A follower that lags far behind may get a snapshot instead of applying its batch, so the leader sends it the results.
- * This constant is the threshold for that lag. It is a fraction of the number of entries that the leader retains for
- * lagging followers.
+ * The leader retains a tail of its log for lagging followers. A follower that lags by this share of the tail may soon
+ * get a snapshot instead of applying its batch, so the leader sends it the results.
  */
 const LAG_SHARE_MAX = 0.25;
 
@@ -379,8 +379,8 @@ class ForwardedBatch extends Batch implements QueuedBatch {
   readonly #results: ForwardResult[] = [];
   readonly #decisions: Decisions;
   readonly #previousSequence: number;
-  /** The value of `Decisions.lastSequence` that this batch has replaced. */
-  #replacedSequence = Number.POSITIVE_INFINITY;
+  /** The value of `Decisions.lastSequence` before `markSubmitted` raised it; `Infinity` until then. */
+  #lastSequenceBefore = Number.POSITIVE_INFINITY;
 
   constructor(request: ForwardRequest, { calls, call, decisions, responses }: ForwardedBatchParts) {
     super(tagOf(request.batch), request.term, request.batch, request.count);
@@ -422,7 +422,7 @@ class ForwardedBatch extends Batch implements QueuedBatch {
     if (!isSubmitted) {
       return false;
     }
-    this.#replacedSequence = lastSequence;
+    this.#lastSequenceBefore = lastSequence;
     this.#decisions.lastSequence = this.tag.sequence;
     return true;
   }
@@ -450,9 +450,9 @@ class ForwardedBatch extends Batch implements QueuedBatch {
     if (error === null) {
       this.onUnknown('the batch was lost in a leader change');
     } else {
-      // Undo `markSubmitted`. If the core rejects a batch, it also rejects all later batches of the same step. Taking
-      // the minimum restores the value from before the first of them.
-      this.#decisions.lastSequence = Math.min(this.#decisions.lastSequence, this.#replacedSequence);
+      // Undo `markSubmitted`. Say batches 5 and 6 are passed to the core together. If it rejects 5, it also rejects 6.
+      // Batch 5 restores the value 4, and batch 6 must not raise it to 5 again.
+      this.#decisions.lastSequence = Math.min(this.#decisions.lastSequence, this.#lastSequenceBefore);
       this.#calls.reject(this.call.id, error);
     }
   }
@@ -481,5 +481,6 @@ function willReceiveEntries(core: CoreView, config: ConsensusConfig, peer: NodeI
   if (lagEntries >= LAG_SHARE_MAX * extendedTailEntries(tailEntries)) {
     return false;
   }
-  return tailBytes === 0 || core.logBytesBetween(progress.matchIndex + 1) + LAG_MARGIN_BYTES < tailBytes;
+  const hasByteLimit = tailBytes !== 0;
+  return !hasByteLimit || core.logBytesBetween(progress.matchIndex + 1) + LAG_MARGIN_BYTES < tailBytes;
 }

@@ -1,4 +1,4 @@
-/** The measurements behind admission control. `admission.ts` explains how they are used. */
+/** The measurements from which `admission.ts` decides whether a new proposal would wait too long. */
 import type { LogIndex } from '../../core/ids.ts';
 
 /**
@@ -14,7 +14,7 @@ const WINDOW_MS = 250;
  * The length of the periods for which the highest throughput is remembered. The current and the previous period both
  * count, so that a stall does not lower the estimate.
  */
-const BEST_MS = 1000;
+const BEST_PERIOD_MS = 1000;
 
 /**
  * The number of pending proposals at which a queue is assumed. A smaller number of proposals may all be in one batch,
@@ -42,13 +42,13 @@ interface Arrival {
  * The observed throughput equals the node's capacity only while there is a queue; otherwise it merely reflects the
  * offered load. The estimator therefore also tracks the *baseline*, which is the latency without any queueing. It
  * reports no delay until latencies well above that baseline show a queue. Of its recent throughput measurements it uses
- * the highest. Underestimating the capacity would shorten the queue, which makes batches smaller and lowers the
- * throughput further.
+ * the highest. A low estimate would feed itself: fewer proposals are admitted, so fewer share each disk write, so the
+ * throughput really falls, and the next estimate is lower still.
  *
  * Time without a leader or a quorum is excluded: proposals that waited for an election did not wait for each other.
  */
 export class ThroughputEstimator {
-  readonly #stallMs: number;
+  readonly #stallThresholdMs: number;
   /** The time of the last response, and the time since which at least one proposal has always been pending. */
   #respondedMs = Number.NEGATIVE_INFINITY;
   #busySinceMs = Number.NEGATIVE_INFINITY;
@@ -59,35 +59,37 @@ export class ThroughputEstimator {
   /** The time since which every response has shown queueing; `null` if the last one did not. */
   #queueSinceMs: number | null = null;
   /**
-   * The start time and the response count of the current and the previous window. A window ends just after a batch of
-   * responses, because the window's time was spent on that batch.
+   * The start time and the response count of the current and the previous window. Windows end with a batch of
+   * responses: if 100 come every 200 ms, a cut at 250 ms would measure 400 per second instead of 500.
    */
-  #sinceMs = 0;
+  #windowStartMs = 0;
   #responses = 0;
-  #earlierSinceMs = 0;
+  #earlierWindowStartMs = 0;
   #earlierResponses = 0;
-  /** The throughput and the latency that the last completed proposal observed. */
+  /** The throughput, in proposals per ms, and the latency that the last completed proposal observed. */
   #lastPerMs = 0;
   #lastLatencyMs = 0;
-  /**
-   * The last two gaps between batches of responses. One long gap is a stall; two indicate the normal batch interval.
-   */
+  /** The last two gaps between batches of responses. One long gap is a stall; two show the normal batch interval. */
   #pauseMs = 0;
   #earlierPauseMs = 0;
   #bestPerMs = 0;
   #earlierBestPerMs = 0;
-  #bestSinceMs = Number.NEGATIVE_INFINITY;
+  #bestPeriodStartMs = Number.NEGATIVE_INFINITY;
 
-  /** `stallMs`: a gap between responses that is longer than this means that there was no leader or no quorum. */
-  constructor(stallMs: number) {
-    this.#stallMs = stallMs;
+  /** `stallThresholdMs`: a longer gap between responses means that there was no leader or no quorum. */
+  constructor(stallThresholdMs: number) {
+    this.#stallThresholdMs = stallThresholdMs;
   }
 
-  /**
-   * The queue delay that is just enough to keep the node busy, even if the node responds in infrequent large batches.
-   */
+  /** The queue delay that is just enough to keep the node busy, even if it responds in infrequent large batches. */
   get shortQueueMs(): number {
-    return Math.max(2 * this.#baselineMs + QUEUE_MS, Math.min(this.#pauseMs, this.#earlierPauseMs));
+    const batchIntervalMs = Math.min(this.#pauseMs, this.#earlierPauseMs);
+    return Math.max(this.#queuedLatencyMs, batchIntervalMs);
+  }
+
+  /** A latency above this indicates queueing. */
+  get #queuedLatencyMs(): number {
+    return 2 * this.#baselineMs + QUEUE_MS;
   }
 
   /** The latency of the last completed proposal. */
@@ -103,21 +105,18 @@ export class ThroughputEstimator {
     const formsQueue = ahead <= QUEUE_MIN && ahead + count > QUEUE_MIN;
     // Throughput from before a queue formed says nothing about how fast the queue drains.
     if (ahead === 0 || formsQueue) {
-      this.#start(nowMs);
+      this.#restartWindows(nowMs);
     }
   }
 
-  /**
-   * Records a completed proposal. `isQueued` is true if a queue is waiting behind it, or if proposals are being
-   * rejected.
-   */
+  /** Records a completed proposal. `isQueued` is true if a queue waits behind it, or proposals are being rejected. */
   onResponse(nowMs: number, { count, sinceMs, ahead }: Arrival, isQueued: boolean): void {
     const pauseMs = nowMs - this.#respondedMs;
     const busyPauseMs = Math.min(pauseMs, nowMs - this.#busySinceMs);
-    if (busyPauseMs > this.#stallMs) {
+    if (busyPauseMs > this.#stallThresholdMs) {
       this.#stallEndMs = nowMs;
-      this.#start(nowMs);
-    } else if (pauseMs >= BATCH_GAP_MS && this.#respondedMs - this.#sinceMs >= WINDOW_MS) {
+      this.#restartWindows(nowMs);
+    } else if (pauseMs >= BATCH_GAP_MS && this.#respondedMs - this.#windowStartMs >= WINDOW_MS) {
       this.#rotateWindow();
     }
     if (pauseMs >= BATCH_GAP_MS) {
@@ -125,23 +124,23 @@ export class ThroughputEstimator {
       this.#pauseMs = pauseMs;
     }
     this.#respondedMs = nowMs;
-    // Responses at the very start of a window are not counted, because the work on them was done before the window
-    // began.
-    if (nowMs - this.#sinceMs >= BATCH_GAP_MS) {
+    // Responses at the very start of a window do not count: the work on them was done before the window began.
+    if (nowMs - this.#windowStartMs >= BATCH_GAP_MS) {
       this.#responses += count;
     }
     const latencyMs = nowMs - Math.max(sinceMs, this.#stallEndMs);
     this.#lastLatencyMs = latencyMs;
     this.#lastPerMs = (ahead + count) / Math.max(BATCH_GAP_MS, nowMs - sinceMs);
     if (sinceMs >= this.#stallEndMs) {
-      // The baseline can rise, but only to about double per sample, so that a single stall has little effect. The first
-      // proposal of a burst cannot raise it: a long queue would then look normal and permit an even longer one.
+      // Only a lone proposal raises the baseline, at most to about double, so that one stall has little effect. The
+      // first of a burst of 10,000 has none ahead, but shares a slow batch with the rest. If its latency became the
+      // baseline, that queue would look normal.
       const isAlone = ahead === 0 && !isQueued;
       const baselineMaxMs = isAlone ? 2 * this.#baselineMs + 1 : this.#baselineMs;
       this.#baselineMs = Math.min(latencyMs, baselineMaxMs);
     }
-    const isQueue = ahead >= QUEUE_MIN && latencyMs > 2 * this.#baselineMs + QUEUE_MS;
-    if (isQueue || latencyMs > this.#stallMs) {
+    const isQueue = ahead >= QUEUE_MIN && latencyMs > this.#queuedLatencyMs;
+    if (isQueue || latencyMs > this.#stallThresholdMs) {
       this.#queueSinceMs ??= nowMs;
     } else {
       this.#queueSinceMs = null;
@@ -151,37 +150,37 @@ export class ThroughputEstimator {
   /** The expected delay behind `ahead` proposals; 0 if there is no queue, or if the node is stalled. */
   expectedMs(nowMs: number, ahead: number): number {
     const isQueue = this.#queueSinceMs !== null && nowMs - this.#queueSinceMs >= QUEUE_MS;
-    const isResponding = nowMs - this.#respondedMs <= this.#stallMs;
+    const isResponding = nowMs - this.#respondedMs <= this.#stallThresholdMs;
     return isQueue && isResponding ? this.msFor(ahead) : 0;
   }
 
   /** The time that `count` proposals take at the best recent throughput; 0 before the first response. */
   msFor(count: number): number {
-    const countedMs = Math.max(QUEUE_MS, this.#respondedMs - this.#earlierSinceMs);
+    const countedMs = Math.max(QUEUE_MS, this.#respondedMs - this.#earlierWindowStartMs);
     const perMs = (this.#earlierResponses + this.#responses) / countedMs;
     const bestPerMs = Math.max(perMs, this.#lastPerMs, this.#bestPerMs, this.#earlierBestPerMs);
     return bestPerMs === 0 ? 0 : count / bestPerMs;
   }
 
-  #start(nowMs: number): void {
-    this.#sinceMs = nowMs;
-    this.#earlierSinceMs = nowMs;
+  #restartWindows(nowMs: number): void {
+    this.#windowStartMs = nowMs;
+    this.#earlierWindowStartMs = nowMs;
     this.#responses = 0;
     this.#earlierResponses = 0;
   }
 
   #rotateWindow(): void {
     const endMs = this.#respondedMs;
-    const perMs = this.#responses / (endMs - this.#sinceMs);
-    if (endMs - this.#bestSinceMs > BEST_MS) {
+    const perMs = this.#responses / (endMs - this.#windowStartMs);
+    if (endMs - this.#bestPeriodStartMs > BEST_PERIOD_MS) {
       this.#earlierBestPerMs = this.#bestPerMs;
       this.#bestPerMs = 0;
-      this.#bestSinceMs = endMs;
+      this.#bestPeriodStartMs = endMs;
     }
     this.#bestPerMs = Math.max(this.#bestPerMs, perMs);
-    this.#earlierSinceMs = this.#sinceMs;
+    this.#earlierWindowStartMs = this.#windowStartMs;
     this.#earlierResponses = this.#responses;
-    this.#sinceMs = endMs;
+    this.#windowStartMs = endMs;
     this.#responses = 0;
   }
 }
@@ -197,10 +196,9 @@ const APPLY_WINDOW_MS = 25;
  * sooner than response latency does, and it includes entries that were proposed on other nodes.
  */
 export class ApplyRateEstimator {
-  /** The start of the current window, with the applied and commit indexes at that time. */
-  #sinceMs = Number.NEGATIVE_INFINITY;
-  #appliedIndex: LogIndex = 0;
-  #committedIndex: LogIndex = 0;
+  #windowStartMs = Number.NEGATIVE_INFINITY;
+  #appliedAtWindowStart: LogIndex = 0;
+  #committedAtWindowStart: LogIndex = 0;
   /** Entries per millisecond in the last two windows; `Infinity` for a window in which the node kept up. */
   #perMs = Number.POSITIVE_INFINITY;
   #earlierPerMs = Number.POSITIVE_INFINITY;
@@ -210,29 +208,31 @@ export class ApplyRateEstimator {
 
   /**
    * Estimates the time needed to apply all committed entries and the log up to `lastIndex`. Returns 0 if the node keeps
-   * up, or if it has applied nothing since `seenSinceMs`, in which case it is waiting for something else.
+   * up, or if it has applied nothing since `activeSinceMs`, in which case it is waiting for something else.
    */
-  msUntil(lastIndex: LogIndex, seenSinceMs: number): number {
+  msUntil(lastIndex: LogIndex, activeSinceMs: number): number {
     const entries = Math.max(lastIndex, this.#lastCommittedIndex) - this.#lastAppliedIndex;
-    return this.#sinceMs < seenSinceMs ? 0 : entries / Math.max(this.#perMs, this.#earlierPerMs);
+    return this.#windowStartMs < activeSinceMs ? 0 : entries / Math.max(this.#perMs, this.#earlierPerMs);
   }
 
   onApplied(nowMs: number, appliedIndex: LogIndex, committedIndex: LogIndex): void {
     this.#lastAppliedIndex = appliedIndex;
     this.#lastCommittedIndex = committedIndex;
-    const isBehind = appliedIndex > this.#appliedIndex && appliedIndex < this.#committedIndex;
-    if (nowMs - this.#sinceMs >= APPLY_WINDOW_MS) {
+    if (nowMs - this.#windowStartMs >= APPLY_WINDOW_MS) {
+      const appliedEntries = appliedIndex - this.#appliedAtWindowStart;
+      // If entries from before the window are still waiting, the node was never idle, so the rate is its capacity.
+      const wasBusyThroughout = appliedEntries > 0 && appliedIndex < this.#committedAtWindowStart;
       this.#earlierPerMs = this.#perMs;
-      this.#perMs = isBehind ? (appliedIndex - this.#appliedIndex) / (nowMs - this.#sinceMs) : Number.POSITIVE_INFINITY;
-      this.#sinceMs = nowMs;
-      this.#appliedIndex = appliedIndex;
-      this.#committedIndex = committedIndex;
+      this.#perMs = wasBusyThroughout ? appliedEntries / (nowMs - this.#windowStartMs) : Number.POSITIVE_INFINITY;
+      this.#windowStartMs = nowMs;
+      this.#appliedAtWindowStart = appliedIndex;
+      this.#committedAtWindowStart = committedIndex;
     }
   }
 
   onCaughtUp(): void {
-    this.#sinceMs = Number.NEGATIVE_INFINITY;
-    this.#committedIndex = 0;
+    this.#windowStartMs = Number.NEGATIVE_INFINITY;
+    this.#committedAtWindowStart = 0;
   }
 }
 
@@ -255,25 +255,25 @@ export class OverloadDetector {
   #firstRejectionMs = Number.NEGATIVE_INFINITY;
   #lastRejectionMs = Number.NEGATIVE_INFINITY;
   /** The queue length at the last rejection, and the time since which the queue has been short. */
-  #waiting = 0;
+  #lengthAtRejection = 0;
   #shortSinceMs = Number.POSITIVE_INFINITY;
 
   constructor(burstMs: number) {
     this.#burstMs = burstMs;
   }
 
-  onRejection(nowMs: number, waiting: number): void {
+  onRejection(nowMs: number, queueLength: number): void {
     if (this.#isOver(nowMs)) {
       this.#firstRejectionMs = nowMs;
     }
     this.#lastRejectionMs = nowMs;
-    this.#waiting = waiting;
-    this.#shortSinceMs = waiting === 0 ? nowMs : Number.POSITIVE_INFINITY;
+    this.#lengthAtRejection = queueLength;
+    this.#shortSinceMs = queueLength === 0 ? nowMs : Number.POSITIVE_INFINITY;
   }
 
   /** Called with the queue length whenever a proposal is admitted or completes. */
-  onChange(nowMs: number, waiting: number): void {
-    if (waiting <= SHORT_SHARE * this.#waiting) {
+  onChange(nowMs: number, queueLength: number): void {
+    if (queueLength <= SHORT_SHARE * this.#lengthAtRejection) {
       this.#shortSinceMs = Math.min(this.#shortSinceMs, nowMs);
     } else if (!this.#isOver(nowMs)) {
       this.#shortSinceMs = Number.POSITIVE_INFINITY;

@@ -19,13 +19,13 @@ export interface ReadsDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
-  /** Returns the applied index that reads may observe, or `null` while a batch is partly applied. */
+  /** Returns the applied index that reads may observe, or `null` while `apply` is partway through some entries. */
   readonly readableIndex: () => LogIndex | null;
 }
 
-const POSITION: CallKind = Object.freeze({ what: 'confirming the leadership', countedAs: 'read' });
-const APPLIED: CallKind = Object.freeze({ what: 'applying the log up to the read position' });
-const READABLE: CallKind = Object.freeze({ ...APPLIED, countedAs: 'read' });
+const WAIT_FOR_POSITION: CallKind = Object.freeze({ what: 'confirming the leadership', countedAs: 'read' });
+const WAIT_FOR_APPLY: CallKind = Object.freeze({ what: 'applying the log up to the read position' });
+const COUNTED_WAIT_FOR_APPLY: CallKind = Object.freeze({ ...WAIT_FOR_APPLY, countedAs: 'read' });
 
 export class Reads {
   readonly #deps: ReadsDeps;
@@ -42,35 +42,36 @@ export class Reads {
 
   /** Obtains a read position from this node's core, which must be the leader. */
   position(policy: ReadPolicy, options: TimeLimit): Promise<ReadPosition> {
-    return this.#deps.calls.wait(POSITION, options, ({ id }) => this.#submit(id, policy));
+    return this.#deps.calls.wait(WAIT_FOR_POSITION, options, ({ id }) => this.#submit(id, policy));
   }
 
   /**
-   * Obtains a read position for a follower. The request itself counts as that follower's confirmation of the
-   * leadership. This confirmation is valid only for the follower's read, so other reads cannot share the position.
+   * Obtains a read position for a follower, whose request counts as its confirmation of the leadership. Other reads
+   * cannot share the position: after sending the request, B may help elect C, which commits a write. A read that begins
+   * on this node after that write would miss it.
    */
   positionFor(peer: NodeId, options: TimeLimit): Promise<ReadPosition> {
-    return this.#deps.calls.wait(POSITION, options, ({ id }) => {
+    return this.#deps.calls.wait(WAIT_FOR_POSITION, options, ({ id }) => {
       this.#batches.set(id, [id]);
       this.#deps.post({ type: 'read', id, policy: 'read-index', requestedBy: peer });
     });
   }
 
   /**
-   * Closes the open batch. Must be called before each step of the core, because a later read must not rely on a
-   * heartbeat round that started before the read arrived.
+   * Closes the open batch. Must be called before the core processes its queued inputs, which starts a heartbeat round.
+   * If the followers answer that round and then elect a new leader, a read that joined later could miss its writes.
    */
   onTurn(): void {
     this.#openBatch = null;
   }
 
   /**
-   * Resolves when the state machine has applied all entries up to `index` and no batch is partly applied. That remains
+   * Resolves when the state machine has applied all entries up to `index` and `apply` is not in progress. That remains
    * true for the current iteration of the event loop. With an index of 0, any consistent state will do.
    */
   async whenApplied(index: LogIndex, options: TimeLimit): Promise<void> {
     if (!this.hasApplied(index)) {
-      await this.#waiting.wait(APPLIED, index, options);
+      await this.#waiting.wait(WAIT_FOR_APPLY, index, options);
     }
   }
 
@@ -80,7 +81,7 @@ export class Reads {
    */
   async whenReadable(index: LogIndex, options: TimeLimit): Promise<void> {
     if (!this.hasApplied(index)) {
-      await this.#waiting.wait(READABLE, index, options);
+      await this.#waiting.wait(COUNTED_WAIT_FOR_APPLY, index, options);
     }
   }
 

@@ -38,6 +38,7 @@ interface LeaderView {
 /** Returns the error that refers a caller to the leader, if another node is known to lead. */
 export function notLeaderError(node: LeaderView): NotLeaderError {
   const { nodeId, leaderId, leaderNode } = node.leaderHint();
+  // A leader that refuses a call must not refer the caller back to itself.
   const error =
     leaderId === nodeId ? new NotLeaderError(nodeId, null, null) : new NotLeaderError(nodeId, leaderId, leaderNode);
   return explainNonMember(node, error);
@@ -73,20 +74,21 @@ export function fencedError(nodeId: NodeId): NotLeaderError {
 
 /**
  * Describes a disagreement of the voters' wall clocks: the nodes, the difference, and the remedies that are always
- * safe. For the replicas of a group, `noun` is `host`.
+ * safe. `missing` are the voters that have not reported a clock. `noun` is `host` where a process runs many groups.
  */
 export function describeClockSplit(
   { earlier, later, missing, differenceMs }: ClockSplit,
   noun: 'node' | 'host',
 ): string {
   const named = (ids: readonly NodeId[]): string => `${noun}${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
-  const start = missing.length === 0 ? '' : `, or start or reconnect ${named(missing)}`;
+  const otherRemedy = missing.length === 0 ? '' : `, or start or reconnect ${named(missing)}`;
   return (
     `the wall clock of ${named(earlier)} is about ${describeDuration(differenceMs)} behind that of ${named(later)}, ` +
-    `and no other voter shows which is right: correct the wrong clock${start}`
+    `and no other voter shows which is right: correct the wrong clock${otherRemedy}`
   );
 }
 
+/** Uses the largest unit in which the duration rounds to at least 3: "48 hours", but "3 days". */
 function describeDuration(ms: number): string {
   const units = Object.entries({ days: 86_400_000, hours: 3_600_000, minutes: 60_000 });
   const [name, unitMs] = units.find(([, eachMs]) => ms >= 2.5 * eachMs) ?? ['seconds', 1000];

@@ -46,7 +46,7 @@ export interface SessionDeps<Options extends SessionCallOptions> {
   readonly timers: Timers;
   /** Validates the options of a call and starts its deadline. */
   readonly deadline: (options: Options | undefined) => Deadline;
-  /** Encodes a request like `encodeForSession`. Throws if it cannot be sent at all. */
+  /** Encodes a request, leaving space for the session header. Throws if it cannot be sent at all. */
   readonly encode: (request: unknown) => Uint8Array;
   /** Proposes a payload. It retries only attempts that certainly were not applied. */
   readonly send: <T>(
@@ -68,9 +68,7 @@ interface SessionCall<Options> {
   readonly deadline: Deadline;
 }
 
-/**
- * A registered session. All its requests share `toResult` and `recover`, which avoids allocating closures per request.
- */
+/** A registered session. Its requests share `toResult` and `recover`, to avoid allocating closures per request. */
 interface Registration<Response, Options> {
   readonly numbers: SequenceNumbers;
   readonly toResult: SessionResultMapper<Response>;
@@ -85,10 +83,7 @@ const DEFAULT_SESSION_TTL_MS = 600_000;
 /** The pause between retries. The first retry of a request is immediate. */
 const PAUSE_MS = 20;
 
-/**
- * The timeout of `close`. Closing is often part of a shutdown, which must not wait long for a cluster that is
- * unreachable.
- */
+/** The timeout of `close`. It is short, because a shutdown must not wait long for an unreachable cluster. */
 const CLOSE_TIMEOUT_MS = 500;
 
 /**
@@ -170,7 +165,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   async #registerAndSend(call: SessionCall<Options>): Promise<Response> {
     this.#assertOpen();
     const registration = this.#registration ?? (await this.#register(call.deadline));
-    return await this.#send(call.payload, restOf(call), registration);
+    return await this.#send(call.payload, withRemainingTime(call), registration);
   }
 
   #send(
@@ -199,11 +194,12 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
       if (this.#registration === registration) {
         this.#registration = null;
       }
-      // Copy the payload: it gets a new header, and a log may still reference the bytes that were sent.
+      // The only attempt so far was refused, so sending the request in a new session cannot apply it twice. Copy the
+      // payload: it gets a new header, and a log may still reference the bytes that were sent.
       return await this.#registerAndSend({ ...call, payload: new Uint8Array(payload) });
     }
     const number = numberIn(payload);
-    const mayRetry = isUnknown(firstError) && deadline.remainingMs !== 0 && deadline.signal?.aborted !== true;
+    const mayRetry = isOutcomeUnknown(firstError) && deadline.remainingMs !== 0 && deadline.signal?.aborted !== true;
     if (!mayRetry || isStopped()) {
       registration.numbers.release(number);
       throw firstError;
@@ -212,14 +208,15 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
       isTransient(error) && !isApplied(error) && codeOf(error) !== 'SESSION_EXPIRED' && !isStopped();
     try {
       return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () =>
-        send(payload, restOf(call), registration.toResult),
+        send(payload, withRemainingTime(call), registration.toResult),
       );
     } catch (cause) {
       registration.numbers.release(number);
-      if (isApplied(cause) || isUnknown(cause)) {
+      if (isApplied(cause) || isOutcomeUnknown(cause)) {
         throw cause;
       }
-      // This error describes only the last attempt. The first one may have been applied.
+      // Say the first attempt was applied but its response was lost, and the session expired before the retry. Passing
+      // on `SESSION_EXPIRED` would tell the caller that the request was not applied.
       const reason = codeOf(cause) === 'SESSION_EXPIRED' ? 'the client session expired' : 'the retries failed';
       throw new IndeterminateError(`${reason}, and an earlier attempt may have been applied`, { cause });
     }
@@ -237,7 +234,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
         return false;
       }
       const code = codeOf(error);
-      return isLeaderChange(error) || isUnknown(error) || code === 'TIMEOUT' || code === 'NO_CLUSTER';
+      return isLeaderChange(error) || isOutcomeUnknown(error) || code === 'TIMEOUT' || code === 'NO_CLUSTER';
     };
     return await withTimeout(timers, deadline.rest, async (signal) => {
       try {
@@ -247,7 +244,8 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
         });
       } catch (error) {
         deadline.signal?.throwIfAborted();
-        if (error !== signal.reason && !isUnknown(error)) {
+        const hasTimedOut = error === signal.reason || isOutcomeUnknown(error);
+        if (!hasTimedOut) {
           throw error;
         }
         const cause = lastError?.() ?? null;
@@ -258,8 +256,8 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
   }
 
   #startRegistration(): Promise<Registration<Response, Options>> {
-    const registering = this.#deps.send(encodeRegistration(this.#ttlMs), undefined, ({ index }) => {
-      const numbers = new SequenceNumbers(index);
+    const registering = this.#deps.send(encodeRegistration(this.#ttlMs), undefined, ({ index: sessionId }) => {
+      const numbers = new SequenceNumbers(sessionId);
       const registration: Registration<Response, Options> = {
         numbers,
         toResult: (_logId, response, payload) => {
@@ -320,8 +318,8 @@ class SequenceNumbers {
   }
 }
 
-/** The options of a call's next attempt. */
-function restOf<Options>({ options, deadline }: SessionCall<Options>): Options {
+/** The options of a call's next attempt, whose timeout is the time that is left until the deadline. */
+function withRemainingTime<Options>({ options, deadline }: SessionCall<Options>): Options {
   // Safe: all options are optional, and only the timeout changes.
   return { ...options, timeoutMs: deadline.rest.timeoutMs } as Options;
 }
@@ -331,12 +329,12 @@ function codeOf(error: unknown): ErrorCode | null {
 }
 
 /** True if the request may have been applied, or may be applied later. */
-function isUnknown(error: unknown): boolean {
+function isOutcomeUnknown(error: unknown): boolean {
   return ConsensusError.is(error) && error.code === 'INDETERMINATE' && !error.isApplied;
 }
 
 /** True if the request was applied, and a retry would return the same error. */
 function isApplied(error: unknown): boolean {
-  const isAppliedWithoutResponse = codeOf(error) === 'INDETERMINATE' && !isUnknown(error);
+  const isAppliedWithoutResponse = codeOf(error) === 'INDETERMINATE' && !isOutcomeUnknown(error);
   return codeOf(error) === 'APPLY_FAILED' || isAppliedWithoutResponse;
 }
