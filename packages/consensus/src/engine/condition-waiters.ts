@@ -1,4 +1,4 @@
-/** Callers waiting for a condition on the node. All predicates are evaluated in one pass. */
+/** Callers waiting for a condition on the node. After a change, a *pass* calls every listener once. */
 
 import { whenAborted } from '../base/abort.ts';
 import { callAll } from '../base/call-all.ts';
@@ -20,7 +20,7 @@ export class ConditionWaiters {
   readonly #env: Environment;
   readonly #listeners = new Set<() => void>();
   #nextPassDueMs = Number.NEGATIVE_INFINITY;
-  #lastPassMs = 0;
+  #lastPassDurationMs = 0;
   #timer: TimerHandle | null = null;
   #changes = 0;
   #waits = 0;
@@ -64,7 +64,7 @@ export class ConditionWaiters {
       }
       this.#waits += 1;
       let isSettled = false;
-      const settle = (how: () => void): void => {
+      const settle = (resolveOrReject: () => void): void => {
         if (!isSettled) {
           this.#waits -= 1;
         }
@@ -72,7 +72,7 @@ export class ConditionWaiters {
         unsubscribe();
         timer.cancel();
         stopListening?.();
-        how();
+        resolveOrReject();
       };
       const unsubscribe = this.add(() => {
         try {
@@ -142,7 +142,7 @@ export class ConditionWaiters {
     }
     const endedMs = clock.nowMs();
     const tookMs = endedMs - startedMs;
-    this.#nextPassDueMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastPassMs);
-    this.#lastPassMs = tookMs;
+    this.#nextPassDueMs = endedMs + PAUSE_FACTOR * Math.min(tookMs, this.#lastPassDurationMs);
+    this.#lastPassDurationMs = tookMs;
   }
 }
