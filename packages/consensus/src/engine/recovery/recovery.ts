@@ -1,4 +1,7 @@
-/** Opens the stores of a node and executes the recovery plan (`recovery-plan.ts`), before the network opens. */
+/**
+ * Brings a node's state up to date at startup, before the network opens: opens the stores, restores the snapshot and
+ * replays the log, as `recovery-plan.ts` decides. An entry holds a batch of requests, and has one index for each.
+ */
 
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
 import type { LogStore, LogStoreState, StoreIdentity } from '../../base/ports/log-store.ts';
@@ -27,15 +30,15 @@ const READ_BYTES = 4 * 1024 * 1024;
 export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'acceptedReplays' | 'directory'> {
   readonly onStartProgress: (progress: StartProgress) => void;
   /**
-   * Receives each difference from an earlier release that the state machine reports while it restores the snapshot.
-   * Without this callback, the start fails on such a difference.
+   * Called if the state machine, while it restores the snapshot, reports that this release treats the data differently
+   * than the release that wrote it. Without this callback, `ReplayCheck` decides whether the start fails.
    */
   readonly onRestoreDifference?: ((description: string) => void) | undefined;
   /** The result of `logStore.open`. */
   readonly logState: LogStoreState;
   /** The result of `snapshotStore.open`. */
   readonly snapshot: StoredSnapshot | null;
-  /** See `StoreOptions.deferCleanup`. */
+  /** Each removes data that an older release has left. They run only once the state has loaded. */
   readonly cleanups?: readonly (() => Promise<void>)[];
 }
 
@@ -44,6 +47,7 @@ export type StartState = InitialState & FoundSnapshot;
 export interface OpenedStores {
   readonly identity: StoreIdentity;
   readonly initial: StartState;
+  /** The saved result of comparing this node's state with the other members' states. */
   readonly verdict: Verdict;
   /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
   readonly onLateFailure: (listener: (error: unknown) => void) => void;
@@ -101,6 +105,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const { logStore, logState, stateMachine } = deps;
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
+  // `ReplayCheck` can be created only after the restore, so the restore's differences wait here.
   const differences: [at: LogId, description: string][] = [];
   const onDifference: OnDifference = (at, description) => {
     if (deps.onRestoreDifference === undefined) {
@@ -117,13 +122,13 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
 
   const check = await ReplayCheck.load(deps, plan.committed);
   for (const [at, description] of differences) {
-    check.onDifference(at, description, throwRefusal, true);
+    check.onDifference(at, description, throwRefusal, { isRestore: true });
   }
   const replayed = await replay(deps, check, reporter);
-  let newest = replayed.snapshot ?? deps.snapshot;
+  let newestSnapshot = replayed.snapshot ?? deps.snapshot;
   let { lastPurged: purged, lastLogId: last } = logState;
   if (plan.bumpTo !== null) {
-    newest = await bumpState(deps, plan.bumpTo, newest);
+    newestSnapshot = await bumpState(deps, plan.bumpTo, newestSnapshot);
   }
   if (plan.bumpTo !== null || plan.discardLog) {
     purged = plan.bumpTo ?? plan.applied;
@@ -131,19 +136,13 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     last = purged;
   }
 
-  // A snapshot is useless if the log does not continue from it.
-  const snapshot = newest !== null && newest.meta.lastLogId.index >= purged.index ? newest : null;
+  const snapshot = snapshotIfLogContinues(newestSnapshot, purged);
   const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
-  const tail = await scanTail(deps, lastApplied.index + 1, last.index);
+  const unapplied = await scanUnapplied(deps, lastApplied.index + 1, last.index);
   const isSnapshotApplied = snapshot !== null && snapshot.meta.lastLogId.index <= lastApplied.index;
   const snapshotId = isSnapshotApplied ? snapshot.meta.lastLogId : purged;
   purged = await runCleanups(deps, purged, snapshotId);
-  const { sizes = [] } = logState;
-  // Compute the size of the applied entries after the snapshot from the sizes that the log store reports. The replay's
-  // own count may be too low, because a durable state replays only its last entries.
-  const storedBytes = sizes
-    .filter(({ lastIndex }) => lastIndex > snapshotId.index && lastIndex <= lastApplied.index)
-    .reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  const storedBytes = storedBytesBetween(logState, snapshotId.index, lastApplied.index);
   return {
     hardState: logState.hardState,
     boundaries: await findBoundaries(logStore, purged, last),
@@ -151,15 +150,29 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     last,
     committed: logState.committed,
     applied: lastApplied,
-    sizes,
+    sizes: logState.sizes ?? [],
     snapshot: snapshotId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
     stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? stateBytesOf(snapshot),
     appliedBytes: plan.bumpTo === null ? Math.max(replayed.logBytes, storedBytes) : 0,
     membership,
-    logMemberships: tail.memberships,
-    lastTimeMs: Math.max(lastTimeMs, tail.lastTimeMs),
+    logMemberships: unapplied.memberships,
+    lastTimeMs: Math.max(lastTimeMs, unapplied.lastTimeMs),
   };
+}
+
+/**
+ * Sums the log store's sizes of the entries in `(after, upTo]`. The replay's own count may be too low: with a snapshot
+ * at 50 and a durable state at 90, it omits entries 51 to 90.
+ */
+function storedBytesBetween({ sizes = [] }: LogStoreState, after: LogIndex, upTo: LogIndex): number {
+  const inRange = sizes.filter(({ lastIndex }) => lastIndex > after && lastIndex <= upTo);
+  return inRange.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+/** Returns `null` for a snapshot that is useless, because entries after it have been purged. */
+function snapshotIfLogContinues(snapshot: StoredSnapshot | null, purged: LogId): StoredSnapshot | null {
+  return snapshot !== null && snapshot.meta.lastLogId.index >= purged.index ? snapshot : null;
 }
 
 function throwRefusal(refusal: Error): never {
@@ -167,10 +180,9 @@ function throwRefusal(refusal: Error): never {
 }
 
 /**
- * Runs the snapshot store's deferred removals of obsolete data, and returns the last purged position. An older release
- * may have kept more entries below the snapshot's index than `maxInSnapshotLogToKeep`. If there is obsolete data to
- * remove, these surplus entries are purged first. Even after a crash between the two steps, they then cannot be applied
- * again, whether by a new member or by a start without the snapshot.
+ * Runs `deps.cleanups`, and returns the last purged position. If there are any, the log is first purged as far as
+ * `maxInSnapshotLogToKeep` allows. Say an older release has left a snapshot at 1000 and the log from 1. A new member,
+ * or a start without the snapshot, could apply those old entries again. Purging first prevents that even after a crash.
  */
 async function runCleanups(deps: RecoveryDeps, purged: LogId, snapshot: LogId): Promise<LogId> {
   const { config, logStore, cleanups = [] } = deps;
@@ -249,7 +261,8 @@ async function createPlan(deps: RecoveryDeps): Promise<RecoveryPlan> {
   });
 }
 
-function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }: RecoveryPlan): void {
+function throwIfProblem({ snapshotStore }: RecoveryDeps, plan: RecoveryPlan): void {
+  const [problem] = plan.problems;
   if (problem === undefined) {
     return;
   }
@@ -260,8 +273,8 @@ function throwIfProblem({ snapshotStore }: RecoveryDeps, { problems: [problem] }
 }
 
 /**
- * Completes `restoreBackup` or `recoverQuorum`: moves the state to the index that the recovery chose, and makes it
- * durable there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
+ * Completes `restoreBackup` or `recoverQuorum`: moves the state ahead to the index that the tool chose (the *bump*),
+ * and makes it durable there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
  *
  * ```text
  *   after the recovery   ... 41 request | 42 membership | 43 recovery { bumpIndex: N }
@@ -277,14 +290,15 @@ async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot |
   const { logStore, logState, stateMachine } = deps;
   if (!isSameLogId(stateMachine.applied().lastApplied, to)) {
     const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
-    await stateMachine.apply([{ entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null }], null);
+    const wholeBlankEntry = { entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null };
+    await stateMachine.apply([wholeBlankEntry], null);
   }
   const hasSnapshot = newest !== null && isSameLogId(newest.meta.lastLogId, to);
   return hasSnapshot ? newest : await buildSnapshot(deps);
 }
 
 /** Collects the memberships and the latest timestamp of the entries that are not applied yet. */
-async function scanTail(
+async function scanUnapplied(
   { logStore, clock, timers }: RecoveryDeps,
   fromIndex: LogIndex,
   lastIndex: LogIndex,

@@ -1,7 +1,7 @@
 /**
- * Refuses to start the node if replaying the log gives a different result than the previous process got. Temporal
- * checks a workflow's history in the same way. A difference is detected in two ways: the state does not match the last
- * checksum that the previous process saved, or the state machine calls `Commands.reportDifference`.
+ * Refuses to start the node if replaying the log gives a different result than the previous process got, as the
+ * Temporal workflow engine does. A difference is detected in two ways: the state does not match the last checksum that
+ * the previous process saved, or the state machine calls `Commands.reportDifference`.
  */
 
 import { ReplayDiffersError } from '../../base/errors.ts';
@@ -22,11 +22,11 @@ export interface ReplayCheckDeps {
   readonly snapshotStore: SnapshotStore;
   readonly stateMachine: ReplicatedState;
   /**
-   * The values of `ReplayDiffersError.override` that the operator has given. If the list is absent, differences are
-   * only logged.
+   * The tokens with which the operator has accepted replays that differ (`ReplayDiffersError.override`). If the list is
+   * absent, differences are only logged.
    */
   readonly acceptedReplays?: readonly string[] | undefined;
-  /** See `NodeStorage.directory`. */
+  /** The data directory, for error messages. */
   readonly directory?: string | undefined;
 }
 
@@ -74,10 +74,11 @@ export class ReplayCheck {
    */
   async compare(refuse: (error: ReplayDiffersError) => void): Promise<void> {
     const { expected } = this;
+    const mayPause = true;
     // The previous process could compute a checksum here, so a failure to do so is a difference too.
-    const own = await this.#deps.stateMachine.checksum?.(true).then(
+    const own = await this.#deps.stateMachine.checksum?.(mayPause).then(
       (result) => result?.checksum,
-      (error: unknown) => ({ ...expected, value: `unavailable (${String(error)})` }),
+      (error: unknown) => ({ method: expected?.method, value: `unavailable (${String(error)})` }),
     );
     const isComparable = expected !== null && own !== undefined && own.method === expected.method;
     if (isComparable && own.value !== expected.value) {
@@ -91,9 +92,9 @@ export class ReplayCheck {
   }
 
   /**
-   * Handles a call of `Commands.reportDifference`. If an operator has discarded an earlier request in the log,
-   * differences are expected, and are only logged. For example, the discarded request may have emitted an effect. The
-   * replay no longer emits that effect, but a later entry still records its outcome.
+   * Handles a call of `Commands.reportDifference`. Differences are expected, and only logged, once the replay has
+   * passed a request that an operator has discarded from the log. Say request 10 started a side effect, and entry 12
+   * records its outcome. With 10 discarded, the replay finds an outcome for something that never started.
    */
   onReported(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void): void {
     if (this.#deps.stateMachine.hasPassedDiscarded) {
@@ -105,11 +106,16 @@ export class ReplayCheck {
 
   /**
    * Handles a difference by calling `refuse`. If the operator has accepted this replay, or `acceptedReplays` is absent,
-   * the difference is only logged. For `isRestore`, see `ReplayDiffersError`.
+   * the difference is only logged. `isRestore` is true if it was found while the snapshot was restored.
    */
-  onDifference(at: LogId, description: string, refuse: (error: ReplayDiffersError) => void, isRestore = false): void {
+  onDifference(
+    at: LogId,
+    description: string,
+    refuse: (error: ReplayDiffersError) => void,
+    { isRestore = false } = {},
+  ): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
-    const override = this.#override();
+    const override = this.#acceptanceToken();
     if (acceptedReplays !== undefined && !acceptedReplays.includes(override)) {
       refuse(new ReplayDiffersError(nodeId, at, { description, override, isRestore, directory }));
     } else {
@@ -126,11 +132,11 @@ export class ReplayCheck {
   }
 
   /**
-   * Returns the value with which an operator accepts this replay. The value is derived from the store's ID and the
+   * Returns the token with which an operator accepts this replay. The token is derived from the store's ID and the
    * range of entries. It does not depend on the resulting state, which may differ in each attempt if `apply` is not
    * deterministic.
    */
-  #override(): string {
+  #acceptanceToken(): string {
     const { nodeId, instanceId } = this.#deps.logState.identity;
     const replay = JSON.stringify([instanceId, this.#from.index, this.upTo.term, this.upTo.index]);
     const crc = crcOf([Buffer.from(replay)]);
