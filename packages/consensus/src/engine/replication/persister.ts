@@ -13,12 +13,13 @@ import type { LogId } from '../../core/ids.ts';
 /** While this many batches are in flight, further writes are queued and merged into one larger batch. */
 const MAX_BATCHES_IN_FLIGHT = 4;
 
-/** Larger appends are split, so that the watchdog can distinguish a busy disk from one that hangs. */
+/** Larger appends are split, so that `oldestWriteMs` advances on a busy disk, and stands still on one that hangs. */
 const CHUNK_BYTES: number = 4 * 1024 * 1024;
 
 type Work = PersistEffect | InstallSnapshotEffect;
 
 interface Batch {
+  /** The core's sequence number of the last write in the batch. */
   readonly seq: number;
   readonly messages: readonly OutgoingMessage[];
   readonly startedMs: number;
@@ -44,7 +45,7 @@ export class Persister {
   #isInstalling = false;
   #isStopped = false;
   #hasFailed = false;
-  #idle: (() => void) | null = null;
+  #resolveStop: (() => void) | null = null;
 
   constructor(env: Environment, deps: PersisterDeps) {
     this.#env = env;
@@ -65,7 +66,7 @@ export class Persister {
       this.#write([work]);
     } else {
       this.#queue.push(work);
-      this.#pump();
+      this.#startQueued();
     }
   }
 
@@ -75,13 +76,13 @@ export class Persister {
       return;
     }
     this.#purgeTo = upTo;
-    this.#pump();
+    this.#startQueued();
   }
 
   /** Records the commit position for the next restart. Completion is not reported. */
   saveCommitted(committed: LogId): void {
     if (!this.#isStopped) {
-      this.#guard(this.#deps.logStore.saveCommitted(committed));
+      this.#failOnRejection(this.#deps.logStore.saveCommitted(committed));
     }
   }
 
@@ -93,7 +94,7 @@ export class Persister {
       return;
     }
     await new Promise<void>((resolve) => {
-      this.#idle = resolve;
+      this.#resolveStop = resolve;
     });
   }
 
@@ -101,7 +102,7 @@ export class Persister {
     return !this.#isInstalling && this.#inFlight.length < MAX_BATCHES_IN_FLIGHT;
   }
 
-  #pump(): void {
+  #startQueued(): void {
     while (this.#queue.length > 0 && this.#hasCapacity) {
       const first = this.#queue[0];
       if (first?.type === 'install-snapshot') {
@@ -111,7 +112,7 @@ export class Persister {
         }
         this.#queue.shift();
         this.#isInstalling = true;
-        this.#guard(this.#install(first));
+        this.#failOnRejection(this.#install(first));
         return;
       }
       this.#write(this.#takeBatch());
@@ -120,8 +121,8 @@ export class Persister {
   }
 
   /**
-   * Starts the pending purge once the queue is empty. Applied entries may still be queued here, and the store must not
-   * be purged beyond the entries that it has received.
+   * Starts the pending purge once the queue is empty. Entry 100 may be committed by other nodes and applied here while
+   * it is still in the queue. A purge up to 100 would then reach beyond the entries that the store has received.
    */
   #issuePurge(): void {
     const upTo = this.#purgeTo;
@@ -129,14 +130,14 @@ export class Persister {
       return;
     }
     this.#purgeTo = null;
-    this.#guard(this.#deps.logStore.purge(upTo));
+    this.#failOnRejection(this.#deps.logStore.purge(upTo));
   }
 
   /** Removes the queued writes up to the next snapshot installation. */
   #takeBatch(): PersistEffect[] {
-    const end = this.#queue.findIndex(({ type }) => type === 'install-snapshot');
+    const installAt = this.#queue.findIndex(({ type }) => type === 'install-snapshot');
     const waiting = this.#queue;
-    this.#queue = end === -1 ? [] : waiting.splice(end);
+    this.#queue = installAt === -1 ? [] : waiting.splice(installAt);
     // Safe: everything from the first installation on has been moved out of `waiting`.
     return waiting as PersistEffect[];
   }
@@ -157,8 +158,8 @@ export class Persister {
   }
 
   /**
-   * Passes the writes to the store. The hard state goes first, so that no entry is on disk with a term that the node
-   * could forget.
+   * Passes the writes to the store. The hard state goes first. Otherwise a crash could leave an entry of term 5 on a
+   * disk whose hard state has term 4, and the node would refuse to start.
    */
   #issue(effects: readonly PersistEffect[]): Promise<unknown> {
     const { logStore } = this.#deps;
@@ -176,21 +177,21 @@ export class Persister {
     if (hardState !== null) {
       writes.push(logStore.saveHardState(hardState));
     }
-    let lists: (readonly Entry[])[] = [];
+    let unwritten: (readonly Entry[])[] = [];
     for (const { truncateFrom, entries } of effects) {
       if (truncateFrom !== null) {
-        if (lists.length > 0) {
-          writes.push(this.#append(lists.flat()));
+        if (unwritten.length > 0) {
+          writes.push(this.#append(unwritten.flat()));
         }
-        lists = [];
+        unwritten = [];
         writes.push(logStore.truncate(truncateFrom));
       }
       if (entries.length > 0) {
-        lists.push(entries);
+        unwritten.push(entries);
       }
     }
-    if (lists.length > 0) {
-      writes.push(this.#append(lists.flat()));
+    if (unwritten.length > 0) {
+      writes.push(this.#append(unwritten.flat()));
     }
     return Promise.all(writes);
   }
@@ -202,30 +203,31 @@ export class Persister {
   #appendInChunks(entries: readonly Entry[]): Promise<unknown> {
     const { clock } = this.#env;
     const { logStore } = this.#deps;
-    const starts = [0];
+    const chunkStarts = [0];
     let bytes = 0;
     for (let at = 1; at < entries.length; at += 1) {
       bytes += entries[at - 1]?.payload.byteLength ?? 0;
       if (bytes >= CHUNK_BYTES) {
-        starts.push(at);
+        chunkStarts.push(at);
         bytes = 0;
       }
     }
-    if (starts.length === 1) {
+    if (chunkStarts.length === 1) {
       return logStore.append(entries);
     }
     const appendChunk = async (start: number, chunk: number): Promise<void> => {
-      await logStore.append(entries.slice(start, starts[chunk + 1]));
+      const end = chunkStarts[chunk + 1] ?? entries.length;
+      await logStore.append(entries.slice(start, end));
       this.#progressMs = clock.nowMs();
     };
-    return Promise.all(starts.map(appendChunk));
+    return Promise.all(chunkStarts.map(appendChunk));
   }
 
   async #install(effect: InstallSnapshotEffect): Promise<void> {
     await this.#deps.install(effect);
     this.#isInstalling = false;
     this.#report(effect.seq, effect.afterDurable);
-    this.#continue();
+    this.#afterWrite();
   }
 
   /** Reports batches in order, even if the store completes them out of order. */
@@ -241,7 +243,7 @@ export class Persister {
       this.#report(batch.seq, batch.messages);
       batch = this.#inFlight[0];
     }
-    this.#continue();
+    this.#afterWrite();
   }
 
   #report(seq: number, messages: readonly OutgoingMessage[]): void {
@@ -250,15 +252,15 @@ export class Persister {
     }
   }
 
-  #continue(): void {
+  #afterWrite(): void {
     if (!this.#isStopped) {
-      this.#pump();
+      this.#startQueued();
     } else if (this.#inFlight.length === 0 && !this.#isInstalling) {
-      this.#idle?.();
+      this.#resolveStop?.();
     }
   }
 
-  #guard(work: Promise<void>): void {
+  #failOnRejection(work: Promise<void>): void {
     work.catch(this.#fail);
   }
 
@@ -266,7 +268,7 @@ export class Persister {
     this.#isStopped = true;
     this.#inFlight.length = 0;
     this.#isInstalling = false;
-    this.#idle?.();
+    this.#resolveStop?.();
     if (!this.#hasFailed) {
       this.#hasFailed = true;
       this.#env.fail(error);

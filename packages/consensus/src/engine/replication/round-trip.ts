@@ -4,9 +4,13 @@ import type { Environment } from '../../base/environment.ts';
 import type { NodeId } from '../../core/ids.ts';
 import type { Message } from '../../core/message.ts';
 
+/** A negative time, which replaces the send time of a heartbeat once it has been measured. */
+const MEASURED = -1;
+
 export class RoundTrip {
   readonly #env: Environment;
   readonly #name: string;
+  /** The first heartbeat of the latest round. The leader numbers its rounds, and a response echoes the number. */
   #sent = { term: 0, round: 0, atMs: 0 };
 
   constructor(env: Environment, peer: NodeId) {
@@ -32,7 +36,7 @@ export class RoundTrip {
       return;
     }
     this.#env.observer.record(this.#name, this.#env.clock.nowMs() - atMs);
-    // Further responses in this round belong to later heartbeats, so they are not measured.
-    this.#sent = { term, round, atMs: -1 };
+    // The leader may send more heartbeats in this round, to announce a commit. Their responses would seem too slow.
+    this.#sent = { term, round, atMs: MEASURED };
   }
 }
