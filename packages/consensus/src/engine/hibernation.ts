@@ -1,14 +1,12 @@
 /**
- * In hibernation, all replicas of an idle group stop until a call wakes them. This file makes everything durable, and
- * then stops the replica. The core decides whether that is safe (`core/handler/hibernate.ts`), and abandons the
- * hibernation when an election begins. The *promise* below is a follower's commitment to its leader not to vote for
- * another node for a certain time.
+ * In hibernation, all replicas (members) of an idle group stop until a call wakes them. This file makes everything
+ * durable, and then stops the replica. The core decides whether that is safe (`core/handler/hibernate.ts`), and
+ * abandons the hibernation when an election begins.
  *
- * ```text
- *   effect `hibernating`         apply the log, call `beforeHibernate`
- * input `finish-hibernation` the core drops its promise not to vote from the hard state
- *   effect `hibernated`          that write is durable: stop
- * ```
+ * 1. On the effect `hibernating`, this class waits until the log is applied, and calls `beforeHibernate`.
+ * 2. It posts `finish-hibernation`. A follower has promised its leader not to vote for another node for a while. The
+ *    core now removes that promise from the hard state, so that the group can elect a leader as soon as it wakes.
+ * 3. The effect `hibernated` follows when that write is durable, and the replica stops.
  */
 
 import type { Environment } from '../base/environment.ts';
@@ -35,6 +33,7 @@ export interface HibernationDeps {
   readonly hooks: HibernationHooks;
   readonly waiters: ConditionWaiters;
   readonly snapshots: Snapshots;
+  /** Stops the replica. */
   readonly onHibernated: () => void;
 }
 
@@ -42,7 +41,7 @@ export class Hibernation {
   readonly #env: Environment;
   readonly #deps: HibernationDeps;
   /** The last call of `#prepare`. The next call waits for it, as an abandoned hibernation may still be preparing. */
-  #prepared: Promise<void> | null = null;
+  #lastPreparation: Promise<void> | null = null;
   #isStopped = false;
 
   constructor(env: Environment, deps: HibernationDeps) {
@@ -61,14 +60,14 @@ export class Hibernation {
   }
 
   /**
-   * Prepares the replica to stop. The group has no leader any longer, so a replica that must stay awake starts an
-   * election at once.
+   * Prepares the replica to stop. The leader has already stepped down, so a replica that must stay awake posts `wake`,
+   * which starts an election at once.
    */
   onHibernating(term: Term): void {
     const { fail } = this.#env;
     const { group } = this.#deps;
     if (this.isAllowed) {
-      this.#prepared = this.#prepare(term, this.#prepared).catch(fail);
+      this.#lastPreparation = this.#prepare(term, this.#lastPreparation).catch(fail);
     } else {
       group.post({ type: 'wake' });
     }
@@ -90,7 +89,7 @@ export class Hibernation {
   /** Resolves when the hooks are no longer in use. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await this.#prepared;
+    await this.#lastPreparation;
   }
 
   async #prepare(term: Term, previous: Promise<void> | null): Promise<void> {

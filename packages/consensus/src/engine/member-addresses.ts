@@ -4,7 +4,7 @@ import type { NodeId } from '../core/ids.ts';
 import type { BasicNode } from '../core/membership/membership.ts';
 
 export class MemberAddresses {
-  /** The old and new address of each moved member. An entry applies only while the membership still has `from`. */
+  /** The old and new address of each moved member. A move applies only while the membership still has `from`. */
   readonly #moves = new Map<NodeId, { readonly from: string; readonly to: string }>();
 
   /** Returns the member with its current address. */
