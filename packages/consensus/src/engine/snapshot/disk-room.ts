@@ -1,6 +1,6 @@
 /**
- * Checks that the disk has room for the snapshots that a node builds, receives and saves as backups. The rules are in
- * `copy-room.ts`.
+ * Checks that the disk has room for the snapshots that a node builds, receives and saves as backups. A copy must leave
+ * a *reserve* free: `minFreeDiskBytes`, or the copy's own size if that is less (`copy-room.ts`).
  */
 
 import type { Environment } from '../../base/environment.ts';
@@ -22,7 +22,7 @@ export interface DiskRoomDeps {
   readonly health: Health;
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'inPlaceSnapshot'>;
   readonly snapshotStore: Pick<SnapshotStore, 'freeBytes' | 'latest' | 'remove'>;
-  /** See `SnapshotBuilder.supersede`. */
+  /** Resolves with true if the state on disk is intact and makes the stored snapshot at `index` unnecessary. */
   readonly supersede: (index: LogIndex) => Promise<boolean>;
 }
 
@@ -79,21 +79,23 @@ export class DiskRoom {
 
   /** Like `makeRoom`, for the rest of a snapshot that is being received, and for the state that is built from it. */
   async makeRoomToInstall({ codecId, sizeBytes }: StoredSnapshot, receivedBytes: number): Promise<string | null> {
+    // A snapshot in `IN_PLACE_FORMAT` only records a position, so no state is built from it.
     const restoredBytes = codecId.endsWith(IN_PLACE_FORMAT) ? 0 : this.#restoredBytes(sizeBytes);
     const problem = await this.makeRoom(sizeBytes - receivedBytes + restoredBytes);
     return problem ?? this.#restoreProblem(restoredBytes);
   }
 
   /**
-   * Like `problem`, for the files that a node writes when `replaceState` gives it another node's state:
-   * - a backup of its own snapshot, which already exists;
+   * Like `problem`, for the files that a node writes when an operator gives it another node's state:
+   * - a backup, which is a copy of its stored snapshot of `ownBytes`;
    * - a second backup, in case it applies another request before it stops serving;
    * - the other node's snapshot, and the state that is built from it.
    */
   async replacementProblem(ownBytes: number, sourceBytes: number): Promise<string | null> {
     const { stateMachine, snapshotStore } = this.#deps;
     const restoredBytes = this.#restoredBytes(sourceBytes);
-    const removableBytes = stateMachine.inPlaceSnapshot && snapshotStore.remove ? ownBytes : 0;
+    const canRemoveOwnSnapshot = stateMachine.inPlaceSnapshot !== undefined && snapshotStore.remove !== undefined;
+    const removableBytes = canRemoveOwnSnapshot ? ownBytes : 0;
     const backupBytes = 2 * ownBytes;
     const newStateBytes = Math.max(0, sourceBytes + restoredBytes - removableBytes);
     const problem = await this.problem(backupBytes + newStateBytes);
@@ -101,8 +103,9 @@ export class DiskRoom {
   }
 
   /**
-   * Warns if the node lacks the space to install a snapshot as large as its current state. With less than
-   * `minFreeDiskBytes` free, `NO_SPACE` is reported elsewhere instead.
+   * Warns if the node lacks the space to install a snapshot as large as its current state, or to copy the
+   * `otherCopyBytes` that an extension keeps outside snapshots. Below `minFreeDiskBytes`, `NO_SPACE` is reported
+   * instead.
    */
   updateHealth(stateBytes: number, otherCopyBytes: number, freeBytes: number | null): void {
     const { config } = this.#env;
@@ -127,8 +130,8 @@ export class DiskRoom {
 
   /** Like `problem`, for the disk that holds the state, which may not be the disk of the snapshots. */
   #restoreProblem(restoredBytes: number): Promise<string | null> | null {
-    const measuring = this.#deps.stateMachine.inPlaceSnapshot?.freeBytes?.();
-    return measuring?.then((freeBytes) => this.#describe(restoredBytes, freeBytes)) ?? null;
+    const freeOnStateDisk = this.#deps.stateMachine.inPlaceSnapshot?.freeBytes?.();
+    return freeOnStateDisk?.then((freeBytes) => this.#describe(restoredBytes, freeBytes)) ?? null;
   }
 
   #withReserve(sizeBytes: number): number {
@@ -146,7 +149,7 @@ export class DiskRoom {
 
   /**
    * Deletes the stored snapshot if that frees `missingBytes`, and if the state on disk makes the snapshot unnecessary.
-   * That is possible only for a state machine with an `InPlaceSnapshot`. Backups are never deleted.
+   * That requires a state whose own files can act as its snapshot (`InPlaceSnapshot`). Backups are never deleted.
    */
   async #removeOutdated(missingBytes: number): Promise<void> {
     const { nodeId, logger } = this.#env;

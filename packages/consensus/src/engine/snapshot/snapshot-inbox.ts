@@ -1,4 +1,7 @@
-/** Serializes incoming snapshot chunks: one transfer at a time, and its chunks in order of arrival. */
+/**
+ * Serializes incoming snapshot chunks: one transfer at a time, and its chunks in order of arrival. The response is
+ * `snapshot-arrived` with the number of bytes stored, or `snapshot-settled` with the transfer's final result.
+ */
 
 import { BusyError, SnapshotError } from '../../base/errors.ts';
 import type { Timers } from '../../base/ports/clock.ts';
@@ -73,14 +76,15 @@ export class SnapshotInbox {
 
   async take(from: NodeId, chunk: SnapshotChunk, timeoutMs: number): Promise<SnapshotResponse> {
     const { byteLength } = chunk.bytes;
-    const isFull = this.#waitingBytes > 0 && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
-    if (this.#waiting === WAITING_MAX || isFull) {
+    const hasQueuedBytes = this.#waitingBytes > 0;
+    const exceedsBytesMax = hasQueuedBytes && this.#waitingBytes + byteLength > WAITING_BYTES_MAX;
+    if (this.#waiting === WAITING_MAX || exceedsBytesMax) {
       const what = `${this.#waiting} snapshot chunks (${this.#waitingBytes} bytes) are waiting to be written`;
       throw new BusyError('snapshot-chunks', `${what}; retry later`);
     }
     this.#waiting += 1;
     this.#waitingBytes += byteLength;
-    const taken = this.#tail.then(() => this.#take(from, chunk));
+    const taken = this.#tail.then(() => this.#process(from, chunk));
     this.#tail = taken.catch(() => undefined);
     try {
       const incoming = await taken;
@@ -90,7 +94,7 @@ export class SnapshotInbox {
       const arrived = { type: 'snapshot-arrived', offsetBytes: incoming.offsetBytes } as const;
       // The sender aborts after `timeoutMs` without a response, so a long installation must respond before it has
       // finished.
-      return incoming.outcome === null ? arrived : await this.#outcomeOr(arrived, incoming.outcome, timeoutMs / 2);
+      return incoming.outcome === null ? arrived : await this.#awaitOutcome(arrived, incoming.outcome, timeoutMs / 2);
     } finally {
       this.#waiting -= 1;
       this.#waitingBytes -= byteLength;
@@ -109,9 +113,9 @@ export class SnapshotInbox {
 
   /**
    * Processes one chunk, or ignores it if its offset is unexpected. The response tells the sender which offset is
-   * expected.
+   * expected. An empty chunk asks for that offset, and starts the installation once all bytes have arrived.
    */
-  async #take(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Declined> {
+  async #process(from: NodeId, { header, offsetBytes, bytes }: SnapshotChunk): Promise<Incoming | Declined> {
     if (this.#isStopped) {
       throw new SnapshotError('this node is stopping');
     }
@@ -180,7 +184,8 @@ export class SnapshotInbox {
     await incoming.sink.abort();
   }
 
-  #outcomeOr(arrived: SnapshotResponse, outcome: Promise<Message>, afterMs: number): Promise<SnapshotResponse> {
+  /** Resolves with the result of the installation, or with `arrived` if it takes longer than `afterMs`. */
+  #awaitOutcome(arrived: SnapshotResponse, outcome: Promise<Message>, afterMs: number): Promise<SnapshotResponse> {
     return new Promise((resolve, reject) => {
       const timer = this.#deps.timers.setTimer(afterMs, () => resolve(arrived));
       outcome.then((message) => resolve({ type: 'snapshot-settled', message }), reject).finally(() => timer.cancel());

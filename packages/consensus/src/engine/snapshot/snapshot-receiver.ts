@@ -1,6 +1,9 @@
 /**
  * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
+ *
+ * A *repair* is a transfer for an operator's `replaceState`, which overwrites a state that differs from other nodes'.
+ * The node is *fenced* meanwhile, which means that it serves nothing. It keeps its log.
  */
 
 import type { Environment } from '../../base/environment.ts';
@@ -26,6 +29,7 @@ import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snap
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 export interface SnapshotReceiverDeps {
+  /** Called if the state machine reports during a restore that its state differs from that of other nodes. */
   readonly onDifference: OnDifference;
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
   readonly snapshotStore: WritableSnapshotStore;
@@ -35,7 +39,7 @@ export interface SnapshotReceiverDeps {
   readonly applier: Applier;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
-  /** See `DiskRoom.makeRoomToInstall`. */
+  /** Returns why the disk lacks room to install the snapshot, or `null`. May delete an outdated snapshot first. */
   readonly makeRoom: (snapshot: StoredSnapshot, receivedBytes: number) => Promise<string | null>;
   readonly createMeter: (copy: { readonly sizeBytes: number; readonly writtenBytes: number }) => CopyMeter;
   /** Called if this node cannot use the snapshot. It continues with the data it has, and may never catch up. */
@@ -65,7 +69,7 @@ interface Transfer {
   readonly lease: StoreLease;
 }
 
-const DECISION: CallKind = Object.freeze({ what: 'the decision on a snapshot' });
+const CORE_DECISION_CALL: CallKind = Object.freeze({ what: 'the decision on a snapshot' });
 
 const UPGRADE_HINT = 'run the same release and state machine as the leader';
 
@@ -178,21 +182,19 @@ export class SnapshotReceiver {
       throw error;
     }
     const meter = this.#deps.createMeter({ sizeBytes: header.snapshot.sizeBytes, writtenBytes: writer.offsetBytes });
-    const requireRoom = (bytes: number): Promise<void> =>
+    const meterChunk = (bytes: number): Promise<void> =>
       meter.add(bytes).catch(async (cause: unknown) => {
         await writer.close({ keep: false });
         throw this.#reject(header, isError(cause) ? cause.message : String(cause), cause);
       });
-    return createSink({ from, header, writer, lease }, requireRoom, finish);
+    return createSink({ from, header, writer, lease }, meterChunk, finish);
   }
 
   /** Passes a complete snapshot to the core, and resolves with the core's response to the leader. */
   async #submit(transfer: Transfer): Promise<Message> {
     await this.#pinAndVerify(transfer);
-    const {
-      from,
-      header: { offer },
-    } = transfer;
+    const { from } = transfer;
+    const { offer } = transfer.header;
     if (!this.#deps.mayOverwrite()) {
       await discard(transfer);
       throw new SnapshotError("this node's state was found to differ during the transfer, and must be saved first");
@@ -208,9 +210,9 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Installs a snapshot for `replaceState`. It replaces only the state, without involving the core. Later entries are
-   * then applied again from this node's log. Until the state is back at its former position, the node serves nothing,
-   * and its pinned `StoreLease` keeps other snapshots out.
+   * Replaces only the state, without involving the core. If the node has applied index 100 and the snapshot ends at 80,
+   * it applies 81 to 100 again from its own log. It stays fenced until then, so that no client sees the state go back,
+   * and its lease stays pinned, so that no other snapshot can be built or received.
    */
   async #repair(transfer: Transfer): Promise<Message> {
     await this.#pinAndVerify(transfer);
@@ -224,18 +226,19 @@ export class SnapshotReceiver {
     }
     applier.hold();
     await applier.whenIdle();
-    const former = applier.queue.applied;
+    const appliedBefore = applier.queue.applied;
     try {
       const snapshot = await this.#restoreAndPublish(transfer).catch((error: unknown) => {
-        applier.resume(former);
+        applier.resume(appliedBefore);
         throw error;
       });
       onRepaired(snapshot, transfer.from);
       applier.resume(meta.lastLogId);
-      await liftFenceAt(former.index, this.#stopping.signal);
+      await liftFenceAt(appliedBefore.index, this.#stopping.signal);
     } finally {
       transfer.lease.unpin();
     }
+    // The sender of a repair only waits for this response, and does not read `matchIndex`.
     return { type: 'snapshot-response', term, epoch, matchIndex: 0 };
   }
 
@@ -265,7 +268,7 @@ export class SnapshotReceiver {
   /** Resolves with the core's response, without a timeout. Rejects if the node stops. */
   #callCore<T>(makeInput: (replyId: number) => Input): Promise<T> {
     const { calls, post } = this.#deps;
-    return calls.wait<T>(DECISION, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
+    return calls.wait<T>(CORE_DECISION_CALL, { timeoutMs: Number.MAX_SAFE_INTEGER }, ({ id }) => post(makeInput(id)));
   }
 
   #requireRepairable(from: NodeId, lastLogId: LogId): void {
@@ -288,7 +291,8 @@ export class SnapshotReceiver {
 
   /**
    * Rejects the snapshot unless the disk has room to install it. The check runs before any data is sent, and again
-   * before a durable state changes, because a restore that fails would be repeated at every start.
+   * before the snapshot of a durable state is published. If the restore then filled the disk, every start would find
+   * the state behind the snapshot, restore it again, and fail again.
    */
   async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
     const problem = await this.#deps.makeRoom(header.snapshot, offsetBytes);
@@ -297,7 +301,10 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Checks a complete transfer before anything relies on it. On success, the caller must unpin the lease. */
+  /**
+   * Pins the lease, so that no other snapshot can take over the store, and checks a complete transfer before anything
+   * relies on it. On success, the caller must unpin the lease.
+   */
   async #pinAndVerify(transfer: Transfer): Promise<void> {
     const { header, writer, lease } = transfer;
     const { meta } = header.offer;
@@ -341,7 +348,7 @@ export class SnapshotReceiver {
 
 function createSink(
   transfer: Transfer,
-  requireRoom: (bytes: number) => Promise<void>,
+  meterChunk: (bytes: number) => Promise<void>,
   finish: (transfer: Transfer) => Promise<Message>,
 ): SnapshotSink {
   const { writer, header } = transfer;
@@ -357,7 +364,7 @@ function createSink(
       if (writer.offsetBytes + chunk.byteLength > sizeBytes) {
         throw new SnapshotError(`snapshot ${id} exceeds its announced size of ${sizeBytes} bytes`);
       }
-      await requireRoom(chunk.byteLength);
+      await meterChunk(chunk.byteLength);
       await writer.write(chunk);
     },
     finish: async () => {

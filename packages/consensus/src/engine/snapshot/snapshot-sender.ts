@@ -26,7 +26,7 @@ export interface SnapshotSenderDeps {
    * state instead of building snapshots.
    */
   readonly snapshotIndex: () => LogIndex;
-  /** See `ReplicatedState.changedIndex`. */
+  /** Returns an index that a snapshot must reach to contain all applied requests; 0 if none was ever applied. */
   readonly changedIndex: () => LogIndex;
   /** True if this node's state has diverged from the majority's. Its snapshots must not be sent. */
   readonly isFenced: () => boolean;
@@ -34,11 +34,13 @@ export interface SnapshotSenderDeps {
   readonly onFailed: (peer: NodeId, error: unknown) => void;
 }
 
+/** `lacksData`: the peer has no data. `prefersCurrent`: the log after the stored snapshot is long, so build anew. */
 type Need = Pick<Extract<Effect, { type: 'send-snapshot' }>, 'lacksData' | 'prefersCurrent'>;
 
 interface Transfer {
   readonly to: NodeId;
   readonly term: Term;
+  /** Echoed by the peer, so that the core can ignore a response from before it removed or reset that peer. */
   readonly epoch: number;
   readonly purpose: SnapshotHeader['purpose'];
   /** The snapshot must cover this index. */
@@ -60,9 +62,9 @@ export class SnapshotSender {
   readonly #deps: SnapshotSenderDeps;
   readonly #transfers = new Map<NodeId, AbortController>();
   /**
-   * The index that the snapshot must cover, for each peer that has no data yet. Later writes do not raise the index, so
-   * that a retry can resume the same snapshot. The index expires if the peer stops responding, because the peer would
-   * otherwise have to apply all requests that were written during its absence.
+   * The index that the snapshot must cover, for each peer that has no data yet. If a transfer of the snapshot at 100
+   * breaks while writes reach 150, the index stays 100, so the retry resumes that snapshot. It expires if the peer
+   * stops responding: a peer that returns at index 1,000,000 should get a new snapshot, not all entries since 100.
    */
   readonly #minIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
@@ -79,7 +81,7 @@ export class SnapshotSender {
     return this.#transfers.size + this.#repairs.size > 0;
   }
 
-  /** Returns `null` unless a snapshot is being streamed to the peer, as while the snapshot is still being built. */
+  /** Returns `null` if no snapshot is being streamed to the peer, which includes the time in which it is built. */
   progressOf(peer: NodeId): SnapshotProgress | null {
     const controller = this.#transfers.get(peer);
     return controller === undefined ? null : (this.#progress.get(controller) ?? null);
@@ -103,7 +105,7 @@ export class SnapshotSender {
     }
     this.#minIndexes.set(peer, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     try {
-      const reader = await this.#latest(minIndex);
+      const reader = await this.#openOrBuild(minIndex);
       await reader.close();
       this.#startExpiry(peer);
     } catch (cause) {
@@ -119,9 +121,9 @@ export class SnapshotSender {
   /** Sends the snapshot that the core requested, and reports the outcome to the core. */
   send(to: NodeId, term: Term, epoch: number, need: Partial<Need> = {}): void {
     const { lacksData = false, prefersCurrent = false } = need;
-    const first = this.#minIndexes.get(to);
-    let minIndex = first?.index ?? 0;
-    if (lacksData && (first === undefined || this.#env.clock.nowMs() >= first.expiresMs)) {
+    const remembered = this.#minIndexes.get(to);
+    let minIndex = remembered?.index ?? 0;
+    if (lacksData && (remembered === undefined || this.#env.clock.nowMs() >= remembered.expiresMs)) {
       minIndex = this.#deps.changedIndex();
       this.#minIndexes.set(to, { index: minIndex, expiresMs: Number.POSITIVE_INFINITY });
     }
@@ -165,9 +167,9 @@ export class SnapshotSender {
    */
   #startExpiry(peer: NodeId): void {
     const { clock, config } = this.#env;
-    const first = this.#minIndexes.get(peer);
-    if (first !== undefined) {
-      this.#minIndexes.set(peer, { ...first, expiresMs: clock.nowMs() + config.electionTimeoutMaxMs });
+    const remembered = this.#minIndexes.get(peer);
+    if (remembered !== undefined) {
+      this.#minIndexes.set(peer, { ...remembered, expiresMs: clock.nowMs() + config.electionTimeoutMaxMs });
     }
   }
 
@@ -200,7 +202,7 @@ export class SnapshotSender {
       throw new SnapshotError(`there is no connection to node ${to}`);
     }
     this.#assertNotFenced();
-    const reader = await this.#latest(minIndex);
+    const reader = await this.#openOrBuild(minIndex);
     try {
       return await this.#stream(transfer, reader);
     } finally {
@@ -222,13 +224,13 @@ export class SnapshotSender {
     const { signal } = controller;
     const { snapshot } = reader;
     const header = { purpose, offer: { term, epoch, meta: snapshot.meta }, snapshot };
-    const progress = this.#watchProgress(to, controller);
+    const idleTimeout = this.#startIdleTimeout(to, controller);
     const recordProgress = this.#startProgress(controller, snapshot.sizeBytes);
     let arrivedBytes = 0;
     const send = async (chunk: SnapshotChunk): Promise<SnapshotResponse> => {
       this.#assertNotFenced();
       const response = await this.#sendChunk(to, chunk, signal);
-      progress.note();
+      idleTimeout.restart();
       if (response.type === 'snapshot-arrived') {
         arrivedBytes = Math.max(arrivedBytes, response.offsetBytes);
         recordProgress(arrivedBytes);
@@ -251,7 +253,7 @@ export class SnapshotSender {
         }
       }
     } finally {
-      progress.stop();
+      idleTimeout.stop();
     }
   }
 
@@ -295,17 +297,17 @@ export class SnapshotSender {
     });
   }
 
-  async #latest(wantedIndex: LogIndex): Promise<SnapshotReader> {
-    // Read the index only once. A later flush may raise it, but the core keeps the log for a peer that awaits a
-    // snapshot.
+  async #openOrBuild(wantedIndex: LogIndex): Promise<SnapshotReader> {
+    // Read the index only once. If it is 100, and a flush raises it to 200 while a snapshot at 150 is being built, that
+    // snapshot is still usable: the core keeps the log for a peer that awaits a snapshot.
     const minIndex = Math.max(wantedIndex, this.#deps.snapshotIndex());
-    let reader = await this.#usable(minIndex);
+    let reader = await this.#openIfUsable(minIndex);
     // Build up to twice, because the first call may join a build that has captured an earlier state.
     let builds = 0;
     while (reader === null && builds < 2) {
       await this.#deps.rebuild();
       builds += 1;
-      reader = await this.#usable(minIndex);
+      reader = await this.#openIfUsable(minIndex);
     }
     if (reader === null) {
       throw new SnapshotError('no snapshot covers the entries that the peer lacks, and none could be built');
@@ -316,7 +318,7 @@ export class SnapshotSender {
   /**
    * Opens the stored snapshot. Returns `null` if the stored snapshot is missing or corrupt, or ends before `minIndex`.
    */
-  async #usable(minIndex: LogIndex): Promise<SnapshotReader | null> {
+  async #openIfUsable(minIndex: LogIndex): Promise<SnapshotReader | null> {
     const reader = await this.#deps.snapshotStore.latest();
     if (reader === null || reader.snapshot.meta.lastLogId.index >= minIndex) {
       return reader;
@@ -329,7 +331,7 @@ export class SnapshotSender {
    * Aborts a transfer that makes no progress. The timeout applies to each response, not to the whole transfer, so that
    * a large snapshot can take as long as it needs.
    */
-  #watchProgress(to: NodeId, controller: AbortController): { note: () => void; stop: () => void } {
+  #startIdleTimeout(to: NodeId, controller: AbortController): { restart: () => void; stop: () => void } {
     const { clock, timers, config } = this.#env;
     const timeoutMs = config.snapshotTimeoutMs;
     let lastMs = clock.nowMs();
@@ -344,7 +346,7 @@ export class SnapshotSender {
     };
     check();
     return {
-      note: () => {
+      restart: () => {
         lastMs = clock.nowMs();
       },
       stop: () => timer?.cancel(),

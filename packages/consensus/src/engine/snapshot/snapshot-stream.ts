@@ -48,9 +48,9 @@ interface SentChunk {
 }
 
 /**
- * Sends the snapshot from `fromOffset` to its end. Whenever the send window is full, it awaits the oldest response. If
- * that response does not acknowledge its chunk, it is returned at once. After the last chunk, the function returns that
- * chunk's response, without checking the responses that are still in flight.
+ * Sends the snapshot from `fromOffset` to its end, and returns the last chunk's response. That response counts all
+ * bytes that the receiver has, so earlier ones that are still in flight need no check. Whenever the send window is
+ * full, the oldest response is awaited. If it does not acknowledge its chunk, it is returned for the caller to act on.
  */
 async function sendFrom(options: SnapshotStreamOptions, fromOffset: number): Promise<SnapshotResponse> {
   const { header, chunks, maxChunkBytes, send } = options;
@@ -93,32 +93,32 @@ function isAcknowledged(response: SnapshotResponse, { endOffset }: SentChunk): b
  */
 async function* rechunk(chunks: AsyncIterable<Uint8Array>, maxBytes: number): AsyncGenerator<Uint8Array, void, void> {
   let parts: Uint8Array[] = [];
-  let bytes = 0;
+  let bufferedBytes = 0;
   try {
     for await (const chunk of chunks) {
       let offset = 0;
       while (offset < chunk.byteLength) {
-        const freeBytes = maxBytes - bytes;
+        const freeBytes = maxBytes - bufferedBytes;
         const part = chunk.subarray(offset, offset + freeBytes);
         parts.push(part);
         offset += part.byteLength;
-        bytes += part.byteLength;
-        if (bytes < maxBytes) {
+        bufferedBytes += part.byteLength;
+        if (bufferedBytes < maxBytes) {
           continue;
         }
-        yield parts.length === 1 ? part : Buffer.concat(parts, bytes);
+        yield parts.length === 1 ? part : Buffer.concat(parts, bufferedBytes);
         parts = [];
-        bytes = 0;
+        bufferedBytes = 0;
       }
     }
   } catch (error) {
     // Send the bytes that were read before the failure, so that the next attempt resumes after them.
-    if (bytes > 0) {
-      yield Buffer.concat(parts, bytes);
+    if (bufferedBytes > 0) {
+      yield Buffer.concat(parts, bufferedBytes);
     }
     throw error;
   }
-  if (bytes > 0) {
-    yield Buffer.concat(parts, bytes);
+  if (bufferedBytes > 0) {
+    yield Buffer.concat(parts, bufferedBytes);
   }
 }

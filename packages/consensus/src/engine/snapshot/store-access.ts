@@ -23,7 +23,7 @@ export interface StoreLease {
 export class StoreLock {
   #holder: { isPinned: boolean } | null = null;
 
-  /** True while a received snapshot is being verified or installed, and during `Snapshots.acceptState`. */
+  /** True while a received snapshot is being verified or installed, or an operator declares the state correct. */
   get isPinned(): boolean {
     return this.#holder?.isPinned === true;
   }
