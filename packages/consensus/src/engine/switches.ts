@@ -4,6 +4,7 @@ import type { ConsensusConfig } from '../base/config.ts';
 import type { HealthCode } from '../base/telemetry/health-reason.ts';
 import type { Input } from '../core/input.ts';
 
+/** With `tick` off, timers cause no elections, heartbeats or step-downs at all. */
 export type SwitchName = 'tick' | 'heartbeat' | 'elect';
 
 export class Switches {

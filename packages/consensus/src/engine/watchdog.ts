@@ -12,7 +12,10 @@ export interface WatchdogDeps {
   readonly group: Pick<Group, 'stepDown'> & { readonly applyQueue: Pick<ApplyQueue, 'startedMs'> };
   readonly persister: Pick<Persister, 'oldestWriteMs'>;
   readonly builder: Pick<SnapshotBuilder, 'isBuilding'>;
-  /** Returns the time until the next tick. While a log write is in flight, it must be the heartbeat interval. */
+  /**
+   * Returns the time until the next tick. While a log write is in flight, it must be the heartbeat interval, because
+   * each tick adds that much to the write's waiting time.
+   */
   readonly nextIntervalMs: () => number;
 }
 
@@ -23,7 +26,8 @@ export class Watchdog {
   #timer: TimerHandle | null = null;
   /** How late the current tick is. */
   #lateMs = 0;
-  #oldestWriteMs: number | null = null;
+  /** The time since which log writes had made no progress, as of the previous tick; `null` if none was in flight. */
+  #previousOldestWriteMs: number | null = null;
   /**
    * The age of the oldest log write in flight, counted in ticks. Counting ticks excludes any time during which the
    * process was suspended.
@@ -69,10 +73,12 @@ export class Watchdog {
     const { clock, config, events } = this.#env;
     const { group, persister, builder } = this.#deps;
     this.#lateMs = Math.max(0, clock.nowMs() - dueMs);
+    // A leader whose disk hangs still sends heartbeats, so no follower would start an election to replace it.
     if (this.#ageOf(persister.oldestWriteMs) > config.electionTimeoutMaxMs) {
       group.stepDown();
     }
     this.#checkWriteTimeout(persister.oldestWriteMs);
+    // The duration of the running call of `apply`. During a build, that call may be waiting for the snapshot.
     const applyMs = this.#ageOf(group.applyQueue.startedMs);
     if (applyMs > config.heartbeatIntervalMs) {
       events.emit({ type: 'slow', what: builder.isBuilding ? 'snapshot' : 'apply', ms: applyMs });
@@ -86,9 +92,9 @@ export class Watchdog {
 
   #checkWriteTimeout(oldestWriteMs: number | null): void {
     const { config, fail } = this.#env;
-    const isSame = oldestWriteMs !== null && oldestWriteMs === this.#oldestWriteMs;
-    this.#oldestWriteMs = oldestWriteMs;
-    if (!isSame) {
+    const isStillWaiting = oldestWriteMs !== null && oldestWriteMs === this.#previousOldestWriteMs;
+    this.#previousOldestWriteMs = oldestWriteMs;
+    if (!isStillWaiting) {
       this.#writeWait.reset();
       return;
     }
