@@ -49,8 +49,8 @@ export class BackupFiles {
   }
 
   /**
-   * Returns a meter, which counts the written bytes and stops the backup before the disk is full. A host may be using
-   * the same disk. Use one meter for all groups, so that many small files are counted together.
+   * Returns a meter, which counts the written bytes and stops the backup before the disk is full, since running groups
+   * may have their logs on that disk. Use one meter for all groups, so that many small files are counted together.
    */
   createMeter(): CopyMeter {
     return new CopyMeter({
@@ -74,7 +74,8 @@ export class BackupFiles {
   }
 
   /**
-   * Yields the parts of a group's file. It yields the last one only if the size and the checksum match.
+   * Yields a group's file in parts of `PART_BYTES`. The last part is shorter, which tells the receiver that the
+   * snapshot is complete, so it is yielded only if the size and the checksum match.
    * @throws CorruptionError
    */
   async *readSnapshot(number: number, snapshot: SnapshotInfo): AsyncGenerator<WritePart, void> {
@@ -105,6 +106,7 @@ export class BackupFiles {
     const lines = Array.from(entries, lineOf);
     lines.push(lineOf({ version: FORMAT_VERSION, checksum: crcOf(lines) }));
     await this.#write(`${path}.partial`, (file) => file.write(0, Buffer.concat(lines)));
+    // Make the names of the groups' files durable first, so that a crash cannot leave a manifest without its files.
     await this.#fileSystem.syncDirectory(this.#directory);
     await this.#fileSystem.rename(`${path}.partial`, path);
     await this.#fileSystem.syncDirectory(this.#directory);
@@ -129,6 +131,7 @@ export class BackupFiles {
       start = end;
     }
     const lastLine = lines.pop();
+    // `Object` turns `null` into `{}`, so a last line that is missing or not JSON fails the checks below.
     const { version, checksum } = Object(parseLine(lastLine));
     rejectNewerFormat(path, version, FORMAT_VERSION);
     if (version !== FORMAT_VERSION || checksum !== crcOf(lines)) {
@@ -155,6 +158,7 @@ export class BackupFiles {
       await file.close();
       return result;
     } catch (error) {
+      // Remove the partial file. A failure of this cleanup must not hide the original error.
       await Promise.allSettled([file.close().then(() => this.#fileSystem.remove(path))]);
       throw error;
     }
