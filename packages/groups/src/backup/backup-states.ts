@@ -15,7 +15,7 @@ export interface BackupState extends GroupName {
   readonly snapshot: {
     /** The last entry that the state includes. Index 0 means the initial state, which has no bytes. */
     readonly position: LogId;
-    /** True if log entries follow the state, as they may in a forced backup. */
+    /** True if log entries follow the state, as they may in a backup made with `force`, which needs no quorum. */
     readonly hasLaterEntries: boolean;
     readonly codecId: string;
     /**
@@ -50,9 +50,14 @@ export async function readBackupStates(directory: string): Promise<BackupState[]
  * Yields the bytes of the state. The log entries that follow the state in the file are not yielded, but are still read,
  * because the checksum covers them.
  */
-async function* stateChunks(files: BackupFiles, number: number, snapshot: SnapshotInfo): AsyncGenerator<Uint8Array> {
+async function* stateChunks(
+  files: BackupFiles,
+  fileNumber: number,
+  snapshot: SnapshotInfo,
+): AsyncGenerator<Uint8Array> {
   const stateBytes = snapshot.sizeBytes - snapshot.tailBytes;
-  for await (const { offset, bytes } of files.readSnapshot(number, snapshot)) {
-    yield bytes.subarray(0, Math.max(0, stateBytes - offset));
+  for await (const { offset, bytes } of files.readSnapshot(fileNumber, snapshot)) {
+    const remainingStateBytes = Math.max(0, stateBytes - offset);
+    yield bytes.subarray(0, remainingStateBytes);
   }
 }

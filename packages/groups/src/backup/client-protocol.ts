@@ -36,8 +36,8 @@ export interface Location {
 }
 
 /**
- * The arguments and results of the operations that a host serves through `ConsensusClient.call`. All are idempotent.
- * The argument of the call is `{ operation, ...arguments }`.
+ * The operations that a host serves through `ConsensusClient.call`, each as a pair `[arguments, result]`. All are
+ * idempotent. The client sends one object with the arguments, and with the operation's name in the field `operation`.
  */
 export interface Operations extends BackupOperations {
   /**
@@ -48,13 +48,16 @@ export interface Operations extends BackupOperations {
   locate: [GroupName, Location | null];
   list: [ListQuery, GroupPage];
   status: [object, GroupsStatus];
+  /** Starts or ends the draining of a host, which moves its replicas to other hosts. */
   drain: [{ readonly host: NodeId; readonly isDraining: boolean }, null];
   'drain-progress': [{ readonly host: NodeId }, { readonly isDraining: boolean; readonly replicaCount: number }];
-  /** See `Releases.listPending`. */
+  /** Returns a page of the IDs, above `after`, of the groups that need `upgrade`. See `Releases.listPending`. */
   'list-upgrades': [{ readonly after: number }, readonly number[]];
-  /** Wakes a group, if it exists. */
+  /** Starts the group's replicas, if it exists, so that they move to the active request version of their kind. */
   upgrade: [{ readonly id: number }, null];
+  /** Returns a page of the groups, with IDs above `after`, whose replicas have different states. */
   'list-diverged': [{ readonly after: number }, readonly DivergedGroup[]];
+  /** Overwrites the states that differ with the state of one replica. */
   'replace-state': [ReplaceRequest, ReplacedGroup];
   /** Deletes a group. The ID keeps a repeated call from deleting a later group with the same name. */
   delete: [GroupName & { readonly id: number; readonly force: boolean }, null];

@@ -1,5 +1,6 @@
 /**
- * Saves the state of a replica that is about to be replaced or erased, as a backup that `GroupClient.restore` reads.
+ * Saves the state of a replica that is about to be erased, or overwritten with another replica's state. The result is a
+ * backup that `GroupClient.restore` reads.
  */
 
 import { join } from 'node:path';
@@ -11,16 +12,19 @@ import type { SharedLog } from '../log/shared-log.ts';
 import { BackupFiles } from './backup-files.ts';
 import type { SnapshotInfo } from './protocol.ts';
 
+/** A backup numbers its snapshot files, and this backup has only one. */
+const FILE_NUMBER = 1;
+
 /**
  * Resolves with the backup's directory, once the backup is durable and has been read back.
- * @param id - Unique to this backup.
+ * @param reserveBytes - The disk space that must stay free.
  * @param tail - The encoded entries that follow the snapshot, or the whole log if there is no snapshot.
  * @throws CorruptionError only if the replica's own snapshot is corrupt
  */
 export async function saveReplacedState(
   log: Pick<SharedLog, 'backups' | 'freeBytes'>,
   { id: group, kind, key }: Pick<GroupRecord, 'id' | 'kind' | 'key'>,
-  id: string,
+  backupId: string,
   {
     reader,
     tail,
@@ -40,11 +44,11 @@ export async function saveReplacedState(
   await meter.check();
   const { fileSystem } = backups;
   const { lastLogId, lastTimeMs } = reader?.snapshot.meta ?? { lastLogId: NO_LOG_ID, lastTimeMs: 0 };
-  const directory = join(backups.directory, `${group}-${lastLogId.index}-${id}`);
+  const directory = join(backups.directory, `${group}-${lastLogId.index}-${backupId}`);
   const files = new BackupFiles(fileSystem, directory);
   await files.create();
   try {
-    const written = await files.writeSnapshot(1, meter, async (file) => {
+    const written = await files.writeSnapshot(FILE_NUMBER, meter, async (file) => {
       let sizeBytes = 0;
       let checksum = 0;
       for await (const chunk of reader?.chunks(0) ?? []) {
@@ -52,15 +56,15 @@ export async function saveReplacedState(
         sizeBytes += chunk.byteLength;
         checksum = crcOf([chunk], checksum);
       }
-      if (checksum !== (reader?.snapshot.checksum ?? 0)) {
+      if (reader !== null && checksum !== reader.snapshot.checksum) {
         throw new CorruptionError(`the snapshot of group ${group} does not match its checksum`);
       }
       await file.write(sizeBytes, tail);
       return { sizeBytes: sizeBytes + tail.byteLength, checksum: crcOf([tail], checksum), tailBytes: tail.byteLength };
     });
-    const snapshot = { id, codecId: reader?.snapshot.codecId ?? 'none', lastLogId, lastTimeMs, ...written };
+    const snapshot = { id: backupId, codecId: reader?.snapshot.codecId ?? 'none', lastLogId, lastTimeMs, ...written };
     await readBack(files, snapshot);
-    await files.writeManifest([{ kind, key, number: 1, snapshot }]);
+    await files.writeManifest([{ kind, key, number: FILE_NUMBER, snapshot }]);
     return directory;
   } catch (error) {
     await Promise.allSettled([fileSystem.remove(directory)]);
@@ -70,7 +74,7 @@ export async function saveReplacedState(
 
 async function readBack(files: BackupFiles, snapshot: SnapshotInfo): Promise<void> {
   try {
-    for await (const _part of files.readSnapshot(1, snapshot)) {
+    for await (const _part of files.readSnapshot(FILE_NUMBER, snapshot)) {
       // Reading verifies the file.
     }
   } catch (cause) {

@@ -9,23 +9,27 @@ import { PART_BYTES, type WritePart } from './protocol.ts';
 
 type Writer = Parameters<ReplicaSource['fill']>[0];
 
-/** Receives the parts of a snapshot in separate calls, and feeds them to a single call of `Replicas.restore`. */
+/**
+ * Receives the parts of a snapshot in separate calls, and feeds them to a single call of `Replicas.restore`. That call
+ * passes a writer to the callback `fill`, and loads the snapshot when the promise from `fill` resolves.
+ */
 export class Upload {
   readonly #node: NodeHandle;
   readonly #replicas: Replicas;
-  readonly #filled = Promise.withResolvers<void>();
+  /** The result of `fill`. The last part resolves it, and `abort` rejects it. */
+  readonly #allWritten = Promise.withResolvers<void>();
   readonly #restored: Promise<void>;
   /** Resolves when all parts received so far are written. After a failed write, it stays rejected. */
   #written: Promise<Writer>;
-  #callCount = 0;
-  #usedMs = 0;
+  #pendingWriteCount = 0;
+  #lastWriteEndMs = 0;
 
   constructor(node: NodeHandle, replicas: Replicas, { id, replicas: assigned }: GroupRecord, { snapshot }: WritePart) {
     const opened = Promise.withResolvers<Writer>();
     const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
     const fill = (writer: Writer): Promise<void> => {
       opened.resolve(writer);
-      return this.#filled.promise;
+      return this.#allWritten.promise;
     };
     this.#node = node;
     this.#replicas = replicas;
@@ -35,11 +39,11 @@ export class Upload {
     // `abort`, when no caller is left.
     this.#restored.catch(opened.reject);
     // Prevents an unhandled rejection if `abort` is called before `fill` has returned this promise.
-    this.#filled.promise.catch(() => undefined);
+    this.#allWritten.promise.catch(() => undefined);
   }
 
   get idleMs(): number {
-    return this.#callCount > 0 ? 0 : this.#node.env.clock.nowMs() - this.#usedMs;
+    return this.#pendingWriteCount > 0 ? 0 : this.#node.env.clock.nowMs() - this.#lastWriteEndMs;
   }
 
   /**
@@ -55,28 +59,29 @@ export class Upload {
       if (offset > writer.offsetBytes) {
         throw new SnapshotError(`host ${nodeId} received the part at byte ${offset}, not at ${writer.offsetBytes}`);
       }
-      if (offset + bytes.byteLength > writer.offsetBytes) {
+      const isAlreadyWritten = offset + bytes.byteLength <= writer.offsetBytes;
+      if (!isAlreadyWritten) {
         await writer.write(bytes);
       }
       return writer;
     });
-    this.#callCount += 1;
+    this.#pendingWriteCount += 1;
     try {
       await this.#written;
       const isLast = bytes.byteLength < PART_BYTES;
       if (isLast) {
-        this.#filled.resolve();
+        this.#allWritten.resolve();
         await this.#restored;
       }
       return isLast;
     } finally {
-      this.#callCount -= 1;
-      this.#usedMs = clock.nowMs();
+      this.#pendingWriteCount -= 1;
+      this.#lastWriteEndMs = clock.nowMs();
     }
   }
 
   /** Makes the restore fail, unless the last part has already been written. */
   abort(): void {
-    this.#filled.reject(new SnapshotError('the restore was abandoned'));
+    this.#allWritten.reject(new SnapshotError('the restore was abandoned'));
   }
 }
