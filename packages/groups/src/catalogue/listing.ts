@@ -102,9 +102,10 @@ export async function listGroups(
     }
   }
   const groups: ListedGroup[] = [];
+  // Pages are delimited by `listedIndex`, the index of the catalogue's log at which a group was added.
   let lastIndex = after;
-  for (const [visitedCount, record] of records.entries()) {
-    if (groups.length === limit || visitedCount === PAGE_GROUPS_MAX) {
+  for (const [examinedCount, record] of records.entries()) {
+    if (groups.length === limit || examinedCount === PAGE_GROUPS_MAX) {
       return { groups, next: lastIndex };
     }
     lastIndex = listedIndex(record);
