@@ -25,6 +25,7 @@ export class CachedScan<T> {
   #running: Promise<void> | null = null;
   #endedMs = Number.NEGATIVE_INFINITY;
 
+  /** @param action - Completes the log message "failed to ...". */
   constructor(node: NodeHandle, action: string, scan: () => Promise<T>) {
     this.#node = node;
     this.#action = action;
