@@ -24,8 +24,9 @@ export interface ReplaceStateOptions extends CallOptions {
    */
   readonly from?: NodeId | undefined;
   /**
-   * The hosts that receive the state of `from`. Default: the hosts in `DivergedGroup.fenced` and `DivergedGroup.split`.
-   * If `from` is itself among them, the default is all other hosts of the group.
+   * The hosts that receive the state of `from`. Default: the hosts that differ from the majority
+   * (`DivergedGroup.fenced`), or that disagree without a majority (`DivergedGroup.split`). If `from` is itself among
+   * them, the default is all other hosts of the group.
    */
   readonly to?: readonly NodeId[] | undefined;
 }
@@ -61,7 +62,7 @@ export async function replaceStates(
     return { replaced: [await replace(group)], failed: [] };
   }
   const replaced: ReplacedGroup[] = [];
-  const failed: ReplaceStateReport['failed'][number][] = [];
+  const failed: (GroupName & { message: string })[] = [];
   let after = 0;
   for (;;) {
     const page = await operate('list-diverged', { after }, newDeadline());

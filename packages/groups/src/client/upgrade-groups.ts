@@ -1,6 +1,6 @@
 /**
- * `GroupClient.upgrade`: wakes the groups that depend on an earlier release of the application. Once awake, a group
- * migrates to the active request version and saves a snapshot by itself.
+ * `GroupClient.upgrade`: wakes the groups that depend on an earlier release of the application. A hibernating group
+ * runs no code. Once awake, it migrates to the request version that the cluster now uses, and saves a snapshot.
  */
 
 import { ConsensusError, MigrationFailedError, TimeoutError } from 'zlayer-consensus';
@@ -37,20 +37,21 @@ export async function upgradeGroups(deps: UpgradeDeps, options: UpgradeOptions):
   const { clock, timers } = deps;
   const { signal, timeoutMs = 30_000 } = options;
   const newDeadline = (): Deadline => new Deadline(clock, { signal }, timeoutMs);
-  const ids = await listPending(deps, newDeadline);
+  const ids = await listGroupsToUpgrade(deps, newDeadline);
   let errors = await wakeAll(deps, ids, options, newDeadline);
-  let lowest = { count: ids.length, atMs: clock.nowMs() };
-  while (lowest.count > 0) {
+  let fewestLeft = { count: ids.length, atMs: clock.nowMs() };
+  while (fewestLeft.count > 0) {
     await sleep(timers, POLL_MS, signal);
-    const left = await listPending(deps, newDeadline);
-    const failed = errors.filter((error) => ConsensusError.is(error) && error.code === 'MIGRATION_FAILED');
-    if (left.length > 0 && left.length <= failed.length) {
+    const left = await listGroupsToUpgrade(deps, newDeadline);
+    const migrationErrors = errors.filter((error) => ConsensusError.is(error) && error.code === 'MIGRATION_FAILED');
+    const areOnlyFailedGroupsLeft = left.length > 0 && left.length <= migrationErrors.length;
+    if (areOnlyFailedGroupsLeft) {
       const what = `${left.length} of ${ids.length} groups cannot be upgraded, and the status lists them`;
-      throw new MigrationFailedError(`${what}: ${thrownOf(failed[0]).message}`);
+      throw new MigrationFailedError(`${what}: ${thrownOf(migrationErrors[0]).message}`);
     }
-    if (left.length < lowest.count) {
-      lowest = { count: left.length, atMs: clock.nowMs() };
-    } else if (clock.nowMs() - lowest.atMs < timeoutMs) {
+    if (left.length < fewestLeft.count) {
+      fewestLeft = { count: left.length, atMs: clock.nowMs() };
+    } else if (clock.nowMs() - fewestLeft.atMs < timeoutMs) {
       // The remaining groups are woken again, because one of their replicas may have missed the first wake.
       errors = await wakeAll(deps, left, { ...options, onProgress: undefined }, newDeadline);
     } else {
@@ -61,7 +62,7 @@ export async function upgradeGroups(deps: UpgradeDeps, options: UpgradeOptions):
   return { groupCount: ids.length };
 }
 
-async function listPending({ operate }: UpgradeDeps, newDeadline: () => Deadline): Promise<number[]> {
+async function listGroupsToUpgrade({ operate }: UpgradeDeps, newDeadline: () => Deadline): Promise<number[]> {
   const ids: number[] = [];
   for (;;) {
     const page = await operate('list-upgrades', { after: ids.at(-1) ?? 0 }, newDeadline());
@@ -85,7 +86,7 @@ async function wakeAll(
   const errors: unknown[] = [];
   const remaining = ids.toReversed();
   let done = 0;
-  let dueMs = clock.nowMs();
+  let wakeAtMs = clock.nowMs();
   const work = async (): Promise<void> => {
     for (;;) {
       const id = remaining.pop();
@@ -93,18 +94,19 @@ async function wakeAll(
         return;
       }
       const nowMs = clock.nowMs();
-      dueMs = Math.max(dueMs + 1000 / groupsPerSecond, nowMs);
-      await sleep(timers, dueMs - nowMs, signal);
+      wakeAtMs = Math.max(wakeAtMs + 1000 / groupsPerSecond, nowMs);
+      await sleep(timers, wakeAtMs - nowMs, signal);
       await operate('upgrade', { id }, newDeadline()).catch((error: unknown) => {
         errors.push(error);
-        // This call ends the upgrade if the cluster is unavailable. Otherwise every group would wait for its timeout.
+        // Checks that the cluster still responds; the result is unused. If it does not, this call throws and ends the
+        // upgrade. Otherwise each remaining group would wait for its own timeout.
         return operate('list-upgrades', { after: ids.at(-1) ?? 0 }, newDeadline());
       });
       done += 1;
       onProgress?.({ done, total: ids.length });
     }
   };
-  // After a failure, the other workers take no further group. The failure is thrown once they have all ended.
+  // A worker that fails empties `remaining`, which stops the others. Its error is thrown once they have all ended.
   const workers = Array.from({ length: CONCURRENT_GROUPS }, () => work().finally(() => remaining.splice(0)));
   await Promise.allSettled(workers);
   await Promise.all(workers);
