@@ -22,7 +22,7 @@ const LOGGED_FIELDS = [
 
 /**
  * The operations that are recorded in the node's event history as well as logged. These operations concern the whole
- * cluster rather than a single group.
+ * cluster rather than a single group. `read-names` is how a backup or a restore of several groups lists the groups.
  */
 const IN_HISTORY: ReadonlySet<keyof Operations> = new Set(['drain', 'read-names', 'begin-pause', 'end-pause']);
 
@@ -44,6 +44,7 @@ export function auditedOperationOf(argument: unknown): AuditedOperation | null {
   const fields: Record<string, unknown> & { readonly operation: keyof Operations } = Object(argument);
   const { operation, snapshotId, offset } = fields;
   const isPoll = operation === 'drain-progress' || operation === 'list-upgrades';
+  // The first read of a download has no `snapshotId` yet.
   const isLaterRead = operation === 'read-snapshot' && typeof snapshotId === 'string';
   const isLaterWrite = operation === 'write-restore' && typeof offset === 'number' && offset > 0;
   if (isPoll || isLaterRead || isLaterWrite) {
@@ -52,12 +53,12 @@ export function auditedOperationOf(argument: unknown): AuditedOperation | null {
   const args = LOGGED_FIELDS.map((name) => {
     const value = fields[name];
     const isList = (name === 'to' || name === 'kinds') && Array.isArray(value);
-    return [name, isList ? value.slice(0, LOGGED_LENGTH_MAX).map(scalarOf) : scalarOf(value)];
+    return [name, isList ? value.slice(0, LOGGED_LENGTH_MAX).map(loggableValue) : loggableValue(value)];
   });
   return { action: operation, args: Object.fromEntries(args), isLogOnly: !IN_HISTORY.has(operation) };
 }
 
-function scalarOf(value: unknown): unknown {
+function loggableValue(value: unknown): unknown {
   if (typeof value === 'string') {
     return value.slice(0, LOGGED_LENGTH_MAX);
   }

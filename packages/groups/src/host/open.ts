@@ -21,13 +21,13 @@ export async function openGroup(
   parts: HostParts,
   name: GroupName,
   options: OpenOptions,
-  given?: OpenableKind<unknown>['open'],
+  customOpen?: OpenableKind<unknown>['open'],
 ): Promise<unknown> {
   const { node, router, settings, checkName } = parts;
   const { clock, config } = handleOf(node).env;
   checkName(name);
   const kind = settings.kinds[name.kind];
-  const openHandle = given ?? (isOpenable(kind) ? kind.open.bind(kind) : null);
+  const openHandle = customOpen ?? (isOpenable(kind) ? kind.open.bind(kind) : null);
   if (openHandle === null) {
     throw new TypeError(`the kind '${name.kind}' has no handle to open; use \`host.group\``);
   }
@@ -35,7 +35,7 @@ export async function openGroup(
   const deadline = new Deadline(clock, options, config.proposeTimeoutMs, OPEN_OPTIONS);
   const open = (access: 'read' | 'write'): Promise<unknown> =>
     router.route(
-      { name, access, local: (replica, limit) => openHandle(replicaContext(parts, name, replica), limit) },
+      { name, access, local: (replica, timeLimit) => openHandle(replicaContext(parts, name, replica), timeLimit) },
       deadline,
     );
   try {
