@@ -1,7 +1,8 @@
 /**
  * The archive: the long-term part of a host's shared log. It is a `LogStore` in which each entry holds one immutable
- * *block*: consecutive entries of one group, or a small snapshot. A block's *position* is its index in that store. The
- * other part of the shared log, the journal, records which blocks are still needed. A block has this layout:
+ * *block*: consecutive entries of one group (an *extent*), or a small snapshot. An entry of that store can span several
+ * indexes, and a block's *position* is the first of them. The other part of the shared log, the journal, records which
+ * blocks are still needed. A block has this layout:
  *
  * ```text
  *    0  format version : u8
@@ -26,6 +27,9 @@ import { STORE_TERM } from './journal.ts';
 import { FORMAT_VERSION } from './journal-format.ts';
 
 const BLOCK_HEADER_BYTES = 9;
+
+/** The group field of the empty block that `seal` writes. */
+const NO_GROUP = 0;
 
 /**
  * A block occupies one index of the store for every `BYTES_PER_POSITION` bytes of its size. The size of the archive can
@@ -87,7 +91,7 @@ export class Archive {
    */
   async seal(): Promise<void> {
     await this.#write();
-    this.#enqueue(0, []);
+    this.#enqueue(NO_GROUP, []);
     await this.#write();
   }
 
@@ -95,8 +99,8 @@ export class Archive {
   async purge(position: number): Promise<void> {
     this.#lastPurged = position;
     await this.#store.purge(logId(STORE_TERM, position));
-    // `seal` adds a write after the purge, because a restart may discard the store's last write. If the purge were
-    // discarded, the store would expect segment files that it has already removed.
+    // The purge must not be the store's last write, which a restart may discard. If a purge has deleted segment file 3
+    // and is then discarded, the store looks for that file in vain.
     await this.seal();
   }
 
@@ -134,16 +138,16 @@ export class Archive {
   /** Reads blocks that are sorted by position, with few reads. The content of a corrupt block is `null`. */
   async *readAll(blocks: readonly GroupBlock[]): AsyncGenerator<readonly [GroupBlock, Uint8Array | null], void> {
     const end = (blocks.at(-1)?.position ?? 0) + 1;
-    let ahead = new Map<number, Entry>();
+    let prefetched = new Map<number, Entry>();
     for (const block of blocks) {
       const { group, position } = block;
-      if (!ahead.has(position)) {
+      if (!prefetched.has(position)) {
         const entries = await this.#store.read(position, end, TRANSFER_BYTES).catch(nullIfCorrupt);
-        ahead = new Map(entries?.map((entry) => [entry.logId.index, entry]));
+        prefetched = new Map(entries?.map((entry) => [entry.logId.index, entry]));
       }
       // If the bulk read failed, this block is read on its own, because the corruption may be in a different block.
       const read = async (): Promise<Uint8Array> =>
-        ahead.has(position) ? contentOf(ahead.get(position), group, block) : await this.read(group, block);
+        prefetched.has(position) ? contentOf(prefetched.get(position), group, block) : await this.read(group, block);
       yield [block, await read().catch(nullIfCorrupt)];
     }
   }

@@ -1,6 +1,8 @@
 /**
  * The background work of the shared log. All writes first go to the *journal*, and their data later moves to blocks in
- * the *archive*. A group's *head* is its metadata, and an *extent* is a run of its entries in one block.
+ * the *archive*. A group's *image* is its state in memory: the *head* (metadata) and the *tail* (entries that are not
+ * archived yet). An *extent* is a run of its entries in one block. `table.unpacked` lists the groups whose stores are
+ * open, or that have data to archive.
  *
  * These steps run one at a time, while writes continue:
  *
@@ -22,8 +24,8 @@ import type { Journal } from './journal.ts';
 export const EXTENT_BYTES: number = 256 * 1024;
 
 /**
- * The minimum number of small extents that are merged at once. Each hibernation of a group can add a small extent.
- * Without merging, waking the group would take more and more reads.
+ * The minimum number of small extents that are merged at once. A group that is opened for one write and closed again
+ * adds one small extent each time. Without merging, opening it after 1000 such writes could take 1000 reads.
  */
 const MERGE_COUNT = 3;
 
@@ -40,7 +42,7 @@ const LIMIT_FACTOR = 4;
  * A checkpoint syncs the journal whenever it has added this many bytes of heads, so that other writes never queue
  * behind a large batch.
  */
-const RESTATE_BYTES: number = 512 * 1024;
+const HEADS_PER_SYNC_BYTES: number = 512 * 1024;
 
 export interface CompactorDeps {
   readonly journal: Journal;
@@ -173,6 +175,7 @@ export class Compactor {
     this.#isCheckpointRequested = false;
     await this.#archive([...table.unpacked]);
     const mark = journal.mark();
+    // `restate` writes the current state to the journal again, so that no record before `mark` is needed any more.
     loss.restate();
     let headBytes = 0;
     let syncedBytes = 0;
@@ -180,7 +183,7 @@ export class Compactor {
     // the purge.
     for (const group of [...table.ids()]) {
       headBytes += table.restate(group);
-      if (headBytes - syncedBytes >= RESTATE_BYTES) {
+      if (headBytes - syncedBytes >= HEADS_PER_SYNC_BYTES) {
         syncedBytes = headBytes;
         await journal.sync();
       }
@@ -195,10 +198,10 @@ export class Compactor {
   async #archive(images: readonly (readonly [GroupId, GroupImage])[]): Promise<void> {
     const { archive, journal, table, clock, timers } = this.#deps;
     const slices = new Slices(clock, timers);
-    const copied: { readonly group: GroupId; readonly image: GroupImage; readonly record: () => void }[] = [];
+    const copied: { readonly group: GroupId; readonly image: GroupImage; readonly recordCopies: () => void }[] = [];
     for (const [group, image] of images) {
       if (!image.isArchived) {
-        copied.push({ group, image, record: await this.#copy(group, image) });
+        copied.push({ group, image, recordCopies: await this.#copy(group, image) });
       }
       if (slices.isOver) {
         await slices.yield();
@@ -207,10 +210,10 @@ export class Compactor {
     if (copied.length > 0) {
       await archive.seal();
     }
-    for (const { group, image, record } of copied) {
+    for (const { group, image, recordCopies } of copied) {
       // Skips a group that was erased during the copy, or has nothing left to archive.
       if (table.unpacked.get(group) === image) {
-        record();
+        recordCopies();
       }
       if (slices.isOver) {
         await slices.yield();
@@ -236,11 +239,15 @@ export class Compactor {
       extents.push({ ...added, firstIndex, last });
     }
     return () => {
-      if (block !== null && head.snapshot === snapshot) {
+      const isSnapshotCurrent = head.snapshot === snapshot;
+      if (block !== null && isSnapshotCurrent) {
         table.change(group, { type: 'snapshot', snapshot: { type: 'archive', ...block } });
       }
+      // If entries 5 to 9 were copied, and a new leader has since replaced 8 and 9, the copy must not be used.
+      const wasTruncated = image.truncationCount !== truncationCount;
       for (const extent of extents) {
-        if (image.truncationCount === truncationCount && extent.last.index > head.lastPurged.index) {
+        const isPurged = extent.last.index <= head.lastPurged.index;
+        if (!wasTruncated && !isPurged) {
           table.change(group, { type: 'extent', extent });
         }
       }
@@ -249,7 +256,7 @@ export class Compactor {
 
   /**
    * Returns the entries to archive: the entries of the small extents that are due to be merged, followed by the entries
-   * that are not archived yet. The merged entries always fit into the first new extent.
+   * that are not archived yet. `extentsToMerge` selects no more than fits into the first new extent.
    */
   async #entriesToCopy(group: GroupId, image: GroupImage): Promise<readonly Entry[]> {
     const tail = image.tailEntries();
@@ -289,6 +296,7 @@ export class Compactor {
     const moves: (readonly [GroupBlock, number])[] = [];
     for await (const [block, content] of archive.readAll(step)) {
       if (this.#isNeeded(block)) {
+        // A corrupt block is not copied. It gets the position `LOST`, which marks its group as corrupt.
         const copy = content === null ? null : await archive.add(block.group, [content]);
         moves.push([block, copy?.position ?? LOST]);
       }
@@ -299,8 +307,8 @@ export class Compactor {
         table.change(block.group, { type: 'move', from: block.position, to });
       }
     });
-    // Before the purge, the journal must durably hold the new positions, and the records that made the uncopied blocks
-    // obsolete.
+    // The journal must be durable before the purge. Suppose that a block was not copied because its group has just
+    // purged those entries. If a crash lost that record, the group would need the block again, and it would be gone.
     await journal.seal();
     const [next] = blocks;
     await archive.purge(next === undefined ? end : next.position - 1);

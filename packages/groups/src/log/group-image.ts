@@ -45,8 +45,8 @@ export interface SavedState {
   /** The oldest request version that the log may contain. */
   readonly version: number;
   /**
-   * The index up to which the snapshot covers all requests. It may be past the snapshot's own index, if the entries in
-   * between hold no requests.
+   * The index up to which the snapshot covers all requests of the application. If the snapshot is at index 10, and
+   * entries 11 and 12 are only the blank entries of new leaders, this may be 12.
    */
   readonly index: LogIndex;
 }
@@ -74,10 +74,12 @@ export interface GroupHead {
   lossNumber: number;
   committed: LogId;
   lastPurged: LogId;
+  /** When the group must be woken for its timers; `null` if never. */
   wakeAtMs: number | null;
   saved: SavedState;
   /** The latest checksum of the state. */
   checksum: StateChecksum | null;
+  /** The result of comparing the state with that of the other replicas. */
   verdict?: StateVerdict | undefined;
   stuckWork?: StuckWork | undefined;
   snapshot: SnapshotLocation | null;
@@ -161,7 +163,7 @@ export class GroupImage {
     return checksum !== null && checksum.at.index > saved.index ? checksum : null;
   }
 
-  /** See `LogStoreState.sizes`. */
+  /** The size of each extent and of each later entry, in index order, for `LogStoreState.sizes`. */
   sizes(): NonNullable<LogStoreState['sizes']> {
     return [
       ...this.head.extents.map(({ last, sizeBytes }) => ({ lastIndex: last.index, sizeBytes })),
@@ -241,7 +243,8 @@ export class GroupImage {
   #truncate(last: LogId): void {
     const { head } = this;
     const isEmptied = last.index <= head.lastPurged.index;
-    this.tail.removeFrom(isEmptied ? 0 : last.index + 1);
+    const firstRemovedIndex = isEmptied ? 0 : last.index + 1;
+    this.tail.removeFrom(firstRemovedIndex);
     head.extents = head.extents
       .filter(({ firstIndex }) => !isEmptied && firstIndex <= last.index)
       .map((extent) => (extent.last.index > last.index ? { ...extent, last } : extent));
@@ -292,7 +295,8 @@ export class GroupImage {
 
 /**
  * True if the range from `first` to `last` extends a log that ends at `previous`, without a gap. With `mayOverlap`, the
- * range may also begin at or before `previous`.
+ * range may also begin at or before `previous`. That is for the start of a log: after a purge up to 7, its first extent
+ * or entry (which can span several indexes) may still be 5 to 9.
  */
 export function continues(first: LogIndex, last: LogIndex, previous: LogIndex, mayOverlap: boolean): boolean {
   const hasValidStart = mayOverlap ? first <= previous + 1 : first === previous + 1;

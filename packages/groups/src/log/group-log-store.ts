@@ -1,6 +1,7 @@
 /**
  * The `LogStore` of one group in the shared log. Writes go to the *journal*, which all groups of a host share. Older
- * entries are read from the *archive*, in runs that are called *extents*.
+ * entries are read from the *archive*, in runs that are called *extents*. The group's `image` is its state in memory:
+ * the `head` (metadata) and the `tail` (the entries after the last extent). An entry can span several indexes.
  */
 
 import type { LogId, LogIndex } from 'zlayer-consensus';
@@ -17,7 +18,7 @@ import { canFollow, lastIndexOf, lastLogIdOf, logId } from 'zlayer-consensus/por
 import { checkAdoption, entryBytes, MAX_RECORD_BYTES, recordOf } from 'zlayer-consensus/toolkit';
 import { EXTENT_BYTES } from './compactor.ts';
 import type { Extent } from './group-image.ts';
-import { type OpenGroup, readIfNeeded } from './open-group.ts';
+import { nullIfBlockMoved, type OpenGroup } from './open-group.ts';
 
 /**
  * The maximum size of an entry. It leaves room for headers, because the entry is nested in an entry of the journal or
@@ -103,7 +104,7 @@ export class GroupLogStore implements LogStore {
   async saveCommitted(committed: LogId): Promise<void> {
     this.#checkWritable(this.#opened('saveCommitted'), 'saveCommitted');
     if (this.#adding !== null) {
-      // The committed position must not become durable before the writes that are waiting.
+      // If the append of entry 7 is still waiting, an earlier write must not store that 7 is committed.
       await this.#adding;
     }
     this.#committed = committed;
@@ -126,6 +127,8 @@ export class GroupLogStore implements LogStore {
       if (fromIndex > image.lastLogId.index) {
         return undefined;
       }
+      // The record needs the LogId at `fromIndex - 1`. In the order of the branches, that is the purge position, the
+      // end of the last extent, in the tail, or within an extent. Only the last case has to read the archive.
       if (fromIndex <= lastPurged.index + 1) {
         group.change({ type: 'truncate', last: lastPurged });
       } else if (fromIndex === image.lastBeforeTail.index + 1) {
@@ -179,6 +182,7 @@ export class GroupLogStore implements LogStore {
   async #write(action: string, write: Write): Promise<void> {
     const group = this.#opened(action);
     const earlier = this.#adding;
+    // `undefined` in the usual case, in which the write is added to the journal at once.
     const adding =
       earlier === null ? this.#add(group, action, write) : earlier.then(() => this.#add(group, action, write));
     if (adding !== undefined) {
@@ -230,7 +234,9 @@ export class GroupLogStore implements LogStore {
         break;
       }
       const archived = this.#cache.get(extent) ?? (await this.#load(group, extent));
-      if (removalCount !== image.truncationCount + image.purgeCount) {
+      const wereEntriesRemoved = removalCount !== image.truncationCount + image.purgeCount;
+      if (wereEntriesRemoved) {
+        // A truncation or purge ran during the load, so what was collected may no longer be in the log. Starts over.
         return await this.#read(group, fromIndex, toIndex, maxBytes);
       }
       for (const entry of archived) {
@@ -251,7 +257,7 @@ export class GroupLogStore implements LogStore {
    * the read, so that the caller looks it up again.
    */
   async #load(group: OpenGroup, extent: Extent): Promise<readonly Entry[]> {
-    const entries = await readIfNeeded(group, extent.position, group.archive.readExtent(group.id, extent));
+    const entries = await nullIfBlockMoved(group, extent.position, group.archive.readExtent(group.id, extent));
     const cachedBytes = [...this.#cache.keys()].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
     if (cachedBytes + extent.sizeBytes > EXTENT_BYTES) {
       this.#cache.clear();

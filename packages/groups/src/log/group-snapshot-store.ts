@@ -1,7 +1,7 @@
 /**
  * The `SnapshotStore` of one group in the shared log. A snapshot is collected in memory and published as a record of
  * the shared log's journal. A snapshot that grows beyond `SMALL_SNAPSHOT_BYTES` is written to the *large store*
- * instead, a separate snapshot store for this group.
+ * instead, a separate snapshot store for this group. In the background, small snapshots move on to the *archive*.
  */
 import { CorruptionError, SnapshotError, StorageError } from 'zlayer-consensus';
 import type {
@@ -27,7 +27,7 @@ import {
 } from 'zlayer-consensus/toolkit';
 import { nullIfCorrupt } from './archive.ts';
 import type { SnapshotLocation } from './group-image.ts';
-import { type OpenGroup, readIfNeeded } from './open-group.ts';
+import { nullIfBlockMoved, type OpenGroup } from './open-group.ts';
 
 const SMALL_SNAPSHOT_BYTES = 64 * 1024;
 
@@ -142,6 +142,7 @@ export class GroupSnapshotStore implements SnapshotStore {
     return this.#opened('loadChecksum').image.replayChecksum;
   }
 
+  /** Saves the result of comparing the replicas' states. It shares the record `checksum` with two other fields. */
   async saveVerdict(verdict: StateVerdict | null): Promise<void> {
     const group = this.#opened('saveVerdict');
     group.checkWritable('saveVerdict');
@@ -198,6 +199,7 @@ export class GroupSnapshotStore implements SnapshotStore {
             this.#writer = null;
             await (keep ? undefined : this.#discardUnfinished());
           } else if (this.#unfinished !== unfinished) {
+            // The snapshot was published or discarded, so no newer writer can be using the large store's writer.
             await unfinished.large?.close({ keep: false });
           }
         }),
@@ -306,12 +308,15 @@ function encodeSmall({ snapshot, data }: SmallSnapshot): Uint8Array {
 /** Resolves with `null` if the group has no small snapshot. */
 async function readSmall(group: OpenGroup): Promise<SmallSnapshot | null> {
   const { snapshot } = group.image.head;
+  if (snapshot?.type === 'journal') {
+    return decodeSmallSnapshot(snapshot.bytes);
+  }
   if (snapshot?.type !== 'archive') {
-    return snapshot?.type === 'journal' ? decodeSmallSnapshot(snapshot.bytes) : null;
+    return null;
   }
   const reading = group.archive.read(group.id, snapshot).then(decodeSmallSnapshot);
-  const small = await readIfNeeded(group, snapshot.position, reading);
-  // If the block has moved during the read, its new location is looked up.
+  const small = await nullIfBlockMoved(group, snapshot.position, reading);
+  // `null` means that the block was moved or dropped during the read, so the location is looked up again.
   return small ?? (await readSmall(group));
 }
 
@@ -329,6 +334,7 @@ function readerOf({ snapshot, data }: SmallSnapshot): SnapshotReader {
 
 async function removeLarge(group: OpenGroup): Promise<void> {
   group.checkWritable('remove the large snapshots');
+  // If a restart discarded the record of the newer, small snapshot, the group would need the removed files again.
   await group.journal.seal();
   await group.largeSnapshots.remove(group.id);
 }

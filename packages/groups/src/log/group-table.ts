@@ -11,7 +11,7 @@ import type { Journal } from './journal.ts';
 import { decodeHead, encodeHead, encodeRecord, type HostRecord, type JournalRecord } from './journal-format.ts';
 
 /**
- * A closed group whose data has all moved to the archive is *packed*: it is kept as its encoded head in a one-byte
+ * A closed group whose data has all moved to the archive is *packed*: it is kept as its encoded head in a Latin-1
  * string, the smallest form in which V8 stores bytes. Any other group has a `GroupImage`.
  *
  * The methods that change a group add a record to the journal, but do not start a write.
@@ -36,7 +36,7 @@ export class GroupTable {
     return this.#groups.size;
   }
 
-  /** The number of positions in the archive that groups refer to. */
+  /** The size of the archive's blocks that groups refer to, in positions (units of `BYTES_PER_POSITION`). */
   get neededPositionCount(): number {
     return this.#neededPositionCount;
   }
@@ -58,6 +58,7 @@ export class GroupTable {
     return this.#disputed;
   }
 
+  /** The groups with timers or effects that need an operator. */
   get stuckWork(): ReadonlyMap<GroupId, StuckWork> {
     return this.#stuckWork;
   }
@@ -143,8 +144,8 @@ export class GroupTable {
     } else if (this.#groups.has(group)) {
       this.#apply(group, record);
     } else {
-      // The change is skipped. It was written during a checkpoint, which has purged the group's old head. The new head
-      // comes later in the journal, and includes the change.
+      // A checkpoint began at record 100, the group changed at 101, and its head was written again at 102. The purge up
+      // to 100 has removed the old head. Record 101 can be skipped, because the head at 102 includes the change.
       this.#headless.add(group);
     }
   }
@@ -163,6 +164,7 @@ export class GroupTable {
   #apply(group: GroupId, change: GroupChange): void {
     const image = this.#unpack(group);
     if (change.type === 'entry' || change.type === 'committed') {
+      // These frequent changes affect none of the totals.
       image.apply(change);
       return;
     }
@@ -174,7 +176,7 @@ export class GroupTable {
     }
   }
 
-  /** Adds a group to the totals, or subtracts it. */
+  /** Adds a group to the two size totals, `#stuckWork` and `#disputed` (`sign` 1), or takes it out of them (-1). */
   #count(group: GroupId, image: GroupImage, sign: 1 | -1): void {
     const { snapshot, verdict, stuckWork } = image.head;
     if (sign === 1 && stuckWork !== undefined) {

@@ -2,10 +2,10 @@
  * Handles the possible loss of writes from the journal, to which all groups of a host write. A group that may be
  * affected gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
  *
- * After a loss, any group may lack entries, a term, a vote or a promise not to vote. A group may even have vanished
- * from the journal entirely. However, the store under the journal never loses its own hard state. That hard state is
- * therefore used to hold the *bound*: an upper limit on `term` and `promiseMs` of all groups. No lost value can exceed
- * the bound.
+ * After a loss, any group may lack entries, a term, a vote or a promise to a leader not to vote for `promiseMs`. It may
+ * even be absent from the journal. The journal is kept in an ordinary `LogStore`, which keeps a second copy of its own
+ * hard state, so that this survives the loss. It is used to hold the *bound*: an upper limit on `term` and `promiseMs`
+ * of all groups. If a group's record of term 70 is lost, the bound still says that no group got past term 128.
  *
  * Losses are numbered. A group is *suspect* until its hard state is saved with the number of the last loss.
  */
@@ -17,6 +17,9 @@ import { COUNTER_MAX } from 'zlayer-consensus/toolkit';
 import type { GroupHead, GroupId } from './group-image.ts';
 import type { Journal } from './journal.ts';
 import { encodeRecord, type HostRecord, type Loss } from './journal-format.ts';
+
+/** The group field of the records that belong to the whole host. */
+const NO_GROUP = 0;
 
 /**
  * The bound's term is raised in steps of this size. Raising the bound costs an extra write, and large steps spare most
@@ -31,10 +34,10 @@ export class HostLoss {
   #bound: HardState;
   #last: Loss = { number: 0, term: 0, promiseMs: 0, isConfirmed: false, isCleared: true };
   /**
-   * The groups that are absent from the journal, and are confirmed to have lost nothing. The set is kept only in
-   * memory: a restart makes these groups suspect again, which is safe.
+   * The groups that are absent from the journal, and that a comparison with their other replicas has shown to have lost
+   * nothing. The set is kept only in memory: a restart makes these groups suspect again, which is safe.
    */
-  readonly #confirmedAbsent = new Set<GroupId>();
+  readonly #absentWithoutLoss = new Set<GroupId>();
   #stamp = 0;
 
   constructor(journal: Journal, nodeId: NodeId, bound: HardState) {
@@ -52,7 +55,7 @@ export class HostLoss {
     return this.#bound.term;
   }
 
-  /** See `SharedLog.stamp`. */
+  /** A counter that the catalogue records too. If the log has 4 and the catalogue 5, the log is an older copy. */
   get stamp(): number {
     return this.#stamp;
   }
@@ -86,18 +89,24 @@ export class HostLoss {
     await this.#journal.sync();
   }
 
-  /** Adds a new loss, with the current bound, to the journal. This makes every group suspect. */
+  /**
+   * Adds a new loss, with the current bound, to the journal. This makes every group suspect.
+   * @param isConfirmed True if a completed write is known to be lost; false if a crash may just have interrupted one.
+   */
   record(isConfirmed: boolean): void {
     const { term, promiseMs } = this.#bound;
     const last = this.#last;
-    const isAnyConfirmed = isConfirmed || (last.isConfirmed && !last.isCleared);
+    // The new loss replaces the last one. If loss 1 is certain and not dealt with yet, loss 2 must not hide that.
+    const hasOpenConfirmedLoss = last.isConfirmed && !last.isCleared;
+    const isAnyConfirmed = isConfirmed || hasOpenConfirmedLoss;
     this.#last = { number: last.number + 1, term, promiseMs, isConfirmed: isAnyConfirmed, isCleared: false };
-    this.#confirmedAbsent.clear();
+    this.#absentWithoutLoss.clear();
     this.restate();
   }
 
   /**
-   * Raises the bound if necessary. Must be called in the tick in which a group's hard state is added to the journal.
+   * Raises the bound to at least these values. Must be called in the tick in which a group's hard state is added to the
+   * journal, so that both go into one batch. Otherwise a group could vote in term 70 while the stored bound is 64.
    */
   cover({ term, promiseMs }: Pick<HardState, 'term' | 'promiseMs'>): void {
     const bound = this.#bound;
@@ -118,7 +127,7 @@ export class HostLoss {
    */
   isSuspect(group: GroupId, head: GroupHead | undefined): boolean {
     return head === undefined
-      ? !this.#last.isCleared && !this.#confirmedAbsent.has(group)
+      ? !this.#last.isCleared && !this.#absentWithoutLoss.has(group)
       : head.lossNumber < this.#last.number;
   }
 
@@ -134,30 +143,32 @@ export class HostLoss {
   }
 
   /**
-   * Returns a hard state in which the vote of the current term is used up. The replica may have voted in this term and
-   * lost the record of that vote, which even the other replicas cannot rule out. It must not vote a second time.
+   * Returns a hard state in which the vote of the current term is used up. Replica A may have voted for B in term 5
+   * and lost that record. The stored states of B and C do not reveal that vote, so A must not vote for C in term 5.
    */
   assumeVoted(hardState: HardState): HardState {
     return hardState.term === 0 ? hardState : { ...hardState, votedFor: hardState.votedFor ?? this.#nodeId };
   }
 
+  /** Notes that a group that is absent from the journal has lost nothing. */
   confirmAbsent(group: GroupId): void {
-    this.#confirmedAbsent.add(group);
+    this.#absentWithoutLoss.add(group);
   }
 
+  /** Ends the suspicion of all absent groups. Called once every group that belongs on this host has been checked. */
   clear(): void {
     this.#last = { ...this.#last, isCleared: true };
-    this.#confirmedAbsent.clear();
+    this.#absentWithoutLoss.clear();
     this.restate();
   }
 
-  /** Adds the last loss and the stamp to the journal. */
+  /** Adds the last loss and the stamp to the journal, which makes their earlier records obsolete. */
   restate(): void {
     if (this.#last.number > 0) {
-      this.#journal.add(encodeRecord(0, { type: 'loss', loss: this.#last }));
+      this.#journal.add(encodeRecord(NO_GROUP, { type: 'loss', loss: this.#last }));
     }
     if (this.#stamp > 0) {
-      this.#journal.add(encodeRecord(0, { type: 'stamp', stamp: this.#stamp }));
+      this.#journal.add(encodeRecord(NO_GROUP, { type: 'stamp', stamp: this.#stamp }));
     }
   }
 

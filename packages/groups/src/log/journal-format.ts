@@ -49,12 +49,12 @@ export interface Loss {
   /** Counts the losses from 1; 0 if there never was one. */
   readonly number: number;
   /**
-   * `term` and `promiseMs` are upper bounds of the same fields in the hard states of all groups, at the time of the
-   * loss.
+   * `term` and `promiseMs` (how long a replica has promised its leader not to vote) are upper bounds of the same fields
+   * in the hard states of all groups, at the time of the loss.
    */
   readonly term: Term;
   readonly promiseMs: number;
-  /** See `LossMark.isConfirmed`. */
+  /** True if a completed write is known to be lost. False if a crash may just have interrupted a write. */
   readonly isConfirmed: boolean;
   /** True once the groups that are absent from the journal are known to have lost nothing. */
   readonly isCleared: boolean;
@@ -63,11 +63,12 @@ export interface Loss {
 /** The records that belong to no group. */
 export type HostRecord =
   | { readonly type: 'loss'; readonly loss: Loss }
+  /** A counter that the catalogue records too, to detect that the log was replaced by an older copy. */
   | { readonly type: 'stamp'; readonly stamp: number };
 
 export type JournalRecord =
   | GroupChange
-  /** Creates the group, or replaces all that is known about it. `bytes` are from `encodeHead`. */
+  /** Creates the group, or replaces all that is known about it. `bytes` are its metadata, from `encodeHead`. */
   | { readonly type: 'head'; readonly bytes: Uint8Array }
   | { readonly type: 'erase' }
   | HostRecord;
@@ -100,7 +101,8 @@ const TYPES: readonly JournalRecord['type'][] = [
 
 const SNAPSHOT_TYPES: readonly SnapshotLocation['type'][] = ['journal', 'archive', 'large'];
 
-const EXTENT_BYTES = 36;
+/** The size of what `writeExtent` writes. */
+const ENCODED_EXTENT_BYTES = 36;
 
 type ChecksumFields = Pick<GroupHead, 'checksum' | 'verdict' | 'stuckWork'>;
 
@@ -109,7 +111,7 @@ const VERDICT_SEPARATOR = '\nverdict:';
 
 /**
  * The placeholder that `writeChecksum` writes for a missing `verdict` if `stuckWork` follows. Release 0.3.0 reads it as
- * the verdict `trusted`.
+ * the verdict `trusted`: no difference from the other replicas is known.
  */
 const NO_VERDICT = '{"divergedFrom":null,"splitAt":null,"agreeing":[],"isCopy":false,"backup":null,"source":null}';
 
@@ -126,7 +128,8 @@ export function encodeRecord(group: GroupId, record: JournalRecord): EncodedReco
 }
 
 export function encodePayload(records: readonly EncodedRecord[]): Uint8Array {
-  const payload = allocatePayload(records.reduce((sum, { content }) => sum + RECORD_HEADER_BYTES + content.length, 1));
+  const recordBytes = records.reduce((sum, { content }) => sum + RECORD_HEADER_BYTES + content.length, 0);
+  const payload = allocatePayload(1 + recordBytes);
   payload[0] = FORMAT_VERSION;
   let at = 1;
   for (const { typeNumber, group, content } of records) {
@@ -193,7 +196,7 @@ export function decodeHead(bytes: Uint8Array): GroupHead {
     saved: readSaved(reader),
     ...readChecksum(reader),
     snapshot: reader.optional(() => readSnapshotLocation(reader)),
-    extents: Array.from({ length: reader.count(EXTENT_BYTES) }, () => readExtent(reader)),
+    extents: Array.from({ length: reader.count(ENCODED_EXTENT_BYTES) }, () => readExtent(reader)),
   };
   reader.end();
   let previous = head.lastPurged;
@@ -319,8 +322,8 @@ function readSaved(reader: ByteReader): SavedState {
 
 /**
  * Writes the checksum of a replica's state. Two other values are appended to its `method` string as JSON: first
- * `verdict` (the result of comparing the replicas' states), then `stuckWork`. This layout keeps the journal readable
- * after a rollback: release 0.2.0 expects the verdict there, and 0.3.0 ignores what follows the verdict.
+ * `verdict` (the result of comparing the replicas' states), then `stuckWork`. They have no fields of their own so that
+ * an older release can read the record after a downgrade: 0.2.0 expects the verdict there, and 0.3.0 ignores the rest.
  */
 function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: ChecksumFields): void {
   const parts: string[] = [];
@@ -332,6 +335,7 @@ function writeChecksum(writer: ByteWriter, { checksum, verdict, stuckWork }: Che
   if (stuckWork !== undefined) {
     parts.push(JSON.stringify(stuckWork));
   }
+  // Without a checksum, a placeholder at index 0 carries the parts.
   const placeholder = parts.length === 0 ? null : { at: NO_LOG_ID, method: '', value: '' };
   const stored = checksum ?? placeholder;
   writer.optional(stored, ({ at, method, value }) => {
@@ -348,8 +352,9 @@ function readChecksum(reader: ByteReader): ChecksumFields {
     return { checksum: stored };
   }
   const isVerdictPlaceholder = workJson !== undefined && verdictJson === NO_VERDICT;
+  const isChecksumPlaceholder = stored.at.index === 0;
   return {
-    checksum: stored.at.index === 0 ? null : { ...stored, method },
+    checksum: isChecksumPlaceholder ? null : { ...stored, method },
     ...(!isVerdictPlaceholder && { verdict: parseVerdict(verdictJson) }),
     ...(workJson !== undefined && { stuckWork: parseStuckWork(workJson) }),
   };

@@ -40,7 +40,7 @@ export interface JournalDeps {
 /** The records that share one atomic append. */
 class Batch {
   readonly records: EncodedRecord[] = [];
-  /** The underlying store's new hard state, which is saved before the records. */
+  /** The store's new hard state, an upper bound of those of all groups (`host-loss.ts`). Saved before the records. */
   hardState: HardState | null = null;
   readonly durable: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Resolves after `durable`, once the journal is within its size limit. */
@@ -136,7 +136,7 @@ export class Journal {
   /**
    * Like `sync`, and then writes an empty batch. At a restart, a store discards its last write if that write is
    * corrupt. With the empty batch as the last write, no real record can be discarded. Call this method before deleting
-   * data that the added records have made obsolete.
+   * obsolete data: if the record that erases group 7 were discarded, the group would be back without its snapshot file.
    */
   async seal(): Promise<void> {
     await this.sync();
@@ -156,8 +156,8 @@ export class Journal {
     await this.sync();
     await this.#deps.store.purge(logId(STORE_TERM, index));
     this.#sizeBytes -= sizeBytes;
-    // `seal` adds a write after the purge, because a restart may discard the store's last write. If the purge were
-    // discarded, the store would expect segment files that it has already removed.
+    // The purge must not be the store's last write, which a restart may discard. If a purge has deleted segment file 3
+    // and is then discarded, the store looks for that file in vain.
     await this.seal();
   }
 
@@ -184,6 +184,7 @@ export class Journal {
     }
   }
 
+  /** Returns the batch to wait for: the previous one if nothing is new, else the next one, which `fail` rejects. */
   #request(): Batch {
     const { records, hardState, isRequested } = this.#next;
     const isEmpty = records.length === 0 && hardState === null && !isRequested;
@@ -240,6 +241,7 @@ export class Journal {
     }
   }
 
+  /** Packs records into entries of about `ENTRY_BYTES`, at least one, and advances `#lastIndex` and `#sizeBytes`. */
   #entriesOf(records: readonly EncodedRecord[]): readonly Entry[] {
     let part: EncodedRecord[] = [];
     let partBytes = 0;

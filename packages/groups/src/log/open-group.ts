@@ -1,4 +1,4 @@
-/** The interface through which the log store and the snapshot store of an awake replica use the host's shared log. */
+/** The interface through which the log store and the snapshot store of a running replica use the host's shared log. */
 import { CorruptionError } from 'zlayer-consensus';
 import type { StoreIdentity } from 'zlayer-consensus/ports';
 import type { Archive } from './archive.ts';
@@ -20,6 +20,7 @@ export interface OpenGroup {
   change(change: GroupChange): void;
   /** @throws StorageError if the shared log is closed or has failed */
   checkWritable(action: string): void;
+  /** Notes that data of the group is missing or corrupt, so that the next attempt to open it fails. */
   markCorrupt(): void;
   /** Lets the group be opened again. */
   release(): void;
@@ -30,7 +31,7 @@ export interface OpenGroup {
  * compaction has meanwhile moved or dropped the block. The caller must then look up the data again.
  * @throws CorruptionError if the group needs the block, and it is missing or corrupt
  */
-export async function readIfNeeded<T>(group: OpenGroup, position: number, reading: Promise<T>): Promise<T | null> {
+export async function nullIfBlockMoved<T>(group: OpenGroup, position: number, reading: Promise<T>): Promise<T | null> {
   try {
     return await reading;
   } catch (error) {
