@@ -1,25 +1,21 @@
-/** Opens the stores under a shared log, checks that they belong together, and rebuilds the index from the journal. */
+/** Opens the two stores of a shared log, checks that they belong together, and replays the journal into memory. */
 
 import type { NodeId } from 'zlayer-consensus';
 import { CorruptionError, IdentityError } from 'zlayer-consensus';
 import type { Clock, FileSystem, LogStore, LogStoreState, StoreOptions, Timers } from 'zlayer-consensus/ports';
 import { CORRUPTION_HINT } from 'zlayer-consensus/toolkit';
 import { Archive } from './archive.ts';
-import { LOST } from './group-image.ts';
+import { type GroupId, LOST } from './group-image.ts';
 import { GroupTable } from './group-table.ts';
 import { HostLoss } from './host-loss.ts';
 import { Journal } from './journal.ts';
 import type { LargeSnapshots } from './large-snapshots.ts';
 
-/**
- * The unopened stores that a shared log is built on. The shared log closes them when it is closed, or fails to open.
- */
+/** The unopened stores of a shared log, which closes them when it is closed or fails to open. */
 export interface SharedLogStores {
   /** The journal, to which every write of every group goes first. */
   readonly log: LogStore;
-  /**
-   * The archive, to which entries and small snapshots move from the journal, in blocks that each belong to one group.
-   */
+  /** The archive, to which entries and small snapshots move from the journal, in blocks of one group each. */
   readonly archive: LogStore;
   readonly largeSnapshots: LargeSnapshots;
   /** Where the states of replicas are saved before they are replaced. Absent on a host without a data directory. */
@@ -48,15 +44,18 @@ export interface RecoveredSharedLog {
   readonly warnings: readonly string[];
   readonly journal: Journal;
   readonly archive: Archive;
+  /** What is stored for each group, and where. */
   readonly table: GroupTable;
+  /** Tracks lost writes, and the *stamp*: a counter that reveals a rollback of the log to an older copy. */
   readonly loss: HostLoss;
 }
 
 /** @throws CorruptionError, IdentityError or StorageError; the caller must close the stores */
 export async function recoverSharedLog(options: SharedLogStores & SharedLogOptions): Promise<RecoveredSharedLog> {
   const { nodeId, clusterName, newInstanceId, storageTimeoutMs, onCleanupFailure, timers } = options;
-  const lateFailure = Promise.withResolvers<unknown>();
-  const common = { nodeId, storageTimeoutMs, onCleanupFailure, onFailure: lateFailure.resolve };
+  // A store can report a failure in the background before the journal exists. The promise keeps it until then.
+  const storeFailure = Promise.withResolvers<unknown>();
+  const common = { nodeId, storageTimeoutMs, onCleanupFailure, onFailure: storeFailure.resolve };
   const state = await options.log.open({ ...common, clusterName, newInstanceId });
   const { instanceId } = state.identity;
   // The archive gets a different cluster name, so that opening fails if the two stores were swapped.
@@ -64,6 +63,7 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
   const archiveState = await options.archive.open({ ...common, clusterName: archiveName, newInstanceId: instanceId });
   checkPair(state, archiveState);
 
+  // During recovery, a failure makes this function throw, so `options.onFailure` is called only for later ones.
   let isRecovered = false;
   const onFailure = (error: unknown): void => {
     if (isRecovered) {
@@ -71,7 +71,7 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
     }
   };
   const journal = new Journal({ store: options.log, state, timers, onFailure });
-  void lateFailure.promise.then((error) => journal.fail(error));
+  void storeFailure.promise.then((error) => journal.fail(error));
   const table = new GroupTable(journal);
   const loss = new HostLoss(journal, nodeId, state.hardState);
   await journal.replay((group, record) =>
@@ -91,12 +91,11 @@ export async function recoverSharedLog(options: SharedLogStores & SharedLogOptio
 }
 
 function checkPair(log: LogStoreState, archive: LogStoreState): void {
-  const own = log.identity.instanceId;
-  const found = archive.identity.instanceId;
-  if (own !== found) {
-    throw new IdentityError(
-      `the archive belongs to store ${found}, but the shared log is store ${own}: put the right one back, or ${CORRUPTION_HINT}`,
-    );
+  const journalId = log.identity.instanceId;
+  const archiveId = archive.identity.instanceId;
+  if (journalId !== archiveId) {
+    const problem = `the archive belongs to store ${archiveId}, but the shared log is store ${journalId}`;
+    throw new IdentityError(`${problem}: put the right one back, or ${CORRUPTION_HINT}`);
   }
   if (log.lastLogId.index === 0 && archive.lastLogId.index > 0) {
     throw new CorruptionError(`the shared log is empty, but its archive is not: put it back, or ${CORRUPTION_HINT}`);
@@ -104,15 +103,19 @@ function checkPair(log: LogStoreState, archive: LogStoreState): void {
 }
 
 /**
- * Marks as `LOST` the blocks that groups refer to, but that the archive no longer has. An archive that has lost its
- * last writes reuses their positions, so an old reference could otherwise point to a different block.
+ * Marks as `LOST` the blocks that groups refer to, but that the archive no longer has. Suppose that a group's block was
+ * at position 90, and the archive now ends at 80. The archive will reuse position 90, so without the mark the group
+ * would later read a different block there.
  */
 async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog, state: LogStoreState): Promise<void> {
-  const lost = [...table.ids()].flatMap((group) =>
-    (table.get(group)?.blocks() ?? [])
-      .filter(({ position }) => position !== LOST && !archive.has(position))
-      .map(({ position }) => ({ group, position })),
-  );
+  const lost: { group: GroupId; position: number }[] = [];
+  for (const group of [...table.ids()]) {
+    for (const { position } of table.get(group)?.blocks() ?? []) {
+      if (position !== LOST && !archive.has(position)) {
+        lost.push({ group, position });
+      }
+    }
+  }
   if (lost.length === 0) {
     return;
   }
@@ -122,6 +125,7 @@ async function recordLostBlocks({ journal, archive, table }: RecoveredSharedLog,
   for (const { group, position } of lost) {
     table.change(group, { type: 'move', from: position, to: LOST });
   }
+  // A restart may discard the journal's last write. `seal` syncs, and adds an empty write to protect these records.
   await journal.seal();
 }
 
@@ -132,6 +136,7 @@ async function removeUnusedSnapshots(
 ): Promise<void> {
   const unused = (await largeSnapshots.list()).filter((group) => table.get(group)?.head.snapshot?.type !== 'large');
   if (unused.length > 0) {
+    // Seals first, so that a restart cannot discard the record that made a snapshot unused, and need it again.
     await journal.seal();
   }
   for (const group of unused) {

@@ -7,7 +7,8 @@ import { decodeSmallSnapshot } from './group-snapshot-store.ts';
 import type { GroupTable } from './group-table.ts';
 
 /**
- * Reads a group's blocks from the archive. Resolves with false if a block that the group needs is missing or corrupt.
+ * Reads a group's blocks from the archive: its *extents*, which are runs of entries, and its snapshot if that is stored
+ * there. Resolves with false if a block that the group needs is missing or corrupt.
  */
 export async function scrubBlocks(table: GroupTable, archive: Archive, group: GroupId): Promise<boolean> {
   // A failed read counts only if the group still refers to the block. Compaction may have moved or dropped it during
@@ -38,6 +39,7 @@ export async function scrubSnapshotStore(
     await store.open(identity);
     const reader = await store.latest();
     try {
+      // The chunks are discarded: reading them is what verifies their checksums.
       for await (const _chunk of reader?.chunks(0) ?? []) {
         if (isCancelled()) {
           break;

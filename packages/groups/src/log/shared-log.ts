@@ -6,6 +6,10 @@
  *   each belong to one group.
  * - A *large snapshot* is kept outside these two stores, in a separate snapshot store for its group.
  * - A group *has a record* if the shared log holds any state for it: from when it is first opened until it is erased.
+ * - A group's *image* is its record in memory. Its *head* is the part with the hard state and other metadata.
+ *
+ * There are three ways to wait until the journal is durable. `sync` does only that. `acknowledge` also waits while the
+ * journal is too large. `seal` adds an empty write, because a restart may discard the last write if it is corrupt.
  */
 
 import { join, resolve } from 'node:path';
@@ -82,7 +86,7 @@ export interface InitialGroup {
   readonly clusterId: string | null;
   /** The entry at index 1 in term 0, with the group's initial membership; `null` for a replica that joins later. */
   readonly firstEntry: Entry | null;
-  /** See `SavedState.version`. Default 1. */
+  /** The oldest version of the application's requests that the log may contain. Default 1. */
   readonly version?: number;
 }
 
@@ -95,18 +99,20 @@ export interface GroupSummary {
   readonly bytes: number;
   /** The size of the entries alone. */
   readonly logBytes: number;
+  /** When the group must be woken for its timers, in milliseconds since 1970. */
   readonly wakeAtMs: number | null;
-  /** See `SavedState.version`. */
+  /** The oldest version of the application's requests that the log may contain. */
   readonly version: number;
   /** The latest checksum of the state. */
   readonly checksum: StateChecksum | null;
+  /** Whether the state is trusted, or was found to differ from the states of other replicas. */
   readonly verdict: Verdict;
   /**
-   * True if the latest checksum was computed at an index after `SavedState.index`. The group may then have applied
-   * requests that its snapshot does not cover, which it must replay when it starts.
+   * True if the group may have applied requests that its snapshot does not cover, and must replay them when it starts.
+   * For example, the snapshot covers the requests up to index 10, but the latest checksum was computed at index 12.
    */
   readonly needsReplay: boolean;
-  /** See `SharedLog.isSuspect`. */
+  /** True if the group may have lost acknowledged writes, and was not opened or checked since (`isSuspect`). */
   readonly isSuspect: boolean;
   /**
    * True if the group's hard state has a loss mark: a note that the replica may have lost entries, which restricts its
@@ -185,8 +191,9 @@ export class SharedLog {
   }
 
   /**
-   * A durable counter that reveals whether this log was replaced by an older copy of itself. Only `addStamp` and
-   * `markRolledBack` change it, so an older copy keeps its lower stamp however much the groups write to that copy.
+   * A durable counter that reveals whether this log was replaced by an older copy of itself. The host raises it to 8,
+   * say, and records that on other hosts. If the disk is then reverted to a copy with stamp 7, the host sees that 7 is
+   * less than 8. Writes of groups cannot hide that, because only `addStamp` and `markRolledBack` change the stamp.
    */
   get stamp(): number {
     return this.#parts.loss.stamp;
@@ -204,7 +211,7 @@ export class SharedLog {
    * the next write to the journal, or at `close`.
    * @param beforeAppend Called before each append. Anything that the callback writes to the shared log is stored before
    * the appended entries.
-   * @param saveBackup See `SnapshotStore.saveBackup`. Only a caller that runs no replica may omit it.
+   * @param saveBackup Copies a snapshot to a backup. Only a caller that runs no replica may omit it.
    */
   storage(
     group: GroupId,
@@ -271,11 +278,12 @@ export class SharedLog {
     const { table } = this.#parts;
     const head = table.get(group)?.head;
     if (head !== undefined && JSON.stringify(head.stuckWork) !== JSON.stringify(stuckWork)) {
+      // Stuck work is stored in the checksum's record, so the checksum and the verdict are written again unchanged.
       table.change(group, { type: 'checksum', checksum: head.checksum, verdict: head.verdict, stuckWork });
     }
   }
 
-  /** See `SharedLogStores.backups`. */
+  /** Where the states of replicas are saved before they are replaced. Absent on a host without a data directory. */
   get backups(): SharedLogStores['backups'] {
     return this.#options.backups;
   }
@@ -302,8 +310,8 @@ export class SharedLog {
   }
 
   /**
-   * Raises `stamp`, to at least the term of every group. Resolves with the new stamp once that stamp and all earlier
-   * writes are durable.
+   * Raises `stamp`, to at least the term of every group, so that after a rollback it bounds the terms used until now.
+   * Resolves with the new stamp once that stamp and all earlier writes are durable.
    */
   async addStamp(): Promise<number> {
     const { loss, journal } = this.#writable('addStamp');
@@ -318,12 +326,13 @@ export class SharedLog {
    * Records that this log was replaced by an older copy of itself, which makes every group suspect (see `isSuspect`). A
    * group that is open gets its loss mark only when it is opened again.
    * @param stamp The stamp that the log should have had. The write that records the loss also stores this stamp.
-   * @param bound Upper bounds of `term` and `promiseMs` in all hard states that the groups may have lost.
+   * @param bound Upper bounds of the terms and of the promises not to vote that the groups may have lost.
    */
   async markRolledBack(stamp: number, bound: Pick<HardState, 'term' | 'promiseMs'>): Promise<void> {
     const { loss, journal } = this.#writable('markRolledBack');
     loss.cover(bound);
-    loss.record(true);
+    const isLossCertain = true;
+    loss.record(isLossCertain);
     loss.setStamp(stamp);
     await journal.acknowledge();
   }
@@ -343,6 +352,7 @@ export class SharedLog {
     if (head === undefined) {
       loss.confirmAbsent(group);
     } else {
+      // The replica may have voted in this term and lost that vote, which the other replicas cannot rule out.
       const hardState = loss.assumeVoted(head.hardState);
       this.#change(group, { type: 'hard-state', hardState, lossNumber: loss.last.number });
     }
@@ -351,7 +361,7 @@ export class SharedLog {
 
   /**
    * Resets `mayHaveLostWrites`, so that groups without a record are no longer suspect. Call it once every group that
-   * should be on this host was opened or confirmed. A suspect group that has a record stays suspect.
+   * should be on this host was opened or confirmed. Groups with a record stay suspect, or keep their own loss marks.
    */
   async clearLossMark(): Promise<void> {
     const { loss, journal } = this.#writable('clearLossMark');
@@ -459,7 +469,7 @@ export class SharedLog {
     return logBytes + archiveBytes + this.#parts.table.largeSnapshotBytes;
   }
 
-  /** See `LogStore.checkFiles`. */
+  /** Rejects if files of the journal or the archive were removed or replaced while in use. */
   async checkFiles(): Promise<void> {
     await Promise.all([this.#options.log.checkFiles?.(), this.#options.archive.checkFiles?.()]);
   }
@@ -522,6 +532,7 @@ export class SharedLog {
       instanceId,
       clusterId,
       hardState: INITIAL_HARD_STATE,
+      // Losses are numbered from 1, and a group is suspect while its number is below the last. So 0 keeps it suspect.
       lossNumber: loss.isSuspect(group, undefined) ? 0 : loss.last.number,
       committed: NO_LOG_ID,
       lastPurged: NO_LOG_ID,
@@ -547,7 +558,8 @@ export class SharedLog {
   #release(group: GroupId): void {
     const { table } = this.#parts;
     table.close(group);
-    if (table.unpacked.has(group)) {
+    const hasUnarchivedData = table.unpacked.has(group);
+    if (hasUnarchivedData) {
       this.#compactor.archiveClosedSoon();
     }
   }
@@ -614,7 +626,7 @@ export interface FileSharedLogOptions extends SharedLogOptions {
 
 /**
  * Opens or creates a shared log in the subdirectories `journal`, `archive`, `snapshots` and `replaced` of a directory.
- * @throws See `SharedLog.open`
+ * @throws IdentityError, CorruptionError or StorageError, as `SharedLog.open` does
  */
 export async function openSharedLog(options: FileSharedLogOptions): Promise<SharedLog> {
   const { directory, fileSystem, segmentBytes = SEGMENT_BYTES, timers } = options;
