@@ -3,6 +3,7 @@ import { ConsensusError } from 'zlayer-consensus';
 import { declareRemoteError } from 'zlayer-consensus/extension';
 import { schema as is } from 'zlayer-consensus/toolkit';
 
+/** For each code, whether the failed call may be retried. */
 export const GROUP_ERROR_CODES = { NO_GROUP: 'never', NO_REPLICA: 'safe' } as const;
 
 declare module 'zlayer-consensus' {

@@ -34,7 +34,7 @@ type State =
 interface IdleLimits {
   readonly nowMs: number;
   readonly idleMs: number;
-  /** For replicas that were woken only for maintenance or stale reads. */
+  /** For replicas that were woken only for stale reads, or for the host's own maintenance, such as a repair. */
   readonly shortIdleMs: number;
 }
 
@@ -76,8 +76,8 @@ export class IdleCheck {
     const limits = { nowMs: env.clock.nowMs(), idleMs, shortIdleMs };
     for (const replica of replicas) {
       const { handle } = replica;
-      // A replica that is entering hibernation must be left to finish. If it were stopped now, it would keep its
-      // promise to the leader not to vote, which would delay the election after the next wake.
+      // A replica that is entering hibernation erases its stored promise not to vote, and then stops by itself. If it
+      // were stopped now, it would wake with that promise, and refuse to vote for `electionTimeoutMinMs`.
       if (handle.isHibernating || handle.stopped !== null) {
         continue;
       }
@@ -96,9 +96,12 @@ export class IdleCheck {
     if (!isIdle || this.#hasWorkSoon(leader)) {
       return;
     }
+    // The replicas first compare the checksums of their states. If those are equal, the callback repeats this check.
     const mayHibernate = leader.comparison.check(() => this.#check([leader]));
     if (mayHibernate) {
-      leader.handle.hibernate(rejectionOf(leader) !== null);
+      // A group that rejects all requests cannot record the outcomes of its running effects, so it does not await them.
+      const abandonsEffects = rejectionOf(leader) !== null;
+      leader.handle.hibernate(abandonsEffects);
     }
   }
 
@@ -124,6 +127,7 @@ export class IdleCheck {
     const hasOnlyServedStaleReads = replica.lastContactMs === null;
     const requiredMs = hasOnlyServedStaleReads ? shortIdleMs : gracePeriodMs(env.config);
     const isAbandoned = !replica.isInUse && nowMs - replica.lastActiveMs >= requiredMs;
+    // `isIdle` means that no caller waits, all committed entries are applied, and no snapshot is in progress.
     if (!isAbandoned || !handle.isIdle) {
       return;
     }

@@ -1,5 +1,6 @@
 /**
- * Reports the log positions of this host's replicas to the hosts that watch their groups. No replica is woken for that.
+ * Reports the log positions of this host's replicas to the hosts that *watch* their groups, that is, repeat a query
+ * whenever the group's state changes. No replica is woken for that.
  */
 
 import type { LogIndex } from 'zlayer-consensus';
@@ -22,13 +23,14 @@ export interface Progress {
   /** An index after which no applied entry has changed the state. `null` while the replica hibernates. */
   readonly changedIndex: LogIndex | null;
   /**
-   * A value that reveals changes that `index` does not show. For a hibernating replica, it is the last LogId. For an
-   * awake replica, it is empty unless the state was replaced or is fenced (no longer trusted).
+   * Text that changes when a watcher may have to read again although `index` is the same. For a hibernating replica, it
+   * is the last LogId. For an awake replica, it is empty unless a snapshot has replaced the state, or the state is
+   * fenced (no longer trusted).
    */
   readonly mark: string;
   /**
-   * False if the group could acknowledge a write that `index` never reflects, for example because the replica has no
-   * leader or has lost data.
+   * False if an unchanged `index` does not rule out a new write. For example, B stores entry 10 and loses its leader A,
+   * which has acknowledged that entry. B's applied index stays at 9. A replica that has lost data is unreliable too.
    */
   readonly isReliable: boolean;
 }
@@ -122,15 +124,17 @@ export class ProgressService {
       const { appliedLogId, changedIndex, replacementCount, isHibernating } = replica.handle;
       // Without a leader, a replica does not learn which of its entries are committed.
       const knowsCommits = replica.hasLeader || isHibernating;
+      // Fencing changes the mark, so that watchers read again: earlier results from this replica may have been wrong.
+      const hasOriginalTrustedState = replacementCount === 0 && !replica.isFenced;
       return {
         index: appliedLogId.index,
         changedIndex,
-        // Fencing changes the mark, so that watchers read again: earlier results from this replica may have been wrong.
-        mark: replacementCount === 0 && !replica.isFenced ? '' : `${replacementCount} ${replica.isFenced}`,
+        mark: hasOriginalTrustedState ? '' : `${replacementCount} ${replica.isFenced}`,
         isReliable: knowsCommits && replica.isVoter && !replica.isFenced,
       };
     }
     const summary = this.#log.summary(id.group);
+    // The log may have no replica of the group, or an earlier or later one than the caller means.
     if (summary?.instanceId !== String(id.generation)) {
       return { index: 0, changedIndex: null, mark: '', isReliable: false };
     }

@@ -1,6 +1,6 @@
 /**
- * Records the failed migrations of a host's replicas, and the states that were not compared. The records outlast a
- * restart of the replica, but not of the host.
+ * Remembers which replicas failed to migrate their state to a new request version, and which stopped before their
+ * state's checksum was compared with the other replicas'. This outlasts a restart of the replica, but not of the host.
  */
 
 import type { FailureMemory, MigrationFailure } from 'zlayer-consensus/extension';
@@ -36,9 +36,11 @@ export class ReplicaHistory {
     if (hasMigratedSince) {
       this.#failedMigrations.delete(group);
     }
-    if (handle.hasHibernated && !comparison.isIncomplete) {
+    const hasSkippedReplica = comparison.isIncomplete;
+    const wereAllCompared = handle.hasHibernated && !hasSkippedReplica;
+    if (wereAllCompared) {
       this.#uncompared.delete(group);
-    } else if (comparison.isIncomplete || replica.hasRequestsToCompare) {
+    } else if (hasSkippedReplica || replica.hasRequestsToCompare) {
       this.#uncompared.add(group);
     }
   }

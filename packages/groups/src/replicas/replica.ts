@@ -1,4 +1,8 @@
-/** An awake replica of a group: an ordinary Raft node that shares its host's log and network with other replicas. */
+/**
+ * An awake replica of a group: an ordinary Raft node that shares its host's log and network with other replicas. The
+ * group's *kind* is the application code that it runs. *Maintenance* is a call that the host makes for its own
+ * purposes, such as a repair.
+ */
 
 import type { BasicNode, ConsensusNode, LogIndex, NodeId } from 'zlayer-consensus';
 import { BusyError, NotLeaderError } from 'zlayer-consensus';
@@ -29,9 +33,9 @@ export function memberOf(host: NodeId, generation: LogIndex): BasicNode {
 export interface StateCopy extends Pick<StateSnapshot, 'codecId' | 'chunks' | 'close'> {
   readonly applied: AppliedState;
   /**
-   * Checks the state before `chunks` is called. After a crash, the state may already contain the changes of requests
-   * that come after `applied`. `laterRequests` are the requests after `applied` that the backup includes. Only a forced
-   * backup includes any.
+   * Checks the state before `chunks` is called. After a crash, `applied` may be 10 while the state already has the
+   * changes of request 11. A *forced* backup, which is made without a quorum, includes the log after `applied`, and
+   * passes its requests as `laterRequests`. For any other backup, they are empty.
    * @throws SnapshotError if `laterRequests` do not account for such changes
    */
   readonly verify?: (laterRequests: Iterable<unknown>) => void;
@@ -57,6 +61,7 @@ export class Replica implements ReplicaId {
   readonly node: ConsensusNode<unknown, unknown>;
   readonly handle: ReplicaHandle;
   readonly copyState: KindInstance['copyState'];
+  /** Compares the checksum of the state with those of the other replicas. */
   readonly comparison: StateComparison;
   /** True if the state was above its `maxBytes` when it was last measured. */
   readonly isFull: () => boolean;
@@ -98,8 +103,8 @@ export class Replica implements ReplicaId {
   }
 
   /**
-   * The time of the last call or of the last message from a leader. A follower does not see the calls that its leader
-   * serves, so a newly elected replica must assume that the group was in use until that message.
+   * The time of the last call or of the last message from a leader. Suppose that leader A serves calls for an hour and
+   * fails. Its successor B has seen none of those calls, and without the messages would hibernate the busy group.
    */
   get lastActiveMs(): number {
     return Math.max(this.#lastUsedMs, this.#lastContactMs ?? Number.NEGATIVE_INFINITY);
@@ -195,7 +200,10 @@ export class Replica implements ReplicaId {
     this.#saveAttemptIndex = this.handle.appliedLogId.index;
   }
 
-  /** Starts an election at once if the group has just woken. Call it for every call that needs a leader. */
+  /**
+   * Starts an election at once if the group has just woken, and records in `lastContactMs` that the wait for a leader
+   * has begun. Call it for every call that needs a leader.
+   */
   campaign(): void {
     this.#lastContactMs ??= this.#lastUsedMs;
     this.handle.campaign();
@@ -203,7 +211,7 @@ export class Replica implements ReplicaId {
 
   /**
    * Throws if the group is being deleted. The leader calls this before it appends a request. A read must call it after
-   * it has read the state.
+   * it has read the state, because the deletion may begin while the read waits.
    * @throws BusyError (`deletion`)
    */
   assertNotSealed(): void {
@@ -283,11 +291,10 @@ export class Replica implements ReplicaId {
     const attempt = (): Promise<Uint8Array> =>
       handle.handleCall(CLIENT_ID, { ...request, timeoutMs: deadline.rest.timeoutMs }, { ...options, isChecked: true });
     if (request.method === 'propose') {
-      return await handle.retryOnLeader(
-        deadline,
-        attempt,
-        (error) => error instanceof NotLeaderError && this.isVoter && !this.isFenced,
-      );
+      // A replica that is no voter, or is fenced, passes the error on, so that the caller tries another replica.
+      const shouldRetry = (error: unknown): boolean =>
+        error instanceof NotLeaderError && this.isVoter && !this.isFenced;
+      return await handle.retryOnLeader(deadline, attempt, shouldRetry);
     }
     const response = await attempt();
     this.assertNotSealed();

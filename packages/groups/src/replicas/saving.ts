@@ -3,7 +3,8 @@
  * request version has changed.
  *
  * A state is *disputed* if it was found to differ from the states of other replicas. A *split* is a dispute in which no
- * majority agrees.
+ * majority agrees. The *verdict* records whether a state is disputed. *Unsaved* requests are applied, but only in
+ * memory, and no snapshot covers them.
  */
 
 import { CorruptionError } from 'zlayer-consensus';
@@ -57,10 +58,12 @@ const NOTHING: SavePlan = { snapshot: false, purge: false, backup: false };
 
 export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Occasion): SavePlan {
   switch (occasion) {
-    case 'erasure':
+    case 'erasure': {
       // A disputed state is backed up, because it may be the only correct one. A snapshot is built first, so that
       // restoring the backup does not have to apply requests again.
-      return { ...NOTHING, snapshot: awake !== null && isDisputed(verdict), backup: !mayOverwrite(verdict, null) };
+      const needsBackup = !mayOverwrite(verdict, null);
+      return { ...NOTHING, snapshot: awake !== null && isDisputed(verdict), backup: needsBackup };
+    }
     case 'hibernation': {
       if (awake === null) {
         return NOTHING;
@@ -70,10 +73,9 @@ export function whatToSave({ verdict, logBytes, awake }: SaveFacts, occasion: Oc
       return {
         ...NOTHING,
         snapshot: isLong || isLarge || isDisputed(verdict) || awake.hasUnsavedRequests,
-        // After a purge, a replica that was down catches up from the snapshot, instead of applying old requests with
-        // code that may be newer. During a split, however, the log is purged only if it is large. The returning replica
-        // then computes its own state from the log, and its checksum can help to form a majority of equal states. The
-        // checksum of a state that was copied from a snapshot would not count.
+        // Suppose that C is down while A and B apply requests, and returns with newer code. After a purge, C copies the
+        // snapshot, instead of applying the old requests with that code. But if A and B differ (a split), C must break
+        // the tie, and a copy of A's state would not count. So a small log is then kept for C to apply.
         purge: isLarge || (awake.hasChecksum && standingOf(verdict) !== 'split'),
       };
     }
@@ -141,6 +143,7 @@ export async function saveStoredReplica(
         throw new CorruptionError(`the log of group ${group} does not continue from its snapshot`);
       }
       tail.push(Buffer.concat(entries.map((entry) => recordOf(entry))));
+      // An entry that batches several requests occupies `count` indexes.
       index += entries.reduce((sum, { count }) => sum + count, 0);
     }
     const location = await save(reader, Buffer.concat(tail));

@@ -9,8 +9,8 @@
 import type { Clock, Timers } from 'zlayer-consensus/ports';
 
 /**
- * The time budget for one iteration of the event loop. Once it is used up, the remaining steps wait for the next
- * iteration, so that sockets are read and writes are flushed.
+ * The time budget for one *turn*, an iteration of the event loop. Once it is used up, the remaining steps wait for the
+ * next turn, so that sockets are read and writes are flushed.
  */
 const TURN_MS = 10;
 
