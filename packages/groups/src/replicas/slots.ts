@@ -5,15 +5,15 @@
  * on a stopping replica does nothing.
  *
  * ```text
- *   from                         transition    to
- *   no slot, stopping, failed    start         starting
- *   starting                     awaken        awake
- *   starting                     (it ends)     failed if a failure is recorded; otherwise stopping
- *   awake                        stop          stopping
- *   stopping                     fail          failed
- *   failed                       forget        stopping
- *   no slot                      exclusive     stopping
- *   stopping                     (no work)     no slot
+ *   from                         method or event                    to
+ *   no slot, stopping, failed    `start`                            starting
+ *   starting                     `awaken`                           awake
+ *   starting                     the start ends without `awaken`    failed if a failure is recorded, else stopping
+ *   awake                        `stop`                             stopping
+ *   stopping                     `fail`                             failed
+ *   failed                       `forget` (the failure)             stopping
+ *   no slot                      `exclusive` queues an operation    stopping
+ *   stopping                     the queue is empty                 no slot
  * ```
  */
 
@@ -33,6 +33,7 @@ export interface ReplicaFailure {
   readonly atMs: number;
 }
 
+/** The lifecycle state of a replica. */
 export type Life =
   /** `failure` is the replica's last failure, which is still reported until the start has succeeded. */
   | { readonly type: 'starting'; readonly started: Promise<Replica>; readonly failure: ReplicaFailure | null }
@@ -88,11 +89,11 @@ export class Slots {
 
   /**
    * Records that a replica is starting. If the start succeeds, the caller must call `awaken` before the promise
-   * `starting` resolves. Returns a promise for all callers that wait for this start.
+   * `attempt` resolves. Returns a promise for all callers that wait for this start.
    */
-  start(group: GroupId, starting: Promise<Replica>): Promise<Replica> {
+  start(group: GroupId, attempt: Promise<Replica>): Promise<Replica> {
     this.#require(group, 'start', [null, 'stopping', 'failed']);
-    const started = starting.finally(() => {
+    const started = attempt.finally(() => {
       const life = this.lifeOf(group);
       if (life?.type === 'starting' && life.started === started) {
         this.#enter(group, life.failure === null ? STOPPING : { type: 'failed', failure: life.failure });
@@ -148,7 +149,7 @@ export class Slots {
   /** Resolves once no group has exclusive work. */
   async whenIdle(): Promise<void> {
     for (;;) {
-      const pending = [...this.#slots.values()].flatMap(({ work }) => work ?? []);
+      const pending = [...this.#slots.values()].map(({ work }) => work).filter((work) => work !== null);
       if (pending.length === 0) {
         return;
       }

@@ -14,7 +14,7 @@ const LATENESS_SHARE = 1 / 8;
  * The coarsest step to which deadlines are rounded. All steps are powers of two, so that timers with different steps
  * can still share a slot.
  */
-const SLOT_MAX_MS = 16;
+const STEP_MAX_MS = 16;
 
 /** A timer never fires early. Timers of the same slot fire in the order in which they were set. */
 export class TimerWheel implements Timers {
@@ -23,7 +23,7 @@ export class TimerWheel implements Timers {
   /** The slots that have timers, latest first, so that the due ones are at the end. */
   readonly #slots: Slot[] = [];
   #timer: TimerHandle | null = null;
-  #armedMs = Number.POSITIVE_INFINITY;
+  #timerDueMs = Number.POSITIVE_INFINITY;
 
   constructor(clock: Pick<Clock, 'nowMs'>, timers: Timers) {
     this.#clock = clock;
@@ -32,12 +32,12 @@ export class TimerWheel implements Timers {
 
   setTimer(delayMs: number, callback: () => void): TimerHandle {
     const waitMs = delayMs > 0 ? Math.min(delayMs, Number.MAX_SAFE_INTEGER) : 0;
-    let widthMs = SLOT_MAX_MS;
-    while (widthMs > 1 && widthMs > waitMs * LATENESS_SHARE) {
-      widthMs /= 2;
+    let stepMs = STEP_MAX_MS;
+    while (stepMs > 1 && stepMs > waitMs * LATENESS_SHARE) {
+      stepMs /= 2;
     }
     const dueMs = this.#clock.nowMs() + waitMs;
-    const roundedUpMs = Math.ceil(dueMs / widthMs) * widthMs;
+    const roundedUpMs = Math.ceil(dueMs / stepMs) * stepMs;
     const slot = this.#slotAt(roundedUpMs);
     const timer = new WheelTimer(slot, callback);
     slot.timers.add(timer);
@@ -97,11 +97,11 @@ export class TimerWheel implements Timers {
    */
   #arm(): void {
     const next = this.#slots.at(-1);
-    if (next !== undefined && next.dueMs >= this.#armedMs) {
+    if (next !== undefined && next.dueMs >= this.#timerDueMs) {
       return;
     }
     this.#timer?.cancel();
-    this.#armedMs = next?.dueMs ?? Number.POSITIVE_INFINITY;
+    this.#timerDueMs = next?.dueMs ?? Number.POSITIVE_INFINITY;
     this.#timer = next === undefined ? null : this.#timers.setTimer(next.dueMs - this.#clock.nowMs(), this.#fire);
   }
 
@@ -109,7 +109,7 @@ export class TimerWheel implements Timers {
     const firstDue = this.#positionOf(this.#clock.nowMs());
     const dueSlots = this.#slots.splice(firstDue).reverse();
     this.#timer = null;
-    this.#armedMs = Number.POSITIVE_INFINITY;
+    this.#timerDueMs = Number.POSITIVE_INFINITY;
     this.#arm();
     const dueTimers = dueSlots.flatMap(({ timers }) => [...timers]);
     callAll(dueTimers.map((timer) => () => timer.fire()));

@@ -1,6 +1,6 @@
 /**
- * Wakes the hibernating groups whose timers are due, one at a time. `docs/internals/groups.md` shows the states of a
- * group's wake time.
+ * Wakes, one at a time, the hibernating groups in which a timer of the application is due. `docs/internals/groups.md`
+ * shows the states of a group's wake time.
  */
 
 import type { Environment } from 'zlayer-consensus/extension';
@@ -16,13 +16,14 @@ export interface WakeSchedulerDeps {
   /** The environment of the host's node. */
   readonly env: Environment;
   readonly log: SharedLog;
-  /** The queue in which the steps of the awake replicas wait. */
+  /** The queue through which the awake replicas share the event loop. A *step* is one callback in it. */
   readonly turn: Pick<Timers, 'scheduleImmediate'>;
   /** No group is woken once this signal has aborted. */
   readonly closing: AbortSignal;
   readonly maxAwakeGroups: number;
   /** Returns the used fraction of `maxAwakeGroups`. */
   readonly awakeShare: () => number;
+  /** True while a restore from a backup pauses the timers of all groups. */
   readonly isWorkPaused: () => boolean;
   readonly wake: (id: ReplicaId) => Promise<Replica>;
 }
@@ -57,7 +58,8 @@ export class WakeScheduler {
   /** Schedules the next wake of a replica, for the wake time in the shared log. */
   onStopped({ group, handle }: Replica): void {
     const { clock, config } = handle.env;
-    // A replica that did not hibernate has no leader or has failed, so starting it again at once would not help.
+    // A replica that stops without hibernating has failed, or has found no leader. If its timer is overdue, it would be
+    // started again at once, only to stop for the same reason.
     const earliestMs = handle.hasHibernated ? 0 : clock.wallMs() + gracePeriodMs(config);
     const wakeAtMs = this.#deps.log.summary(group)?.wakeAtMs ?? null;
     this.#wakeTimes.set(group, wakeAtMs === null ? null : Math.max(wakeAtMs, earliestMs));
@@ -108,6 +110,7 @@ export class WakeScheduler {
     const { clock, config } = env;
     const summary = log.summary(group);
     if (summary !== null) {
+      // The log stores a replica's generation as the ID of its store.
       await wake({ group, generation: Number(summary.instanceId) }).then(
         (replica) => replica.campaign(),
         // The wake is retried later. `Replicas` has already logged a failed replica, and other errors are temporary.

@@ -32,8 +32,8 @@ export class WakeTimes {
 
   constructor(log: SharedLog) {
     for (const group of log.groups()) {
-      // A group whose timers or effects were blocked is woken at once, because the host may have restarted with a
-      // release that unblocks them.
+      // A group whose timers or effects could not run, for example for lack of a handler, is woken at once: the host
+      // may have restarted with a release that has the handler.
       if (log.stuckWork.get(group)?.blockedBy) {
         this.set(group, WAKE_AT_ONCE);
       } else {
@@ -96,17 +96,17 @@ export class StoredWakeTime {
   }
 
   /**
-   * Makes later appends reset the wake time. Call it once the replica has started, and only if its kind is an
-   * application from `define`. Other kinds have no timers.
+   * Makes later appends reset the wake time. Call it once the replica has started, and only if its state machine can
+   * set timers, as only an application made with `define` can.
    */
   track(fail: (error: unknown) => void): void {
     this.#tracked = { atMs: this.#log.summary(this.#group)?.wakeAtMs ?? null, fail };
   }
 
   /**
-   * Stores `WAKE_AT_ONCE` before the replica appends entries, which may set new timers. The write need not be awaited:
-   * the shared log keeps the order of writes, so no entry is durable without the new wake time, even if all hosts
-   * crash.
+   * Stores `WAKE_AT_ONCE` before the replica appends entries. Suppose that entry 10 sets a timer, and all hosts crash
+   * before the group hibernates: with the old wake time, no host would wake the group for that timer. The write need
+   * not be awaited, because the shared log keeps the order of writes.
    */
   beforeAppend(): void {
     const tracked = this.#tracked;
