@@ -69,8 +69,11 @@ export interface GroupHandleDeps {
 /** @internal */
 export const READ_OPTIONS: OptionRules<ReadOptions> = { ...CALL_OPTIONS, consistency: true, maxAgeMs: true };
 
-/** The size of the header that is added to each request, and counts towards `maxRequestBytes`. */
+/** The size of the header that `wrapPlain` adds to each request. It counts towards `maxRequestBytes`. */
 const HEADER_BYTES = wrapPlain(new Uint8Array(0)).byteLength;
+
+/** A placeholder for the timeout of a relayed request. The router sets the real one for each attempt. */
+const UNSET_TIMEOUT_MS = 0;
 
 /**
  * Implements `Group`. It refers to the group only by name, so it stays valid when the group hibernates, moves or is
@@ -87,6 +90,7 @@ export class GroupHandle implements GroupReader<unknown> {
     this.#deps = deps;
   }
 
+  /** `remoteCalls` turns `commands.NAME(input)` into `propose`, and `queries.NAME(input)` into `query`. */
   get commands(): unknown {
     return Reflect.get(remoteCalls(this), 'commands');
   }
@@ -135,11 +139,12 @@ export class GroupHandle implements GroupReader<unknown> {
         access: 'write',
         local: async (replica, limit) => {
           const decoded = codec.decodeRequest(bytes);
+          // `null` unless the kind checks or converts requests before they are appended.
           const preparing = replica.handle.prepareRequest(decoded);
           return await replica.node.propose(preparing === null ? decoded : await preparing, limit);
         },
         remote: {
-          request: () => encodeRequest('propose', { payload: wrapPlain(bytes) }, 0),
+          request: () => encodeRequest('propose', { payload: wrapPlain(bytes) }, UNSET_TIMEOUT_MS),
           decode: (response) => codec.decodeResponse(decodeReply('propose', response).result.payload),
         },
       },
@@ -155,8 +160,8 @@ export class GroupHandle implements GroupReader<unknown> {
     // Wraps an error of the application's query function, so that it looks the same as if another host had run the
     // query.
     const asRemote = (error: unknown): never => {
-      const isOwn = ConsensusError.is(error) || deadline.signal?.aborted === true;
-      throw isOwn ? error : new InvalidRequestError(thrownOf(error));
+      const isFromLibraryOrAbort = ConsensusError.is(error) || deadline.signal?.aborted === true;
+      throw isFromLibraryOrAbort ? error : new InvalidRequestError(thrownOf(error));
     };
     return await router.route(
       {
@@ -168,7 +173,8 @@ export class GroupHandle implements GroupReader<unknown> {
           ),
         remote: {
           // Safe: a consistency level is plain data.
-          request: () => encodeRequest('query', { payload, consistency: consistency as JsonValue, maxAgeMs }, 0),
+          request: () =>
+            encodeRequest('query', { payload, consistency: consistency as JsonValue, maxAgeMs }, UNSET_TIMEOUT_MS),
           decode: (response) => codec.decodeResponse(decodeReply('query', response).result.payload),
         },
       },
@@ -225,8 +231,9 @@ export function accessOf({ consistency, maxAgeMs }: { consistency?: unknown; max
 }
 
 /**
- * Fails a read if the group turns out to be sealed, that is, closed for its deletion. Such a read may have begun after
- * the deletion was acknowledged, and so must not return data.
+ * Fails a read if the group turns out to be *sealed*: its log has the entry that closes it for deletion. Suppose that
+ * host A acknowledges the deletion, and the caller then reads on host B, which has not erased its replica yet. Without
+ * this check, B would return the deleted data.
  */
 function unlessSealed<T>(replica: Replica, reading: Promise<T>): Promise<T> {
   return reading.finally(() => replica.assertNotSealed());
