@@ -45,7 +45,7 @@ const GAUGES: readonly (readonly [name: string, unit: Unit, field: keyof GroupMe
   ['replicas.size', 'By', 'bytes', 'The size of the replicas on this host, measured after the previous scrape.'],
 ];
 
-const COUNTERS: readonly (readonly [name: string, unit: Unit, measured: string, description: string])[] = [
+const COUNTERS: readonly (readonly [name: string, unit: Unit, observedAs: string, description: string])[] = [
   ['replica.wakes', '{wake}', 'replica.woken', 'How often a replica on this host was started.'],
   ['scrub.successes', '{replica}', 'scrub.passed', 'The replicas on this host in which the scrub found no problem.'],
   [
