@@ -59,9 +59,9 @@ export async function findUnhealthyGroups(
   for await (const records of inSteps(catalogue.state.groups.values(), timers)) {
     const found = records.flatMap((record) => examine(catalogue, findings, record) ?? []);
     underReplicatedCount += found.length;
-    unavailableCount += found.filter(({ reason, hasFailed }) => reason === 'no-quorum' || hasFailed).length;
+    unavailableCount += found.filter(({ reason, hasMostlyFailed }) => reason === 'no-quorum' || hasMostlyFailed).length;
     // `isVisible` calls the application, so it is asked only about groups that would be kept.
-    for (const { hasFailed: _hasFailed, ...group } of found) {
+    for (const { hasMostlyFailed: _hasMostlyFailed, ...group } of found) {
       const last = examples[NOTABLE_MAX - 1];
       const wouldBeKept = last === undefined || severityOf(group) > severityOf(last);
       if (wouldBeKept && (await isVisible(group))) {
@@ -73,14 +73,14 @@ export async function findUnhealthyGroups(
 }
 
 /**
- * Returns a group's most severe problem, or `null` if it is healthy. `hasFailed` is set if the failed replicas alone
- * make the group unavailable.
+ * Returns a group's most severe problem, or `null` if it is healthy. `hasMostlyFailed` is set if the failed replicas
+ * alone make the group unavailable.
  */
 function examine(
   catalogue: Catalogue,
   findings: Findings,
   record: GroupRecord,
-): (UnhealthyGroup & { readonly hasFailed?: true }) | null {
+): (UnhealthyGroup & { readonly hasMostlyFailed?: true }) | null {
   const { hosts, unrepaired, incomplete } = findings;
   const { id, kind, key } = record;
   const problemOf = (replica: ReplicaRecord): UnhealthyReason | null => {
@@ -104,24 +104,26 @@ function examine(
     const reason = problemOf(replica);
     return reason === null ? [] : { kind, key, reason, host, message: hosts.get(host)?.get(id) ?? null };
   });
-  const [worst = { kind, key, reason: 'too-few', host: null, message: null }] = top(problems, 1, severityOf);
+  const tooFew: UnhealthyGroup = { kind, key, reason: 'too-few', host: null, message: null };
+  const worst = top(problems, 1, severityOf)[0] ?? tooFew;
   // A group in which most replicas have failed is reported as `failed`, not `no-quorum`. The remedy for `no-quorum` is
   // a forced restore, which would not help here.
   const failedCount = problems.filter(({ reason }) => reason === 'failed').length;
   if (isMajority(failedCount, voters.length)) {
-    return { ...worst, hasFailed: true };
+    return { ...worst, hasMostlyFailed: true };
   }
   const workingCount = voters.length - problems.length;
   if (!isMajority(workingCount, voters.length)) {
     return { ...worst, reason: 'no-quorum' };
   }
-  // A replica that may have lost writes can also cost the quorum. Its vote counts only in a unanimous election, and
-  // only if the group has other voters.
-  const marked = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
+  // Suppose that A and B commit entry 10, B loses it, and A goes down. B and C must not elect a leader, which would
+  // lack entry 10. So the vote of a replica that may have lost writes counts only if there are other voters, and all
+  // vote.
+  const doubtful = voters.filter((replica) => incomplete.get(replica.host)?.has(id) && problemOf(replica) === null);
   const mayBeUnanimous = problems.length === 0 && voters.length > 1;
-  const mayElect = mayBeUnanimous || isMajority(workingCount - marked.length, voters.length);
-  if (marked[0] !== undefined && !mayElect) {
-    const { host } = marked[0];
+  const mayElect = mayBeUnanimous || isMajority(workingCount - doubtful.length, voters.length);
+  if (doubtful[0] !== undefined && !mayElect) {
+    const { host } = doubtful[0];
     return { kind, key, reason: 'no-quorum', host, message: `the replica on host ${host} may have lost writes` };
   }
   const difference = findings.diverged.get(id);
