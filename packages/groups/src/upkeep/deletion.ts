@@ -3,8 +3,9 @@
  *
  * 1. The catalogue (the replicated list of hosts and groups) records that the deletion has begun, so that the
  *    catalogue's leader can finish a deletion whose caller has failed.
- * 2. The group commits a *seal*: a membership entry after which the group rejects every call. Without the seal, a host
- *    with an old copy of the catalogue could still acknowledge writes after the deletion had been acknowledged.
+ * 2. The group commits a *seal*: a membership entry after which the group rejects every call. Suppose that there
+ *    were no seal, and A acknowledged the deletion. B and C, whose copies of the catalogue are behind, would still form
+ *    a quorum, and acknowledge writes to the deleted group.
  * 3. The catalogue removes the group. Each host then erases its replica.
  */
 
@@ -67,7 +68,10 @@ export class Deletion {
     }
   }
 
-  /** Finishes the deletions that were already in progress at the previous call. Only the catalogue's leader does so. */
+  /**
+   * Finishes the deletions that were already in progress at the previous call. Their callers have probably failed. Only
+   * the catalogue's leader does so.
+   */
   async finishAbandoned(): Promise<void> {
     const { node, catalogue } = this.#deps;
     const { deleting, groups } = catalogue.state;
@@ -83,18 +87,20 @@ export class Deletion {
     const { state } = catalogue;
     const { index, removalIndex } = state;
     const host = node.env.nodeId;
-    if (removalIndex <= this.#erasedIndex || !catalogue.isRegistered) {
+    const hasNewRemovals = removalIndex > this.#erasedIndex;
+    if (!hasNewRemovals || !catalogue.isRegistered) {
       return;
     }
     const erasures: Promise<void>[] = [];
     // A replica that is starting, or has failed to start, may not be in the shared log, so the loop covers these
     // replicas separately.
     for (const group of [...log.groups(), ...replicas.starting, ...replicas.failures.keys()]) {
-      // Skips the groups that have never moved, which have no removed replica. Their `settledIndex` still equals their
-      // ID.
+      // Skips the groups that have never moved, which have no removed replica. A group's ID is the catalogue index of
+      // its creation, and `settledIndex` stays at that index until a move ends.
       if (state.groups.get(group)?.settledIndex === group) {
         continue;
       }
+      // A replica's generation is the catalogue index at which it was assigned. The log stores it as `instanceId`.
       const isObsolete = (generation: number): boolean => isRemoved(catalogue.state, group, { host, generation });
       const storedGeneration = Number(log.summary(group)?.instanceId ?? 0);
       if (isObsolete(storedGeneration)) {

@@ -1,6 +1,6 @@
 /**
- * Detects that a host's shared log was rolled back to an older copy, as when a virtual machine is reverted. Also lets
- * an operator accept a loss that cannot be repaired.
+ * Detects that a host's shared log, which stores all its replicas, was rolled back to an older copy, as when a virtual
+ * machine is reverted. Also lets an operator accept a loss that cannot be repaired.
  *
  * A standalone node learns of a rollback from its leader, but a hibernating group has no leader. Each host therefore
  * periodically writes an increasing number, the *stamp*, to its log, and then records the stamp in the replicated
@@ -53,10 +53,11 @@ export class LogLoss {
     replicas.closing.throwIfAborted();
     const problem = `the shared log is an older copy, or has lost writes: its stamp is ${log.stamp}, not ${recorded}`;
     logger.warn({ nodeId }, `${problem}; its replicas will be repaired from the other hosts`);
-    // `term` must be at least every term that a replica may have lost. The log stores such a bound, but that value was
-    // rolled back too. The recorded stamp is at least every term that was used before the stamp was written. For later
-    // terms, the current time in ms since 1970 serves as the bound, as terms rise far more slowly than that number. The
-    // time of the catalogue's log is included because this host's clock may have been reverted together with its disk.
+    // Suppose that a replica voted in term 9, and the older copy says term 5. It must not vote in term 9 again, so
+    // `term` must be at least every lost term. A stamp is at least every term used before it was written. Later terms
+    // are bounded by the time in ms since 1970, which rises far faster than terms do. The catalogue's time is included
+    // because this host's clock may have been reverted with its disk. `promiseMs` bounds a lost promise to a leader not
+    // to vote for another.
     const marking = log.markRolledBack(recorded, {
       term: Math.ceil(Math.max(recorded, clock.wallMs(), node.logTimeMs())),
       promiseMs: config.electionTimeoutMinMs,
@@ -81,8 +82,9 @@ export class LogLoss {
   async recordEndNow(): Promise<void> {
     const { node, log, catalogue, replicas } = this.#deps;
     const { nodeId, clock, config } = node.env;
-    // Checks for a rollback first, because a new stamp could hide the rollback. The check at startup is not enough: a
-    // virtual machine that is reverted together with its memory does not restart the process.
+    // Checks for a rollback first: if the log went back from stamp 8 to 7, a new stamp of 8 would hide that. The check
+    // at startup is not enough: a virtual machine that is reverted together with its memory does not restart the
+    // process.
     await catalogue.sync(catalogue.newDeadline());
     await this.check();
     replicas.closing.throwIfAborted();

@@ -36,7 +36,7 @@ export const PENDING_UPGRADES: RemoteMethod<number, readonly number[]> = {
   response: bodyOf(is.array(is.counter)),
 };
 
-/** The replicas of one host that need an older version than the active one. */
+/** The replicas of one host that need an older request version than the one that the cluster has activated. */
 export interface Outdated {
   readonly replicaCount: number;
   /**
@@ -75,11 +75,11 @@ export function checkActiveVersions(state: CatalogueState, versions: HostInfo['v
 /** @throws StorageError if a replica on this host needs an older version than the `versions.min` of its kind */
 export async function checkReplicaVersions(data: HostData, versions: HostInfo['versions']): Promise<void> {
   for (const { kind, min } of versions.filter((each) => each.min > 1)) {
-    const stranded = await findReplicas(data, ({ record, summary }) => record.kind === kind && summary.version < min);
-    if (stranded[0] !== undefined) {
+    const tooOld = await findReplicas(data, ({ record, summary }) => record.kind === kind && summary.version < min);
+    if (tooOld[0] !== undefined) {
       throw new StorageError(
-        `host ${data.own.id} does not start, because ${stranded.length} of its replicas, such as ` +
-          `${labelOf(stranded[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
+        `host ${data.own.id} does not start, because ${tooOld.length} of its replicas, such as ` +
+          `${labelOf(tooOld[0])}, need a request version below versions.min (${min}). They are unchanged. Run a ` +
           'release with both versions on all hosts, and then `zlayer-consensus groups upgrade`',
       );
     }
@@ -126,12 +126,13 @@ export class Releases {
   async listPending(after: number, deadline: Deadline): Promise<number[]> {
     const { catalogue } = this.#deps;
     await catalogue.sync(deadline);
-    const isHeldBack = rolloutProblem(catalogue.state) !== null;
+    const isRolloutIncomplete = rolloutProblem(catalogue.state) !== null;
     const hosts = [...catalogue.state.replicaCounts.keys()].filter((host) => catalogue.isMember(host));
     const pages = await Promise.all(hosts.map((host) => this.#fetchPending(host, after, deadline)));
-    // An incomplete rollout is an error only if no group is pending. An upgrade is useful during a rollout too: it lets
-    // replicas replay their unsaved requests and save their states while their hosts still run the previous release.
-    if (isHeldBack && after === 0 && pages.flat().length === 0) {
+    // Suppose that A runs the new release and B the old one, and a crash has left a replica on B with requests to
+    // replay. Waking it lets the old release replay them and save the state. So an incomplete rollout is an error only
+    // if no group is pending.
+    if (isRolloutIncomplete && after === 0 && pages.flat().length === 0) {
       await this.#waitForRollout(deadline);
       return await this.listPending(after, deadline);
     }

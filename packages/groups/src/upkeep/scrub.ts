@@ -108,6 +108,7 @@ export class Scrub {
       await files.verify(context, { isAwake, signal: replicas.closing });
       return null;
     } catch (error) {
+      // An awake replica must repair its files itself, so they are not marked here.
       if (isAwake || !ConsensusError.is(error) || error.code !== 'CORRUPTION') {
         throw error;
       }
