@@ -30,7 +30,7 @@ export interface ClusterNode<Metrics extends RaftMetrics = RaftMetrics>
     | 'canStop'
     | 'drain'
   > {
-  /** See `ConsensusNode.metrics`. */
+  /** Returns the node's current role, term, log positions and membership. See `ConsensusNode.metrics`. */
   metrics(): Metrics;
 }
 

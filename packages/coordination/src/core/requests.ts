@@ -210,7 +210,7 @@ export interface RevokeRequest {
    * is applied first.
    */
   readonly period?: number;
-  /** See `DeleteRequest`. Default `KEYS_PER_STEP`. */
+  /** If the lease has more keys than this, their deletion is deferred: see `DeleteRequest`. Default `KEYS_PER_STEP`. */
   readonly keysPerStep?: number;
 }
 

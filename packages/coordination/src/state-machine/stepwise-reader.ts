@@ -53,13 +53,13 @@ export class StepwiseReader {
     this.#deps = deps;
   }
 
-  /** Like `CoordinationStateMachine.range`. */
+  /** Reads a key or a range of keys in steps. The result and errors are those of `CoordinationStateMachine.range`. */
   async range(request: RangeRequest, signal?: AbortSignal): Promise<RangeResponse> {
     checkRequest(request);
     return await this.#runAtNewest((cursor, revision) => readRange(cursor, request, revision), signal);
   }
 
-  /** Like `CoordinationStateMachine.readTransaction`. */
+  /** Runs a transaction that only compares and reads, in steps. See `CoordinationStateMachine.readTransaction`. */
   async readTransaction(request: TransactionRequest, signal?: AbortSignal): Promise<TransactionResponse> {
     checkRequest(request, { operationsMax: Number.POSITIVE_INFINITY });
     return await this.#runAtNewest((cursor, revision) => readTransaction(cursor, request, revision), signal);

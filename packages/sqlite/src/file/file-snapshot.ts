@@ -161,7 +161,7 @@ export class FileSnapshots {
     return snapshot;
   }
 
-  /** See `FileSnapshot.preserve`. */
+  /** Lets each open snapshot save the pages that the batch overwrites or truncates. See `FileSnapshot.preserve`. */
   preserve(batch: Batch): void {
     for (const snapshot of this.#all) {
       snapshot.preserve(batch);

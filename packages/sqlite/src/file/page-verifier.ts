@@ -56,7 +56,7 @@ export class PageVerifier {
     this.#checksums = checksums;
   }
 
-  /** See `ReplicaFile.rehash`. */
+  /** Recomputes the hashes of all pages from the file, even of damaged pages. See `ReplicaFile.rehash`. */
   rehash(): void {
     this.#checksums = this.#hashAllPages();
   }
@@ -84,7 +84,7 @@ export class PageVerifier {
     }
   }
 
-  /** See `ReplicaFile.verifyPages`. */
+  /** Verifies `count` pages against their hashes, beginning at page `first`. See `ReplicaFile.verifyPages`. */
   verifyRange(first: number, count: number): void {
     try {
       for (const page of this.#readPages(first, count)) {

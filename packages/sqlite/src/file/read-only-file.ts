@@ -45,7 +45,10 @@ export function openReadOnlyFile(path: string, code: UserCode = {}): ReadOnlyFil
   }
 }
 
-/** See https://sqlite.org/wal.html, sections 5 and 8. */
+/**
+ * Opens a database beside which SQLite cannot create the files that it needs for locking, as on a read-only file
+ * system. See https://sqlite.org/wal.html, sections 5 and 8.
+ */
 function openWithoutLocks(path: string, code: UserCode): ReadOnlyFile {
   const before = stampOf(path);
   const checkUnchanged = (): void => {

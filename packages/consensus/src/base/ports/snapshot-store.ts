@@ -132,9 +132,9 @@ export interface SnapshotStore {
   saveBackup(snapshot: SnapshotReader, source: StoreIdentity): Promise<string>;
   /** Rejects if the newest snapshot was removed, which stops the node. See `LogStore.checkFiles`. */
   checkFiles?(): Promise<void>;
-  /** See `LogStore.freeBytes`. */
+  /** Returns the free disk space. The node rejects writes before the disk is full. */
   freeBytes?(): Promise<number>;
-  /** See `LogStore.usedBytes`. */
+  /** Returns the disk space that the store uses. */
   usedBytes?(): Promise<number>;
   /** Ends all operations in progress and releases all resources. */
   close(): Promise<void>;

@@ -73,7 +73,7 @@ export function recoveryIndex({ lastIndex, bumpIndex }: BumpOptions & { readonly
 export interface RecoveredEnd {
   /** The last entry that the recovery appends. */
   readonly lastLogId: LogId;
-  /** See `BumpOptions`. */
+  /** The index after which the new cluster's log continues, or 0 to continue where it ends. See `BumpOptions`. */
   readonly bumpIndex: LogIndex;
 }
 

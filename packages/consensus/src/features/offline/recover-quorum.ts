@@ -80,7 +80,7 @@ export interface ComparedStorage {
   readonly committed: LogId;
   /** True if the node may have acknowledged entries after `end` and lost them. */
   readonly mayHaveLostEntries: boolean;
-  /** See `RecoverQuorumPlan.verdict`. */
+  /** The result of comparing this node's state with the other members' states. See `RecoverQuorumPlan.verdict`. */
   readonly verdict: 'trusted' | 'split' | 'fenced';
   /** The reason why the node cannot be recovered; `null` if it can. */
   readonly problem: string | null;

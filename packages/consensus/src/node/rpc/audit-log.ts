@@ -10,7 +10,7 @@ export interface Action {
   readonly via: NodeId | null;
   readonly action: string;
   readonly args: object;
-  /** See the event `action-requested`. Default false. */
+  /** True to keep the events out of the event history, because they may name a group. Default false. */
   readonly isLogOnly?: boolean;
 }
 

@@ -155,7 +155,7 @@ export class FileView {
     return saved?.batchId === this.batchId ? saved.checksum : null;
   }
 
-  /** See `ReadOnlyFile.checkUnchanged`. */
+  /** Call it after reading. Throws a `TypeError` if the file was opened without locks, and has changed since. */
   checkUnchanged(): void {
     this.#file.checkUnchanged();
   }

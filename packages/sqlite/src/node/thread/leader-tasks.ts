@@ -69,7 +69,10 @@ export class LeaderTasks {
     abortLeaderTask: (_signal, id) => this.#tasks.get(id)?.controller?.abort(),
   };
 
-  /** See `ConsensusNode.whileLeader`, which this method implements with `call`. */
+  /**
+   * Registers a task that runs whenever this node leads (see `ConsensusNode.whileLeader`). `call` passes the
+   * registration to the node.
+   */
   add(run: Task['run'], call: Call<TaskRegistrationCalls>): () => void {
     checkFunction('the task', run);
     if (this.#isClosed) {

@@ -24,7 +24,7 @@ export interface RelayedCalls {
 
 /** What the remote SQL server uses to send and receive relayed requests. Their contents are opaque to this module. */
 export interface Relay {
-  /** See `sendRelayed`. */
+  /** Sends a request to node `to`. Resolves with null if the request certainly did not run. See `sendRelayed`. */
   send(to: NodeId, request: string, signal: AbortSignal): Promise<string | null>;
   /** Handles the requests of other nodes. Null until the server has started. */
   handler: ((request: string) => Promise<string>) | null;

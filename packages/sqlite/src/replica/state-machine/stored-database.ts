@@ -104,7 +104,7 @@ export class StoredDatabase {
     return this.#phase.type === 'open' && nodes.size === 1 && nodes.has(this.#phase.nodeId);
   }
 
-  /** See `SqliteStateMachine.isSaved`. */
+  /** True if the database has been closed in exactly the state that its metadata file, `db-node`, describes. */
   get isSaved(): boolean {
     return this.#isSaved;
   }
@@ -117,7 +117,7 @@ export class StoredDatabase {
     return this.#isIntact && this.#replica?.isVerified ? 'valid' : 'unverified';
   }
 
-  /** See `SqliteStateMachine.readUnverifiedState`. */
+  /** Returns the file's state if the log has yet to confirm it. See `SqliteStateMachine.readUnverifiedState`. */
   readUnverifiedState(): UnverifiedState | null {
     if (!this.#isIntact) {
       return null;

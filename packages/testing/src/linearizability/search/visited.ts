@@ -81,7 +81,7 @@ function countBits(word: number): number {
  */
 export interface Configuration {
   readonly hash: number;
-  /** See `PlacedSet.wordsFrom`. */
+  /** The position of `words[0]` in the bit set of placed operations. All bits before it are set. */
   readonly firstWord: number;
   readonly words: Uint32Array;
   readonly stateId: number;

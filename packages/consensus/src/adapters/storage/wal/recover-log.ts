@@ -42,7 +42,7 @@ export interface RecoveredLog {
   /** The segment in which the log ends. */
   readonly segment: { readonly number: number; readonly sizeBytes: number; readonly crc: number };
   readonly end: LogEnd;
-  /** See `LogStoreState.sizes`. */
+  /** The approximate sizes of consecutive ranges of the log's entries. See `LogStoreState.sizes`. */
   readonly sizes: readonly RangeSize[];
   /** The last intact batch, or `null` if that is the first batch of the segment. */
   readonly lastBatch: { readonly offset: number; readonly bytes: Uint8Array } | null;
