@@ -16,6 +16,9 @@ export interface Access {
   firstDenied(type: 'read' | 'write', from: Uint8Array): Uint8Array | null;
 }
 
+/** Returns true if the user may send this message. */
+type PermissionCheck<Message> = (access: Access, message: Message) => boolean;
+
 export interface Rule<Message = never> {
   /**
    * The zlayer-consensus role that the method requires, or `null` if it needs no user. Users with etcd's role `root`
@@ -25,12 +28,13 @@ export interface Rule<Message = never> {
   /** True if this message needs no user, whatever `role` says. */
   readonly isOpen?: (message: Message) => boolean;
   /** Returns true if a user without the role `root` may send this message. If absent, `role` alone decides. */
-  readonly allows?: (access: Access, message: Message) => boolean;
+  readonly allows?: PermissionCheck<Message>;
   /** True if the call changes nothing. Its permissions are then checked again before each response. */
   readonly isRead?: (message: Message) => boolean;
   /**
-   * True if the member must catch up with the leader before it checks the call. Set it for a method that makes a change
-   * without checking the permissions again when the change is applied.
+   * True if the member must catch up with the leader before it checks the call. Set it if this is the only check of a
+   * change, as for `MemberRemove`. Otherwise a user who has just lost the role `root` could still remove a member, by
+   * calling a member that has not applied the revocation yet.
    */
   readonly needsCurrentState?: (message: Message) => boolean;
   /** True if the call changes a lease. The member then catches up first, so that `allows` sees all keys of the lease. */
@@ -63,12 +67,15 @@ const ADMIN_READ: Rule = { ...ADMIN, isRead: () => true };
 const USER: Rule = { role: 'write' };
 const USER_READ: Rule = { ...USER, isRead: () => true };
 
-const reading = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({
-  role: 'read',
-  allows,
-  isRead: () => true,
-});
-const writing = <Message>(allows: Required<Rule<Message>>['allows']): Rule<Message> => ({ role: 'write', allows });
+/** Returns the rule for a method that changes nothing, and is open to the users who pass `allows`. */
+function reading<Message>(allows: PermissionCheck<Message>): Rule<Message> {
+  return { role: 'read', allows, isRead: () => true };
+}
+
+/** Returns the rule for a method that may make a change, and is open to the users who pass `allows`. */
+function writing<Message>(allows: PermissionCheck<Message>): Rule<Message> {
+  return { role: 'write', allows };
+}
 
 const single = (key: Uint8Array): Keys => ({ key, rangeEnd: new Uint8Array(0) });
 
@@ -101,7 +108,7 @@ function mayRead(access: Access, keys: Keys): boolean {
 }
 
 /** Returns a permission check that converts a message to a store operation, and checks all keys and leases it uses. */
-function mayRun<Message>(convert: (message: Message) => Operation): (access: Access, message: Message) => boolean {
+function mayRun<Message>(convert: (message: Message) => Operation): PermissionCheck<Message> {
   return (access, message) => {
     let operation: Operation;
     try {
