@@ -320,5 +320,6 @@ async function interrupt(
   const writer = await store.create(meta, CODEC_ID);
   await writeChunks(writer, chunks.slice(0, Math.ceil(chunks.length / 2)));
   await writer.close(options);
+  // Closing a writer again must succeed and change nothing.
   await writer.close(options);
 }

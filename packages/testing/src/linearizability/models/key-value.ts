@@ -12,8 +12,9 @@ export type KeyValueState = ReadonlyMap<string, Scalar>;
 /**
  * Returns the model of a key-value store with get, put, delete, compare-and-set and list.
  *
- * Histories are partitioned by key, except that keys covered by the same list stay together. Each of those keys is
- * first checked on its own, with each list treated as a read of that key.
+ * The operations on each key are checked separately, unless a `list` connects keys. For example, a list of the prefix
+ * `a/` reads `a/1` and `a/2` atomically, so their operations are checked together. A cheaper check comes first: `a/1`
+ * alone and `a/2` alone, with the list treated as a `get` of that key.
  */
 export function keyValueModel(): Model<KeyValueInput, KeyValueOutput, KeyValueState> {
   return {
@@ -89,7 +90,10 @@ function stepKey(
       if (isReplaced) {
         return accepted(withValue(state, input.key, input.to));
       }
-      return output === undefined ? REJECTED : accepted(state);
+      // The comparison fails here. If the outcome is unknown, the checker asks whether the operation can take effect in
+      // this state, which it cannot. The checker may still place it elsewhere, or leave it out.
+      const isOutcomeUnknown = output === undefined;
+      return isOutcomeUnknown ? REJECTED : accepted(state);
     }
     default:
       return REJECTED;
