@@ -23,8 +23,11 @@ export async function openState(machine: StateMachine<unknown, unknown>): Promis
 }
 
 /** The callbacks of an applier that nothing observes. */
-export const UNOBSERVED: Pick<ApplierDeps, 'claim' | 'endsCall' | 'onRequestFailed' | 'onDifference' | 'onApplied'> = {
-  claim: () => null,
+export const UNOBSERVED: Pick<
+  ApplierDeps,
+  'receiverOf' | 'endsCall' | 'onRequestFailed' | 'onDifference' | 'onApplied'
+> = {
+  receiverOf: () => null,
   endsCall: () => false,
   onRequestFailed: () => undefined,
   onDifference: () => undefined,

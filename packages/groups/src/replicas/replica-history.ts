@@ -36,7 +36,7 @@ export class ReplicaHistory {
     if (hasMigratedSince) {
       this.#failedMigrations.delete(group);
     }
-    const hasSkippedReplica = comparison.isIncomplete;
+    const hasSkippedReplica = comparison.hasUncomparedPeers;
     const wereAllCompared = handle.hasHibernated && !hasSkippedReplica;
     if (wereAllCompared) {
       this.#uncompared.delete(group);

@@ -61,7 +61,7 @@ export class Reads {
    * Closes the open batch. Must be called before the core processes its queued inputs, which starts a heartbeat round.
    * If the followers answer that round and then elect a new leader, a read that joined later could miss its writes.
    */
-  onTurn(): void {
+  closeBatch(): void {
     this.#openBatch = null;
   }
 

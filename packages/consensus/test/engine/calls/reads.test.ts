@@ -58,7 +58,7 @@ test('shares one ReadIndex request among the reads of a step, even if the first 
   const first = reads.position('read-index', { ...OPTIONS, signal: abort.signal });
   const second = reads.position('read-index', OPTIONS);
   const askedId = lastId();
-  reads.onTurn();
+  reads.closeBatch();
   const later = watch(reads.position('read-index', OPTIONS));
   assert.equal(posted.length, 2);
   abort.abort();
@@ -75,7 +75,7 @@ test('converts a rejection to a typed error', async () => {
   const rejection = { code: 'quorum-not-enough', voters: [1, 2, 3], confirmed: [1] } as const;
   reads.onRefused({ type: 'read-rejected', id: lastId(), rejection });
   await assert.rejects(first, QuorumNotEnoughError);
-  reads.onTurn();
+  reads.closeBatch();
   const second = reads.position('read-index', OPTIONS);
   const notLeader = { code: 'not-leader', leaderId: null, leaderNode: null } as const;
   reads.onRefused({ type: 'read-rejected', id: lastId(), rejection: notLeader });
