@@ -6,7 +6,7 @@ import { isError } from 'zlayer-consensus/toolkit';
 import type { RemoteMethod } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 
-/** Calls `method` on `host` once. A failure is logged, with a rate limit, and returns `null`: the caller retries. */
+/** Calls `method` on `host` once. If the call fails, it logs why, with a rate limit, and returns `null`. */
 export async function askHost<Request, Response>(
   { node, replicas }: { readonly node: NodeHandle; readonly replicas: Replicas },
   host: NodeId,

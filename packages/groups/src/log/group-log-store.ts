@@ -127,8 +127,8 @@ export class GroupLogStore implements LogStore {
       if (fromIndex > image.lastLogId.index) {
         return undefined;
       }
-      // The record needs the LogId at `fromIndex - 1`. In the order of the branches, that is the purge position, the
-      // end of the last extent, in the tail, or within an extent. Only the last case has to read the archive.
+      // The record needs the LogId at `fromIndex - 1`. The four branches find it at the purge position, at the end of
+      // the last extent, in the tail, or within an extent. Only the last branch has to read the archive.
       if (fromIndex <= lastPurged.index + 1) {
         group.change({ type: 'truncate', last: lastPurged });
       } else if (fromIndex === image.lastBeforeTail.index + 1) {

@@ -199,7 +199,7 @@ export class GroupSnapshotStore implements SnapshotStore {
             this.#writer = null;
             await (keep ? undefined : this.#discardUnfinished());
           } else if (this.#unfinished !== unfinished) {
-            // The snapshot was published or discarded, so no newer writer can be using the large store's writer.
+            // The snapshot was published or discarded, so no newer writer has taken over `unfinished.large`.
             await unfinished.large?.close({ keep: false });
           }
         }),

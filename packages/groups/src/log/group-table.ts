@@ -144,8 +144,8 @@ export class GroupTable {
     } else if (this.#groups.has(group)) {
       this.#apply(group, record);
     } else {
-      // A checkpoint began at record 100, the group changed at 101, and its head was written again at 102. The purge up
-      // to 100 has removed the old head. Record 101 can be skipped, because the head at 102 includes the change.
+      // Suppose that a checkpoint began at record 100, the group changed at 101, and its head was written again at 102.
+      // The purge up to 100 has removed the old head. Record 101 is skipped, because the new head includes the change.
       this.#headless.add(group);
     }
   }

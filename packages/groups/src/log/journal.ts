@@ -184,7 +184,10 @@ export class Journal {
     }
   }
 
-  /** Returns the batch to wait for: the previous one if nothing is new, else the next one, which `fail` rejects. */
+  /**
+   * Returns the batch to wait for: the previous one if nothing is new, and otherwise the next one. After a failure, it
+   * is always the next one, which `fail` has rejected.
+   */
   #request(): Batch {
     const { records, hardState, isRequested } = this.#next;
     const isEmpty = records.length === 0 && hardState === null && !isRequested;
@@ -241,7 +244,7 @@ export class Journal {
     }
   }
 
-  /** Packs records into entries of about `ENTRY_BYTES`, at least one, and advances `#lastIndex` and `#sizeBytes`. */
+  /** Packs records into one or more entries of about `ENTRY_BYTES`, and advances `#lastIndex` and `#sizeBytes`. */
   #entriesOf(records: readonly EncodedRecord[]): readonly Entry[] {
     let part: EncodedRecord[] = [];
     let partBytes = 0;

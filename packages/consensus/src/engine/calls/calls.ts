@@ -36,6 +36,7 @@ const ignore = (): void => undefined;
 
 /**
  * A pending call. The base class `Ticket` holds what admission control knows about it.
+ *
  * Like the other per-request records, it is a class rather than an object literal. If the objects from one literal
  * survive a garbage collection, V8 allocates that literal's later objects in the old generation. From there they keep
  * everything that they refer to alive, and collections take ten times as long.

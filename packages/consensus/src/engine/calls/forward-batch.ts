@@ -108,8 +108,8 @@ export class BatchSender {
     if (!('thrown' in outcome)) {
       this.#onDecision(batch, outcome);
     } else if (attempt === 'first' && ConsensusError.is(outcome.thrown) && outcome.thrown.code !== 'INDETERMINATE') {
-      // On a resend, an error proves nothing. Say leader A appends the batch and its response is lost. The resend then
-      // gets `NOT_LEADER`, but A's successor may still commit the batch.
+      // On a resend, an error proves nothing. Say leader A appends the batch, its response is lost, and A steps down.
+      // The resend then gets `NOT_LEADER`, but A's successor may still commit the batch.
       this.#onRejected(batch, outcome.thrown);
     } else {
       isDecided = false;

@@ -19,7 +19,7 @@ export interface ReadsDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
   readonly post: (input: Input) => void;
-  /** Returns the applied index that reads may observe, or `null` while `apply` is partway through some entries. */
+  /** Returns the applied index that reads may observe, or `null` during a call of `apply`. */
   readonly readableIndex: () => LogIndex | null;
 }
 
@@ -47,8 +47,8 @@ export class Reads {
 
   /**
    * Obtains a read position for a follower, whose request counts as its confirmation of the leadership. Other reads
-   * cannot share the position: after sending the request, B may help elect C, which commits a write. A read that begins
-   * on this node after that write would miss it.
+   * cannot share the position: after sending the request, the follower may help elect a new leader, which commits a
+   * write. A read that begins on this node after that write would miss it.
    */
   positionFor(peer: NodeId, options: TimeLimit): Promise<ReadPosition> {
     return this.#deps.calls.wait(WAIT_FOR_POSITION, options, ({ id }) => {

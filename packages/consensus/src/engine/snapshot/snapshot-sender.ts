@@ -64,7 +64,8 @@ export class SnapshotSender {
   /**
    * The index that the snapshot must cover, for each peer that has no data yet. If a transfer of the snapshot at 100
    * breaks while writes reach 150, the index stays 100, so the retry resumes that snapshot. It expires if the peer
-   * stops responding: a peer that returns at index 1,000,000 should get a new snapshot, not all entries since 100.
+   * stops responding: if the log has reached 1,000,000 when the peer returns, the peer should get a new snapshot, and
+   * not all entries since 100.
    */
   readonly #minIndexes = new Map<NodeId, { readonly index: LogIndex; readonly expiresMs: number }>();
   /** The transfers of `sendState`, which do not depend on leadership. */
