@@ -2,6 +2,12 @@
  * Receives a snapshot from the leader (§7): writes it to the store as an unfinished snapshot, verifies it, and then
  * replaces the state and the log with it. A snapshot that this node cannot use never replaces a good one.
  *
+ * The steps: `receive` asks the core (the Raft logic) whether to accept the transfer, and `#submit` hands it the
+ * complete snapshot. If the core decides to install it, `prepare` and `install` are called before `#submit` ends.
+ *
+ * The store holds one unfinished snapshot, and a *lease* is the right to write it. A newer transfer or a local build
+ * revokes the lease, unless it is *pinned*, as it is from the last byte until the snapshot is installed or discarded.
+ *
  * A *repair* is a transfer for an operator's `replaceState`, which overwrites a state that differs from other nodes'.
  * The node is *fenced* meanwhile, which means that it serves nothing. It keeps its log.
  */
@@ -41,6 +47,7 @@ export interface SnapshotReceiverDeps {
   readonly post: (input: Input) => void;
   /** Returns why the disk lacks room to install the snapshot, or `null`. May delete an outdated snapshot first. */
   readonly makeRoom: (snapshot: StoredSnapshot, receivedBytes: number) => Promise<string | null>;
+  /** Creates a meter, which checks the free space again and again while the snapshot is written. */
   readonly createMeter: (copy: { readonly sizeBytes: number; readonly writtenBytes: number }) => CopyMeter;
   /** Called if this node cannot use the snapshot. It continues with the data it has, and may never catch up. */
   readonly onRejected: (header: SnapshotHeader, error: SnapshotError) => void;
@@ -137,7 +144,7 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Replaces the state and the log. Called by the persister once all earlier writes are durable. */
+  /** Replaces the state and the log. Called once all writes that the core has requested earlier are durable. */
   async install({ meta, discardLog }: InstallSnapshotEffect): Promise<void> {
     const transfer = this.#received;
     if (transfer?.header.offer.meta.id !== meta.id) {
@@ -174,6 +181,7 @@ export class SnapshotReceiver {
     if (lease === null) {
       throw new SnapshotError('another snapshot is being installed; retry later');
     }
+    // The writer resumes at `offsetBytes` if an interrupted transfer of this snapshot was closed with `keep: true`.
     const writer = await this.#deps.snapshotStore.create(header.offer.meta, header.snapshot.codecId);
     try {
       await this.#requireSpace(header, writer);
@@ -201,8 +209,9 @@ export class SnapshotReceiver {
     }
     this.#received = transfer;
     const response = await this.#callCore<Message>((replyId) => ({ type: 'snapshot-received', from, offer, replyId }));
-    // The core responded without installing the snapshot, so the snapshot is no longer needed.
-    if (this.#received === transfer) {
+    // `install` clears `#received`. If it is still set, the core has declined the snapshot.
+    const wasDeclined = this.#received === transfer;
+    if (wasDeclined) {
       this.#received = null;
       await discard(transfer);
     }
@@ -261,6 +270,7 @@ export class SnapshotReceiver {
     if (stateMachine.isDurable) {
       await restore();
     }
+    // `keep` concerns only unfinished snapshots, so the published one stays.
     await writer.close({ keep: false });
     return snapshot;
   }
@@ -291,8 +301,8 @@ export class SnapshotReceiver {
 
   /**
    * Rejects the snapshot unless the disk has room to install it. The check runs before any data is sent, and again
-   * before the snapshot of a durable state is published. If the restore then filled the disk, every start would find
-   * the state behind the snapshot, restore it again, and fail again.
+   * before the snapshot of a durable state is published. Suppose that a snapshot at index 100 is published, and its
+   * restore fills the disk. Every start would find the state older than 100, restore it again, and fail again.
    */
   async #requireSpace(header: SnapshotHeader, { offsetBytes }: SnapshotWriter): Promise<void> {
     const problem = await this.#deps.makeRoom(header.snapshot, offsetBytes);
@@ -368,7 +378,7 @@ function createSink(
       await writer.write(chunk);
     },
     finish: async () => {
-      // The last chunk and the abort can arrive together, and a closed writer cannot be installed.
+      // `abort` may have closed the writer while the last chunk was being written. Nothing can be installed from it.
       if (state === 'aborted') {
         throw new SnapshotError(`the transfer of snapshot ${id} was aborted`);
       }
