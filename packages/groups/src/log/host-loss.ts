@@ -3,11 +3,14 @@
  * affected gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
  *
  * After a loss, any group may lack entries, a term, a vote or a promise to a leader not to vote for `promiseMs`. It may
- * even be absent from the journal. The journal is kept in an ordinary `LogStore`, which keeps a second copy of its own
- * hard state, so that this survives the loss. It is used to hold the *bound*: an upper limit on `term` and `promiseMs`
- * of all groups. If a group's record of term 70 is lost, the bound still says that no group got past term 128.
+ * even be absent from the journal.
  *
- * Losses are numbered. A group is *suspect* until its hard state is saved with the number of the last loss.
+ * The journal's records are the entries of an ordinary `LogStore`. That store writes its own hard state twice, so the
+ * hard state survives when entries are lost. The host therefore keeps the *bound* there: an upper limit on `term` and
+ * `promiseMs` of all groups. If a group's record of term 70 is lost, the bound still says that none got past term 128.
+ *
+ * Losses are numbered. A group is *suspect* until its hard state is saved with the number of the last loss. An absent
+ * group has no hard state. It is suspect until it is checked, or until the loss is *cleared* for all absent groups.
  */
 
 import type { NodeId } from 'zlayer-consensus';
@@ -55,7 +58,10 @@ export class HostLoss {
     return this.#bound.term;
   }
 
-  /** A counter that the catalogue records too. If the log has 4 and the catalogue 5, the log is an older copy. */
+  /**
+   * A number that the host raises from time to time, writes to the journal, and then reports to the other hosts. If
+   * they know stamp 5 and the journal has 4, the journal was replaced by an older copy.
+   */
   get stamp(): number {
     return this.#stamp;
   }
@@ -74,8 +80,8 @@ export class HostLoss {
   }
 
   /**
-   * Called at startup. If the journal's store has a loss mark, records a numbered loss and then clears the store's
-   * mark, so that a later loss can be detected separately.
+   * Called at startup. The journal's store sets its own loss mark, `lostUpTo`, if it may have lost entries. This turns
+   * that mark into a numbered loss, and then removes it. Otherwise every start would count the same loss again.
    */
   async recover(): Promise<void> {
     const { lostUpTo } = this.#bound;
@@ -91,15 +97,16 @@ export class HostLoss {
 
   /**
    * Adds a new loss, with the current bound, to the journal. This makes every group suspect.
-   * @param isConfirmed True if a completed write is known to be lost; false if a crash may just have interrupted one.
+   * @param isCertain True if a completed write is known to be lost; false if a crash may just have interrupted one.
    */
-  record(isConfirmed: boolean): void {
+  record(isCertain: boolean): void {
     const { term, promiseMs } = this.#bound;
     const last = this.#last;
-    // The new loss replaces the last one. If loss 1 is certain and not dealt with yet, loss 2 must not hide that.
-    const hasOpenConfirmedLoss = last.isConfirmed && !last.isCleared;
-    const isAnyConfirmed = isConfirmed || hasOpenConfirmedLoss;
-    this.#last = { number: last.number + 1, term, promiseMs, isConfirmed: isAnyConfirmed, isCleared: false };
+    // Only the last loss is kept. If loss 1 is certain and not cleared yet, and loss 2 is merely possible, loss 2 must
+    // count as certain: a group that has not been opened in between still lacks the writes of loss 1.
+    const isEarlierLossCertain = last.isConfirmed && !last.isCleared;
+    const isAnyLossCertain = isCertain || isEarlierLossCertain;
+    this.#last = { number: last.number + 1, term, promiseMs, isConfirmed: isAnyLossCertain, isCleared: false };
     this.#absentWithoutLoss.clear();
     this.restate();
   }
@@ -122,8 +129,8 @@ export class HostLoss {
   }
 
   /**
-   * True if the group has not accounted for the last loss. `head` is `undefined` if the group is absent from the
-   * journal.
+   * True if the group has been neither marked nor checked since the last loss.
+   * @param head What the journal holds about the group besides its entries; `undefined` if the group is absent.
    */
   isSuspect(group: GroupId, head: GroupHead | undefined): boolean {
     return head === undefined
@@ -137,6 +144,7 @@ export class HostLoss {
    */
   assumeLost(hardState: HardState): HardState {
     const { term, promiseMs, isConfirmed } = this.#last;
+    // A vote from an earlier term does not carry over. `assumeVoted` then uses up the vote of the new term.
     const raised = term > hardState.term ? { ...hardState, term, votedFor: null } : hardState;
     const promised = { ...raised, promiseMs: Math.max(raised.promiseMs, promiseMs) };
     return withLossMark(this.assumeVoted(promised), { isConfirmed });
@@ -145,6 +153,7 @@ export class HostLoss {
   /**
    * Returns a hard state in which the vote of the current term is used up. Replica A may have voted for B in term 5
    * and lost that record. The stored states of B and C do not reveal that vote, so A must not vote for C in term 5.
+   * A vote for itself achieves that.
    */
   assumeVoted(hardState: HardState): HardState {
     return hardState.term === 0 ? hardState : { ...hardState, votedFor: hardState.votedFor ?? this.#nodeId };
