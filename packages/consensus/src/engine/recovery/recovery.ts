@@ -1,6 +1,9 @@
 /**
  * Brings a node's state up to date at startup, before the network opens: opens the stores, restores the snapshot and
  * replays the log, as `recovery-plan.ts` decides. An entry holds a batch of requests, and has one index for each.
+ *
+ * The offline tools `restoreBackup` and `recoverQuorum` ask the next start for a *bump*: the state and the log jump
+ * ahead to a much higher index (see `bumpState`).
  */
 
 import { CORRUPTION_HINT, ConsensusError, CorruptionError, fatalError, isLibraryError } from '../../base/errors.ts';
@@ -42,6 +45,8 @@ export interface RecoveryDeps extends ReplayDeps, Pick<ReplayCheckDeps, 'accepte
   readonly cleanups?: readonly (() => Promise<void>)[];
 }
 
+type Difference = [at: LogId, description: string];
+
 export type StartState = InitialState & FoundSnapshot;
 
 export interface OpenedStores {
@@ -49,7 +54,7 @@ export interface OpenedStores {
   readonly initial: StartState;
   /** The saved result of comparing this node's state with the other members' states. */
   readonly verdict: Verdict;
-  /** Registers a listener for the failure of a background write. It is also called if the write has already failed. */
+  /** Registers a listener for a failed background write of the log. It is also called if one has already failed. */
   readonly onLateFailure: (listener: (error: unknown) => void) => void;
 }
 
@@ -82,6 +87,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
   const snapshot = await snapshotStore.open(identity, { storageTimeoutMs, onCleanupFailure, deferCleanup });
   const opening = stateMachine.open(identity, { storageTimeoutMs });
   const applied = await withStorageTimeout(deps, 'open the state', opening, BULK_TIMEOUT_FACTOR);
+  // Throws if the log is new although the state or the snapshot is not, which means that the log was lost.
   checkNewStore(identity, Math.max(applied.lastApplied.index, snapshot?.meta.lastLogId.index ?? 0));
   const initial = await loadInitialState({ ...deps, logState, snapshot, cleanups }).catch((error: unknown) => {
     // An error from the application's `apply` is fatal during the replay, as it is on a running node.
@@ -91,6 +97,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     if (corruptionIn(error) === null) {
       throw error;
     }
+    // The lost verdict may have forbidden this node to serve, so `UNREADABLE` forbids that too.
     return UNREADABLE;
   });
   return { identity, initial, verdict, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
@@ -105,21 +112,14 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const { logStore, logState, stateMachine } = deps;
   const reporter = new StartProgressReporter(deps);
   const positions = { applied: stateMachine.applied().lastApplied, lastPurged: logState.lastPurged };
-  // `ReplayCheck` can be created only after the restore, so the restore's differences wait here.
-  const differences: [at: LogId, description: string][] = [];
-  const onDifference: OnDifference = (at, description) => {
-    if (deps.onRestoreDifference === undefined) {
-      differences.push([at, description]);
-    } else {
-      deps.onRestoreDifference(description);
-    }
-  };
+  const { differences, onDifference } = collectRestoreDifferences(deps);
   if (deps.snapshot !== null && shouldRestore({ snapshot: deps.snapshot.meta.lastLogId, ...positions })) {
     await restore(deps, deps.snapshot, reporter, onDifference);
   }
   const plan = await createPlan(deps);
   throwIfProblem(deps, plan);
 
+  // The check refuses the start if this release computes another state than the previous process did.
   const check = await ReplayCheck.load(deps, plan.committed);
   for (const [at, description] of differences) {
     check.onDifference(at, description, throwRefusal, { isRestore: true });
@@ -131,6 +131,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     newestSnapshot = await bumpState(deps, plan.bumpTo, newestSnapshot);
   }
   if (plan.bumpTo !== null || plan.discardLog) {
+    // The state is not at an entry of the log, so the log starts anew after the state's position.
     purged = plan.bumpTo ?? plan.applied;
     await discardLogTo(logStore, purged);
     last = purged;
@@ -140,6 +141,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
   const { lastApplied, membership, lastTimeMs } = stateMachine.applied();
   const unapplied = await scanUnapplied(deps, lastApplied.index + 1, last.index);
   const isSnapshotApplied = snapshot !== null && snapshot.meta.lastLogId.index <= lastApplied.index;
+  // Without a usable snapshot, the core is told that one ends where the log begins.
   const snapshotId = isSnapshotApplied ? snapshot.meta.lastLogId : purged;
   purged = await runCleanups(deps, purged, snapshotId);
   const storedBytes = storedBytesBetween(logState, snapshotId.index, lastApplied.index);
@@ -154,11 +156,28 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     snapshot: snapshotId,
     snapshotBytes: snapshot?.sizeBytes ?? 0,
     stateBytes: stateMachine.inPlaceSnapshot?.sizeBytes() ?? stateBytesOf(snapshot),
+    // The size of the applied entries after the snapshot. After a bump there are none.
     appliedBytes: plan.bumpTo === null ? Math.max(replayed.logBytes, storedBytes) : 0,
     membership,
     logMemberships: unapplied.memberships,
     lastTimeMs: Math.max(lastTimeMs, unapplied.lastTimeMs),
   };
+}
+
+/**
+ * Returns the callback for the differences that the state machine reports during the restore. Unless the caller handles
+ * them, they wait in `differences` for the `ReplayCheck`, which can be created only after the restore.
+ */
+function collectRestoreDifferences(deps: RecoveryDeps): { differences: Difference[]; onDifference: OnDifference } {
+  const differences: Difference[] = [];
+  const onDifference: OnDifference = (at, description) => {
+    if (deps.onRestoreDifference === undefined) {
+      differences.push([at, description]);
+    } else {
+      deps.onRestoreDifference(description);
+    }
+  };
+  return { differences, onDifference };
 }
 
 /**
@@ -182,7 +201,8 @@ function throwRefusal(refusal: Error): never {
 /**
  * Runs `deps.cleanups`, and returns the last purged position. If there are any, the log is first purged as far as
  * `maxInSnapshotLogToKeep` allows. Say an older release has left a snapshot at 1000 and the log from 1. A new member,
- * or a start without the snapshot, could apply those old entries again. Purging first prevents that even after a crash.
+ * or a start without the snapshot, would apply those old entries with today's code, and might get another state. The
+ * purge comes first, because after a crash the leftover data is the only sign that it is still needed.
  */
 async function runCleanups(deps: RecoveryDeps, purged: LogId, snapshot: LogId): Promise<LogId> {
   const { config, logStore, cleanups = [] } = deps;
@@ -273,8 +293,8 @@ function throwIfProblem({ snapshotStore }: RecoveryDeps, plan: RecoveryPlan): vo
 }
 
 /**
- * Completes `restoreBackup` or `recoverQuorum`: moves the state ahead to the index that the tool chose (the *bump*),
- * and makes it durable there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
+ * Completes `restoreBackup` or `recoverQuorum`: moves the state ahead to the index that the tool chose, and makes it
+ * durable there, like etcd's `--bump-revision --mark-compacted`. Returns the newest snapshot.
  *
  * ```text
  *   after the recovery   ... 41 request | 42 membership | 43 recovery { bumpIndex: N }
@@ -290,6 +310,7 @@ async function bumpState(deps: RecoveryDeps, to: LogId, newest: StoredSnapshot |
   const { logStore, logState, stateMachine } = deps;
   if (!isSameLogId(stateMachine.applied().lastApplied, to)) {
     const { timeMs } = await readEntry(logStore, logState.lastLogId.index);
+    // `from` and `to` select a range of the entry's indexes. A blank entry has only one.
     const wholeBlankEntry = { entry: blankEntry(to, timeMs), from: 0, to: 1, decoded: null };
     await stateMachine.apply([wholeBlankEntry], null);
   }
@@ -360,7 +381,8 @@ async function readLogId(logStore: LogStore, index: LogIndex): Promise<LogId> {
 
 /** Returns the entry that contains `index`. */
 async function readEntry(logStore: LogStore, index: LogIndex): Promise<Entry> {
-  const [entry] = await logStore.read(index, index + 1, 1);
+  const maxBytes = 1; // A read returns at least one entry, whatever its size.
+  const [entry] = await logStore.read(index, index + 1, maxBytes);
   if (entry === undefined || !contains(entry, index)) {
     throw missingEntry(index);
   }
