@@ -2,7 +2,7 @@
  * Handles the possible loss of writes from the journal, to which all groups of a host write. A group that may be
  * affected gets a *loss mark*, which restricts its vote (see `core/role/log-loss.ts`).
  *
- * After a loss, any group may lack entries, a term, a vote or a promise to a leader not to vote for `promiseMs`. It may
+ * After a loss, any group may lack entries, a term, a vote, or a promise not to vote (`promiseMs`). It may
  * even be absent from the journal.
  *
  * The journal's records are the entries of an ordinary `LogStore`. That store writes its own hard state twice, so the

@@ -35,7 +35,7 @@ import { SnapshotInbox, type SnapshotReception, type SnapshotSink } from './snap
 import type { StoreLease, StoreLock, WritableSnapshotStore } from './store-access.ts';
 
 export interface SnapshotReceiverDeps {
-  /** Called if the state machine reports during a restore that its state differs from that of other nodes. */
+  /** Called if the state machine reports during a restore that this release would not have produced that state. */
   readonly onDifference: OnDifference;
   readonly stateMachine: Pick<ReplicatedState, 'isDurable' | 'snapshotFormats' | 'verify' | 'restore'>;
   readonly snapshotStore: WritableSnapshotStore;
