@@ -112,7 +112,7 @@ export class ReplayCheck {
     at: LogId,
     description: string,
     refuse: (error: ReplayDiffersError) => void,
-    { isRestore = false } = {},
+    { isRestore = false }: { readonly isRestore?: boolean } = {},
   ): void {
     const { nodeId, acceptedReplays, directory } = this.#deps;
     const override = this.#acceptanceToken();
