@@ -186,6 +186,27 @@ test('both hooks must allow a call, and only true does', async (t) => {
   await assert.rejects(payroll.get('a'), DENIED);
 });
 
+test('authorize applies without authorizeKeys', async (t) => {
+  const { orders } = await start(t, {
+    authorize: (_identity, { method }) => method !== 'propose',
+    authorizeKeys: undefined,
+  });
+  await orders.get('a');
+  await assert.rejects(orders.put('a', ''), DENIED);
+});
+
+test('a write needs read access only if it returns the previous value', async (t) => {
+  const { orders } = await start(t, { authorizeKeys: (_identity, { action }) => action === 'write' });
+  const key = Buffer.from('a');
+  for (const write of [
+    { type: 'put', key, value: key },
+    { type: 'delete', key },
+  ] as const) {
+    await orders.client.propose(write);
+    await assert.rejects(orders.client.propose({ ...write, withPrevious: true }), DENIED, write.type);
+  }
+});
+
 test('denies a wait for a lock whose key is not a string, without converting it for the hook', async (t) => {
   const authorizeKeys = t.mock.fn(() => true);
   const { orders } = await start(t, { authorizeKeys });

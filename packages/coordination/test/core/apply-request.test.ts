@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { checkRequest, KEY_BYTES_MAX, LEASE_TTL_MS_MAX } from '../../src/core/check-request.ts';
+import { checkClientRequest, checkRequest, KEY_BYTES_MAX, LEASE_TTL_MS_MAX } from '../../src/core/check-request.ts';
 import type {
   Operation,
   RangeRequest,
@@ -291,6 +291,18 @@ test('rejects each kind of invalid request with its own code', () => {
   for (const request of [null, {}, { type: 'put', key: 'a' }, { type: 'transaction', compare: [null] }]) {
     assert.equal(shown(applyRequest(new MemoryTables(), request as unknown as SingleRequest)), 'MALFORMED');
   }
+});
+
+test('rejects a grant whose put has no bytes as its value', () => {
+  const grantWithText = { type: 'grant', lease: 1n, ttlMs: 1000, put: { key: Buffer.from('a'), value: 'text' } };
+  assert.throws(() => checkRequest(grantWithText as unknown as SingleRequest), { code: 'MALFORMED' });
+});
+
+test("limits a client's request to 32 MiB, counting a shared buffer each time it occurs", () => {
+  const value = Buffer.alloc(1024 * 1024);
+  const puts = (length: number) => transaction(Array.from({ length }, (_, n) => ({ ...put(`${n}`, ''), value })));
+  checkClientRequest(puts(31));
+  assert.throws(() => checkClientRequest(puts(33)), { code: 'TOO_MANY_OPERATIONS', message: /bytes in all/ });
 });
 
 test('limits the total of nested operations before a proposal, but still applies a larger entry', () => {
