@@ -41,7 +41,11 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
 /** Affects only modules that are loaded afterwards. A patch that does not match makes the import fail. */
 export function installPatches(patches: readonly Patch[]): void {
-  const files = new Set(patches.map(({ file }) => file));
+  replaceSources(new Set(patches.map(({ file }) => file)), (file, source) => patchSource(file, source, patches));
+}
+
+/** Passes the source of each of these files through `replace` when the file is loaded. */
+export function replaceSources(files: ReadonlySet<string>, replace: (file: string, source: string) => string): void {
   registerHooks({
     load(url, context, nextLoad) {
       const loaded = nextLoad(url, context);
@@ -54,7 +58,7 @@ export function installPatches(patches: readonly Patch[]): void {
         throw new TypeError(`${url} was loaded without its source`);
       }
       const text = typeof source === 'string' ? source : new TextDecoder().decode(source);
-      return { ...loaded, source: patchSource(file, text, patches) };
+      return { ...loaded, source: replace(file, text) };
     },
   });
 }

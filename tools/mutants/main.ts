@@ -5,10 +5,10 @@ import process from 'node:process';
 import { EXIT_CODES, runCommand, UsageError } from '../shared/command.ts';
 import { MUTANTS } from './all-mutants.ts';
 import type { AnyMutant } from './mutant.ts';
-import { type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
+import { type DrawArguments, type MutantArguments, parseMutantArguments } from './mutant-arguments.ts';
 import { readMutants } from './mutant-file.ts';
 import { readPins, updatePins } from './pinned-seeds.ts';
-import { type MutantsReport, reportJson, runMutants } from './run-mutants.ts';
+import { type MutantsReport, RUN_EXIT_CODES, reportJson, runMutants } from './run-mutants.ts';
 
 async function run(mutants: readonly AnyMutant[], args: MutantArguments): Promise<number> {
   const report = await runMutants({ ...args, mutants, pins: readPins(), print: console.error });
@@ -19,6 +19,17 @@ async function run(mutants: readonly AnyMutant[], args: MutantArguments): Promis
     console.log(JSON.stringify(reportJson(report), null, 2));
   }
   return report.exitCode;
+}
+
+async function runRandom(draw: DrawArguments, { workers, isJson }: MutantArguments): Promise<number> {
+  // Loaded on first use, because it loads the compiler.
+  const { runDrawn } = await import('./random/run-drawn.ts');
+  const survivors = await runDrawn({ ...draw, workers, print: console.error });
+  if (isJson) {
+    const forFile = survivors.map(({ name, patches }) => ({ name, patches }));
+    console.log(JSON.stringify(forFile, null, 2));
+  }
+  return survivors.length === 0 ? RUN_EXIT_CODES.ok : RUN_EXIT_CODES.missed;
 }
 
 /** A seed that also fails without the mutant has caught nothing. */
@@ -63,6 +74,9 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
 
 await runCommand(async (argv) => {
   const args = parseMutantArguments(argv, availableParallelism());
+  if (args.draw !== null) {
+    return await runRandom(args.draw, args);
+  }
   const mutants = chooseMutants(args);
   return args.isListing ? list(mutants) : await run(mutants, args);
 });

@@ -8,7 +8,7 @@ import { baselineLine, resultJson, resultLine } from './result-text.ts';
 import { runTestFile } from './run-test-file.ts';
 
 /** A baseline failure takes precedence over a missed mutant. */
-const EXIT_CODES = { ok: 0, missed: 2, baseline: 3 } as const;
+export const RUN_EXIT_CODES = { ok: 0, missed: 2, baseline: 3 } as const;
 
 /** Number of further seeds that a reduced run tries if the pinned seed no longer catches a mutant. */
 const REDUCED_SEEDS = 300;
@@ -119,9 +119,9 @@ function range(from: number, count: number): readonly number[] {
 
 function exitCodeOf(missed: number, baselineFailures: number): number {
   if (baselineFailures > 0) {
-    return EXIT_CODES.baseline;
+    return RUN_EXIT_CODES.baseline;
   }
-  return missed > 0 ? EXIT_CODES.missed : EXIT_CODES.ok;
+  return missed > 0 ? RUN_EXIT_CODES.missed : RUN_EXIT_CODES.ok;
 }
 
 function progressOf(print: (text: string) => void): (mutant: Mutant) => void {
