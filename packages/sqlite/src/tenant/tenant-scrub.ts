@@ -1,8 +1,9 @@
 /**
  * Verifies the checksum of a tenant's database without waking it, for the host's periodic check of its files (scrub).
  */
-import { existsSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { CorruptionError } from 'zlayer-consensus';
+import { fileExists } from '../file/file-exists.ts';
 import { hashInSteps, scrubFile } from '../file/scrub.ts';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import { NodeMetadata, type SavedPosition } from '../replica/state-machine/node-metadata.ts';
@@ -58,7 +59,7 @@ async function scrubHibernated(file: TenantFile, signal: AbortSignal): Promise<v
 
 /** Returns the state that the file must have, or null unless it was closed cleanly. */
 function closedStateOf(path: string): SavedPosition | null {
-  if (!existsSync(path) || !existsSync(`${path}-node`)) {
+  if (!fileExists(path) || !fileExists(`${path}-node`)) {
     throw new CorruptionError(`${path} or its metadata is missing`);
   }
   if (new FileMarkers(path).load() === 'corrupt') {

@@ -7,11 +7,12 @@
  * database may therefore contain later batches than the metadata names.
  */
 
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { IdentityError } from 'zlayer-consensus';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
 import { fileModeFor, rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import { emptyChecksum, syncDirectoryOf } from '../../file/database-file.ts';
+import { fileExists } from '../../file/file-exists.ts';
 import type { DatabaseState } from '../batch-entry.ts';
 import { NO_BATCH_ID } from '../position.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';
@@ -53,7 +54,7 @@ export class NodeMetadata {
   static open(databasePath: string, identity: StoreIdentity): NodeMetadata {
     const path = pathOf(databasePath);
     const owner = nameOf(identity);
-    const text = existsSync(path) ? readFileSync(path, 'utf8') : '{}';
+    const text = fileExists(path) ? readFileSync(path, 'utf8') : '{}';
     const { format, owner: found = 'no node', batchId, checksum, applied } = JSON.parse(text);
     rejectNewerFormat(databasePath, format, FORMAT);
     if (found !== owner) {

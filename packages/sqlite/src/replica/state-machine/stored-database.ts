@@ -3,10 +3,11 @@
  * This class opens, persists, replaces and closes them together, and knows whether the file can be trusted.
  * docs/internals/sqlite.md has a diagram of the states.
  */
-import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
+import { renameSync, rmSync, statSync } from 'node:fs';
 import { type NodeId, StorageError } from 'zlayer-consensus';
 import type { AppliedState, StoreIdentity, Timers } from 'zlayer-consensus/ports';
 import { createDatabaseFile, installCopy, PAGE_BYTES } from '../../file/database-file.ts';
+import { fileExists } from '../../file/file-exists.ts';
 import { checksumsPathOf, type PageChecksums } from '../../file/page-checksums.ts';
 import { ReplicaFile, type ReplicaFileOptions } from '../../file/replica-file.ts';
 import { hashClosedFile } from '../../file/scrub.ts';
@@ -138,9 +139,9 @@ export class StoredDatabase {
     const { nodeId } = identity;
     this.#phase = { type: 'closed', nodeId };
     this.#undoSetAside();
-    this.#metadata = existsSync(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
+    this.#metadata = fileExists(this.#path) ? NodeMetadata.open(this.#path, identity) : this.#create(identity);
     const saved = this.#metadata.position;
-    const wasClosed = !existsSync(`${this.#path}-wal`);
+    const wasClosed = !fileExists(`${this.#path}-wal`);
     try {
       this.#recover(this.#openFile(nodeId), saved);
     } catch (error) {
@@ -324,7 +325,7 @@ export class StoredDatabase {
    * the damaged file with the empty one. Call this method only while the database is closed.
    */
   #undoSetAside(): void {
-    if (!existsSync(`${this.#path}-damaged`)) {
+    if (!fileExists(`${this.#path}-damaged`)) {
       return;
     }
     const isEmpty = sizeOf(this.#path) <= PAGE_BYTES && sizeOf(`${this.#path}-wal`) === 0;
