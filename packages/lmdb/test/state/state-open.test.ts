@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, statSync } from 'node:fs';
-import { type FileHandle, open } from 'node:fs/promises';
+import fileSystem, { type FileHandle, open } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { test } from 'node:test';
 import { makeDirectory, namesIn, openMachine } from './state-kit.ts';
 
@@ -19,4 +20,19 @@ test('syncs the name of a state that a killed process installed, before removing
   });
   await openMachine(context, directory);
   assert.deepEqual([synced, namesIn(directory)], [[['state-1', 'state-2']], ['state-2']]);
+});
+
+test('refuses to open a state whose lock file it may not write', async (context) => {
+  const directory = makeDirectory(context);
+  await (await openMachine(context, directory)).close();
+  const denied = Object.assign(new Error('permission denied'), { code: 'EACCES' });
+  const { mock } = context.mock.method(fileSystem, 'access', () => Promise.reject(denied));
+  syncBuiltinESMExports();
+  try {
+    await assert.rejects(openMachine(context, directory), { code: 'STORAGE', cause: denied });
+  } finally {
+    mock.restore();
+    syncBuiltinESMExports();
+  }
+  await openMachine(context, directory);
 });
