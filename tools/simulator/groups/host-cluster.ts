@@ -213,10 +213,18 @@ export class HostCluster implements Targets {
     const up = this.#up.find((other) => other.id === id);
     up?.process.io(() =>
       up.host.shutdown().then(
-        () => up.isAlive() && this.crash(id, downMs),
+        () => up.isAlive() && this.#onShutDown(id, downMs),
         (error: unknown) => up.isAlive() && this.#onFailed(id, error),
       ),
     );
+  }
+
+  #onShutDown(id: NodeId, downMs: number): void {
+    const openPaths = this.hosts.openPaths(id);
+    if (openPaths.length > 0) {
+      this.#deps.onCrash(`host ${id}: after the shutdown, [${openPaths}] are open`);
+    }
+    this.crash(id, downMs);
   }
 
   #onStarted(host: Host<SimKinds>): void {

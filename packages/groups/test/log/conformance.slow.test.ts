@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { MemSnapshotStore } from 'zlayer-consensus/storage/memory';
 import { StorageError } from '../../../consensus/src/base/errors.ts';
@@ -105,7 +106,10 @@ function snapshotStoreOn(host: Host): SnapshotStore {
 
 function fixtureOf<Store>(storeOn: (host: Host) => Store): Fixture<Store> {
   const disk = new SharedDisk({ checkpointBytes: 4096 });
-  return { make: () => storeOn(new Host(disk)) };
+  return {
+    make: () => storeOn(new Host(disk)),
+    remove: () => assert.deepEqual(disk.fileSystem.openPaths(), [], 'a closed log has left files open'),
+  };
 }
 
 // Crashes change the hard state of a suspect group, which these suites do not allow: see `power-cut.slow.test.ts`.

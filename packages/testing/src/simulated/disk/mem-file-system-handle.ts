@@ -15,8 +15,10 @@ export interface MemHandleOwner {
   freeBytes(): number;
   /** Adds `bytes` to the used disk space. A negative number frees space. */
   use(bytes: number): void;
+  /** Called when a handle is opened. */
+  hold(handle: MemHandle): void;
   /** Called when a handle of the file is closed. */
-  release(file: MemFile): void;
+  release(handle: MemHandle, file: MemFile): void;
 }
 
 export interface MemHandleDeps {
@@ -36,6 +38,11 @@ export class MemHandle implements OpenFile {
     this.#deps = deps;
     this.#owner = owner;
     deps.file.openHandles += 1;
+    owner.hold(this);
+  }
+
+  get path(): string {
+    return this.#deps.path;
   }
 
   async sizeBytes(): Promise<number> {
@@ -92,7 +99,7 @@ export class MemHandle implements OpenFile {
       return;
     }
     this.#isClosed = true;
-    this.#owner.release(this.#deps.file);
+    this.#owner.release(this, this.#deps.file);
   }
 
   async #beforeSync(): Promise<void> {

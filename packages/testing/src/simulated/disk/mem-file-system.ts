@@ -42,6 +42,7 @@ export class MemFileSystem implements FileSystem {
   readonly #faults: DiskFaults;
   readonly #owner: MemHandleOwner;
   readonly #root: MemDirectory;
+  readonly #handles = new Set<MemHandle>();
   #usedBytes = 0;
   #isDead = false;
 
@@ -62,7 +63,8 @@ export class MemFileSystem implements FileSystem {
       use: (bytes) => {
         this.#usedBytes += bytes;
       },
-      release: (file) => this.#release(file),
+      hold: (handle) => void this.#handles.add(handle),
+      release: (handle, file) => this.#release(handle, file),
     };
   }
 
@@ -104,6 +106,11 @@ export class MemFileSystem implements FileSystem {
   /** Returns the paths of all files, sorted. */
   filePaths(): readonly string[] {
     return [...this.#root.files('')].map(([path]) => path);
+  }
+
+  /** Returns the path by which each handle that is still open was opened. The file may have been removed since. */
+  openPaths(): readonly string[] {
+    return [...this.#handles].map(({ path }) => path);
   }
 
   /** Returns a copy of a file as readers see it. */
@@ -272,7 +279,8 @@ export class MemFileSystem implements FileSystem {
     }
   }
 
-  #release(file: MemFile): void {
+  #release(handle: MemHandle, file: MemFile): void {
+    this.#handles.delete(handle);
     if (this.#isDead) {
       return;
     }

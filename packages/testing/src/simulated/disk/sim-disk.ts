@@ -122,6 +122,11 @@ export class SimDisk<State = never> {
     return processFileSystem(this.#fileSystem, process, this.conditions);
   }
 
+  /** Returns the paths of the files that the current process has open. */
+  openPaths(): readonly string[] {
+    return this.#fileSystem.openPaths();
+  }
+
   /** Flips a bit in the log or in a snapshot. Returns false if there is no data to corrupt. */
   flipBit(): boolean {
     const paths = this.#fileSystem.filePaths().filter((path) => this.#flippableBytes(path) > 0);

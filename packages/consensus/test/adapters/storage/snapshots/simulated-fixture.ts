@@ -1,5 +1,6 @@
 /** A conformance fixture on a simulated disk that can crash, fail and corrupt data. */
 
+import assert from 'node:assert/strict';
 import { FaultSwitch } from '../../../../../testing/src/conformance/fault-switch.ts';
 import type { FixtureFault } from '../../../../../testing/src/conformance/fixture.ts';
 import type {
@@ -12,7 +13,7 @@ import type { SnapshotStore } from '../../../../src/base/ports/snapshot-store.ts
 import { SeededRandom } from '../../../support/fake-ports.ts';
 import { DIRECTORY } from './snapshot-disk.ts';
 
-export class SimulatedFixture implements Required<Omit<SnapshotStoreFixture, 'remove'>> {
+export class SimulatedFixture implements Required<SnapshotStoreFixture> {
   readonly location: string = DIRECTORY;
   readonly #options: Partial<FileSnapshotStoreOptions>;
   readonly #faults = new FaultSwitch();
@@ -24,6 +25,10 @@ export class SimulatedFixture implements Required<Omit<SnapshotStoreFixture, 're
 
   make(): SnapshotStore {
     return new FileSnapshotStore({ directory: DIRECTORY, fileSystem: this.#fileSystem, ...this.#options });
+  }
+
+  remove(): void {
+    assert.deepEqual(this.#fileSystem.openPaths(), [], 'a closed store has left files open');
   }
 
   /** Depending on the seed: a kill, or a power failure that loses all or some of the unsynced data. */

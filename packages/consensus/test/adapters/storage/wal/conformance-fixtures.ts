@@ -1,4 +1,5 @@
 /** Conformance fixtures for `FileLogStore`: on the real disk, and on a simulated disk that crashes and fails. */
+import assert from 'node:assert/strict';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -55,6 +56,10 @@ export class MemoryFixture implements LogStoreFixture {
     const { fileSystem } = this;
     const segmentBytes = this.#segmentBytes;
     return new FileLogStore({ directory: DIRECTORY, segmentBytes, fileSystem, timers: IMMEDIATE_TIMERS });
+  }
+
+  remove(): void {
+    assert.deepEqual(this.fileSystem.openPaths(), [], 'a closed store has left files open');
   }
 
   /** Depending on the seed: a kill, or a power failure that loses all or some of the unsynced data. */
