@@ -8,6 +8,7 @@ import { readAll } from '../../../testing/src/conformance/log-store/context.ts';
 import { sampleEntries, sampleEntry } from '../../../testing/src/conformance/sample-entries.ts';
 import { publishSnapshot, sampleSnapshot } from '../../../testing/src/conformance/snapshot-store/context.ts';
 import { SeededRandom } from '../../../testing/src/seeded-random.ts';
+import { type DiskOperation, systemError } from '../../../testing/src/simulated/disk/disk-faults.ts';
 import { memorySharedLogStores, SharedLog } from '../../src/log/shared-log.ts';
 import { INITIAL, ManualTimers, OWNER, openReplica, SharedDisk, STOPPED_CLOCK } from './shared-disk.ts';
 
@@ -255,4 +256,22 @@ test('a group that is opened again knows the sizes of its entries, in the journa
   const totalBytes = sizes.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   assert.equal(sizes.at(-1)?.lastIndex, lastLogId.index);
   assert.ok(totalBytes >= 20_000 && totalBytes < 24_000, String(totalBytes));
+});
+
+test('a failed read does not make a scrub report corruption', async (t) => {
+  const disk = new SharedDisk();
+  const log = await disk.open();
+  await appendText(log, 1, 'archived');
+  const { store, snapshots } = await openReplica(log, 2);
+  await publishSnapshot(snapshots, sampleSnapshot(1, 64 * 1024 + 1));
+  await store.close();
+  await log.compact();
+  const { mock } = t.mock.method(disk.faults, 'before', (operation: DiskOperation) =>
+    operation.type === 'read' ? { error: systemError('EIO', operation), doneBytes: 0 } : null,
+  );
+  for (const group of [1, 2]) {
+    await assert.rejects(log.scrub(group), { code: 'STORAGE' });
+  }
+  mock.restore();
+  assert.deepEqual([await log.scrub(1), await log.scrub(2)], [true, true]);
 });

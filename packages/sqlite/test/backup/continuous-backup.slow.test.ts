@@ -353,3 +353,30 @@ test('rejects invalid options', async (t) => {
     await assert.rejects(open(1, backingUpTo('unused', backup)), TypeError);
   }
 });
+
+test('restores more changes than fit into one segment, or into the WAL between two checkpoints', async (t) => {
+  const store = new MemoryStore();
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1);
+  await untilStored(store, await insert(database, 1));
+  const isUp = Promise.withResolvers<void>();
+  store.before = () => isUp.promise;
+  for (let id = 2; id <= 30; id += 1) {
+    await insert(database, id, 700_000);
+  }
+  isUp.resolve();
+  await untilStored(store, database.position);
+  assert.equal(store.keysIn('snapshots/').length, 1);
+  assert.deepEqual(await recoverIds(t, { store }), upTo(30));
+});
+
+test('a restore by time follows a clock that was set forward, while the log holds that step back', async (t) => {
+  const store = new MemoryStore();
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1);
+  await untilStored(store, await insert(database, 1));
+  const [realNow, stepMs] = [Date.now, 3_600_000];
+  t.mock.method(Date, 'now', () => realNow() + stepMs);
+  await until(() => database.node.health().reasons.some(({ code }) => code === 'CLOCK_SKEW'));
+  await untilStored(store, await insert(database, 2));
+  assert.deepEqual(await recoverIds(t, { store, time: new Date(Date.now() - stepMs / 2) }), [1]);
+  assert.deepEqual(await recoverIds(t, { store, time: new Date(Date.now() + 60_000) }), [1, 2]);
+});

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { deleteExpired } from '../../src/backup/catalog.ts';
+import { deleteExpired, deleteKeys } from '../../src/backup/catalog.ts';
 import { encodeBatches, partKey, putObject, segmentKey, snapshotKey } from '../../src/backup/format.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { listBackups, type RecoveryProgress, recoverDatabase } from '../../src/index.ts';
@@ -249,4 +249,13 @@ test('a recovery fails if its last checkpoint is skipped', async (t) => {
   const store = await newStore(t);
   t.mock.method(ReplicaFile.prototype, 'checkpoint', () => false);
   await assert.rejects(recoverIds(t, { store }), { code: 'STORAGE', message: /cannot complete/ });
+});
+
+test('more objects are deleted than S3 accepts in one request', async (t) => {
+  const store = new MemoryStore();
+  await Promise.all(upTo(2500).map((number) => store.put(`log/${number}`, new Uint8Array(0))));
+  const { mock } = t.mock.method(store, 'delete');
+  await deleteKeys({ store }, store.keysIn(''));
+  assert.deepEqual(store.keysIn(''), []);
+  assert.ok(mock.calls.every(({ arguments: [keys] }) => keys.length <= 1000));
 });

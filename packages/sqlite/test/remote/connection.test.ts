@@ -76,3 +76,25 @@ test('a step of a batch fails if the request discards it, with the error of a la
   assert.equal(await send('BEGIN', insert('lost'), 'SELECT missing'), 'OK SQLITE_ERROR SQLITE_ERROR');
   assert.deepEqual(await textsIn(database), ['a']);
 });
+
+test('a stream stores a limited number and length of statements, and closing one makes room', async (t) => {
+  const { url } = await serveAlone(t);
+  const store = (id: number, length = 0) => ({ type: 'store_sql', sql_id: id, sql: 'SELECT 1'.padEnd(length) });
+  const closeFirst = { type: 'close_sql', sql_id: 0 };
+  const expected = ['PAYLOAD_TOO_LARGE', 'OK', 'OK'];
+
+  const long = await pipeline(url, [store(0, 600_000), store(1, 600_000), closeFirst, store(1, 600_000)]);
+  assert.deepEqual(codesOf(long), ['OK', ...expected]);
+
+  const first = await pipeline(
+    url,
+    Array.from({ length: 500 }, (_, id) => store(id)),
+  );
+  const full = await pipeline(
+    url,
+    Array.from({ length: 500 }, (_, id) => store(500 + id)),
+    first,
+  );
+  assert.deepEqual(new Set(codesOf(full)), new Set(['OK']));
+  assert.deepEqual(codesOf(await pipeline(url, [store(1000), closeFirst, store(1000)], full)), expected);
+});

@@ -80,3 +80,20 @@ test('reports a lookup that hangs once, and resumes the refreshes when it ends',
   answer(null);
   assert.deepEqual(inFlight(), ['other.example']);
 });
+
+test('forgets the oldest of too many names, unless it is followed', async (t) => {
+  const { time, stops, answer } = follow(t, 'followed.example', 'former.example');
+  answer('10.0.0.1');
+  answer('10.0.0.2');
+  stops[1]?.();
+  for (let number = 0; number < 1000; number += 1) {
+    lookupWith(time)(`${number}.example`, {}, () => undefined);
+    answer('10.0.1.1');
+  }
+  const found: unknown[] = [];
+  for (const name of ['followed.example', 'former.example']) {
+    lookupWith(time)(name, {}, (_, address) => found.push(address));
+  }
+  await time.advance(1000);
+  assert.deepEqual(found, ['10.0.0.1']);
+});
