@@ -90,7 +90,9 @@ describe('recoverQuorum', () => {
     assert.equal(revived.state().get('after'), undefined);
 
     // Both sides report the conflict until an operator resolves it.
-    assert.match((await rejection)?.message ?? '', /was superseded, but node [12] still runs it.*Stop node [12]/);
+    const advice =
+      /was superseded, but node [12] still runs it.*find out which cluster has your writes.*stop node [12]/;
+    assert.match((await rejection)?.message ?? '', advice);
     const leader = revived.node.isLeader() ? revived.node : other.node;
     const isSuperseded = (): boolean => leader.health().reasons.some(({ code }) => code === 'SUPERSEDED');
     await leader.wait().metrics(isSuperseded, 'the leader to report SUPERSEDED');
