@@ -375,7 +375,8 @@ test('a restore by time follows a clock that was set forward, while the log hold
   await untilStored(store, await insert(database, 1));
   const [realNow, stepMs] = [Date.now, 3_600_000];
   t.mock.method(Date, 'now', () => realNow() + stepMs);
-  await until(() => database.node.health().reasons.some(({ code }) => code === 'CLOCK_SKEW'));
+  // The node can report `CLOCK_SKEW` for its own clock before the leader has sampled the clocks and noticed the jump.
+  await until(() => database.node.health().reasons.some(({ message }) => message.includes('jumped forward')));
   await untilStored(store, await insert(database, 2));
   assert.deepEqual(await recoverIds(t, { store, time: new Date(Date.now() - stepMs / 2) }), [1]);
   assert.deepEqual(await recoverIds(t, { store, time: new Date(Date.now() + 60_000) }), [1, 2]);
