@@ -131,7 +131,7 @@ export async function loadInitialState(deps: RecoveryDeps): Promise<StartState> 
     newestSnapshot = await bumpState(deps, plan.bumpTo, newestSnapshot);
   }
   if (plan.bumpTo !== null || plan.discardLog) {
-    // The state is not at an entry of the log, so the log starts anew after the state's position.
+    // The state is not at an entry of the log, so the log restarts after the state's position.
     purged = plan.bumpTo ?? plan.applied;
     await discardLogTo(logStore, purged);
     last = purged;

@@ -13,7 +13,7 @@ import type { LogId } from '../../core/ids.ts';
 /** While this many batches are in flight, further writes are queued and merged into one larger batch. */
 const MAX_BATCHES_IN_FLIGHT = 4;
 
-/** Larger appends are split, so that `oldestWriteMs` advances on a busy disk, and stands still on one that hangs. */
+/** Larger appends are split, so that `oldestWriteMs` advances on a busy disk, but not on one that hangs. */
 const CHUNK_BYTES: number = 4 * 1024 * 1024;
 
 type Work = PersistEffect | InstallSnapshotEffect;

@@ -66,7 +66,7 @@ function nameProblem(own: X509Certificate, use: CertificateUse): string | null {
   return `it was issued to node ${named.nodeId} of the cluster "${named.clusterName}", and needs the name ${needed}`;
 }
 
-/** Loads `node:tls` first. If `toLegacyObject` loads it, the module lacks `createSecureContext` for good. */
+/** Loads `node:tls` first. If `toLegacyObject` loads it, the module permanently lacks `createSecureContext`. */
 function asPeerCertificate(certificate: X509Certificate): PeerCertificate {
   process.getBuiltinModule('node:tls');
   return certificate.toLegacyObject();

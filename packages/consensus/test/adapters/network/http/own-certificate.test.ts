@@ -86,7 +86,7 @@ for (const [name, options, use, expected] of CASES) {
   });
 }
 
-test('keeps a working certificate, but still removes an authority, and loads the new one once that is no worse', () => {
+test('keeps a working certificate, but still removes an authority, and loads the new one once the old one is invalid too', () => {
   const time = new FakeTime();
   let options: SecureContextOptions = { ...right, ca: [authority.cert, otherAuthority.cert] };
   const rotation = new TlsRotation({
