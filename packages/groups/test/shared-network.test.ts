@@ -30,6 +30,7 @@ class TwoHosts {
     return new SharedNetwork({
       clock: this.time,
       timers: this.time,
+      closing: new AbortController().signal,
       random: this.#random,
       config: { rpcTimeoutMs: RPC_TIMEOUT_MS, maxPayloadBytes: 1024, electionTimeoutMaxMs: 600 },
       connection: () => ({ request, send: () => assert.fail('unexpected message'), close: () => undefined }),

@@ -275,3 +275,15 @@ test('commands, queries, timers and effects know their group', async () => {
   const group = hosts.host(2).group('plain', 'x');
   assert.deepEqual([await hosts.run(group.propose(null)), await hosts.run(group.query(null))], ['x', 'plain']);
 });
+
+test('a host that shuts down ends the polls of the hosts that watch its groups', async () => {
+  const hosts = await start();
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const watches = hosts.running.map((host) => new Seen(host.group('list', 'a').watchQuery(null)));
+  await hosts.until(() => watches.every(({ results }) => results.length > 0) && hosts.awakeCount === 0, 'hibernation');
+  await hosts.advance(1000);
+  // `stop` fails if a poll has left its timer.
+  for (const id of hosts.ids) {
+    await hosts.stop(id);
+  }
+});

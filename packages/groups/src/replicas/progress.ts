@@ -105,9 +105,10 @@ export class ProgressService {
           }
         }),
       );
-      const timer = this.#node.env.timers.setTimer(waitMs, resolve);
+      const { timers, stopSignal } = this.#node.env;
+      const timer = timers.setTimer(waitMs, resolve);
       this.#polls.add(onChange);
-      await abortable(promise, signal).finally(() => {
+      await abortable(abortable(promise, signal), stopSignal).finally(() => {
         this.#polls.delete(onChange);
         timer.cancel();
         for (const stopListening of listeners) {
