@@ -1,20 +1,23 @@
 /** A file that cannot be read must not be taken for a missing one, which would make a node start without its data. */
 import assert from 'node:assert/strict';
-import { globSync, readFileSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
+import { globSync, readFileSync, renameSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { inspectStorage, verifyStorage } from 'zlayer-consensus/offline';
+import { backupStorage, inspectStorage, verifyStorage } from 'zlayer-consensus/offline';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
+import { resolveOptions } from '../../packages/etcd/src/start/resolve-options.ts';
 import { resolveStore } from '../../packages/sqlite/src/backup/store.ts';
+import { readMigrations } from '../../packages/sqlite/src/database/migration-files.ts';
+import { directoryWith } from '../../packages/sqlite/test/support/directory-with.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type Setting, STARTERS } from './subjects.ts';
 
 /** For each way to start, the files and folders that it needs. */
 const NEEDED: Readonly<Record<string, readonly string[]>> = {
-  startNode: ['begun.json', 'log', 'log/*', 'snapshots', 'snapshots/*'],
+  startNode: ['begun.json', 'moved.json', 'log', 'log/*', 'snapshots', 'snapshots/*'],
   startCoordination: ['state', 'state/state-*', 'state/state-*/data.mdb', 'state/state-*/log'],
   openDatabase: ['db', 'db-node', 'db-status'],
   startHost: ['groups', 'groups/{journal,archive,snapshots}', 'groups/{journal,archive}/*'],
@@ -36,6 +39,7 @@ async function stopped(name: string): Promise<Setting> {
   const [address = ''] = await freeAddresses(1);
   const setting = { directory: join(temporaryDirectory(), 'data'), address, logger: SILENT_LOGGER };
   await run(name, setting);
+  writeFileSync(join(setting.directory, 'moved.json'), '{}');
   return setting;
 }
 
@@ -82,4 +86,20 @@ test('a backup store in a directory does not report an unreadable object or fold
   await assertFailsWithout(join(directory, 'snapshots/object'), () => store.get('snapshots/object'));
   await assertFailsWithout(join(directory, 'snapshots'), () => Readable.from(store.list('snapshots/')).toArray());
   assert.equal(await store.get('snapshots/absent'), null);
+});
+
+test("an unreadable folder among Prisma's migrations is not skipped", async () => {
+  const directory = directoryWith({ '1_create/migration.sql': '', '2_change/migration.sql': '' });
+  await assertFailsWithout(join(directory, '2_change'), async () => readMigrations(directory));
+});
+
+test("zlayer-etcd does not start empty beside etcd's own data files if it cannot read them", async () => {
+  const dataDir = directoryWith({ 'member/snap/db': '' });
+  await assertFailsWithout(join(dataDir, 'member'), async () => resolveOptions({ dataDir }));
+});
+
+test('a host whose groups cannot be read is not backed up without them', async () => {
+  const { directory } = await stopped('startHost');
+  const options = { directory, file: join(temporaryDirectory(), 'backup'), minIndex: 1, clusterId: 'unread' };
+  await assertFailsWithout(join(directory, 'groups'), () => backupStorage(options));
 });

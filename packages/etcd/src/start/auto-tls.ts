@@ -1,11 +1,10 @@
 /** `--auto-tls` and `--peer-auto-tls`: generates certificates in the `fixtures` folder of the data directory. */
 import { createECDH, createHash, createPrivateKey, createPublicKey } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { ConfigError } from 'zlayer-consensus';
-import { checkDirectoryFormat } from 'zlayer-consensus/toolkit';
+import { checkDirectoryFormat, fileExists } from 'zlayer-consensus/toolkit';
 import type { EtcdOptions } from '../wire/options.ts';
 import { CLUSTER_TOKEN, dataDirOf, isLoopback } from './resolve-options.ts';
 
@@ -41,7 +40,7 @@ export async function withAutoTls(options: EtcdOptions): Promise<EtcdOptions> {
 async function clientFiles(options: EtcdOptions): Promise<EtcdOptions> {
   const folder = await folderFor('client', options);
   const [certFile, keyFile] = [join(folder, 'cert.pem'), join(folder, 'key.pem')];
-  if (!existsSync(certFile)) {
+  if (!fileExists(certFile)) {
     const { listenClientUrls = [], advertiseClientUrls = [] } = options;
     const leaf = await generateLeaf(hostsOf([...listenClientUrls, ...advertiseClientUrls]));
     await writeFile(keyFile, leaf.private, { mode: 0o600, flush: true });

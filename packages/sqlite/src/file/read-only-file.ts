@@ -1,7 +1,8 @@
 /** Opens a database that another process has written. It may be in use, or on a read-only volume. */
-import { existsSync, realpathSync, statSync } from 'node:fs';
+import { realpathSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
+import { fileExists } from 'zlayer-consensus/toolkit';
 import { connect, type UserCode } from '../sql/user-code.ts';
 import { BUSY_TIMEOUT_MS } from './replica-file.ts';
 
@@ -37,7 +38,7 @@ export function openReadOnlyFile(path: string, code: UserCode = {}): ReadOnlyFil
       throw new TypeError(`${path} has an interrupted transaction: ${advice}`, { cause: error });
     }
     // With one of these files, another process may be writing, or has crashed while it was.
-    const hasSideFile = ['-shm', '-journal'].some((suffix) => existsSync(realPath + suffix));
+    const hasSideFile = ['-shm', '-journal'].some((suffix) => fileExists(realPath + suffix));
     if (!CANNOT_CREATE.includes(errcode) || hasSideFile) {
       throw error;
     }
@@ -58,7 +59,7 @@ function openWithoutLocks(path: string, code: UserCode): ReadOnlyFile {
   };
   const url = pathToFileURL(path);
   // An immutable database needs no WAL, and ignores one that exists. In exclusive mode, the WAL index is in memory.
-  const database = existsSync(`${path}-wal`)
+  const database = fileExists(`${path}-wal`)
     ? openAndRead(`${url}?vfs=unix-none`, code, 'exclusive')
     : openAndRead(`${url}?immutable=1`, code);
   return { database, hasLocks: false, checkUnchanged };

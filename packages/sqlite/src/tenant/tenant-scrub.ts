@@ -3,7 +3,7 @@
  */
 import { statSync } from 'node:fs';
 import { CorruptionError } from 'zlayer-consensus';
-import { fileExists } from '../file/file-exists.ts';
+import { fileExists } from 'zlayer-consensus/toolkit';
 import { hashInSteps, scrubFile } from '../file/scrub.ts';
 import { FileMarkers } from '../node/copy/file-markers.ts';
 import { NodeMetadata, type SavedPosition } from '../replica/state-machine/node-metadata.ts';

@@ -1,11 +1,11 @@
 /** Reads a data directory without changing it, and derives what a node would do with it at its next start. */
 
-import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { checkDirectoryFormat, checkLogMarker } from '../../adapters/storage/data-directory.ts';
 import { EARLIER_SNAPSHOT_FILE, ONLY_EARLIER_SNAPSHOT } from '../../adapters/storage/snapshots/earlier-snapshot.ts';
 import { segmentNumbers } from '../../adapters/storage/wal/log-format.ts';
 import type { LogView } from '../../adapters/storage/wal/log-view.ts';
+import { fileExists } from '../../adapters/system/file-exists.ts';
 import { StorageError } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import type { AppliedState } from '../../base/ports/state-machine.ts';
@@ -146,7 +146,7 @@ export async function catalogueMark(paths: StoragePaths): Promise<{ readonly isC
 
 /** @throws StorageError if the directory belongs to a host of groups. A host's snapshots contain no group's data. */
 export function rejectBackupOfHost(directory: string): void {
-  if (existsSync(join(directory, 'groups', 'journal'))) {
+  if (fileExists(join(directory, 'groups', 'journal'))) {
     throw new StorageError(
       `${directory} belongs to a host, and this backup would contain none of its groups: use \`zlayer-consensus groups backup\` or GroupClient.backup`,
     );

@@ -5,7 +5,7 @@
 import * as nodeFs from 'node:fs';
 import { devNull } from 'node:os';
 import type { SQLOutputValue } from 'node:sqlite';
-import { isWritable } from 'zlayer-consensus/toolkit';
+import { fileExists, isWritable } from 'zlayer-consensus/toolkit';
 import { OpenFiles } from '../../file/open-files.ts';
 import { type Checksum, PageChecksums } from '../../file/page-checksums.ts';
 import { PageReader } from '../../file/page-reader.ts';
@@ -66,7 +66,7 @@ export function findDifferences(left: Inspection, right: Inspection): readonly n
 /** Opens the files read-only. A WAL or an index that SQLite could not create reads as an empty file. */
 const READING = {
   ...nodeFs,
-  openSync: (path: nodeFs.PathLike): number => nodeFs.openSync(nodeFs.existsSync(path) ? path : devNull, 'r'),
+  openSync: (path: nodeFs.PathLike): number => nodeFs.openSync(fileExists(String(path)) ? path : devNull, 'r'),
 };
 
 export class FileView {
@@ -151,7 +151,7 @@ export class FileView {
    * A node saves the checksum of its latest state when it stops, for example.
    */
   #savedChecksum(): Checksum | null {
-    const saved = nodeFs.existsSync(`${this.#path}-node`) ? NodeMetadata.readPosition(this.#path) : null;
+    const saved = fileExists(`${this.#path}-node`) ? NodeMetadata.readPosition(this.#path) : null;
     return saved?.batchId === this.batchId ? saved.checksum : null;
   }
 

@@ -10,9 +10,8 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { IdentityError } from 'zlayer-consensus';
 import type { AppliedState, StoreIdentity } from 'zlayer-consensus/ports';
-import { fileModeFor, rejectNewerFormat } from 'zlayer-consensus/toolkit';
+import { fileExists, fileModeFor, rejectNewerFormat } from 'zlayer-consensus/toolkit';
 import { emptyChecksum, syncDirectoryOf } from '../../file/database-file.ts';
-import { fileExists } from '../../file/file-exists.ts';
 import type { DatabaseState } from '../batch-entry.ts';
 import { NO_BATCH_ID } from '../position.ts';
 import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entries.ts';

@@ -6,8 +6,8 @@
 import { renameSync, rmSync, statSync } from 'node:fs';
 import { type NodeId, StorageError } from 'zlayer-consensus';
 import type { AppliedState, StoreIdentity, Timers } from 'zlayer-consensus/ports';
+import { fileExists } from 'zlayer-consensus/toolkit';
 import { createDatabaseFile, installCopy, PAGE_BYTES } from '../../file/database-file.ts';
-import { fileExists } from '../../file/file-exists.ts';
 import { checksumsPathOf, type PageChecksums } from '../../file/page-checksums.ts';
 import { ReplicaFile, type ReplicaFileOptions } from '../../file/replica-file.ts';
 import { hashClosedFile } from '../../file/scrub.ts';
