@@ -200,3 +200,21 @@ test('a kind must have valid versions, and those of its state machine', async ()
   const { write } = await start({ kinds: { shop: { instantiate: release(1, 2).kinds.shop.instantiate } } }, 1);
   await assert.rejects(write('a'), /must have the `versions` of its state machine/);
 });
+
+test('the pages of the groups that need an upgrade omit none, although the hosts end their pages at other IDs', async (t) => {
+  const { hosts, write } = await start();
+  await write('a');
+  const ids = Array.from({ length: 25_000 }, (_, at) => at + 1);
+  for (const [at, { parts }] of hosts.running.entries()) {
+    const own = ids.filter((id) => (id % 10 === 0 ? at === 0 : at === 1));
+    t.mock.method(parts.releases, 'ownPending', async (after: number) =>
+      own.filter((id) => id > after).slice(0, 10_000),
+    );
+  }
+  const { catalogue, releases } = hosts.host(1).parts;
+  const listed: number[] = [];
+  for (let page = 0; page < 3; page += 1) {
+    listed.push(...(await hosts.run(releases.listPending(listed.at(-1) ?? 0, catalogue.newDeadline()))));
+  }
+  assert.deepEqual(listed, ids);
+});

@@ -60,6 +60,13 @@ function readCopy(file: ReplicaFile): Buffer {
   return Buffer.concat(chunks);
 }
 
+test('the offline backup of a file of several megabytes has all its pages', async (t) => {
+  const [path] = createTwo(t, 'CREATE TABLE item (data); INSERT INTO item VALUES (randomblob(2500000))');
+  await backupFile(path, `${path}.backup`);
+  const pages = fs.readFileSync(path);
+  assert.ok(fs.readFileSync(`${path}.backup`).subarray(0, pages.length).equals(pages));
+});
+
 describe('a flipped bit', () => {
   for (const [name, kind] of Object.entries(PAGE_KINDS)) {
     test(`in a page of the kind "${name}" is found by a write, a copy, a backup and a scrub`, async (t) => {

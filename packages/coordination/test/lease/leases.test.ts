@@ -151,6 +151,13 @@ describe('a lease', () => {
     assert.ok(!exists());
   });
 
+  test('is renewed if more renewals wait than fit in one round', async (t) => {
+    const { leader } = await start(t);
+    const absent = Array.from({ length: 1500 }, (_, index) => BigInt(100 + index));
+    const results = await Promise.all([...absent, LEASE].map((lease) => leader.renewals.renew(lease, TTL_MS)));
+    assert.deepEqual(results, [...absent.map(() => false), true]);
+  });
+
   test('expires in bounded batches, without waiting for the next check, when thousands expire together', async (t) => {
     const { leader, exists } = await start(t);
     const leases = Array.from({ length: 2000 }, (_, index) => BigInt(100 + index));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readAll } from '../../../testing/src/conformance/log-store/context.ts';
 import { sampleEntry } from '../../../testing/src/conformance/sample-entries.ts';
-import { openReplica, SharedDisk } from './shared-disk.ts';
+import { INITIAL, openReplica, SharedDisk } from './shared-disk.ts';
 
 const numbersUpTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
 
@@ -38,4 +38,20 @@ test('keeps megabytes that several groups write at once, through crashes and com
   await log.compact();
   await restartAndCheck(kept);
   assert.deepEqual(disk.failures, []);
+});
+
+test('keeps all groups through a crash if a checkpoint writes their heads in several steps', async () => {
+  const disk = new SharedDisk({ checkpointBytes: 32 * 1024 * 1024 });
+  const log = await disk.open();
+  // The long IDs make 300 heads as large as those of thousands of groups.
+  const instanceIdOf = (group: number): string => String(group).padEnd(4000, '.');
+  const groups = numbersUpTo(300);
+  for (const group of groups) {
+    const { store } = await openReplica(log, group, { ...INITIAL, instanceId: instanceIdOf(group) });
+    await store.close();
+  }
+  await log.compact();
+  disk.crash(3);
+  const reopened = await disk.open();
+  assert.ok(groups.every((group) => reopened.summary(group)?.instanceId === instanceIdOf(group)));
 });

@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { deleteExpired, deleteKeys } from '../../src/backup/catalog.ts';
+import { deleteExpired, deleteKeys, readRecentChain } from '../../src/backup/catalog.ts';
 import { encodeBatches, partKey, putObject, segmentKey, snapshotKey } from '../../src/backup/format.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { listBackups, type RecoveryProgress, recoverDatabase } from '../../src/index.ts';
@@ -97,6 +97,15 @@ test('restores exactly the transactions up to a time or a position', async (t) =
   for (const position of [1, 3, 7]) {
     assert.deepEqual(await recoverIds(t, { store, position }), upTo(position));
   }
+});
+
+test('the recent states are the same whether their snapshot is an hour or a year old', async (t) => {
+  const scope = { store: await newStore(t), clusterId: 'cluster' };
+  const listings = t.mock.method(scope.store, 'list');
+  const periodsAfter = async (hours: number) =>
+    (await readRecentChain(scope, { snapshotCount: 1, untilTimeMs: hours * 3_600_000 })).periods;
+  assert.deepEqual(await periodsAfter(365 * 24), await periodsAfter(1));
+  assert.ok(listings.mock.callCount() < 20);
 });
 
 test('reports its progress, what it restored, and whether the backup ends there', async (t) => {

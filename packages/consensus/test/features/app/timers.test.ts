@@ -45,6 +45,16 @@ async function start(app = alarms(), nodes = 1) {
 }
 
 describe('a timer', () => {
+  test('fires once if more timers are due together than may be in flight', async () => {
+    const { cluster, node, set } = await start();
+    const atMs = (await set('first', { afterMs: 0 })) + 5000;
+    const keys = Array.from({ length: 1100 }, (_, at) => String(at));
+    await cluster.run(Promise.all(keys.map((key) => node.commands.set([key, { atMs }]))));
+    await cluster.advance(6000);
+    const fired = (await cluster.agreedState()).map(({ key }) => key);
+    assert.deepEqual(fired.toSorted(), ['first', ...keys].toSorted());
+  });
+
   test('fires once and on time, unless it is replaced or cancelled', async () => {
     const { cluster, node, set } = await start(alarms(), 3);
     const startMs = await set('kept', { afterMs: 1000 });

@@ -311,6 +311,11 @@ describe('connection errors', () => {
     t.after(async () => await closeServer(other));
     assert.match((await failureOf(t, otherAddr)).message, /the server is not a node \(HTTP 200/);
 
+    const endless = createServer((_request, response) => response.write(Buffer.alloc(100_000)));
+    const endlessAddr = await listen(endless);
+    t.after(async () => await closeServer(endless));
+    assert.match((await failureOf(t, endlessAddr)).message, /is not a node: its response exceeds/);
+
     const unmounted = createServer((_request, response) => response.writeHead(404).end());
     const unmountedAddr = await listen(unmounted);
     t.after(async () => await closeServer(unmounted));
