@@ -218,6 +218,7 @@ test('a host keeps its reserve when it saves the state of a replica', async () =
     saveReplacedState(log, { id: 1, kind: 'files', key: 'first' }, 'id', {
       reader: null,
       tail: new Uint8Array(mib * MIB),
+      clusterVersion: 1,
       reserveBytes: 10 * MIB,
     });
   await assert.rejects(save(4), NO_ROOM);

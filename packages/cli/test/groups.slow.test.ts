@@ -167,7 +167,7 @@ describe('zlayer-consensus groups', () => {
     assert.match(corrupt.output, /^1 of \d groups could not be restored:\n.*does not match its size and checksum/);
     assert.match(
       corrupt.errors,
-      /pauses the timers and effects of all groups.*counter, filed.*ends the rollback to 0.4.0/s,
+      /pauses the timers and effects of all groups.*counter, filed.*raises the cluster version/s,
     );
     assert.match(corrupt.output, /may stay paused.*repeat the restore. If it cannot succeed, run .*abandon-restore/);
     const paused = await run('operator', 'status --check');

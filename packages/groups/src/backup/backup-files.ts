@@ -19,7 +19,8 @@ export interface ManifestEntry extends GroupName {
 }
 
 const MANIFEST = 'manifest.jsonl';
-const FORMAT_VERSION = 1;
+/** Version 2 adds `SnapshotInfo.clusterVersion`. A backup without that field has version 1, which release 0.8.0 reads. */
+const FORMAT_VERSION = 2;
 const NEWLINE = 0x0a;
 
 const manifestEntry = is.object<ManifestEntry>({
@@ -103,8 +104,10 @@ export class BackupFiles {
 
   async writeManifest(entries: Iterable<ManifestEntry>): Promise<void> {
     const path = join(this.#directory, MANIFEST);
-    const lines = Array.from(entries, lineOf);
-    lines.push(lineOf({ version: FORMAT_VERSION, checksum: crcOf(lines) }));
+    const all = [...entries];
+    const hasClusterVersion = all.some(({ snapshot }) => snapshot?.clusterVersion !== undefined);
+    const lines = all.map(lineOf);
+    lines.push(lineOf({ version: hasClusterVersion ? FORMAT_VERSION : 1, checksum: crcOf(lines) }));
     await this.#write(`${path}.partial`, (file) => file.write(0, Buffer.concat(lines)));
     // Make the names of the groups' files durable first, so that a crash cannot leave a manifest without its files.
     await this.#fileSystem.syncDirectory(this.#directory);
@@ -134,7 +137,8 @@ export class BackupFiles {
     // `Object` turns `null` into `{}`, so a last line that is missing or not JSON fails the checks below.
     const { version, checksum } = Object(parseLine(lastLine));
     rejectNewerFormat(path, version, FORMAT_VERSION);
-    if (version !== FORMAT_VERSION || checksum !== crcOf(lines)) {
+    const isKnownVersion = version === 1 || version === FORMAT_VERSION;
+    if (!isKnownVersion || checksum !== crcOf(lines)) {
       throw new CorruptionError(`${path} is corrupt or truncated; use another backup`);
     }
     return lines.map((line) => is.validate(manifestEntry, parseLine(line), path));

@@ -11,6 +11,7 @@ import type { GroupRecord } from '../catalogue/catalogue-state.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import { BackupFiles } from './backup-files.ts';
 import type { SnapshotInfo } from './protocol.ts';
+import { withClusterVersion } from './required-version.ts';
 
 /** A backup numbers its snapshot files, and this backup has only one. */
 const FILE_NUMBER = 1;
@@ -29,7 +30,13 @@ export async function saveReplacedState(
     reader,
     tail,
     reserveBytes,
-  }: { readonly reader: SnapshotReader | null; readonly tail: Uint8Array; readonly reserveBytes: number },
+    clusterVersion,
+  }: {
+    readonly reader: SnapshotReader | null;
+    readonly tail: Uint8Array;
+    readonly reserveBytes: number;
+    readonly clusterVersion: number;
+  },
 ): Promise<string> {
   const { backups } = log;
   if (backups === undefined) {
@@ -64,7 +71,9 @@ export async function saveReplacedState(
     });
     const snapshot = { id: backupId, codecId: reader?.snapshot.codecId ?? 'none', lastLogId, lastTimeMs, ...written };
     await readBack(files, snapshot);
-    await files.writeManifest([{ kind, key, number: FILE_NUMBER, snapshot }]);
+    await files.writeManifest([
+      { kind, key, number: FILE_NUMBER, snapshot: withClusterVersion(snapshot, clusterVersion) },
+    ]);
     return directory;
   } catch (error) {
     await Promise.allSettled([fileSystem.remove(directory)]);

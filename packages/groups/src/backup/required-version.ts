@@ -1,0 +1,69 @@
+/**
+ * Keeps a backup away from hosts that would misread it. The state of a group may use the formats of the cluster version,
+ * but only the catalogue stores that version. A backup therefore records it, and a restore activates it first.
+ */
+
+import { MembershipError, type NodeId, TimeoutError } from 'zlayer-consensus';
+import type { NodeHandle } from 'zlayer-consensus/extension';
+import { PROTOCOL_MAX } from 'zlayer-consensus/ports';
+import { type Deadline, schema as is } from 'zlayer-consensus/toolkit';
+import { askHost } from '../catalogue/ask-host.ts';
+import { bodyOf, type RemoteMethod } from '../replicas/remote-method.ts';
+import type { Replicas } from '../replicas/replicas.ts';
+import type { SnapshotInfo } from './protocol.ts';
+
+interface Deps {
+  readonly node: NodeHandle;
+  readonly replicas: Replicas;
+}
+
+/** The first cluster version that changes the state of a group. Earlier ones are not recorded, so 0.8.0 can restore them. */
+const FIRST_RECORDED_VERSION = 6;
+
+/** The remote method that returns a host's `PROTOCOL_MAX`. Release 0.8.0 lacks it, and responds with an error. */
+export const SUPPORTED_VERSION: RemoteMethod<object, number> = {
+  name: 'supported-version',
+  request: bodyOf(is.object({})),
+  response: bodyOf(is.counter),
+};
+
+/** Records the cluster version that a host knows. Read that after the state was copied, since the version can rise meanwhile. */
+export function withClusterVersion(snapshot: SnapshotInfo, knownVersion: number): SnapshotInfo {
+  const clusterVersion = Math.max(snapshot.clusterVersion ?? 1, knownVersion);
+  return clusterVersion < FIRST_RECORDED_VERSION ? snapshot : { ...snapshot, clusterVersion };
+}
+
+/**
+ * Checks that a backup's cluster version is active or can be activated, and changes nothing.
+ * @throws MembershipError
+ */
+export async function checkHostsSupport(deps: Deps, version: number | undefined): Promise<void> {
+  const { clusterVersion, status, env } = deps.node;
+  if (version === undefined || clusterVersion.applied >= version) {
+    return;
+  }
+  const call = { request: {}, timeoutMs: env.config.electionTimeoutMaxMs };
+  const ask = async (id: NodeId): Promise<number | null> =>
+    id === env.nodeId ? PROTOCOL_MAX : await askHost(deps, id, SUPPORTED_VERSION, call);
+  const hosts = [...status.membership.membership.nodes.keys()];
+  const supported = await Promise.all(hosts.map(ask));
+  const blockers = hosts.filter((_, position) => (supported[position] ?? 0) < version);
+  if (blockers.length > 0) {
+    const problem = `these hosts run an earlier release or do not respond: ${blockers.join(', ')}`;
+    throw new MembershipError(
+      `the backup needs cluster version ${version}, but ${problem}; upgrade, start or remove them`,
+    );
+  }
+}
+
+/**
+ * Raises the cluster version. A request cannot be withdrawn, so make all checks that can refuse the restore first.
+ * @throws TimeoutError
+ */
+export async function activateVersion(node: NodeHandle, version: number, deadline: Deadline): Promise<void> {
+  node.clusterVersion.request(version);
+  const isActivated = await node.waitUntil(() => node.clusterVersion.active >= version, deadline.rest);
+  if (!isActivated) {
+    throw new TimeoutError(`activating cluster version ${version}`, deadline.timeoutMs);
+  }
+}
