@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import { NodeProcess } from '../../../../../../test/support/node-process.ts';
@@ -9,6 +9,7 @@ import { LmdbStateMachine, openStateReader } from '../../../../../lmdb/src/index
 import { MemHub } from '../../../../src/adapters/network/memory/index.ts';
 import { type DurableStorage, openDurableStorage } from '../../../../src/adapters/storage/data-directory.ts';
 import { MemStateMachine } from '../../../../src/adapters/storage/memory/index.ts';
+import { isDirectoryInUse } from '../../../../src/adapters/system/directory-lock.ts';
 import { NoSpaceError } from '../../../../src/base/errors.ts';
 import type { LogStore } from '../../../../src/base/ports/log-store.ts';
 import type { StateMachine } from '../../../../src/base/ports/state-machine.ts';
@@ -43,6 +44,23 @@ describe('openDurableStorage', () => {
     await storage.close();
     await storage.close();
     await (await openDurableStorage({ directory })).close();
+  });
+
+  test('has unlocked the directory by the time it reports that the log is missing', async (t) => {
+    const directory = temporaryDirectory();
+    const first = await openDurableStorage({ directory });
+    await first.logStore.open(CLUSTER);
+    await first.close();
+    rmSync(join(directory, 'log'), { recursive: true });
+    const { logStore, snapshotStore } = await openDurableStorage({ directory });
+    // The lock is held until the snapshot store has closed. Make that take longer than a check of the lock.
+    t.mock.method(snapshotStore, 'close', async () => {
+      for (let count = 0; count < 5; count += 1) {
+        assert.equal(await isDirectoryInUse(directory), true);
+      }
+    });
+    await assert.rejects(logStore.open(CLUSTER), { code: 'CORRUPTION' });
+    assert.equal(await isDirectoryInUse(directory), false);
   });
 
   test('rejects writes but serves reads while the disk is full, and accepts writes once there is space', async (t) => {

@@ -3,12 +3,14 @@ import { test } from 'node:test';
 import { estimateBytes } from '../../../../src/adapters/storage/memory/state-size.ts';
 import { Slices } from '../../../../src/base/slices.ts';
 
-/** Every reading of the clock ends a slice. */
+/** Every reading of the clock ends a slice. `turns` counts the turns of the event loop that have run. */
 function countingSlices(): { readonly slices: Slices; readonly turns: () => number } {
   let [nowMs, turns] = [0, 0];
   const scheduleImmediate = (callback: () => void): void => {
-    turns += 1;
-    setImmediate(callback);
+    setImmediate(() => {
+      turns += 1;
+      callback();
+    });
   };
   return { slices: new Slices({ nowMs: () => (nowMs += 100) }, { scheduleImmediate }), turns: () => turns };
 }

@@ -106,26 +106,35 @@ test('the checksum of a large state is that at its start, and does not pause app
   assert.equal(Number(result?.checksum.value.split(' ')[0]), hashOfValue(initialState()));
 });
 
-test('a checksum lists a large plain object and copies it in separate turns, and applies wait between', async (t) => {
-  const time = new FakeTime();
-  const initialState = () => Object.fromEntries(Array.from({ length: 20_001 }, (_, id) => [`user ${id}`, { id }]));
-  const driven = await open({
-    initialState,
-    apply: (state) => {
-      Object.assign(state['user 20000'] ?? {}, { id: -1 });
-      return null;
-    },
-    clock: time,
-    timers: time,
+for (const [kind, prototype] of [
+  ['plain object', Object.prototype],
+  ['dictionary', null],
+] as const) {
+  test(`a checksum lists a large ${kind} and copies it in separate turns, and applies wait between`, async (t) => {
+    const time = new FakeTime();
+    const initialState = (): Record<string, { id: number }> =>
+      Object.setPrototypeOf(
+        Object.fromEntries(Array.from({ length: 20_001 }, (_, id) => [`user ${id}`, { id }])),
+        prototype,
+      );
+    const driven = await open({
+      initialState,
+      apply: (state) => {
+        Object.assign(state['user 20000'] ?? {}, { id: -1 });
+        return null;
+      },
+      clock: time,
+      timers: time,
+    });
+    const preserve = t.mock.method(CopyOnWrite.prototype, 'preserve');
+    const computing = driven.replicated.checksum?.();
+    const applying = driven.apply([put(1, null, null)]);
+    assert.equal(preserve.mock.callCount(), 0);
+    const [result] = await time.run(Promise.all([computing, applying]));
+    assert.equal(Number(result?.checksum.value.split(' ')[0]), hashOfValue(initialState()));
+    assert.deepEqual([result?.pauseReason, driven.state['user 20000']], [undefined, { id: -1 }]);
   });
-  const preserve = t.mock.method(CopyOnWrite.prototype, 'preserve');
-  const computing = driven.replicated.checksum?.();
-  const applying = driven.apply([put(1, null, null)]);
-  assert.equal(preserve.mock.callCount(), 0);
-  const [result] = await time.run(Promise.all([computing, applying]));
-  assert.equal(Number(result?.checksum.value.split(' ')[0]), hashOfValue(initialState()));
-  assert.deepEqual([result?.pauseReason, driven.state['user 20000']], [undefined, { id: -1 }]);
-});
+}
 
 /** Opens a state that copy-on-write cannot preserve, with a text of the given length. Each request sets that length. */
 async function openUnpreserved(textLength: number) {

@@ -14,6 +14,14 @@ import { DIRECTORY, IMMEDIATE_TIMERS } from './conformance-fixtures.ts';
 /** Segments of 4 KiB, so that a few entries fill several. */
 const SEGMENT_BYTES = 4096;
 
+/** Waits for far more microtasks than a disk operation takes. */
+async function delay(): Promise<null> {
+  for (let count = 0; count < 200; count += 1) {
+    await null;
+  }
+  return null;
+}
+
 export class LogFixture {
   /** The disk operations so far. Tests reset this list. */
   operations: DiskOperation[] = [];
@@ -21,6 +29,8 @@ export class LogFixture {
   onOperation: ((operation: DiskOperation) => void) | null = null;
   /** If true, the next sync fails, other than one of the preallocation in the background. */
   isSyncFailing = false;
+  /** Operations on this file are delayed, so that concurrent operations on other files overtake them. */
+  slowPath: string | null = null;
   /** The errors that the store passed to `onCleanupFailure`. */
   readonly cleanupFailures: unknown[] = [];
   fileSystem: MemFileSystem;
@@ -31,6 +41,9 @@ export class LogFixture {
       before: (operation) => {
         this.operations.push(operation);
         this.onOperation?.(operation);
+        if (operation.path === this.slowPath) {
+          return delay();
+        }
         if (!this.isSyncFailing || !operation.type.startsWith('sync') || operation.path.endsWith(PREALLOCATED_NAME)) {
           return null;
         }

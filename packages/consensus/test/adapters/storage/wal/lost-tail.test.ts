@@ -92,12 +92,13 @@ describe('FileLogStore', () => {
     await assert.rejects(fixture.open(), { code: 'CORRUPTION', message: /the term and vote are unknown/ });
   });
 
-  test('keeps the mark wherever the power fails during the repair', async () => {
+  test('keeps the mark wherever the power fails during the repair, even if the mark is slow to write', async () => {
     for (let calls = 1, isOpened = false; !isOpened; calls += 1) {
       const fixture = await filled();
       const [, end] = kill(fixture);
       fixture.fileSystem.flipBit(SEGMENT, 8 * (end - 1));
       fixture.operations = [];
+      fixture.slowPath = HIGH_WATER;
       const opening = Promise.allSettled([fixture.open().then(() => (isOpened = true))]);
       while (fixture.operations.length < calls && !isOpened) {
         await null;
