@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { neverAborted, RecordingEvents } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
+import { BATCH_BYTES_MAX } from '../../../../src/adapters/network/http/frame-io.ts';
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type {
   HttpNetworkOptions,
@@ -76,6 +77,19 @@ test('delivers the requests of one tick unchanged and in order, in as few frames
   assert.deepEqual(
     frames.map(({ length }) => length),
     [2, 1, BATCH_CALLS_MAX, 2],
+  );
+});
+
+test('limits the total size of the requests that share a frame', async (t) => {
+  const { connection, received } = await connect(t);
+  const signal = neverAborted();
+  for (let number = 0; number < 5; number += 1) {
+    void outcomeOf(connection.request(requestOf(number, Math.floor(0.4 * BATCH_BYTES_MAX)), { signal }));
+  }
+  const frames = [...Map.groupBy(await received(5), (each) => each.signal).values()];
+  assert.deepEqual(
+    frames.map(({ length }) => length),
+    [2, 2, 1],
   );
 });
 

@@ -16,7 +16,9 @@ import { makeCertificate } from './self-signed.ts';
 /** `open` connects, and resolves with both ends once the server has emitted `event`. */
 async function start(t: TestContext, server: Server) {
   const time = new FakeTime({ immediates: 'real' });
-  limitConnections(server, { timers: time });
+  const count = t.mock.fn();
+  // Safe: the limits use no other method of the observer.
+  limitConnections(server, { timers: time, observer: { count } as never });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close());
   const { port } = server.address() as AddressInfo;
@@ -28,7 +30,7 @@ async function start(t: TestContext, server: Server) {
     const [accepted] = await once(server, event);
     return { client, accepted: accepted.on('error', () => undefined) };
   };
-  return { time, open };
+  return { time, open, count };
 }
 
 test('closes connections that are not authenticated in time, before or after the TLS handshake', async (t) => {
@@ -56,6 +58,19 @@ test('closes a connection that sends too much before it is authenticated', async
   }
   time.tick(1000);
   assert.ok(accepted.destroyed);
+});
+
+test('does not count a connection as rejected if its client has closed it, as a TCP health check does', async (t) => {
+  const { time, open, count } = await start(t, createServer());
+  const { client, accepted } = await open();
+  client.end();
+  await once(accepted.resume(), 'close');
+  await open();
+  time.tick(UNAUTHENTICATED_TIMEOUT_MS);
+  assert.deepEqual(
+    count.mock.calls.map((call) => call.arguments),
+    [['http.rejected.connection', 1]],
+  );
 });
 
 test('makes room for a new connection by closing the oldest that is not authenticated', async (t) => {

@@ -83,7 +83,7 @@ describe('FrameWriter', () => {
     );
   });
 
-  test('lets a small frame wait behind at most one large frame', async () => {
+  test('lets each small frame wait behind at most one large frame', async () => {
     const socket = new SlowSocket();
     socket.isOpen = false;
     const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });
@@ -91,11 +91,13 @@ describe('FrameWriter', () => {
       writer.write('large', frame(id, 5000));
     }
     await tick();
-    writer.write('small', frame(9, 40));
-    await tick();
+    for (const id of [8, 9]) {
+      writer.write('small', frame(id, 40));
+      await tick();
+    }
     socket.unblock();
     await tick();
-    assert.deepEqual(socket.ids, [1, 9, 2, 3]);
+    assert.deepEqual(socket.ids, [1, 8, 9, 2, 3]);
   });
 
   test('keeps large frames in order and holds them while the socket is full', async () => {

@@ -12,9 +12,11 @@ import {
 } from '../../../../../testing/src/conformance/network/fixture.ts';
 import { Journal, RecordingHandler } from '../../../../../testing/src/conformance/network/recording-handler.ts';
 import type { HttpTuning, RaftServiceOptions } from '../../../../src/adapters/network/http/options.ts';
+import { PING_METHOD } from '../../../../src/adapters/network/http/wire.ts';
 import { ApplyFailedError } from '../../../../src/base/errors.ts';
 import type { PeerRequest } from '../../../../src/base/ports/network.ts';
 import { withTuning } from '../../../../src/base/tuning.ts';
+import { BATCH_CALLS_MAX, encodeRequestBatch } from '../../../../src/codec/peer/call-batch.ts';
 import { encodeMessage } from '../../../../src/codec/peer/message-bytes.ts';
 import { decodePeerResponse, decodeRemoteFailure, encodePeerRequest } from '../../../../src/codec/peer/peer-bytes.ts';
 import { encodeFrame, type Frame, FrameReader } from '../../../../src/codec/peer/peer-frame.ts';
@@ -95,6 +97,37 @@ test('allows a large frame more time on a slow link, and acknowledges its progre
   }
   socket.write(frame.subarray(90 * KIB));
   await started.handler.messages.reach(2);
+});
+
+test('closes a stream that stalls within a large frame after a fast start', async (t) => {
+  const time = new FakeTime({ immediates: 'real' });
+  const started = await start(t, { frameTimeoutMs: 3000, clock: time, timers: time });
+  const socket = await openStream(started.addr, 1);
+  const closed = framesUntilClosed(socket);
+  socket.write(Buffer.concat([FRAME, frameOf(append(1, 1, 100 * KIB)).subarray(0, 10 * KIB)]));
+  await started.handler.messages.reach(1);
+  time.tick(4000);
+  assert.equal(started.service.stats().openStreams, 0);
+  assert.match(await reasonOf(closed), /a frame was not finished within 3000 ms/);
+});
+
+test('yields to the event loop during a flood of batched requests, although they need few frames', async (t) => {
+  const time = new FakeTime();
+  const { addr, service } = await start(t, { clock: time, timers: time });
+  // Each open stream gets an equal share of a tick.
+  const [socket] = await Promise.all([1, 3, 4, 5].map((from) => openStream(addr, from)));
+  assert.ok(socket !== undefined);
+  const request = { ...URGENT_REQUEST, method: PING_METHOD };
+  const requests = Array.from({ length: 12 * BATCH_CALLS_MAX }, (_, position) => ({ id: position + 1, request }));
+  const batches = [...Map.groupBy(requests, (_, position) => Math.floor(position / BATCH_CALLS_MAX)).values()];
+  const frames = batches.flatMap((batch) =>
+    encodeFrame({ type: 'request-batch', id: 0, body: [encodeRequestBatch(batch)] }),
+  );
+  socket.write(Buffer.concat(frames));
+  await once(socket, 'data');
+  assert.ok(service.stats().requests < requests.length, 'all requests were handled in one tick');
+  await time.runTurns();
+  assert.equal(service.stats().requests, requests.length);
 });
 
 test('closes a stream whose responses are not read in time', async (t) => {

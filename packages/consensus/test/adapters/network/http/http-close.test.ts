@@ -9,7 +9,8 @@ import { RecordingHandler } from '../../../../../testing/src/conformance/network
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { IndeterminateError } from '../../../../src/base/errors.ts';
-import { listen } from './http-fixture.ts';
+import { listen, serve } from './http-fixture.ts';
+import { call, GOOD_HEADERS, requestStream } from './raw-http.ts';
 
 test('leaves no timer or socket that keeps the process alive after close', async () => {
   const script = fileURLToPath(new URL('fixtures/exits-by-itself.ts', import.meta.url));
@@ -35,4 +36,12 @@ test('closes the service and the server while a snapshot installation hangs', as
 
   stopping.abort();
   await Promise.all([service.close(), server[Symbol.asyncDispose](), assert.rejects(sent, IndeterminateError)]);
+});
+
+test('a closed service accepts no handshake and no stream while its server keeps running', async (t) => {
+  const { addr, server, service, close } = await serve(new RecordingHandler(2));
+  t.after(close);
+  service.attach(server);
+  await service.close();
+  assert.deepEqual([(await call(addr)).status, await requestStream(addr, GOOD_HEADERS)], [503, 503]);
 });

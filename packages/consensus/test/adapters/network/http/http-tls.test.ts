@@ -11,6 +11,8 @@ import { RecordingHandler } from '../../../../../testing/src/conformance/network
 import { HttpNetwork } from '../../../../src/adapters/network/http/http-network.ts';
 import type { HttpNetworkOptions } from '../../../../src/adapters/network/http/options.ts';
 import { raftService } from '../../../../src/adapters/network/http/raft-service.ts';
+import { CREDENTIAL_CHECK_MS } from '../../../../src/adapters/network/http/tls.ts';
+import { FakeTime } from '../../../support/fake-time.ts';
 import { closeServer, listen, serve } from './http-fixture.ts';
 import { makeCertificate } from './self-signed.ts';
 
@@ -48,6 +50,22 @@ describe('TLS', () => {
     assert.equal((await events.messages.reach(2)).length, 2);
     assert.equal(handler.messages.items.length, 2);
     assert.equal((await network.handshake(addr, { signal: neverAborted() })).nodeId, 2);
+  });
+
+  test('keeps its stream while a new certificate has been written but its key has not', async (t) => {
+    const { addr, handler } = await serveTls(t, server);
+    const time = new FakeTime({ immediates: 'real' });
+    let own = client;
+    const network = await openNetwork(t, { tls: () => ({ ...own, ca: server.cert }), clock: time, timers: time });
+    const events = new RecordingEvents();
+    const connection = network.connect({ nodeId: 2, addr, instanceId: 'instance-2' }, events);
+    connection.send(heartbeat(1));
+    await events.messages.reach(1);
+    own = { ...client, cert: makeCertificate('renewed').cert };
+    time.tick(CREDENTIAL_CHECK_MS);
+    connection.send(heartbeat(2));
+    await Promise.race([events.messages.reach(2), events.unreachable.first()]);
+    assert.deepEqual([events.unreachable.items, handler.admitted.items.length], [[], 1]);
   });
 
   test('presents a client certificate, which may change between connections', async (t) => {
