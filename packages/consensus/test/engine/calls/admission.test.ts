@@ -325,3 +325,13 @@ for (const [arrivalsPerStep, outcome] of [
     }
   });
 }
+
+test('estimates the delay from the recent throughput if one response is slow after a long steady load', () => {
+  const pace = new ThroughputEstimator(500);
+  pace.onCall(0, 0, 100);
+  for (let nowMs = 10; nowMs <= 10_000; nowMs += 10) {
+    pace.onResponse(nowMs, { count: 100, sinceMs: nowMs - 10, ahead: 0 }, true);
+  }
+  pace.onResponse(10_010, { count: 1, sinceMs: 9700, ahead: 0 }, true);
+  assert.equal(Math.round(pace.msFor(1000)), 100);
+});

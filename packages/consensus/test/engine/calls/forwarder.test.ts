@@ -10,15 +10,16 @@ import {
   TimeoutError,
   UnreachableError,
 } from '../../../src/base/errors.ts';
-import type { PeerRequest } from '../../../src/base/ports/network.ts';
+import type { Network, PeerRequest } from '../../../src/base/ports/network.ts';
 import { encodeRequest } from '../../../src/codec/rpc/methods.ts';
 import { logId, type NodeId } from '../../../src/core/ids.ts';
 import { Forwarder } from '../../../src/engine/calls/forwarder.ts';
 import { fakeEnvironment } from '../../support/fake-environment.ts';
 import { FakeConnection, failed, ok } from '../../support/fake-network.ts';
-import { basicNode, watch } from '../../support/fake-node.ts';
+import { basicNode, FakeCluster, watch } from '../../support/fake-node.ts';
 import { encodeText } from '../../support/fake-state-machine.ts';
 import { FakeTime, settle } from '../../support/fake-time.ts';
+import { override } from '../../support/override.ts';
 
 const OPTIONS = { timeoutMs: 1000 };
 const PAYLOAD = encodeText('a');
@@ -242,4 +243,39 @@ test('reports the leader as unreachable if another process has its address', asy
   }
   peer(2).onRequest = async () => failed(new PeerRefusedError('node', 'the caller is not a member'));
   await assert.rejects(forwarder.call('readIndex', {}, OPTIONS), PeerRefusedError);
+});
+
+test('says whether a timeout or an abort has left the outcome of a write unknown', async () => {
+  const { time, forwarder, peer } = makeKit();
+  peer(2).onRequest = hang;
+  const abort = new AbortController();
+  const propose = (signal?: AbortSignal) => forwarder.call('propose', { payload: PAYLOAD }, { ...OPTIONS, signal });
+  const timedOut = assert.rejects(propose(), /did not respond within 1000 ms/);
+  const aborted = assert.rejects(propose(abort.signal), /the caller aborted/);
+  abort.abort();
+  await Promise.all([aborted, timedOut, time.advance(1000)]);
+});
+
+test('leaves no connection to a former leader that was called and then removed', async (t) => {
+  const connected = new Set<NodeId>();
+  const track = (network: Network): Network =>
+    override(network, {
+      connect(peer, events) {
+        const line = network.connect(peer, events);
+        connected.add(peer.nodeId);
+        return override(line, {
+          close() {
+            connected.delete(peer.nodeId);
+            return line.close();
+          },
+        });
+      },
+    });
+  const cluster = await new FakeCluster({ wrap: (network, id) => (id === 3 ? track(network) : network) }).form();
+  t.after(() => cluster.close());
+  await cluster.run(cluster.node(3).node.propose('a'));
+  await cluster.run(cluster.node(1).node.transferLeadership(2));
+  await cluster.run(cluster.node(2).node.removeMember(1));
+  await cluster.time.advance(500);
+  assert.deepEqual([...connected], [2]);
 });

@@ -1,0 +1,36 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Deadline } from '../../../src/base/deadline.ts';
+import { IndeterminateError } from '../../../src/base/errors.ts';
+import { logId } from '../../../src/core/ids.ts';
+import { Session, type SessionCallOptions } from '../../../src/engine/calls/session.ts';
+import { watch } from '../../support/fake-node.ts';
+import { FakeTime } from '../../support/fake-time.ts';
+
+test('a session keeps retrying a request if several responses in a row are lost', async () => {
+  const time = new FakeTime();
+  const deadline = (options: SessionCallOptions = {}) => new Deadline(time, options, 5000);
+  let lossCount = 0;
+  const session = new Session<string, string>(
+    {},
+    {
+      timers: time,
+      deadline,
+      encode: () => new Uint8Array(64),
+      isStopped: () => false,
+      async send(payload, options = {}, toResult, recover) {
+        if (lossCount === 0) {
+          return toResult(logId(1, 3), 'done', payload);
+        }
+        lossCount -= 1;
+        const error = new IndeterminateError('the connection was lost');
+        return await (recover?.(error, payload, options, deadline(options)) ?? Promise.reject(error));
+      },
+    },
+  );
+  await session.propose('first');
+  lossCount = 3;
+  const call = watch(session.propose('second'));
+  await time.until(() => call.result !== null);
+  assert.deepEqual(call.result, { status: 'fulfilled', value: 'done' });
+});
