@@ -102,6 +102,13 @@ test('a leader that nobody can connect to hands over once, even if it is the pre
   assert.equal(term(), before + 1);
 });
 
+test('a leader that nobody can connect to hands over even if the other voters have priority 0', async (t) => {
+  const { cluster, firewall } = await formWithFirewall(t, { configOf: (id) => ({ leaderPriority: id === 1 ? 1 : 0 }) });
+  firewall.isBlocked = (_from, to) => to === 1;
+  await cluster.time.advance(3000);
+  assert.notEqual(cluster.leader.id, 1);
+});
+
 test('a leader that has handed over does not win the next election', async (t) => {
   const { cluster, firewall } = await formWithFirewall(t);
   // The successor never hears of the transfer, and the leader's term ends with all logs equal.

@@ -46,6 +46,16 @@ test('transfers leadership even if the slow disk catches up between bursts', asy
   await cluster.close();
 });
 
+test('does not repeat a failed transfer at once', async (t) => {
+  const cluster = await new FakeCluster().form();
+  t.after(() => cluster.close());
+  const { leader } = cluster;
+  const transfer = t.mock.method(leader.runtime.group.changes, 'transfer', () => Promise.reject(new Error('failed')));
+  slowDown(leader, cluster, 120);
+  await load(cluster, 16 * leader.runtime.env.config.electionTimeoutMaxMs);
+  assert.equal(transfer.mock.callCount(), 1);
+});
+
 test('keeps the leader if all disks are equally slow', async () => {
   const cluster = await new FakeCluster().form();
   for (const node of cluster.nodes.values()) {
