@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { openDurableStorage } from '../../../src/adapters/storage/data-directory.ts';
 import { fillDirectory } from '../../../src/adapters/storage/fill-directory.ts';
+import { FileSnapshotStore } from '../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
 import { systemFileSystem } from '../../../src/adapters/system/system-file-system.ts';
 import { verifyStorage } from '../../../src/features/offline/inspect.ts';
 import { restoreBackup } from '../../../src/features/offline/restore.ts';
@@ -110,4 +111,10 @@ test('does not touch a directory that has unrelated snapshots or is in use', asy
   const storage = await openDurableStorage({ directory: workspace.at('used') });
   t.after(() => storage.close());
   await assert.rejects(restore(storage.directory), /in use/);
+});
+
+test('rejects with the cause if the snapshot store cannot be opened', async (t) => {
+  const { workspace, restore } = await prepare(t);
+  t.mock.method(FileSnapshotStore.prototype, 'open', () => Promise.reject(new Error('an I/O error')));
+  await assert.rejects(restore(workspace.at('target')), /an I\/O error/);
 });
