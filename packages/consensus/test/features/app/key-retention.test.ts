@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type AppLimits, appBuilder } from 'zlayer-consensus/app';
 import { handleOf } from 'zlayer-consensus/extension';
+import { startTestCluster } from 'zlayer-consensus-testing';
 import { KeyedCall } from '../../../src/features/app/idempotency.ts';
-import { startReleases, untyped } from './support.ts';
+import { failureOf, startReleases, untyped } from './support.ts';
 
 const HOUR_MS = 3_600_000;
 const MAX_KEYS = 20;
@@ -107,6 +108,16 @@ test('the keys from before the new cluster version are retained, also by a node 
   await cluster.agreedState();
 });
 
+test('a key from before the new cluster version that has expired and is used again counts once more', async () => {
+  const { cluster, deployAll, call, raised } = await startFull();
+  await call('earlier');
+  await deployAll({ keyRetentionMs: HOUR_MS });
+  await call('during');
+  await raised();
+  await cluster.advance(25 * HOUR_MS);
+  assert.deepEqual([await call('earlier'), await call('earlier')], [2, 2]);
+});
+
 test('a request in the format of 0.8.0 finds and keeps the order of keys that are stored by age', async () => {
   const { cluster, deployAll, call, raised } = await startFull();
   await deployAll({ keyRetentionMs: HOUR_MS });
@@ -139,6 +150,40 @@ test('a node that has none of the keys chooses the retention only once it has ca
   );
   await call('newer');
   assert.equal(await call('early'), 1);
+});
+
+test("a node that has applied an entry of the leader's term, but no keys yet, still waits to choose the retention", async () => {
+  let current = release({ keyRetentionMs: 24 * HOUR_MS });
+  const app: typeof current = { ...current, instantiate: (host) => current.instantiate(host) };
+  const cluster = await startTestCluster({ app, config: { maxPayloadEntries: 1 } });
+  const leader = await cluster.leader();
+  const id = (leader.nodeId % 3) + 1;
+  const call = async (key: string, { commands } = leader) =>
+    (await cluster.run(commands.count(key, { idempotencyKey: key }))).value;
+  cluster.crash(id);
+  for (let count = 0; count < MAX_KEYS; count += 1) {
+    await cluster.run(leader.commands.count('unkeyed'));
+  }
+  for (let count = 0; count < MAX_KEYS; count += 1) {
+    await call(`old-${count}`);
+  }
+  current = release({ keyRetentionMs: HOUR_MS });
+  cluster.partition([id]);
+  const restarted = await cluster.restart(id);
+  cluster.heal();
+  await call('early', restarted);
+  await call('newer');
+  assert.equal(await call('early'), 1);
+});
+
+test('a call without a key keeps its time limit on a node that has not caught up', async () => {
+  const { cluster, deploy } = await startReleases(release({}));
+  cluster.partition([3]);
+  const { commands } = await deploy(3, release({}));
+  const codes: string[] = [];
+  void failureOf(commands.count('a', { timeoutMs: 1000 })).then(({ code }) => codes.push(code));
+  await cluster.advance(1100);
+  assert.deepEqual(codes, ['NOT_LEADER']);
 });
 
 test('a keyed call on a node that has never found a leader is rejected, and does not hold up later calls', async () => {

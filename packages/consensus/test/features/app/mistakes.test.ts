@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { ConsensusNodeBuilder, startNode } from 'zlayer-consensus';
-import { appBuilder, httpStatus, reject } from 'zlayer-consensus/app';
+import { appBuilder, type CommandContext, httpStatus, reject } from 'zlayer-consensus/app';
 import { ConsensusClient } from 'zlayer-consensus/client';
 import { HttpNetwork } from 'zlayer-consensus/network/http';
 import { MemLogStore, MemStateMachine } from 'zlayer-consensus/storage/memory';
@@ -74,6 +74,23 @@ test("the test kit reports a timer's failure once, also if a node replays it", a
   await cluster.restart(2);
   await cluster.advance(1000);
   await cluster.agreedState();
+});
+
+test('the context of a command cannot be used after the command has returned or thrown', async () => {
+  const contexts: CommandContext[] = [];
+  const keep = command({
+    run: (_log, throws: boolean, context) => {
+      contexts.push(context);
+      assert.ok(!throws);
+    },
+  });
+  const cluster = await startTestCluster({ app: define({ commands: { keep } }), nodes: 1 });
+  await cluster.run(cluster.node(1).commands.keep(false));
+  await cluster.run(failureOf(cluster.node(1).commands.keep(true)));
+  assert.equal(contexts.length, 2);
+  for (const context of contexts) {
+    assert.throws(() => context.cancel('key'), /only until the command returns/);
+  }
 });
 
 test('an invalid idempotency key is a bad request, and null means no key', async () => {

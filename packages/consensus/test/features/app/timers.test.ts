@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { crc32 } from 'node:zlib';
+import { BusyError } from 'zlayer-consensus';
 import { type AppLimits, appBuilder, type CommandTaking, type When } from 'zlayer-consensus/app';
+import { handleOf } from 'zlayer-consensus/extension';
 import type { StateSnapshot } from 'zlayer-consensus/ports';
 import { NO_MEMBERSHIP } from 'zlayer-consensus/ports';
 import { startTestCluster } from 'zlayer-consensus-testing';
@@ -53,6 +55,23 @@ describe('a timer', () => {
     await cluster.advance(6000);
     const fired = (await cluster.agreedState()).map(({ key }) => key);
     assert.deepEqual(fired.toSorted(), ['first', ...keys].toSorted());
+  });
+
+  test('is refused if it has no start, or more than one', async () => {
+    const { set } = await start();
+    for (const when of [{}, { atMs: 1, afterMs: 1 }, { everyMs: 1000, atMs: 1, afterMs: 1 }]) {
+      await assert.rejects(set('key', Object(when)), /schedule takes one of/);
+    }
+  });
+
+  test('is reported as delayed if the leader is too busy to fire it, and fires later', async (t) => {
+    const { cluster, node, set } = await start();
+    const delays = eventsOf(node, 'timer-delayed');
+    await set('key', { afterMs: 100 });
+    const propose = t.mock.method(Object.getPrototypeOf(handleOf(untyped(node))), 'propose');
+    propose.mock.mockImplementationOnce(() => Promise.reject(new BusyError('maxUncommittedBytes', 'full')));
+    await cluster.advance(1000);
+    assert.deepEqual([delays.map(({ key }) => key), cluster.state(1).length], [['key'], 1]);
   });
 
   test('fires once and on time, unless it is replaced or cancelled', async () => {
