@@ -10,6 +10,7 @@ import { basename, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
+import { MemoryStore } from '../../packages/sqlite/test/backup/support.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type Calls, CLIENTS, type Setting, STARTERS } from './subjects.ts';
@@ -117,3 +118,18 @@ for (const [name, connect] of Object.entries(CLIENTS)) {
     assert.deepEqual(getEventListeners(signal, 'abort'), []);
   });
 }
+
+test('a backup store that hangs does not keep the process alive after the database was closed', async (t) => {
+  const pendingTimers = recordTimers(t);
+  const store = new MemoryStore();
+  const start = STARTERS['openDatabase'] ?? assert.fail();
+  const { service, calls } = await start(await newSetting(), { backup: { store }, config: { handoverTimeoutMs: 10 } });
+  store.before = () => new Promise(() => undefined);
+  await calls['run']?.();
+  await assert.rejects(service.shutdown(), /may lack the latest transactions/);
+  await setImmediate();
+  assert.deepEqual(
+    pendingTimers().filter(({ timeout }) => timeout.hasRef()),
+    [],
+  );
+});

@@ -4,9 +4,10 @@
  * is harmless, because a deposed leader can only add correct objects (format.ts).
  */
 import { type Logger, StorageError } from 'zlayer-consensus';
+import { backgroundTimers } from 'zlayer-consensus/toolkit';
 import { readOffset } from '../replica/position-offset.ts';
 import type { SqliteStateMachine } from '../replica/state-machine/sqlite-state-machine.ts';
-import { nowMs, pause, SYSTEM_TIME, within } from '../sql/system/pause.ts';
+import { nowMs, pause, within } from '../sql/system/pause.ts';
 import type { Point } from './format.ts';
 import type { RemoteLogSource } from './log-source.ts';
 import type { BackupConfig } from './options.ts';
@@ -101,7 +102,8 @@ export class ContinuousBackup {
     }
     this.#stepping.abort();
     previous?.stop();
-    const time = { clock: { nowMs, pause }, timers: SYSTEM_TIME.timers };
+    // The time limit of a call that hangs must not keep the process alive after `close`.
+    const time = { clock: { nowMs, pause }, timers: backgroundTimers };
     const uploader = new Uploader({ ...this.#deps, ...time, source: sourceOf(state) }, leadership);
     this.#uploader = uploader;
     this.#stepping = new AbortController();
