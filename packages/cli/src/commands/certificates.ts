@@ -77,7 +77,7 @@ async function createCertificates(context: Context, options: CertificatesOptions
   const pathsOf = (name: string): KeyPair => ({ cert: join(to, `${name}.pem`), key: join(to, `${name}.key`) });
   const existing = subjects.flatMap(({ name }) => Object.values(pathsOf(name))).find((path) => fileExists(path));
   if (existing !== undefined) {
-    throw new Error(`${existing} exists: remove it, or use another directory`);
+    throw new Error(`${existing} exists: to renew a certificate under the same authority, remove its .pem and .key files`);
   }
   await mkdir(to, { recursive: true, mode: 0o700 });
   const files: string[] = [];
