@@ -115,6 +115,7 @@ test('reports its progress, what it restored, and whether the backup ends there'
   assert.deepEqual(report, { clusterId: 'cluster', time: new Date(3000), position: 4, isLatest: false });
   assert.deepEqual(steps, ['snapshot 1/1', 'log 1/2', 'log 2/2']);
   assert.equal((await recoverDatabase({ store, to: `${newPath(t)}-b`, time: new Date(8000) })).isLatest, true);
+  assert.equal((await recoverDatabase({ store, to: `${newPath(t)}-c`, position: 7 })).isLatest, true);
 });
 
 test('rejects what the backup does not cover, and never replaces a file', async (t) => {
