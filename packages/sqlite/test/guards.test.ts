@@ -187,6 +187,19 @@ describe('the WAL', () => {
     file.close();
   });
 
+  test('does not commit a transaction that was open when a sync failed', (t) => {
+    const fs = { ...nodeFs };
+    const { file, path } = openReplica(t, { fileSystem: fs });
+    file.begin().exec(INSERT);
+    t.mock.method(fs, 'fdatasyncSync', () => assert.fail('EIO: i/o error'), { times: 1 });
+    assert.throws(() => file.sync(), { code: 'WRITE_FAILED' });
+    assert.throws(() => file.commit(), { code: 'WRITE_FAILED' });
+    file.close();
+    const restarted = ReplicaFile.open(path);
+    assert.deepEqual(readTexts(restarted), []);
+    restarted.close();
+  });
+
   test('makes the file unusable after a failed write, and retains earlier commits across a restart', (t) => {
     let isFull = false;
     const writeSync: FileSystemCalls['writeSync'] = (...call) => {
