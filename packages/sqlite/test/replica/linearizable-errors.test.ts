@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises';
 import type { Entry } from 'zlayer-consensus/ports';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { REQUEST_INTERVAL_MS } from '../../src/replica/write-token.ts';
+import { sql } from '../../src/sql/sql.ts';
 import { mockTime } from '../support/mock-time.ts';
 import { newPath } from '../support/replica.ts';
 import { ManualDatabase } from './manual-database.ts';
@@ -91,6 +92,28 @@ describe('a transaction under a kept lease that another node has overtaken', () 
     node.onRead = () => node.catchUp();
     assert.equal(await codeOf(node.beginAlone({})), 'TIMEOUT');
   });
+});
+
+test('a signal that aborts during a commit does not affect the next transaction', async (t) => {
+  const { node, finish } = await openTwo(t);
+  const controller = new AbortController();
+  const { signal } = controller;
+  const first = codeOf(node.transactionAsync(async (tx) => tx.exec('INSERT INTO author VALUES (1)'), { signal }));
+  const next = await finish(node.begin());
+  next.exec('INSERT INTO author VALUES (2)');
+  controller.abort();
+  assert.equal(await first, 'INDETERMINATE');
+  await finish(next.commit());
+  assert.equal(node.all(sql`SELECT * FROM author`).length, 3);
+});
+
+test('a read-only transaction that has not begun when the database closes fails with STOPPED', async (t) => {
+  const { node } = await openTwo(t);
+  node.propose = () => undefined;
+  void codeOf(node.exec('INSERT INTO author VALUES (1)'));
+  const reader = codeOf(node.begin({ readOnly: true }));
+  await node.close();
+  assert.equal(await reader, 'STOPPED');
 });
 
 describe('the data version', () => {
