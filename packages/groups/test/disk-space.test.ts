@@ -72,5 +72,6 @@ for (const role of ['leader', 'follower']) {
     hosts.crash(full);
     await hosts.advance(15_000);
     assert.equal(await write('0'), 4);
+    assert.equal(await write('new'), 1);
   });
 }
