@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ProtocolError } from 'zlayer-consensus';
 import { HIBERNATING_CHECKS_MAX } from '../src/status/lag.ts';
+import { REPLICA_POSITIONS } from '../src/upkeep/repair.ts';
 import { list } from './support/kinds.ts';
 import { withhold, withholdEntries } from './support/lag.ts';
 import { TestHosts, type TestHostsOptions } from './support/test-hosts.ts';
@@ -185,4 +186,12 @@ test('a group that stays without a leader fails the status, although its logs ar
   }
   await hosts.run(write());
   assert.equal(await health(), 'healthy');
+});
+
+test('a status pauses between its polls of a replica that lags', async (t) => {
+  const { hosts, health } = await startLagging({ hibernateAfterMs: 60_000 });
+  const calls = hosts.running.map(({ parts }) => t.mock.method(parts.replicas.network, 'callHost').mock);
+  assert.equal(await health(), 'degraded,a behind');
+  const count = calls.flatMap((mock) => mock.calls).filter((call) => call.arguments[1] === REPLICA_POSITIONS).length;
+  assert.ok(count > 1 && count <= 30, `${count} polls`);
 });

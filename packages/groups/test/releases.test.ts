@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { handleOf } from 'zlayer-consensus/extension';
 import { memoryKind } from '../src/index.ts';
+import { PENDING_UPGRADES } from '../src/upkeep/releases.ts';
 import { release, start } from './support/releases.ts';
 
 test('a host that is down counts with its last versions until it is removed', async () => {
@@ -217,4 +218,16 @@ test('the pages of the groups that need an upgrade omit none, although the hosts
     listed.push(...(await hosts.run(releases.listPending(listed.at(-1) ?? 0, catalogue.newDeadline()))));
   }
   assert.deepEqual(listed, ids);
+});
+
+test('an upgrade pauses between its calls to a host that is down', async (t) => {
+  const { hosts, write, deploy, asleep } = await start();
+  await write('a');
+  await asleep();
+  await deploy(release(1, 2));
+  await hosts.stop(3);
+  const calls = hosts.running.map(({ parts }) => t.mock.method(parts.replicas.network, 'callHost').mock);
+  await assert.rejects(hosts.run(hosts.connect([1, 2]).client.upgrade({ timeoutMs: 2000 })), { code: 'MEMBERSHIP' });
+  const count = calls.flatMap((mock) => mock.calls).filter((call) => call.arguments[1] === PENDING_UPGRADES).length;
+  assert.ok(count > 1 && count <= 10, `${count} calls`);
 });
