@@ -189,3 +189,15 @@ test('a drain that fails does not withdraw the permission of another drain of th
   await hosts.run(first);
   assert.equal(reporter.drain, 'granted');
 });
+
+test('a drain wakes no group whose replicas were all compared when it hibernated', async () => {
+  const cluster = await start();
+  const { hosts } = cluster;
+  await cluster.write('x');
+  await cluster.asleep();
+  const wokenCounts = () =>
+    hosts.running.map(({ parts }) => parts.node.raft.runtime.registry.counts.get('replica.woken'));
+  const before = wokenCounts();
+  await drain(cluster, 3);
+  assert.deepEqual(wokenCounts(), before);
+});
