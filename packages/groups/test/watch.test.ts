@@ -287,3 +287,15 @@ test('a host that shuts down ends the polls of the hosts that watch its groups',
     await hosts.stop(id);
   }
 });
+
+test('a watch of a group that does not exist stays in contact, until its host is cut off', async () => {
+  const hosts = await TestHosts.start({ kinds: { list } });
+  const watches = hosts.ids.map((id) => watchOn(hosts, id));
+  await untilAllSee(hosts, watches, 'absent');
+  const areInContact = (): boolean[] => watches.map(({ watch }) => watch.freshness().error === null);
+  await hosts.advance(10_000);
+  assert.deepEqual(areInContact(), [true, true, true]);
+  hosts.isolate(3);
+  await hosts.advance(20_000);
+  assert.deepEqual(areInContact(), [true, true, false]);
+});
