@@ -187,3 +187,16 @@ test('a client applies each write once through a rolling restart', async () => {
   })();
   await Promise.all([restarting, ...writers]);
 });
+
+test('startHost rejects with the reason why the host cannot form a cluster', async () => {
+  const [address = ''] = await freeAddresses(1);
+  const starting = startHost({
+    id: 1,
+    address,
+    peers: [address, address],
+    authToken: tokens.peer,
+    logger: silent,
+    kinds,
+  });
+  await assert.rejects(starting, { code: 'CONFIG', message: /peers/ });
+});
