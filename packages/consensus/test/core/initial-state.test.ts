@@ -32,6 +32,11 @@ describe('the commit index at startup', () => {
   });
 });
 
+test('a node remembers its vote after a restart, even if its whole log is purged', () => {
+  const core = makeCore({ voters: [1, 2, 3], purged: logId(5, 9), hardState: { term: 5, votedFor: 3 } });
+  assert.equal(core.state.hardState.votedFor, 3);
+});
+
 /** True if the node votes for an up-to-date candidate immediately after it starts. */
 function grantsAtOnce(core: OpenCore): boolean {
   const message = voteRequest(100, logId(99, 99));

@@ -132,6 +132,19 @@ test('the first response from an unreachable follower resumes replication', () =
   assert.deepEqual(cluster.node(2).appliedTexts, leader.appliedTexts);
 });
 
+test('a lost append is repeated as soon as the follower rejects a later one', () => {
+  const node = new SoloCore({ voters: [1, 2] });
+  node.becomeSettledLeader();
+  assert.equal(appendsTo(proposeMany(node, 3), 2).length, 3);
+  const rejection = appendResponse(1, {
+    success: false,
+    prevIndex: 2,
+    conflictHint: { term: 1, index: 1 },
+    lastIndex: 1,
+  });
+  assert.deepEqual(appendsTo(node.receive(2, rejection), 2), [{ prev: 1, toIndex: 5 }]);
+});
+
 describe('the window', () => {
   test('limits unacknowledged appends', () => {
     const node = new SoloCore({ voters: [1, 2] }, { maxInflightAppends: 4 });

@@ -168,6 +168,17 @@ describe('a follower', () => {
     assert.equal(markOf(node), null);
   });
 
+  test('stops reporting the loss to its leader once it has the entries again', () => {
+    const node = new SoloCore(marked({ ...UNKNOWN, index: 4 }));
+    const reportsLoss = (): boolean[] =>
+      sentMessages(node.receive(2, heartbeatRequest(2))).map(
+        ({ message }) => message.type === 'heartbeat-response' && message.recoveryId !== 0,
+      );
+    assert.deepEqual(reportsLoss(), [true]);
+    node.receive(2, appendRequest(2, { prevLogId: logId(2, 3), entries: entriesOf([2], 4) }));
+    assert.deepEqual(reportsLoss(), [false]);
+  });
+
   test('ignores the bound for an earlier loss in a delayed heartbeat', () => {
     const node = new SoloCore(LOG);
     node.receive(2, lost);

@@ -58,6 +58,19 @@ test('a read needs the leader and a quorum that confirms it', () => {
   });
 });
 
+test('a read that lacks a quorum names the voters that have responded', () => {
+  const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
+  const leader = cluster.elect(1);
+  for (const id of [2, 4, 5]) {
+    cluster.isolate(id);
+  }
+  assert.deepEqual(readOn(cluster, leader, 1), {
+    type: 'read-rejected',
+    id: 1,
+    rejection: { code: 'quorum-not-enough', voters: [1, 2, 3, 4, 5], confirmed: [1, 3] },
+  });
+});
+
 test('reads use the quorum that responded first, and all peers if that quorum is late', () => {
   const cluster = new CoreCluster({ voters: [1, 2, 3, 4, 5] });
   const leader = cluster.elect(1);
