@@ -85,7 +85,11 @@ for (const outcome of ['resolve', 'reject'] as const) {
 }
 
 /** The states and stores only claim to be durable, which is enough as long as no node restarts. */
-function startInPlace(t: TestContext, freeBytes = (): number => Number.POSITIVE_INFINITY): Promise<Cluster> {
+function startInPlace(
+  t: TestContext,
+  freeBytes = (): number => Number.POSITIVE_INFINITY,
+  remove?: (id: string) => Promise<void>,
+): Promise<Cluster> {
   return startCluster(t, {
     ids: [1, 2, 3],
     config: { snapshotLogsSinceLast: 10, maxInSnapshotLogToKeep: 0, minFreeDiskBytes: 0 },
@@ -94,7 +98,7 @@ function startInPlace(t: TestContext, freeBytes = (): number => Number.POSITIVE_
       const open = stateMachine.open.bind(stateMachine);
       const applied = new FakeStateMachine().applied();
       Object.assign(logStore, { isDurable: true });
-      Object.assign(snapshotStore, { isDurable: true, freeBytes: async () => freeBytes() });
+      Object.assign(snapshotStore, { isDurable: true, freeBytes: async () => freeBytes(), remove });
       Object.assign(stateMachine, {
         isDurable: true,
         open: (...given: Parameters<typeof open>) => open(...given).then(() => applied),
@@ -147,4 +151,20 @@ test('a copy that would fill the disk is refused, and the node keeps running', a
   await assert.rejects(cluster.node(1).raft.trigger().snapshot(), { code: 'SNAPSHOT', message: /free up disk space/ });
   freeBytes = 1000;
   assert.notEqual(await cluster.node(1).raft.trigger().snapshot(), null);
+});
+
+test('the stored copy is deleted before the next one is made only if the disk has no room for both', async (t) => {
+  let freeBytes = 1000;
+  const remove = t.mock.fn(async () => {
+    freeBytes += 1;
+  });
+  const cluster = await startInPlace(t, () => freeBytes, remove);
+  const removalsAfterCopy = async (): Promise<number> => {
+    await write(cluster, 1);
+    await cluster.node(1).raft.trigger().snapshot();
+    return remove.mock.callCount();
+  };
+  assert.deepEqual([await removalsAfterCopy(), await removalsAfterCopy()], [0, 0]);
+  freeBytes = 999;
+  assert.equal(await removalsAfterCopy(), 1);
 });

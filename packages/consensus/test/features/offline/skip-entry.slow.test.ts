@@ -18,6 +18,7 @@ import { appBuilder } from '../../../src/features/app/index.ts';
 import { ConsensusClient } from '../../../src/features/client/index.ts';
 import { inspectStorage, recoverQuorum } from '../../../src/features/offline/index.ts';
 import { startNode } from '../../../src/index.ts';
+import { RecordingLogger } from '../../support/fake-ports.ts';
 import { contentOf, startOnDisk, Workspace } from './durable-cluster.ts';
 
 const PROGRAM = new URL('stopping-node.ts', import.meta.url);
@@ -171,10 +172,12 @@ describe('the skip of a typed command', () => {
     },
   });
 
-  test('discards its retry, and the node starts although the log has the outcome of its effect', async (t) => {
+  test('discards its retry, and the node starts with a warning although the log has the outcome of its effect', async (t) => {
     const [address = ''] = await freeAddresses(1);
     const directory = temporaryDirectory();
-    const start = () => startNode({ id: 1, address, peers: [address], directory, app, config: REAL_TIME_CONFIG });
+    const logger = new RecordingLogger();
+    const start = () =>
+      startNode({ id: 1, address, peers: [address], directory, app, logger, config: REAL_TIME_CONFIG });
     const node = await start();
     t.after(() => node.shutdown());
     await node.commands.add('before');
@@ -192,6 +195,7 @@ describe('the skip of a typed command', () => {
     const recovered = await start();
     const names = await recovered.read((state) => [...state.names]).finally(() => recovered.shutdown());
     assert.deepEqual(names, ['before', 'after']);
+    assert.match(logger.lines.map(({ message }) => message).join('\n'), /accepting a replay that differs/);
   });
 });
 

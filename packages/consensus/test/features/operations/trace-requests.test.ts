@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { Context, Span, SpanContext, TextMapPropagator } from '@opentelemetry/api';
 import * as openTelemetry from '@opentelemetry/api';
 import { freeAddresses } from '../../../../../test/support/free-addresses.ts';
+import { MemLogStore } from '../../../src/adapters/storage/memory/mem-storage.ts';
 import { appBuilder } from '../../../src/features/app/index.ts';
 import { ConsensusClient } from '../../../src/features/client/index.ts';
 import { traceRequests } from '../../../src/features/operations/index.ts';
@@ -99,6 +100,15 @@ test('traces a forwarded request with one span on each of the two nodes', async 
   stops.map((stop) => stop());
   await assert.rejects(cluster.node(2).propose({ key: 'a', value: 3 }, { timeoutMs: 50 }));
   assert.equal(ended.length, before);
+});
+
+test('lets concurrent requests on the leader share a log entry', async (t) => {
+  const node = (await startCluster(t, { ids: [1] })).node(1);
+  traceRequests(node, openTelemetry);
+  const appending = t.mock.method(MemLogStore.prototype, 'append');
+  await Promise.all([1, 2, 3].map((value) => node.propose({ key: 'a', value })));
+  const counts = appending.mock.calls.flatMap(({ arguments: [entries] }) => entries.map(({ count }) => count));
+  assert.deepEqual(counts, [3]);
 });
 
 test("traces a client's request together with the node's span", async (t) => {
