@@ -81,7 +81,10 @@ describe('a flipped bit', () => {
         // Undoing the batch has not made the damaged page count as intact.
         assert.equal(file.checksum, checksum);
         assert.throws(() => readCopy(file), DAMAGED);
-        assert.throws(() => file.verifyPages(1, file.pageCount), DAMAGED);
+        assert.throws(() => file.verifyPages(1, file.pageCount), {
+          ...DAMAGED,
+          message: /damaged: it does not match its checksum/,
+        });
       });
     });
   }

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { Database } from '../../src/database/database.ts';
-import { createDatabaseFile } from '../../src/file/database-file.ts';
+import { SplitBatch } from '../../src/file/batch/large-batch.ts';
+import { createDatabaseFile, PAGE_BYTES } from '../../src/file/database-file.ts';
+import { lockPageOf } from '../../src/file/page-layout.ts';
 import { ReplicaFile } from '../../src/file/replica-file.ts';
 import { Replica } from '../../src/replica/replica.ts';
 import type { Run } from '../../src/replica/transaction-group.ts';
 import { sql } from '../../src/sql/sql.ts';
 import { IN_THIS_THREAD, newCluster } from '../support/databases.ts';
 import { newPath, readTexts } from '../support/replica.ts';
+import { ManualDatabase } from './manual-database.ts';
 
 const NOTHING = new Uint8Array(0);
 const create: Run = (writer) => writer.exec('CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)');
@@ -17,6 +20,32 @@ const FILL = `WITH RECURSIVE number (value) AS (SELECT 1 UNION ALL SELECT value 
 const fill: Run = (writer) => writer.exec(FILL);
 
 describe('a batch that is too large for one entry', () => {
+  test('is never staged in the lock-byte page, whose contents no checksum covers', (t) => {
+    const [path, lockPage] = [newPath(t), lockPageOf(PAGE_BYTES)];
+    const firstPages = [-4, -3, -1, 0].map((distance) => {
+      const database = { path, pageBytes: PAGE_BYTES, pageCount: lockPage + distance };
+      const batch = new SplitBatch([new Uint8Array(3 * PAGE_BYTES)], database);
+      batch.close();
+      return Buffer.from(batch.reference).readUInt32BE(1) - lockPage;
+    });
+    assert.deepEqual(firstPages, [-3, 1, 1, 1]);
+  });
+
+  test('fails with the error of its parts if several of them fail at once', async (t) => {
+    const node = await ManualDatabase.open(newPath(t), []);
+    let applying: NodeJS.Immediate | undefined;
+    node.propose = (entry) => {
+      assert.ok(entry.byteLength < 100_000, 'the part is refused');
+      node.append(entry);
+      clearImmediate(applying);
+      applying = setImmediate(() => node.catchUp());
+    };
+    await assert.rejects(node.exec('CREATE TABLE item AS SELECT randomblob(4500000)'), /the part is refused/);
+    node.propose = () => undefined;
+    clearImmediate(applying);
+    await node.close();
+  });
+
   test('is replicated while other nodes write concurrently', async (t) => {
     const open = await newCluster(t, 3, IN_THIS_THREAD);
     const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };

@@ -177,6 +177,30 @@ describe('transactions that are queued behind an open one', () => {
     );
   });
 
+  test('keep the lease while they are open, even if nothing else is queued and a node is waiting', async (t) => {
+    const { other, advance, settle, write, hold } = await openTwo(t);
+    const [first, slow] = [write(insert(1)), hold(2)];
+    await settle();
+    const waiting = follow(other.exec(insert(3)));
+    await settle();
+    advance(APPEND_MS);
+    await settle();
+    advance(200);
+    await settle();
+    assert.deepEqual(statesOf(first, slow, waiting), ['done', 'pending', 'pending']);
+    slow.end();
+    await settle();
+    advance(1);
+    await settle();
+    assert.deepEqual(
+      [statesOf(slow, waiting), idsIn(other)],
+      [
+        ['done', 'done'],
+        [1, 2, 3],
+      ],
+    );
+  });
+
   test('let a waiting node write after the one on top of the entry is rolled back', async (t) => {
     const { other, advance, settle, write, hold } = await openTwo(t);
     const [, failing, last] = [write(insert(1)), hold(2), hold(4)];
