@@ -1,11 +1,11 @@
 /** The command that creates a certificate authority and certificates for development. */
 import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { type Command, InvalidArgumentError } from 'commander';
 import { DEFAULT_CONFIG } from 'zlayer-consensus';
-import { fileExists } from 'zlayer-consensus/toolkit';
 import type { Context } from '../context.ts';
 import { parsePositive, parseText, UsageError } from '../options.ts';
 
@@ -75,9 +75,11 @@ async function createCertificates(context: Context, options: CertificatesOptions
     throw new UsageError('pass at least one --node or --client, and each only once');
   }
   const pathsOf = (name: string): KeyPair => ({ cert: join(to, `${name}.pem`), key: join(to, `${name}.key`) });
-  const existing = subjects.flatMap(({ name }) => Object.values(pathsOf(name))).find((path) => fileExists(path));
+  const existing = subjects.flatMap(({ name }) => Object.values(pathsOf(name))).find((path) => existsSync(path));
   if (existing !== undefined) {
-    throw new Error(`${existing} exists: to renew a certificate under the same authority, remove its .pem and .key files`);
+    throw new Error(
+      `${existing} exists: to renew a certificate under the same authority, remove its .pem and .key files`,
+    );
   }
   await mkdir(to, { recursive: true, mode: 0o700 });
   const files: string[] = [];
@@ -89,7 +91,7 @@ async function createCertificates(context: Context, options: CertificatesOptions
     return pair;
   };
   const own = pathsOf('ca');
-  const ca = fileExists(own.cert)
+  const ca = existsSync(own.cert)
     ? { cert: await readFile(own.cert, 'utf8'), key: await readFile(own.key, 'utf8') }
     : await save('ca', await createAuthority());
   for (const subject of subjects) {
