@@ -108,7 +108,7 @@ test('the keys from before the new cluster version are retained, also by a node 
   await cluster.agreedState();
 });
 
-test('a key from before the new cluster version that has expired and is used again counts once more', async () => {
+test('an expired key from before the new cluster version can be reused, and is then deduplicated again', async () => {
   const { cluster, deployAll, call, raised } = await startFull();
   await call('earlier');
   await deployAll({ keyRetentionMs: HOUR_MS });
