@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { backupStorage, inspectStorage, verifyStorage } from 'zlayer-consensus/offline';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
+import { checkEmpty } from '../../packages/consensus/src/adapters/storage/fill-directory.ts';
 import { resolveOptions } from '../../packages/etcd/src/start/resolve-options.ts';
 import { resolveStore } from '../../packages/sqlite/src/backup/store.ts';
 import { readMigrations } from '../../packages/sqlite/src/database/migration-files.ts';
@@ -102,4 +103,9 @@ test('a host whose groups cannot be read is not backed up without them', async (
   const { directory } = await stopped('startHost');
   const options = { directory, file: join(temporaryDirectory(), 'backup'), minIndex: 1, clusterId: 'unread' };
   await assertFailsWithout(join(directory, 'groups'), () => backupStorage(options));
+});
+
+test('a restore does not take an unreadable target for an empty one', async () => {
+  const { directory } = await stopped('startNode');
+  await assertFailsWithout(directory, () => checkEmpty(directory, []));
 });

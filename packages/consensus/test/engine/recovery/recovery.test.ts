@@ -177,7 +177,9 @@ test('finds the memberships after the applied entry, oldest first, and the lates
   await log.append([membershipEntry(logId(1, 3), 50, membership), membershipEntry(logId(2, 4), 60, membership)]);
   await log.append(entries(2, 5, 6));
   await log.close();
-  const { initial } = await load({ log, applied: logId(1, 2) });
+  // Each read returns one entry, as if the entries exceeded its limit of bytes.
+  const logStore = override<LogStore>(log, { read: (from, _to, maxBytes) => log.read(from, from + 1, maxBytes) });
+  const { initial } = await load({ log, logStore, applied: logId(1, 2) });
   assert.deepEqual(
     initial.logMemberships.map((stored) => stored.logId),
     [logId(1, 3), logId(2, 4)],

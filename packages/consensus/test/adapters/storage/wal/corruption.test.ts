@@ -88,7 +88,7 @@ describe('FileLogStore', () => {
     await assert.rejects(fixture.open(), { code: 'CORRUPTION', message: /after entry 3, is corrupt or missing/ });
   });
 
-  test('keeps its own segments when newer segments of another log appear, and names both', async () => {
+  test('keeps its own segments when newer segments of another log appear, and names both', async (t) => {
     const [fixture, other] = [await filled(5), new LogFixture()];
     await fixture.store.close();
     await other.open(1, 'another instance');
@@ -100,6 +100,14 @@ describe('FileLogStore', () => {
     const stray = other.segments.at(-1) ?? '';
     await fixture.put(stray, other.fileSystem.fileBytes(stray));
     await assert.rejects(fixture.open(), /0000000001\.log: the segment does not belong to .*, which ends in 0+\d\.log/);
+    // It must also keep them if it cannot read whose they are.
+    const { fileSystem } = fixture;
+    const { openForReading } = fileSystem;
+    const { mock } = t.mock.method(fileSystem, 'openForReading', (path: string) =>
+      path.endsWith('0000000001.log') ? Promise.reject(new Error('EIO')) : openForReading.call(fileSystem, path),
+    );
+    await assert.rejects(fixture.open(), { code: 'STORAGE', message: /EIO/ });
+    mock.restore();
     await fixture.fileSystem.remove(stray);
     assert.deepEqual((await fixture.open()).lastLogId, logId(1, 5));
   });
