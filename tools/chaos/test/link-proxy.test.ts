@@ -171,17 +171,14 @@ describe('LinkProxy', { timeout: 30_000 }, () => {
     });
   });
 
-  test('resumes a connection after a stall', async () => {
+  test('resumes a connection after a stall', async (t) => {
     await withNode(async (node) => {
       const peer = await node.connect(2);
       peer.send('ready');
       await peer.waitForEcho('ready');
       node.setLinks(1, { stallsPerMinute: 600 });
-      while (node.proxy.counts.stalls === 0) {
-        peer.send('.');
-        await peer.waitForEcho('.');
-        peer.echoed = '';
-      }
+      // At this rate, each stall begins before the previous one ends, so nothing would be echoed meanwhile.
+      await t.waitFor(() => assert.ok(node.proxy.counts.stalls > 0), { timeout: 20_000 });
       node.setLinks(1, {});
       peer.send('after the stall');
       await peer.waitForEcho('after the stall');
