@@ -1,11 +1,11 @@
 /** Client sessions: a request is applied at most once, however often it is sent (thesis §6.3). */
 
-import { abortable } from '../../base/abort.ts';
+import { abortable, whenAborted } from '../../base/abort.ts';
 import { type Deadline, withTimeout } from '../../base/deadline.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import { BusyError, ConsensusError, IndeterminateError, SessionExpiredError, TimeoutError } from '../../base/errors.ts';
 import type { Timers } from '../../base/ports/clock.ts';
-import { fixedPause, isLeaderChange, isTransient, retry } from '../../base/retry.ts';
+import { isLeaderChange, isTransient, retry } from '../../base/retry.ts';
 import { checkOptions, integerAtLeast, type OptionRules } from '../../base/validation.ts';
 import {
   encodeClose,
@@ -57,6 +57,8 @@ export interface SessionDeps<Options extends SessionCallOptions> {
   ) => Promise<T>;
   /** True once the node has stopped or the client is closed. */
   readonly isStopped: () => boolean;
+  /** Aborts when the node stops. */
+  readonly stopSignal?: AbortSignal;
   /** The error of the latest failed attempt to reach the cluster, if known. */
   readonly lastError?: () => Error | null;
 }
@@ -188,7 +190,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     registration: Registration<Response, Options>,
     firstError: unknown,
   ): Promise<Response> {
-    const { timers, send, isStopped } = this.#deps;
+    const { send, isStopped } = this.#deps;
     const { payload, deadline } = call;
     if (codeOf(firstError) === 'SESSION_EXPIRED') {
       if (this.#registration === registration) {
@@ -207,7 +209,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     const shouldRetry = (error: unknown): boolean =>
       isTransient(error) && !isApplied(error) && codeOf(error) !== 'SESSION_EXPIRED' && !isStopped();
     try {
-      return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () =>
+      return await retry(deadline, { shouldRetry, pause: (each) => this.#pause(each) }, () =>
         send(payload, withRemainingTime(call), registration.toResult),
       );
     } catch (cause) {
@@ -238,7 +240,7 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
     };
     return await withTimeout(timers, deadline.rest, async (signal) => {
       try {
-        return await retry(deadline, fixedPause(timers, PAUSE_MS, shouldRetry), () => {
+        return await retry(deadline, { shouldRetry, pause: (each) => this.#pause(each) }, () => {
           this.#registering ??= this.#startRegistration();
           return abortable(this.#registering, signal);
         });
@@ -253,6 +255,20 @@ export class Session<Request, Response, Options extends SessionCallOptions = Ses
         throw new TimeoutError('registering a client session', deadline.timeoutMs, outcome);
       }
     });
+  }
+
+  /** Waits between two attempts. A stop ends the wait, so that no timer outlives the node; the next attempt then fails. */
+  async #pause({ remainingMs, signal }: Deadline): Promise<void> {
+    const { timers, stopSignal } = this.#deps;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = timers.setTimer(Math.min(PAUSE_MS, remainingMs), resolve);
+    const stopListening = stopSignal && whenAborted(stopSignal, resolve);
+    try {
+      await abortable(promise, signal);
+    } finally {
+      timer.cancel();
+      stopListening?.();
+    }
   }
 
   #startRegistration(): Promise<Registration<Response, Options>> {
