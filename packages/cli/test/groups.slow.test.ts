@@ -197,7 +197,7 @@ describe('zlayer-consensus groups', () => {
     assert.equal((await run('operator', `restore ${backup} counter carol dave --to-key copy`)).code, 64);
     const { output, errors } = await run('operator', `restore ${backup} counter carol dave`);
     assert.equal(output, 'restored 2 groups\n');
-    assert.match(errors, /these kinds: counter\.\n.*has already ended/);
+    assert.match(errors, /these kinds: counter\.\nIt does not change the cluster version/);
     await deleteBoth();
   });
 
