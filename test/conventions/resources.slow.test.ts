@@ -38,6 +38,15 @@ function targetOf(descriptor: string): string {
   }
 }
 
+/**
+ * Waits until the hook of `recordTimers` has seen the timers that were cancelled so far. Node.js reports them when it
+ * next begins to run immediate callbacks. One wait is too few if it has just begun, as after the exit of a worker.
+ */
+async function untilCancellationsReported(): Promise<void> {
+  await setImmediate();
+  await setImmediate();
+}
+
 /** Records the timers that our packages set in this thread. Returns a function that lists those that are pending. */
 function recordTimers(t: TestContext): () => Timer[] {
   const pending = new Map<number, Timer>();
@@ -67,8 +76,7 @@ function watchResources(t: TestContext, { directory }: Setting): () => Promise<v
   const before = { sockets: openFiles('socket:'), listeners: listeners() };
   return async () => {
     assert.deepEqual([openFiles(ownFolder), listeners()], [[], before.listeners]);
-    // Node.js reports a cancelled timer in the next turn of the event loop.
-    await setImmediate();
+    await untilCancellationsReported();
     const keepingAlive = pendingTimers().filter(({ timeout }) => timeout.hasRef());
     assert.deepEqual(keepingAlive, []);
     // A socket closes asynchronously. A background timer may fire once more, but must not be set again.
@@ -127,7 +135,7 @@ test('a backup store that hangs does not keep the process alive after the databa
   store.before = () => new Promise(() => undefined);
   await calls['run']?.();
   await assert.rejects(service.shutdown(), /may lack the latest transactions/);
-  await setImmediate();
+  await untilCancellationsReported();
   assert.deepEqual(
     pendingTimers().filter(({ timeout }) => timeout.hasRef()),
     [],
