@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -83,6 +83,23 @@ test('synchronous reads see no corrupt or missing file while its replica wakes a
     }
     assert.deepEqual([...seen.add((await reading).join())], ['NO_REPLICA', 'intact']);
   }
+});
+
+test('synchronous reads recover without another call, after a replica could not save its position', async (t) => {
+  const shops = await start(t, 1, {});
+  const database = await shops.open(1, 'a');
+  await shops.untilHibernated('a');
+  // A directory in place of the temporary file fails the write, as a full disk or a lack of file descriptors would.
+  const temporaryFile = `${pathOf(shops, 1)}-node-new`;
+  mkdirSync(temporaryFile);
+  await insert(database, 'kept');
+  await shops.untilHibernated('a');
+  rmSync(temporaryFile, { recursive: true });
+
+  assert.throws(() => textsOf(database), { code: 'NO_REPLICA' });
+  await t.waitFor(() => assert.deepEqual(textsOf(database), ['kept']), { timeout: 20_000 });
+  await shops.untilHibernated('a');
+  assert.deepEqual(textsOf(database), ['kept']);
 });
 
 test('the scrub wakes no intact database, and replaces one that has a changed value or is missing', async (t) => {
