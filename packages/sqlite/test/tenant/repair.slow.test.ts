@@ -102,6 +102,24 @@ test('synchronous reads recover without another call, after a replica could not 
   assert.deepEqual(textsOf(database), ['kept']);
 });
 
+test('synchronous reads refuse the empty file that remains while a missing one cannot be replaced', async (t) => {
+  const shops = await start(t, 1, { config: { ...SHORT_LOG.config, storageTimeoutMs: 1200 } });
+  const database = await shops.open(1, 'a');
+  await fill(shops);
+  rmSync(pathOf(shops, 1));
+
+  // The second attempt finds the file that the first has created.
+  const failureTimesMs = new Set<number>();
+  await until(() => {
+    assert.throws(() => textsOf(database), { code: 'NO_REPLICA' });
+    const failure = shops.host(1).parts.replicas.slots.failureOf(shops.groupOf('a'));
+    if (failure !== null) {
+      failureTimesMs.add(failure.atMs);
+    }
+    return failureTimesMs.size === 2;
+  }, 'two failed repairs');
+});
+
 test('the scrub wakes no intact database, and replaces one that has a changed value or is missing', async (t) => {
   const shops = await start(t, 3, { scrubIntervalMs: 1 });
   await fill(shops);
