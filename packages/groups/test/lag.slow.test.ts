@@ -142,6 +142,28 @@ test('a host with too many groups to check says so, and may stop once their repa
   await drain(2);
 });
 
+test('a lagging replica prevents a stop even if it is the last of thousands that are checked', async (t) => {
+  const { hosts, ready, write, canStop } = await start();
+  await ready();
+  await hosts.run(Promise.all([write('current'), write('a')]));
+  await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
+  for (const { parts } of hosts.running) {
+    t.mock.method(parts.repair, 'run', async () => undefined);
+  }
+  const reconnect = hosts.isolate(3);
+  await hosts.run(write('a'));
+  await hosts.advance(30_000);
+  reconnect();
+  await hosts.advance(5000);
+
+  const idOf = (key: string) => hosts.host(1).parts.catalogue.find({ kind: 'list', key })?.id ?? assert.fail();
+  const pending = [...Array.from({ length: HIBERNATING_CHECKS_MAX - 1 }, () => idOf('current')), idOf('a')];
+  for (const { parts } of hosts.running) {
+    t.mock.method(parts.repair, 'pendingGroups', () => pending);
+  }
+  assert.match((await canStop(2)).problems, WAIT_FOR_3);
+});
+
 test('groups that keep starting, waking and being deleted are healthy, and a stop is granted meanwhile', async () => {
   const { hosts, ready, write, health, drain } = await start({ hibernateAfterMs: 100 });
   hosts.network.add({ applies: () => true, condition: { delayMinMs: 10, delayMaxMs: 10 } });
