@@ -1,7 +1,7 @@
 /** Tracks which writes to one disk are durable and which are in flight, across process restarts. */
 
 import type { LogStoreState } from '../../../packages/consensus/src/base/ports/log-store.ts';
-import { compareLogIds } from '../../../packages/consensus/src/core/ids.ts';
+import { compareLogIds, type LogIndex } from '../../../packages/consensus/src/core/ids.ts';
 import { LogImage, type LogWrite } from './log-image.ts';
 
 export class LogJournal {
@@ -11,6 +11,7 @@ export class LogJournal {
   #durable = new LogImage();
   #pending: LogWrite[] = [];
   #hasLostTail = false;
+  #purgedIndex: LogIndex = 0;
 
   get issued(): LogImage {
     return this.#issued;
@@ -18,6 +19,11 @@ export class LogJournal {
 
   get durable(): LogImage {
     return this.#durable;
+  }
+
+  /** The store's last purged index. `durable` can have a higher one, if a purge was lost and the log could not be read. */
+  get purgedIndex(): LogIndex {
+    return this.#purgedIndex;
   }
 
   get hasLostTail(): boolean {
@@ -29,6 +35,7 @@ export class LogJournal {
     copy.#issued = this.#issued.copy();
     copy.#durable = this.#durable.copy();
     copy.#pending = [...this.#pending];
+    copy.#purgedIndex = this.#purgedIndex;
     return copy;
   }
 
@@ -47,6 +54,9 @@ export class LogJournal {
     const count = this.#pending.indexOf(write) + 1;
     for (const done of this.#pending.splice(0, count)) {
       this.#durable.apply(done);
+      if (done.type === 'purge') {
+        this.#purgedIndex = Math.max(this.#purgedIndex, done.upTo.index);
+      }
     }
   }
 
@@ -73,6 +83,7 @@ export class LogJournal {
     this.#durable.apply({ type: 'truncate', fromIndex: lastLogId.index + 1 });
     this.#durable.apply({ type: 'hard-state', hardState });
     this.#issued = this.#durable.copy();
+    this.#purgedIndex = lastPurged.index;
     return result;
   }
 

@@ -40,6 +40,8 @@ export interface NodeView {
   readonly diskNumber: number;
   /** Number of times that the tail of the log was corrupted. The term and vote must survive that. */
   readonly tailLosses: number;
+  /** The last index that the store has durably purged. Unlike `disk`, it is exact even if the log cannot be read. */
+  readonly purgedIndex: LogIndex;
   /** `null` while no process is running, or while it is opening its stores. */
   readonly core: CoreView | null;
   /** The remaining time, on its own clock, for which the node has promised a leader not to vote. At most 0 if none. */

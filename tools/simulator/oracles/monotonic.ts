@@ -47,10 +47,10 @@ export class Monotonic implements Oracle {
     this.#checkDisk(node);
   }
 
-  #checkDisk({ id, diskNumber, tailLosses, disk }: NodeView): void {
+  #checkDisk({ id, diskNumber, tailLosses, purgedIndex, disk }: NodeView): void {
     const key = `${id}/${diskNumber}`;
     const before = this.#disks.get(key) ?? { term: 0, purged: 0, tailLosses };
-    const now = { term: disk.hardState.term, purged: disk.purged.index, tailLosses };
+    const now = { term: disk.hardState.term, purged: purgedIndex, tailLosses };
     const isLegal = now.term >= before.term && (now.purged >= before.purged || tailLosses > before.tailLosses);
     check(isLegal, PROPERTY, () => `on the disk of node ${id}: ${JSON.stringify(before)}, then ${JSON.stringify(now)}`);
     this.#disks.set(key, now);

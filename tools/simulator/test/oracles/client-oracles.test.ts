@@ -94,6 +94,19 @@ describe('durable log', () => {
     assert.equal(reopened(diskOf({ term: 2, votedFor: 1 })), false);
   });
 
+  test('knows that a purge was lost with the tail, even if the entries cannot be read', () => {
+    const journal = new LogJournal();
+    const purge = { type: 'purge', upTo: logId(1, 1) } as const;
+    journal.issue({ type: 'append', entries: [blank(1, 1), blank(1, 2)] });
+    journal.issue(purge);
+    journal.finish(purge);
+    assert.equal(journal.purgedIndex, 1);
+    journal.loseTail();
+    const { hardState, lastLogId } = journal.durable;
+    journal.reopen({ identity: noIdentity, committed: NO_LOG_ID, hardState, lastPurged: NO_LOG_ID, lastLogId }, null);
+    assert.equal(journal.purgedIndex, 0);
+  });
+
   const noIdentity = { nodeId: 1, instanceId: 'a', clusterId: null, clusterName: 'c' };
 });
 

@@ -49,7 +49,8 @@ export interface ViewInit {
 export function viewOf(init: ViewInit = {}): NodeView {
   const { id = 1, incarnation = 1, diskNumber = 1, disk = new LogImage(), log = disk } = init;
   const { clock = { wallMs: 0, aheadMs: 0 }, promiseLeftMs = 0 } = init;
-  return { id, tailLosses: 0, incarnation, diskNumber, core: coreOf(init), disk, log, clock, promiseLeftMs };
+  const ofDisk = { diskNumber, tailLosses: 0, purgedIndex: disk.purged.index, disk };
+  return { id, incarnation, ...ofDisk, core: coreOf(init), log, clock, promiseLeftMs };
 }
 
 function coreOf(init: ViewInit): CoreView {
