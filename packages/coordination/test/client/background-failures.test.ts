@@ -5,20 +5,12 @@ import { describe, type TestContext, test } from 'node:test';
 import { BusyError, UnauthenticatedError } from 'zlayer-consensus';
 import { FakeTime } from '../../../consensus/test/support/fake-time.ts';
 import type { Keys } from '../../src/client/keys.ts';
-import { KeysClient } from '../../src/client/keys-client.ts';
 import type { HeldLock } from '../../src/client/lock.ts';
 import { Cluster } from '../support/cluster.ts';
 
 /** Shorter than any TTL here, so a test that waits for a renewal or an expiry times out. */
 const LONG = { ttlMs: 3_600_000 };
 const SOON = { timeout: 30_000 };
-
-function clientOf(t: TestContext, { hub, members }: Cluster, time?: FakeTime): KeysClient {
-  const endpoints = members.map(({ node }) => node.address);
-  const client = new KeysClient({ endpoints, network: hub.network('client'), clock: time, timers: time });
-  t.after(() => client.close());
-  return client;
-}
 
 async function whenAborted(signal: AbortSignal): Promise<void> {
   if (!signal.aborted) {
@@ -35,7 +27,7 @@ for (const where of ['node', 'client']) {
     const start = async (t: TestContext): Promise<readonly [holder: Keys, other: Keys]> => {
       const cluster = await Cluster.start(t);
       const [leader, follower] = await cluster.roles();
-      return [where === 'node' ? follower.keys : clientOf(t, cluster), leader.keys];
+      return [where === 'node' ? follower.keys : cluster.client(t), leader.keys];
     };
 
     test('aborts the signal and rejects lock()', SOON, async (t) => {
@@ -62,7 +54,7 @@ for (const where of ['node', 'client']) {
 test('keeps the lock and polls its key when the watch is rejected', SOON, async (t) => {
   const cluster = await Cluster.start(t);
   const [leader] = await cluster.roles();
-  const client = clientOf(t, cluster);
+  const client = cluster.client(t);
   const tooMany = Promise.withResolvers<void>();
   t.mock.method(Reflect.get(client, 'access'), 'watch', () => {
     tooMany.resolve();
@@ -92,7 +84,7 @@ describe('config', () => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
     const time = new FakeTime({ immediates: 'real' });
-    const client = clientOf(t, cluster, time);
+    const client = cluster.client(t, cluster.members, time);
     await leader.keys.put('limit', '1');
     const rejected = new UnauthenticatedError('the tokens differ');
     const { mock } = t.mock.method(client.client, 'call', () => Promise.reject(rejected));
@@ -104,29 +96,31 @@ describe('config', () => {
     assert.deepEqual([config.value, config.error, config.staleMs], [1, rejected, 700]);
     mock.restore();
     time.tick(300);
-    await t.waitFor(() => assert.equal(config.value, 2), SOON);
+    await cluster.until(() => config.value === 2);
     assert.deepEqual([config.error, config.staleMs], [null, 0]);
     await leader.keys.put('limit', '3');
-    await t.waitFor(() => assert.equal(config.value, 3), SOON);
+    await cluster.until(() => config.value === 3);
     await client.close();
     assert.match(String(config.error), /client was closed/);
   });
 
   test('watches with long polls on a client', SOON, async (t) => {
     const cluster = await Cluster.start(t);
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const call = t.mock.method(client.client, 'call');
     await client.config('limit', Number);
-    await t.waitFor(() => assert.equal(call.mock.calls[0]?.arguments[1]?.isLongPoll, true), SOON);
+    await cluster.until(() => call.mock.callCount() > 0);
+    assert.equal(call.mock.calls[0]?.arguments[1]?.isLongPoll, true);
   });
 
   test('reports the time since the node was removed', SOON, async (t) => {
-    const [leader, { keys, node, time }] = await (await Cluster.start(t)).roles();
+    const cluster = await Cluster.start(t);
+    const [leader, { keys, node, time }] = await cluster.roles();
     const config = await keys.config('limit', Number);
-    await t.waitFor(() => assert.ok(node.health().ready), SOON);
+    await cluster.until(() => node.health().ready);
     time.tick(60_000);
     await leader.node.removeMember(node.nodeId);
-    await t.waitFor(() => assert.equal(node.health().ready, false), SOON);
+    await cluster.until(() => !node.health().ready);
     time.tick(5000);
     assert.equal(config.staleMs, 5000);
     assert.match(String(config.error), /not among the members/);
@@ -145,15 +139,13 @@ test('follow continues when the history was compacted while its reader was busy'
 });
 
 test('rejects a watch poll instead of returning an empty result when the node has no leader', SOON, async (t) => {
-  const cluster = await Cluster.start(t);
-  const [, { node, time }] = await cluster.roles();
-  const { client } = clientOf(t, cluster);
+  const cluster = await Cluster.start(t, { hasOneClock: true });
+  const [, { node }] = await cluster.roles();
+  const { client } = cluster.client(t);
   const revision = await client.call<number>({ type: 'revision' });
   const reasons = [{ code: 'NO_LEADER', message: 'no leader is known' }];
   // Only the poll's own check sees this mock. The periodic check uses the health of `node.raft`.
   t.mock.method(node, 'health', () => ({ ready: true, reasons }));
   const call = { type: 'watch', request: { key: Buffer.from('limit'), fromRevision: revision + 1 } };
-  const ticking = setInterval(() => time.tick(1000), 5);
-  t.after(() => clearInterval(ticking));
   await assert.rejects(client.call(call, { address: node.address, timeoutMs: 500 }), { code: 'NOT_LEADER' });
 });

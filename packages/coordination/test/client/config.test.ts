@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { KeysClient } from '../../src/client/keys-client.ts';
 import { Cluster } from '../support/cluster.ts';
 
 describe('a config value that cannot be parsed', () => {
   test('leaves the last valid value in place, even if that was never read', async (t) => {
     const cluster = await Cluster.start(t);
-    const [{ keys, node }] = await cluster.roles();
-    const client = new KeysClient({ endpoints: [node.address], network: cluster.hub.network('client') });
-    t.after(() => client.close());
+    const leader = await cluster.leader();
+    const { keys, node } = leader;
+    const client = cluster.client(t, [leader]);
     const [onNode, onClient] = [await keys.config('limit', JSON.parse), await client.config('limit', JSON.parse)];
     const put = (text: string) => ({ type: 'put', key: Buffer.from('limit'), value: Buffer.from(text) }) as const;
     // One entry, so that no reader can run between the two puts.

@@ -2,33 +2,20 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { describe, type TestContext, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { serialize } from 'node:v8';
 import { BusyError } from 'zlayer-consensus';
 import { prefixRange } from '../../src/client/items.ts';
-import { KeysClient } from '../../src/client/keys-client.ts';
 import { contenderPrefix } from '../../src/client/lock.ts';
 import { RevisionCompactedError } from '../../src/errors.ts';
 import { Cluster } from '../support/cluster.ts';
-
-let clients = 0;
-
-function clientOf(t: TestContext, { hub, members }: Cluster): KeysClient {
-  clients += 1;
-  const client = new KeysClient({
-    endpoints: members.map(({ node }) => node.address),
-    network: hub.network(`client-${clients}`),
-  });
-  t.after(() => client.close());
-  return client;
-}
 
 describe('KeysClient', () => {
   test('reads and writes the same keys as the nodes', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const revision = await client.put('jobs/1', 'ready');
     assert.equal((await leader.keys.get('jobs/1'))?.modRevision, revision);
     await leader.keys.put('jobs/2', 'ready');
@@ -43,7 +30,7 @@ describe('KeysClient', () => {
 
   test('combines the puts of one tick into one entry, in call order', async (t) => {
     const cluster = await Cluster.start(t);
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const first = await client.put('a', '0');
     const { mock } = t.mock.method(client.client, 'propose');
     const puts = [client.put('a', '1'), client.put('a', '2'), client.put('a', '3', { timeoutMs: 60_000 })];
@@ -55,7 +42,7 @@ describe('KeysClient', () => {
   });
 
   test('combines the gets of one tick into one query, and fails an invalid get alone', async (t) => {
-    const client = clientOf(t, await Cluster.start(t));
+    const client = (await Cluster.start(t)).client(t);
     await client.put('a', '1');
     const { mock } = t.mock.method(client.client, 'query');
     const gets = ['a', '', 'b'].map((key) =>
@@ -76,7 +63,7 @@ describe('KeysClient', () => {
   });
 
   test('delivers revisions whole, even if one of them or several together exceed the size of a response', async (t) => {
-    const client = clientOf(t, await Cluster.start(t));
+    const client = (await Cluster.start(t)).client(t);
     const call = t.mock.method(client.client, 'call');
     const keys = [...'01234567'].map((name) => `large/${name}`);
     const fromRevision = 1 + (await client.put('other', ''));
@@ -102,7 +89,7 @@ describe('KeysClient', () => {
   test('resumes a watch without gaps or duplicates when its node fails', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, second] = await cluster.roles();
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const seen: string[] = [];
     const fromRevision = 1 + (await client.put('n', 'before'));
     const watching = (async () => {
@@ -113,7 +100,7 @@ describe('KeysClient', () => {
         }
       }
     })();
-    const writer = clientOf(t, cluster);
+    const writer = cluster.client(t);
     for (let n = 1; n <= 20; n += 1) {
       if (n === 10) {
         await leader.node.raft.shutdown();
@@ -135,7 +122,7 @@ describe('KeysClient', () => {
   test('moves a watch to another node when its node is partitioned', { timeout: 60_000 }, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, ...others] = await cluster.roles();
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const fromRevision = 1 + (await client.put('n', 'before'));
     const { mock } = t.mock.method(client.client, 'call');
     const next = client.watch('n/', { fromRevision })[Symbol.asyncIterator]().next();
@@ -150,7 +137,7 @@ describe('KeysClient', () => {
   test('acquires a lock through another node when its node is partitioned', { timeout: 60_000 }, async (t) => {
     const cluster = await Cluster.start(t);
     const [leader, holder, third] = await cluster.roles();
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const held = await holder.keys.election('job').campaign();
     const { promise: isAsked, resolve } = Promise.withResolvers<void>();
     const call = client.client.call.bind(client.client);
@@ -171,7 +158,7 @@ describe('KeysClient', () => {
   test('ends a pending watch immediately on return(), as a node does', async (t) => {
     const cluster = await Cluster.start(t);
     const [{ keys: own }] = await cluster.roles();
-    for (const keys of [own, clientOf(t, cluster)]) {
+    for (const keys of [own, cluster.client(t)]) {
       const [followed, leaders] = [keys.follow('none/'), keys.election('none').watch()];
       await Promise.all([followed.next(), leaders.next()]);
       for (const values of [keys.watch('none/')[Symbol.asyncIterator](), followed, leaders]) {
@@ -183,7 +170,7 @@ describe('KeysClient', () => {
   });
 
   test('rejects watches beyond the limit that protects lease renewals', async (t) => {
-    const client = clientOf(t, await Cluster.start(t));
+    const client = (await Cluster.start(t)).client(t);
     t.mock.method(client.client, 'call', (_call: unknown, { signal }: { signal: AbortSignal }) =>
       once(signal, 'abort').then(() => signal.throwIfAborted()),
     );
@@ -200,7 +187,7 @@ describe('KeysClient', () => {
   test('shares a lock with nodes, with increasing fencing tokens', async (t) => {
     const cluster = await Cluster.start(t);
     const { members } = cluster;
-    const [one, two] = [clientOf(t, cluster), clientOf(t, cluster)];
+    const [one, two] = [cluster.client(t), cluster.client(t)];
     let holders = 0;
     const tokens: number[] = [];
     const contenders = [one, members[0]?.keys, two, members[1]?.keys, one].filter((keys) => keys !== undefined);
@@ -225,7 +212,7 @@ describe('KeysClient', () => {
   test('takes part in elections and follows config values', async (t) => {
     const cluster = await Cluster.start(t);
     const [leader] = await cluster.roles();
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const campaign = await client.election('boss').campaign({ value: 'client' });
     assert.equal((await leader.keys.election('boss').leader())?.value, 'client');
     await campaign.resign();
@@ -246,7 +233,7 @@ describe('a waiting client', () => {
     const cluster = await Cluster.start(t);
     const [{ keys, state }] = await cluster.roles();
     await keys.election('lock').campaign({ ttlMs: 60_000 });
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     const called = Promise.withResolvers<void>();
     const call = client.client.call.bind(client.client);
     t.mock.method(client.client, 'call', (...given: Parameters<typeof call>) => {
@@ -278,7 +265,7 @@ describe('a waiting client', () => {
 
   test('retries after BUSY', async (t) => {
     const cluster = await Cluster.start(t);
-    const client = clientOf(t, cluster);
+    const client = cluster.client(t);
     for (const name of ['call', 'query'] as const) {
       t.mock.method(client.client, name, () => Promise.reject(new BusyError('session', 'later')), { times: 1 });
     }
@@ -290,9 +277,9 @@ describe('a waiting client', () => {
 
   test('never reads older data from a lagging node', async (t) => {
     const cluster = await Cluster.start(t);
-    const [leader, { node: behind }] = await cluster.roles();
-    const client = new KeysClient({ endpoints: [behind.address], network: cluster.hub.network('client') });
-    t.after(() => client.close());
+    const [leader, follower] = await cluster.roles();
+    const behind = follower.node;
+    const client = cluster.client(t, [follower]);
     cluster.hub.cut(leader.node.address, behind.address);
     await leader.keys.put('jobs/1', '');
     const query = behind.query.bind(behind);
@@ -305,7 +292,7 @@ describe('a waiting client', () => {
 });
 
 test('retries the release of a lock after BUSY', async (t) => {
-  const client = clientOf(t, await Cluster.start(t));
+  const client = (await Cluster.start(t)).client(t);
   const { resign } = await client.election('lock').campaign({ ttlMs: 60_000 });
   t.mock.method(client.client, 'propose', () => Promise.reject(new BusyError('session', 'later')), { times: 1 });
   await resign();

@@ -3,8 +3,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { SAMPLE_ERRORS } from '../../../../test/support/sample-errors.ts';
-import { until } from '../../../../test/support/until.ts';
-import { KeysClient } from '../../src/client/keys-client.ts';
 import { contenderPrefix } from '../../src/client/lock.ts';
 import { KEYS_PER_STEP } from '../../src/core/check-request.ts';
 import { Renewals } from '../../src/lease/renewals.ts';
@@ -23,7 +21,7 @@ for (const permits of [1, 3]) {
       const calls = [...cluster.members, ...cluster.members].map((member) =>
         member.keys.lock('job', { waitMs: 0, permits }, () => release.promise).catch(({ code }) => refusals.push(code)),
       );
-      await until(() => refusals.length === calls.length - permits);
+      await cluster.until(() => refusals.length === calls.length - permits);
       assert.deepEqual(new Set(refusals), new Set(['LOCK_HELD']));
       // Each revision has created or deleted the key of a contender.
       assert.equal((await keys.list('')).revision, revision + permits);
@@ -44,13 +42,9 @@ for (const permits of [1, 3]) {
 
 test('the waiters of a client share one poll per lock, and get the lock in order', async (t) => {
   const cluster = await Cluster.start(t);
-  const { keys, node } = await cluster.leader();
-  const client = new KeysClient({
-    endpoints: [node.address],
-    network: cluster.hub.network('client'),
-    ...cluster.ports,
-  });
-  t.after(() => client.close());
+  const leader = await cluster.leader();
+  const { keys } = leader;
+  const client = cluster.client(t, [leader]);
   const { mock } = t.mock.method(client.client, 'call');
   const holder = await keys.election('job').campaign();
   const first = new AbortController();
@@ -58,9 +52,9 @@ test('the waiters of a client share one poll per lock, and get the lock in order
   const waiters = Array.from({ length: 20 }, (_, position) =>
     client.lock('job', position === 0 ? { signal: first.signal } : {}, ({ token }) => tokens.push(token)),
   );
-  await until(async () => (await keys.list(contenderPrefix('job'))).length === 21);
+  await cluster.until(async () => (await keys.list(contenderPrefix('job'))).length === 21);
   const polled = () => mock.calls.flatMap(({ arguments: [call] }) => Object(call).key ?? []);
-  await until(() => polled().length > 0);
+  await cluster.until(() => polled().length > 0);
   assert.equal(new Set(polled()).size, 1);
   first.abort();
   await assert.rejects(waiters[0] ?? Promise.resolve());
@@ -71,18 +65,14 @@ test('the waiters of a client share one poll per lock, and get the lock in order
 
 test('a large list runs in steps, on a node and for a client', async (t) => {
   const cluster = await Cluster.start(t);
-  const { keys, node, state } = await cluster.leader();
+  const leader = await cluster.leader();
+  const { keys, state } = leader;
   const count = 2 * KEYS_PER_STEP + 100;
   for (let from = 0; from < count; from += 100) {
     const success = Array.from({ length: 100 }, (_, n) => ({ type: 'put', key: `a/${from + n}`, value: '' }) as const);
     await keys.txn({ compare: [], success, failure: [] });
   }
-  const client = new KeysClient({
-    endpoints: [node.address],
-    network: cluster.hub.network('client'),
-    ...cluster.ports,
-  });
-  t.after(() => client.close());
+  const client = cluster.client(t, [leader]);
   t.mock.method(state, 'range', () => assert.fail('the keys were read in one step'));
   for (const reader of [keys, client]) {
     assert.equal((await reader.list('a/')).length, count);
