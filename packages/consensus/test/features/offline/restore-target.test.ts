@@ -1,10 +1,11 @@
 /** The directory that a backup is restored into. */
 
 import assert from 'node:assert/strict';
-import { cpSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { lstat, mkdir, readdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { temporaryDirectory } from '../../../../../test/support/temporary-directory.ts';
 import { openDurableStorage } from '../../../src/adapters/storage/data-directory.ts';
 import { fillDirectory } from '../../../src/adapters/storage/fill-directory.ts';
 import { FileSnapshotStore } from '../../../src/adapters/storage/snapshots/file-snapshot-store.ts';
@@ -70,6 +71,14 @@ test('leaves a killed restore either complete, or unable to start and ready for 
     assert.deepEqual((await verifyStorage({ directory: place })).issues, []);
     await (await openDurableStorage({ directory: place })).close();
   }
+});
+
+test('removes the directory that a failed restore has created', async () => {
+  // The path is too long for the address of a socket, so closing the lock's socket does not remove its file.
+  const directory = join(temporaryDirectory(), 'd'.repeat(120));
+  const build = (): Promise<void> => Promise.reject(new Error('the backup is corrupt'));
+  await assert.rejects(fillDirectory(directory, STORES, build), { message: 'the backup is corrupt' });
+  assert.equal(existsSync(directory), false);
 });
 
 test('reports a staging directory that cannot be removed', async (t) => {

@@ -180,6 +180,19 @@ describe('the format zlayer-mem-state/1', () => {
     expectSameValue(machine.state, state);
   });
 
+  test('rejects a snapshot that has no state or two states after its header', async () => {
+    const machine = await open<unknown>({ initialState: () => null, apply: () => null });
+    const { snapshot, chunks } = await take(machine);
+    // The snapshot is one frame between its length and an empty frame. It ends with the state, `null`.
+    const frame = Buffer.concat(chunks).subarray(4, -4);
+    const state = Buffer.of(0x01, 0xc0);
+    for (const content of [frame.subarray(0, -state.length), Buffer.concat([frame, state])]) {
+      const bytes = Buffer.concat([Buffer.alloc(4), content, Buffer.alloc(4)]);
+      bytes.writeUInt32LE(content.length);
+      await assert.rejects(restore(machine, snapshot, [bytes]), { code: 'SNAPSHOT', message: /exactly one state/ });
+    }
+  });
+
   test('rejects corrupt bytes only with a SnapshotError, and keeps the state', async () => {
     const states = [null, [new Map([['a', { b: withHole() }]]), numbers(200)], Object.freeze({ a: new Set([1n]) })];
     for (const state of states) {

@@ -99,6 +99,15 @@ describe('a snapshot of MemStateMachine', () => {
     assert.ok(Array.isArray(machine.apply([put(50_002, 'later', 1)])));
   });
 
+  test('rejects a paused apply that fails once it resumes', async () => {
+    const machine = await pausingMap(2000);
+    const view = await machine.snapshot();
+    const undecodable = { ...put(2001, 'late', 1), payload: Uint8Array.of(0xc1) };
+    const paused = machine.apply([undecodable]);
+    assert.ok(paused instanceof Promise);
+    await Promise.all([assert.rejects(paused, { code: 'STORAGE', message: /1:2001/ }), view.close()]);
+  });
+
   test('is consistent when two are open at once', async () => {
     const machine = await pausingMap(2000);
     const [first, second] = [await machine.snapshot(), await machine.snapshot()];

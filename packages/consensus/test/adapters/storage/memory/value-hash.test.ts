@@ -181,6 +181,12 @@ test('a state of up to 1 MiB is hashed whatever its shape, also after it was lar
   );
 });
 
+test('the size that a checksum reports includes binary data', async () => {
+  const driven = await open({ initialState: () => [new Uint8Array(5000), new ArrayBuffer(5000)], apply: () => null });
+  const { sizeBytes = 0 } = (await driven.replicated.checksum?.()) ?? {};
+  assert.ok(sizeBytes >= 10_000, `${sizeBytes} bytes`);
+});
+
 test('an encoded value has the hash of the decoded one', () => {
   const codec = new ValueCodec('value');
   const check = (value: unknown): void => {
@@ -194,6 +200,10 @@ test('an encoded value has the hash of the decoded one', () => {
   const others = [-0, Number.NaN, -33, 2 ** 31, Buffer.alloc(200, 1), { $packed: [1], $other: 2 }, [shared, shared]];
   for (const value of [...texts, ...others, ring('a'), Array.from({ length: 20 }, (_, at) => at)]) {
     check(value);
+  }
+  // A value that must be decoded is recognized as such, whatever follows it.
+  for (let length = 0; length < 32; length += 1) {
+    check([undefined, 'x'.repeat(length)]);
   }
   const kinds = { withDate: true, withTypedArray: true, withBigInt: true, withMap: true, withUnicodeString: true };
   fc.assert(fc.property(fc.oneof(fc.jsonValue(), fc.anything(kinds)), check));

@@ -136,6 +136,17 @@ describe('a corrupt snapshot', () => {
     assert.match(store.listCorrupt()[0]?.problem ?? '', /is corrupt at byte/);
   });
 
+  test('is already quarantined when the read fails', async () => {
+    const { store } = await openWithCorruptBlock();
+    const reader = (await store.latest()) ?? assert.fail();
+    await assert.rejects(collect(reader.chunks(0)), CorruptionError);
+    assert.deepEqual(
+      store.listCorrupt().map(({ location }) => location),
+      [`${DIRECTORY}/0000000000000002.snapshot.damaged`],
+    );
+    await reader.close();
+  });
+
   test('is superseded by the next snapshot and stays quarantined', async () => {
     const { fileSystem, store } = await openWithCorruptBlock();
     await expectCorruption(store, /corrupt at byte/);
