@@ -68,6 +68,18 @@ async function tick(): Promise<void> {
 }
 
 describe('FrameWriter', () => {
+  test('does not report the frames behind a failed write as written', async (t) => {
+    const socket = new SlowSocket().on('error', () => undefined);
+    t.mock.method(socket, '_write', () => void socket.destroy(new Error('broken pipe')));
+    const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });
+    const written: number[] = [];
+    for (const id of [1, 2, 3]) {
+      writer.write('large', frame(id, 2000), () => written.push(id));
+    }
+    await tick();
+    assert.deepEqual(written, [1]);
+  });
+
   test('sends all small frames of a tick in one write, in order', async () => {
     const socket = new SlowSocket();
     const writer = new FrameWriter(socket, { maxQueueBytes: 100_000 });

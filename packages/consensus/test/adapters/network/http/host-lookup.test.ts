@@ -62,6 +62,14 @@ test('does not refresh a name that is no longer followed', async (t) => {
   assert.deepEqual(inFlight(), []);
 });
 
+test('keeps refreshing a name that another connection still follows', async (t) => {
+  const { time, stops, answer, inFlight } = follow(t, 'shared.example', 'shared.example');
+  answer('10.0.0.1');
+  stops[0]?.();
+  await time.advance(REFRESH_INTERVAL_MS);
+  assert.deepEqual(inFlight(), ['shared.example']);
+});
+
 test('the timer of a refresh keeps no process alive', (t) => {
   follow(t);
   const before = process.getActiveResourcesInfo();

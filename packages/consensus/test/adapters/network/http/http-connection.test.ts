@@ -156,6 +156,21 @@ describe('a connection that failed', () => {
     assert.equal(events.unreachable.items.length, 1);
   });
 
+  test('closes its stream if the replacement with a new token is rejected', async (t) => {
+    const handler = new RecordingHandler(2);
+    const served = await serve(handler, { authToken: 'the-old-cluster-secret' });
+    t.after(async () => await served.close());
+    let authToken = 'the-old-cluster-secret';
+    const options = { authToken: () => authToken, rpcTimeoutMs: 600_000 };
+    const { time, connection, events } = await connectTo(t, served.addr, options);
+    const pending = connection.request(URGENT_REQUEST, { signal: neverAborted() });
+    await handler.requests.first();
+    authToken = 'the-new-cluster-secret';
+    time.tick(1000);
+    await assert.rejects(pending, { code: 'INDETERMINATE' });
+    assert.ok((await events.unreachable.first()) instanceof UnauthenticatedError);
+  });
+
   test('retries soon when the address leads to another node, and reports that once', async (t) => {
     const addr = await reserveAddr();
     const port = Number(addr.split(':')[1]);
@@ -388,6 +403,27 @@ describe('connection errors', () => {
       time.tick(30_000);
     }
   });
+
+  test('report a rejection again if it ends the stream that was opened after it', async (t) => {
+    const handler = replyingHandler();
+    const served = await serve(handler);
+    t.after(async () => await served.close());
+    const { time, connection, events } = await connectTo(t, served.addr);
+    const refuse = (): never => {
+      throw new PeerRefusedError('cluster', 'this is another cluster');
+    };
+    t.mock.method(handler, 'admit', refuse, { times: 1 });
+    connection.send(heartbeat(1));
+    const { message } = await events.unreachable.first();
+    time.tick(30_000);
+    handler.onMessage = refuse;
+    connection.send(heartbeat(2));
+    await assert.rejects(connection.request(URGENT_REQUEST, { signal: neverAborted() }));
+    assert.deepEqual(
+      events.unreachable.items.map((error) => error.message),
+      [message, message],
+    );
+  });
 });
 
 test('on close, fails written requests as indeterminate and unwritten ones as unreachable', async (t) => {
@@ -403,4 +439,53 @@ test('on close, fails written requests as indeterminate and unwritten ones as un
   await new Promise<void>((resolve) => process.nextTick(resolve));
   connection.close();
   assert.deepEqual(await codes, ['INDETERMINATE', 'UNREACHABLE']);
+});
+
+test('delivers no message after close, even one that has already arrived', async (t) => {
+  const handler = new RecordingHandler(2);
+  handler.onMessage = ({ reply }) => {
+    reply(heartbeatReply(1));
+    reply(heartbeatReply(2));
+  };
+  const served = await serve(handler);
+  t.after(async () => await served.close());
+  const { connection, events } = await connectTo(t, served.addr);
+  const onMessage = t.mock.method(events, 'onMessage');
+  const closed = new Promise<void>((resolve) => onMessage.mock.mockImplementation(() => resolve(connection.close())));
+  connection.send(heartbeat(1));
+  await closed;
+  assert.equal(onMessage.mock.callCount(), 1);
+});
+
+test('receives the replies that were sent just before the service closed', async (t) => {
+  const handler = new RecordingHandler(2);
+  const served = await serve(handler);
+  t.after(async () => await served.close());
+  const { connection, events } = await connectTo(t, served.addr);
+  connection.send(heartbeat(1));
+  (await handler.messages.first()).reply(heartbeatReply(1));
+  await served.service.close();
+  await events.unreachable.first();
+  assert.deepEqual(events.messages.items, [heartbeatReply(1)]);
+});
+
+test('counts the bytes that each end of a stream sends and receives', async (t) => {
+  const counted = (handler: RecordingHandler) => {
+    const totals = { sent: 0, received: 0 };
+    const countBytes = (_peer: number, direction: keyof typeof totals, bytes: number): void => {
+      totals[direction] += bytes;
+    };
+    return { handler: Object.assign(handler, { countBytes }), totals };
+  };
+  const [client, server] = [counted(new RecordingHandler(1)), counted(replyingHandler())];
+  const served = await serve(server.handler);
+  const network = new HttpNetwork({ timers: new FakeTime({ immediates: 'real' }) });
+  t.after(() => network.close().then(() => served.close()));
+  await network.open(client.handler);
+  const events = new RecordingEvents();
+  network.connect({ nodeId: 2, addr: served.addr, instanceId: 'instance-2' }, events).send(append(1, 1, 1000));
+  await events.messages.first();
+  const { sent, received } = client.totals;
+  assert.ok(sent > 1000 && received > 0);
+  assert.deepEqual(server.totals, { sent: received, received: sent });
 });

@@ -11,7 +11,7 @@ import type { RaftServiceOptions } from '../../../../src/adapters/network/http/o
 import { type RaftService, raftService } from '../../../../src/adapters/network/http/raft-service.ts';
 import { ROUTES } from '../../../../src/adapters/network/http/wire.ts';
 import { closeServer, listen, serve } from './http-fixture.ts';
-import { sendBytes } from './raw-http.ts';
+import { GOOD_HEADERS, requestStream, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
 
 interface Started {
@@ -134,6 +134,23 @@ describe('upgrades', () => {
     );
     assert.match(response, /^HTTP\/1\.1 101 Other/);
     assert.deepEqual(seen, ['/ws']);
+  });
+
+  test('reach other listeners after the service has closed', async (t) => {
+    const { addr, server, raft } = await startApp(t);
+    server.on('upgrade', (_request, socket) => socket.end('HTTP/1.1 101 Other\r\n\r\n'));
+    raft.attach(server);
+    await raft.close();
+    assert.match(await sendBytes(addr, `GET /ws HTTP/1.1\r\n${H2C}\r\n`), /^HTTP\/1\.1 101 Other/);
+  });
+
+  test('are not taken from a service by a closed one on the same server', async (t) => {
+    const { addr, server, raft } = await startApp(t);
+    const closed = raftService({ inbound: new RecordingHandler(2) });
+    await closed.close();
+    closed.attach(server);
+    raft.attach(server);
+    assert.equal(await requestStream(addr, GOOD_HEADERS), 101);
   });
 
   test('are routed to the right service when two share a server', async (t) => {

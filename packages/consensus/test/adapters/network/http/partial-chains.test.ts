@@ -117,6 +117,20 @@ describe('a server', () => {
     ]);
   });
 
+  test('logs one line per interval while handshakes continue to be refused', async (t) => {
+    const { accepts, warnings, time } = await start(t, [ours]);
+    for (const count of [2, 1]) {
+      await accepts(...Array.from({ length: count }, () => ({})));
+      // The server has seen the refusals by the time it accepts another client.
+      await accepts(clientOf(ours));
+      time.tick(REFUSAL_LOG_INTERVAL_MS);
+    }
+    assert.deepEqual(
+      warnings.map((warning) => /refused (a|\d+ more) TLS/.exec(warning)?.[1]),
+      ['a', '1 more', '1 more'],
+    );
+  });
+
   test('keeps its authorities if an addition makes the chains mixed', async (t) => {
     const { accepts, rotate, warnings } = await start(t, [ours]);
     rotate([ours, otherRoot, belowOther]);
