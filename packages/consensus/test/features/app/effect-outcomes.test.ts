@@ -58,6 +58,21 @@ describe('after a crash, a start is refused', () => {
       assert.equal(attempts.length, 2);
     });
   }
+
+  test('if an effect is no longer emitted, and others have completed while it ran', async () => {
+    const { attempts, release, succeed } = shop();
+    const { cluster, deploy } = await startReleases(release(['sms', 'sendMail', 'mail']), 1);
+    await cluster.run(cluster.node(1).commands.place());
+    await cluster.until(() => attempts.length === 3);
+    for (const name of ['sms', 'sendMail', 'mail']) {
+      succeed(name);
+      await cluster.advance(1000);
+    }
+    await assert.rejects(deploy(1, release(['sms', 'sendMail'])), {
+      code: 'REPLAY_DIFFERS',
+      message: /an outcome of 'mail', effect number 3 of entry \d+, but this node emitted none there/,
+    });
+  });
 });
 
 test('a duplicate outcome, or one for a discarded effect, is not reported as a difference', async () => {

@@ -1,6 +1,6 @@
 /** Idempotency keys while releases change `keyRetentionMs` and `maxKeys`. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import { type AppLimits, appBuilder } from 'zlayer-consensus/app';
 import { handleOf } from 'zlayer-consensus/extension';
 import { startTestCluster } from 'zlayer-consensus-testing';
@@ -57,6 +57,20 @@ test('a cluster whose retention stays the same keeps its cluster version', async
   await checkEviction('restarted', [1, 2, 3]);
   await cluster.advance(10_000);
   assert.equal(versionOf(1), 1);
+});
+
+test('expired keys are removed from the state although the table is not full', async () => {
+  const app = release({ keyRetentionMs: 1000 });
+  const instantiate = mock.fn(app.instantiate);
+  const cluster = await startTestCluster({ app: { instantiate }, nodes: 1 });
+  const { stateMachine } = instantiate.mock.calls.at(-1)?.result ?? assert.fail();
+  const sizes = new Set<number>();
+  for (const idempotencyKey of ['a', 'b', 'c']) {
+    await cluster.run(cluster.node(1).commands.count('same', { idempotencyKey }));
+    sizes.add(await cluster.run(stateMachine.estimateBytes?.(Number.POSITIVE_INFINITY) ?? assert.fail()));
+    await cluster.advance(2000);
+  }
+  assert.equal(sizes.size, 1, `the state has grown: ${[...sizes]}`);
 });
 
 test('keys are evicted by age after each change of the limits, and expire after their own retention', async () => {

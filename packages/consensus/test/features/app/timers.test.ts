@@ -121,7 +121,7 @@ describe('a timer', () => {
   });
 
   test('with an invalid time or key fails its command', async () => {
-    const { set } = await start();
+    const { cluster, node, set } = await start();
     const invalid = [
       { atMs: Number.NaN },
       { afterMs: 9e15 },
@@ -133,6 +133,7 @@ describe('a timer', () => {
       assert.match((await failureOf(set('key', when))).message, /must be|takes one of/);
     }
     assert.match((await failureOf(set('k'.repeat(513), { afterMs: 1 }))).message, /1 to 512 bytes/);
+    assert.match((await cluster.run(failureOf(node.commands.clear('')))).message, /1 to 512 bytes/);
   });
 
   test('with an interval survives in a snapshot, fires once for an outage, and keeps its phase', async () => {
