@@ -35,6 +35,23 @@ test('names the learner that blocks a request version, and activates the version
   await cluster.close();
 });
 
+test('withdraws the warning about a blocked request version when the node stops leading', async () => {
+  const cluster = await new FakeCluster({ ids: [1, 2] }).form();
+  const { time } = cluster;
+  await cluster.node(1).shutdown();
+  Object.assign(cluster.node(1).stateMachine, { versions: { min: 1, max: 2 } });
+  await cluster.restart(1);
+  const node = publicNode(cluster, 1);
+  const codes = (): readonly string[] => node.health().reasons.map(({ code }) => code);
+  await time.advance(2000);
+  await drive(time, cluster.leader.node.transferLeadership(1));
+  await time.until(() => codes().includes('VERSION_BLOCKED'));
+  await drive(time, node.transferLeadership(2));
+  await time.advance(1000);
+  assert.deepEqual(codes(), []);
+  await cluster.close();
+});
+
 test('does not activate a version on the report of a process that was replaced by an older release', async () => {
   const cluster = await new FakeCluster({ ids: [1] }).form();
   const { time } = cluster;

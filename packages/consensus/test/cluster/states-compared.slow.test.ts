@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Deadline } from '../../src/base/deadline.ts';
 import { HEALTH_WARNINGS } from '../../src/base/telemetry/health-reason.ts';
+import { RETAINED_CHECKSUMS } from '../../src/codec/rpc/node-report.ts';
 import type { NodeId } from '../../src/core/ids.ts';
 import { drive, FakeCluster, type FakeNode } from '../support/fake-node.ts';
 
@@ -80,6 +81,41 @@ test('detects a diverged follower that always reports before a majority exists',
     await time.advance(10);
   }
   assert.match(divergences(wrong)[0] ?? 'not found', /after entry \d+:10 /);
+  await cluster.close();
+});
+
+test('stores no verdict while the states agree', async (t) => {
+  const cluster = await formed([1, 2, 3]);
+  const saves = [...cluster.nodes.values()].map(({ snapshotStore }) => t.mock.method(snapshotStore, 'saveVerdict'));
+  await writeMany(cluster, 'a');
+  await cluster.time.advance(2000);
+  assert.deepEqual(
+    saves.map(({ mock }) => mock.callCount()),
+    [0, 0, 0],
+  );
+  await cluster.close();
+});
+
+test('does not fence a follower that has discarded the checksum that a late response refers to', async (t) => {
+  const cluster = await formed([1, 2, 3]);
+  const { time, leader, followers } = cluster;
+  await writeMany(cluster, 'a');
+  await time.advance(2000);
+  const { coordinator } = leader.runtime;
+  const handleReport = coordinator.handleReport.bind(coordinator);
+  const released = Promise.withResolvers<void>();
+  t.mock.method(coordinator, 'handleReport', async (...given: Parameters<typeof handleReport>) => {
+    const response = await handleReport(...given);
+    await released.promise;
+    return response;
+  });
+  for (let count = 0; count < 2 * RETAINED_CHECKSUMS; count += 1) {
+    await writeMany(cluster, 'b');
+    await time.advance(10);
+  }
+  released.resolve();
+  await time.advance(2000);
+  assert.deepEqual(followers.map(codes), [[], []]);
   await cluster.close();
 });
 

@@ -109,6 +109,13 @@ test('detects through the state comparison that a request threw on only some nod
   }
 });
 
+test('validates a request only on the leader, whose release may accept more than a follower', async (t) => {
+  const validate = t.mock.fn();
+  const cluster = await startCluster(t, { ids: [1, 2], validate });
+  await cluster.node(2).propose({ key: 'a', value: 1 });
+  assert.equal(validate.mock.callCount(), 1);
+});
+
 test('never appends an invalid request, on whichever node it is proposed', async (t) => {
   const cluster = await startCluster(t, {
     ids: [1, 2, 3],

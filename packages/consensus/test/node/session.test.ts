@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/base/errors.ts';
+import { UNACKNOWLEDGED_MAX } from '../../src/codec/session-bytes.ts';
 import { type Cluster, startCluster } from '../support/cluster.ts';
 
 const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>
@@ -16,6 +17,15 @@ describe('a client session', () => {
       const answers = await Promise.all([2, 3, 4].map((value) => session.propose({ key: `from ${id}`, value })));
       assert.deepEqual(answers, [1, 2, 3]);
     }
+  });
+
+  test('limits the number of pending requests, but not their total', async (t) => {
+    const session = (await startCluster(t, { ids: [1] })).node(1).session();
+    await session.propose({ key: 'a', value: 0 });
+    const pending = Array.from({ length: UNACKNOWLEDGED_MAX }, () => session.propose({ key: 'a', value: 1 }));
+    await assert.rejects(session.propose({ key: 'a', value: 2 }), { code: 'BUSY', message: /oldest pending one/ });
+    await Promise.all(pending);
+    assert.equal(await session.propose({ key: 'a', value: 3 }), 1);
   });
 
   test('applies a request once and returns its response when the leader fails during the call', async (t) => {

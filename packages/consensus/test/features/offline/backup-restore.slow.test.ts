@@ -160,6 +160,20 @@ describe('backupStorage and restoreBackup', () => {
     await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), /is not a backup/);
   });
 
+  test("do not accept the backup of a host's catalogue, which releases up to 0.3.0 wrote", async (t) => {
+    const workspace = await Workspace.prepare(t);
+    const { node } = await workspace.single(0);
+    // A catalogue is recognized by the first fields of its state.
+    for (const key of ['removalIndex', 'hostsIndex', 'corruptionIndex', 'hosts']) {
+      await node.propose({ key, value: 0 });
+    }
+    const file = workspace.at('backup');
+    await backUp(node, workspace.directory(1), file);
+    const refusal = { name: 'StorageError', message: /contains the catalogue of a host, and none of its groups/ };
+    await assert.rejects(inspectBackup({ file }), refusal);
+    await assert.rejects(restoreBackup({ file, directory: workspace.at('restored'), ...NEW }), refusal);
+  });
+
   test('leave no file behind if the target disk is full or changes the data', async (t) => {
     const workspace = await Workspace.prepare(t);
     await compact((await workspace.single(1)).node);

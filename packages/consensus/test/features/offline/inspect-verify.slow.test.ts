@@ -172,7 +172,10 @@ describe('verifyStorage', () => {
     const directory = await prepareLong(workspace);
     await changeEntry(directory, 5, 11);
     const [[index, problem] = []] = corruptionIn(await verifyStorage({ directory }));
-    assert.match(`${index}: ${problem}`, /^5: 0000000001[.]log, byte \d+: .*; lost: (entry 5|entries 5 to \d+)$/);
+    const { entries } = await inspectStorage({ directory, fromIndex: 5, limit: 30 });
+    const last = (entries[0] ?? assert.fail('no later entry is readable')).logId.index - 1;
+    assert.match(`${index}: ${problem}`, /^5: 0000000001[.]log, byte \d+: /);
+    assert.ok(problem?.endsWith(last === 5 ? '; lost: entry 5' : `; lost: entries 5 to ${last}`), problem);
   });
 
   test("reports an entry whose term is higher than the hard state's", async (t) => {

@@ -55,11 +55,13 @@ test('a record in a collection is one row, and a nested collection has rows of i
       users: new Map<string, object>([
         ['ada', { name: 'Ada', age: 36 }],
         ['bob', { tags: new Set(['x']) }],
+        ['eve', new Set(['y'])],
       ]),
     }),
     [
       '{"path":["users",{"key":"ada"}],"value":{"age":36,"name":"Ada"}}',
       '{"path":["users",{"key":"bob"},"tags",{"member":"x"}],"value":true}',
+      '{"path":["users",{"key":"eve"},{"member":"y"}],"value":true}',
     ],
   );
 });

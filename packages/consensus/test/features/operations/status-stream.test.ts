@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
+import { BUCKET_ENDS_MS } from '../../../src/base/telemetry/histogram.ts';
 import { LIBRARY_VERSION } from '../../../src/codec/rpc/node-report.ts';
 import { StatusReader } from '../../../src/features/operations/status-stream.ts';
 import { writeMany } from '../../support/cluster.ts';
@@ -109,6 +110,18 @@ describe('the history of writes', () => {
     assert.deepEqual(
       activity.samples.flatMap(({ latencyP99Ms }) => latencyP99Ms ?? []),
       [32],
+    );
+  });
+
+  test('reports the highest bound for a latency beyond all buckets', async (t) => {
+    const { cluster, time } = await startVirtualCluster(t);
+    const { activity, env } = cluster.node(1).raft.runtime;
+    await time.advance(500);
+    env.observer.record('propose.ms', Number.MAX_SAFE_INTEGER);
+    await time.advance(5000);
+    assert.deepEqual(
+      activity.samples.flatMap(({ latencyP99Ms }) => latencyP99Ms ?? []),
+      BUCKET_ENDS_MS.slice(-1),
     );
   });
 
