@@ -157,7 +157,8 @@ export class RetainedSnapshot {
 
   async unpin(): Promise<void> {
     this.#pins -= 1;
-    if (this.#pins > 0) {
+    // `close` has already removed a retired file, and a store that was opened since may have reused its name.
+    if (this.#pins > 0 || this.#isClosed) {
       return;
     }
     await this.#closeFile();
