@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../../test/support/until.ts';
 import { parseSnapshotKey } from '../../src/backup/format.ts';
+import { LogSource } from '../../src/backup/log-source.ts';
 import { type Database, listBackups, recoverDatabase, sql } from '../../src/index.ts';
 import { pause } from '../../src/sql/system/pause.ts';
 import { flipBit } from '../support/damage.ts';
@@ -147,6 +148,20 @@ test('a migration that exceeds the tail of the log leaves no gap', async (t) => 
   const migrations = { ...Object(options.migrations), '002': large, '003': 'CREATE TABLE small (data)' };
   await untilStored(store, await insert(await open(1, { config, migrations }), 2));
   assert.equal((await listBackups(store)).length, 1);
+});
+
+test('a new node compacts its log before its backup has started', async (t) => {
+  // The backup starts only after the import and the migrations, which may write more than the disk can hold twice.
+  const report = t.mock.method(LogSource.prototype, 'report', () => null);
+  const config = { ...CONFIG, snapshotLogsSinceLast: 4, maxInSnapshotLogToKeep: 0 };
+  const store = new MemoryStore();
+  const database = await (await newCluster(t, 1, backingUpTo(store)))(1, { config });
+  for (const id of upTo(8)) {
+    await insert(database, id);
+  }
+  await until(() => database.node.metrics().purged.index > 0);
+  report.mock.restore();
+  await untilStored(store, database.position);
 });
 
 test('the log stays limited if the node restarts before it has written snapshotLogBytesSinceLast', async (t) => {

@@ -95,6 +95,13 @@ test('without credentials, a request from a web page or through a proxy is rejec
   assert.deepEqual(statuses, [200, 401, 401, 401]);
 });
 
+test('closes the connection of a caller whose credential is rejected', async (t) => {
+  const { url } = await serveAlone(t, {}, SECURED);
+  const headers = { authorization: 'Bearer wrong', connection: 'keep-alive' };
+  const [response] = await once(request(`${url}/v2/pipeline`, { method: 'POST', headers }).end('{}'), 'response');
+  assert.deepEqual([response.resume().statusCode, response.headers.connection], [401, 'close']);
+});
+
 test("uses the node's TLS certificate, and then requires credentials", async (t) => {
   const ca = makeCertificate('node');
   const tls = { ca: ca.cert, ...ca };

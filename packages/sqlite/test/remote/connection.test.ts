@@ -98,3 +98,13 @@ test('a stream stores a limited number and length of statements, and closing one
   assert.deepEqual(new Set(codesOf(full)), new Set(['OK']));
   assert.deepEqual(codesOf(await pipeline(url, [store(1000), closeFirst, store(1000)], full)), expected);
 });
+
+test('a response in a transaction lets the client keep its connection for a pause of 30 seconds', async (t) => {
+  const { url } = await serveAlone(t);
+  const body = JSON.stringify({ requests: [{ type: 'execute', stmt: { sql: 'BEGIN' } }] });
+  const response = await fetch(`${url}/v3/pipeline`, { method: 'POST', body });
+  await pipeline(url, [CLOSE], Object(await response.json()));
+  // Without this header, `fetch` closes an idle connection after 4 seconds, which ends the transaction of a migration.
+  const [, timeoutSeconds] = /timeout=(\d+)/.exec(response.headers.get('keep-alive') ?? '') ?? [];
+  assert.ok(Number(timeoutSeconds) > 30, `the timeout is ${timeoutSeconds}`);
+});
