@@ -228,6 +228,19 @@ test('a group without a quorum is deleted only by force', async () => {
   assert.deepEqual(hosts.host(third).locate('list', 'a'), []);
 });
 
+test('the cluster logs a deletion that it cannot finish, and finishes it when the group has a quorum again', async () => {
+  const hosts = await TestHosts.start({ kinds: { list }, hostCount: 5 });
+  await hosts.run(hosts.host(1).group('list', 'a').propose('x'));
+  const [first = 0, second = 0, third = 0] =
+    hosts.host(1).parts.catalogue.find({ kind: 'list', key: 'a' })?.founders ?? [];
+  hosts.crash(first);
+  hosts.crash(second);
+  await assert.rejects(hosts.run(hosts.host(third).delete('list', 'a')), { code: 'INDETERMINATE' });
+  await hosts.until(() => hosts.logLines.some((line) => line.includes('failed to finish the deletion')), 'the warning');
+  await hosts.restart(first);
+  await hosts.until(() => hosts.host(third).locate('list', 'a').length === 0, 'the deletion to end');
+});
+
 test('a host that has lost its groups but not its catalogue does not start', async () => {
   const hosts = await TestHosts.start({ kinds: { list } });
   await hosts.run(hosts.host(1).group('list', 'a').propose('x'));

@@ -102,6 +102,8 @@ test('a host that cannot register because clocks are split detects its rollback 
   hosts.crash(other, false);
   hosts.setClockOffset(other, YEAR_MS);
   await Promise.all([behind, other, reverted].map((id) => hosts.restart(id)));
+  // The host's copy of the catalogue is therefore still outdated when its registration is refused.
+  hosts.machine(reverted).catalogueDisk.conditions.slowDown(5000);
   await hosts.until(() => hosts.running.every(({ parts }) => parts.catalogue.clockProblem !== null), 'the checks');
   await assert.rejects(hosts.run(groupOn(hosts, behind).query(null)));
   assert.match(hosts.logLines.join('\n'), ROLLBACK);

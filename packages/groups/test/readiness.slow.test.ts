@@ -102,6 +102,17 @@ for (const hasLostWrites of [false, true]) {
   });
 }
 
+test('a host that has lost writes does not wait for their repair while another of five replicas is down', async () => {
+  const hosts = await startWithGroups(1, { hostCount: 5, replicationFactor: 5 });
+  await writeWithoutHost3(hosts);
+  hosts.crash(5, false);
+  await hosts.until(() => catalogueOf(hosts).hosts.get(5)?.isDown === true, 'host 5 to be recorded as down');
+  assert.ok(hosts.machine(3).groupsDisk.corruptTail('flip', '/groups/journal'));
+  await hosts.restart(3);
+  await whenReady(hosts, [3]);
+  assertReported(hosts, 3);
+});
+
 test('a host becomes ready while its groups stay awake', async () => {
   const hosts = await startWithGroups(0, { hibernateAfterMs: 600_000 });
   await hosts.run(hosts.host(1).group('list', '0').propose('x'));

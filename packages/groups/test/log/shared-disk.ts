@@ -55,6 +55,8 @@ export async function openReplica(log: SharedLog, group: GroupId, initial: Initi
 export interface SharedDiskOptions {
   readonly checkpointBytes?: number;
   readonly segmentBytes?: number;
+  /** Default: `STOPPED_CLOCK`, with which background work never yields. */
+  readonly clock?: Clock;
 }
 
 export class SharedDisk {
@@ -86,11 +88,11 @@ export class SharedDisk {
     return openSharedLog({
       directory: '/host',
       segmentBytes: 256 * 1024,
+      clock: STOPPED_CLOCK,
       ...this.#options,
       ...owner,
       fileSystem,
       newInstanceId: `store-${this.#startCount}`,
-      clock: STOPPED_CLOCK,
       timers: this.timers,
       // A crashed process fails too, but its error is not observable.
       onFailure: (error) => fileSystem === this.fileSystem && this.failures.push(error),

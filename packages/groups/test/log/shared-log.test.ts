@@ -91,6 +91,29 @@ test('disk use and write amplification stay bounded under steady load', async ()
   assert.equal(await log.scrub(0), true);
 });
 
+test('idle groups stay readable while a slow machine cleans the archive', async () => {
+  // Each reading of this clock ends the current time slice, so that the cleaning yields after every block.
+  let nowMs = 0;
+  const clock = { ...STOPPED_CLOCK, nowMs: () => (nowMs += 100) };
+  const log = await new SharedDisk({ checkpointBytes: 4096, segmentBytes: 16 * 1024, clock }).open();
+  const idle = [1, 2, 3, 4, 5, 6, 7, 8];
+  await Promise.all(idle.map((group) => appendText(log, group, 'idle')));
+  const { store } = await openReplica(log, 0);
+  for (let index = 1; index <= 40; index += 1) {
+    await store.append([sampleEntry(1, index, 2000)]);
+    await store.purge(logId(1, Math.max(0, index - 3)));
+    assert.deepEqual(new Set(await Promise.all(idle.map((group) => log.scrub(group)))), new Set([true]));
+  }
+});
+
+test('writes continue when the metadata of new groups alone exceeds the initial limit of the journal', async () => {
+  const log = await new SharedDisk({ checkpointBytes: 1024 }).open();
+  for (let group = 0; group < 100; group += 1) {
+    await appendText(log, group, 'text');
+  }
+  await log.close();
+});
+
 test('writes wait while the archive cannot keep up, and continue afterwards', async () => {
   const disk = new SharedDisk({ checkpointBytes: 4096 });
   const log = await disk.open();
@@ -146,6 +169,18 @@ test('a large snapshot is scrubbed, must not be missing, and is removed with its
   await assert.rejects(openReplica(next, 1), { code: 'CORRUPTION' });
   await next.erase(1);
   assert.deepEqual(await disk.fileSystem.list('/host/snapshots'), []);
+});
+
+test('the file of a large snapshot is gone once its writer has discarded it', async () => {
+  const disk = new SharedDisk();
+  const { snapshots } = await openReplica(await disk.open(), 1);
+  const { meta, bytes } = sampleSnapshot(1, 64 * 1024 + 1);
+  const writer = await snapshots.create(meta, 'codec');
+  await writer.write(bytes);
+  const files = () => disk.fileSystem.filePaths().filter((path) => path.startsWith('/host/snapshots/'));
+  assert.notDeepEqual(files(), []);
+  await writer.close({ keep: false });
+  assert.deepEqual(files(), []);
 });
 
 test('an archive that has lost its end loses only the groups that were there', async () => {
