@@ -213,6 +213,10 @@ class CommandGroup implements KvCommands {
     return this.#commands.applied;
   }
 
+  get clusterVersion(): number {
+    return this.#commands.clusterVersion;
+  }
+
   next(): Command<KvRequest> | null {
     const command = this.executed.size < this.#countMax ? this.#commands.next() : null;
     if (command !== null) {

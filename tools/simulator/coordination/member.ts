@@ -135,6 +135,9 @@ export class Member {
         get applied() {
           return commands.applied;
         },
+        get clusterVersion() {
+          return commands.clusterVersion;
+        },
         changedRecords: () => commands.changedRecords(),
         reportDifference: (description) => commands.reportDifference(description),
         next: () => {

@@ -13,6 +13,7 @@ interface Applied {
   readonly version: number;
   /** The `nonce` of the request's `ApplyContext`; 0 until a state machine has received the request. */
   nonce: number;
+  clusterVersion: number;
   /**
    * Returns a new copy of the request to replay on `machine`. Returns `null` if the entry activates a request version,
    * and `machine` has no migration to that version.
@@ -68,12 +69,13 @@ export class AppliedRequests {
   /** Applies the recorded requests up to `lastIndex` to a new state machine. */
   async replay(machine: AnyStateMachine, lastIndex: number): Promise<void> {
     const recorded = [...this.#applied.values()].filter(({ position }) => position.lastApplied.index <= lastIndex);
-    for (const { position, version, nonce, requestFor } of recorded) {
+    for (const { position, version, clusterVersion, nonce, requestFor } of recorded) {
       const given = requestFor(machine);
       const context = { logId: position.lastApplied, timeMs: position.lastTimeMs, version, nonce };
       const queue = given === null ? [] : [{ ...given, context }];
       await machine.apply({
         applied: position,
+        clusterVersion,
         next: () => queue.pop() ?? null,
         respond: () => undefined,
         changedRecords: () => [],
@@ -85,7 +87,7 @@ export class AppliedRequests {
 
   #add(position: AppliedState | undefined, version: number, requestFor: Applied['requestFor']): void {
     if (position !== undefined && !this.#applied.has(position.lastApplied.index)) {
-      this.#applied.set(position.lastApplied.index, { position, version, nonce: 0, requestFor });
+      this.#applied.set(position.lastApplied.index, { position, version, clusterVersion: 1, nonce: 0, requestFor });
     }
   }
 
@@ -94,6 +96,9 @@ export class AppliedRequests {
     return {
       get applied() {
         return commands.applied;
+      },
+      get clusterVersion() {
+        return commands.clusterVersion;
       },
       next: () => {
         const command = commands.next();
@@ -104,6 +109,7 @@ export class AppliedRequests {
           const applied = this.#applied.get(command.context.logId.index);
           if (applied !== undefined) {
             applied.nonce = command.context.nonce;
+            applied.clusterVersion = commands.clusterVersion;
           }
         }
         return command;

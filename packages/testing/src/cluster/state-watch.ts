@@ -64,6 +64,9 @@ export class StateWatch {
       get applied() {
         return commands.applied;
       },
+      get clusterVersion() {
+        return commands.clusterVersion;
+      },
       next: () => {
         const command = commands.next();
         if (command === null) {

@@ -38,6 +38,7 @@ test('lets the event loop run while a snapshot with many timers is restored', as
     next: () => queue.pop() ?? null,
     respond: (response) => assert.equal(response, undefined),
     applied,
+    clusterVersion: 7,
     changedRecords: () => [],
     reportDifference: assert.fail,
   });

@@ -266,6 +266,7 @@ test('a snapshot of many timers does not pause commands, and is not changed by t
       next: () => queue.pop() ?? null,
       respond,
       applied,
+      clusterVersion: 7,
       changedRecords: () => [],
       reportDifference: assert.fail,
     });
