@@ -1,5 +1,6 @@
 /** The options of a core, which are fixed for its lifetime. */
-import type { NodeId } from './ids.ts';
+import type { NodeId, Term } from './ids.ts';
+import type { Membership } from './membership/membership.ts';
 
 /** `NodeConfig` documents most of these options. Times are in milliseconds, sizes in bytes. */
 export interface CoreOptions {
@@ -36,6 +37,11 @@ export interface CoreOptions {
   readonly clockDriftBound: number;
   /** True if the node may hibernate and wake (see `handler/hibernate.ts`). Default `false`. */
   readonly canHibernate?: boolean;
+  /**
+   * Returns a batch of one request that the leader appends at once, or `null`. It is called before `nextBatch` is
+   * appended, and with `null` at the start of a leadership, where the returned batch replaces the blank entry.
+   */
+  readonly takePreamble?: (term: Term, membership: Membership, nextBatch: Uint8Array | null) => Uint8Array | null;
   /** Initial values; the `switch` input changes them. */
   readonly enableTick: boolean;
   readonly enableHeartbeat: boolean;

@@ -6,6 +6,7 @@ import type { Leader } from '../leader/leader.ts';
 import type { ProposalRejection } from '../rejection.ts';
 import { appendToLog } from '../role/append.ts';
 import { nextTimeMs } from '../role/log-time.ts';
+import { appendPreamble } from '../role/preamble.ts';
 import { notLeader } from '../role/transition.ts';
 import type { Core } from '../state.ts';
 
@@ -24,9 +25,10 @@ export function handlePropose(core: Core, payload: Uint8Array, count: number): v
     return;
   }
   const { leader } = state.role;
+  const uncommittedBytes = uncommitted(core, leader);
+  appendPreamble(core, leader, payload);
   const firstLogId = logId(leader.term, state.log.lastIndex + 1);
   const entry = normalEntry(firstLogId, nextTimeMs(core, leader), payload, count);
-  const uncommittedBytes = uncommitted(core, leader);
   const exceedsLimit = uncommittedBytes + entryBytes(entry) > core.options.maxUncommittedBytes;
   if (uncommittedBytes > 0 && exceedsLimit) {
     out.isLogFull = true;

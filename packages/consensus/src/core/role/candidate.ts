@@ -13,6 +13,7 @@ import { appendToLog } from './append.ts';
 import { becomeFollower } from './follower.ts';
 import { clearLossMark, isSafeMajority, isSoleVoterWithLoss } from './log-loss.ts';
 import { nextTimeMs, startClock } from './log-time.ts';
+import { appendPreamble } from './preamble.ts';
 import type { Ballot } from './role.ts';
 import { isLocalVoter, resetElectionTimer, saveHardState, setRole, settleTransfer } from './transition.ts';
 
@@ -156,6 +157,10 @@ export function becomeLeader(core: Core, clocks: Ballot['clocks']): void {
   settleTransfer(core, null);
   syncProgress(core, leader);
   startClock(core, leader, clocks);
-  appendToLog(core, [blankEntry(logId(term, blankIndex), nextTimeMs(core, leader))]);
+  const hasPreamble = appendPreamble(core, leader, null);
+  // Any entry of the new term serves to commit the entries of earlier terms (§8).
+  if (!hasPreamble) {
+    appendToLog(core, [blankEntry(logId(term, blankIndex), nextTimeMs(core, leader))]);
+  }
   startRound(core, leader);
 }
