@@ -72,3 +72,21 @@ test('the test kit refuses them in a plain apply that catches the error, and in 
     await assert.rejects(isMigration ? cluster.upgrade(next) : cluster.run(cluster.node(1).propose(null)), message);
   }
 });
+
+test('Date.now and Math.random are the same on every node, in a command and in a migration', async (t) => {
+  const { command, query, define } = appBuilder<StateTransaction, StateReadTransaction>();
+  const draw = (rows: StateTransaction, { timeMs }: { timeMs: number }): undefined =>
+    void rows.table('draws').put(Math.random(), Date.now() - timeMs);
+  const app = define({
+    commands: { draw: command({ run: (rows, _input, context) => draw(rows, context) }) },
+    queries: { lateMs: query({ run: (rows) => Array.from(rows.table('draws').range(), ([, lateMs]) => lateMs) }) },
+    versions: { min: 1, max: 2 },
+    migrations: { 2: draw },
+  });
+  const directory = temporaryDirectory();
+  const cluster = await startTestCluster({ app: (name) => lmdbApp(app, { directory: join(directory, name) }) });
+  t.after(() => cluster.close());
+  await cluster.run(cluster.node(1).commands.draw());
+  await cluster.agreedState();
+  assert.deepEqual(await cluster.run(cluster.node(2).queries.lateMs()), [0, 0]);
+});

@@ -71,8 +71,7 @@ export function walletKinds(
           throw error;
         }
       });
-      // The guard of `apply` replaces global functions, which discards optimized code.
-      const instance = app.instantiate({ ...host, guard: undefined });
+      const instance = app.instantiate(host);
       if (!hasChecksums) {
         Object.defineProperty(instance.stateMachine, 'checksum', { value: undefined });
       }

@@ -8,11 +8,12 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Random, TimerHandle, Timers } from '../ports/clock.ts';
 import { withoutCaller } from './async-context.ts';
+import { outsideEntry } from './entry-globals.ts';
 
 /** The real monotonic clock and wall clock. */
 export const systemClock: Clock = Object.freeze({
   nowMs: () => performance.now(),
-  wallMs: () => Date.now(),
+  wallMs: () => outsideEntry(Date.now),
 });
 
 /**
@@ -45,7 +46,7 @@ export const backgroundTimers: Timers = Object.freeze({
 
 /** The real source of random numbers and unique IDs. */
 export const systemRandom: Random = Object.freeze({
-  next: () => Math.random(),
+  next: () => outsideEntry(Math.random),
   uniqueId: () => randomUUID(),
 });
 

@@ -1,33 +1,27 @@
 /**
- * Detects mistakes in an application's `apply` or commands that would make the replicas diverge: using the clock,
- * randomness or timers, putting anything but plain data into the state, changing the state before a rejection, and not
- * returning a rejection.
- *
- * A strict guard, which the test kit uses, fails the request. On a host of groups, a guard only reports the mistake.
- * `NODE_ENV` decides whether that guard is active, and may differ between hosts, so failing the request would make the
- * replicas diverge.
+ * The test kit's checks of an application's `apply` or commands. They find the mistakes that would make the replicas
+ * diverge: using a local clock, secure randomness or timers, putting anything but plain data into the state, changing
+ * the state before a rejection, and not returning a rejection. A real node has no guard.
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
 import { isGuard } from '../../adapters/storage/memory/copy-on-write.ts';
 import { faultOf, inspect, MemoryRanges } from '../../adapters/storage/memory/state-containers.ts';
-import { watchGlobals } from '../../adapters/system/watch-globals.ts';
+import { awaitNextMillisecond, type GlobalUse, isOwnCall, watchGlobals } from '../../adapters/system/watch-globals.ts';
 import { copyOfData } from '../../base/copy-data.ts';
 import { placeOf } from '../../base/error-text.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
-import type { Clock } from '../../base/ports/clock.ts';
 import { containerTypeOf, nameOfClass } from '../../codec/value/value-format.ts';
 
-/** The checks of a guard. */
+/** The receivers of a guard's findings. */
 export interface ApplyGuardOptions {
-  /**
-   * `strict` checks every request, and fails it on a violation. `report` only reports, and checks as many requests as
-   * its time budget allows. `off` checks nothing.
-   */
-  readonly mode: 'strict' | 'report' | 'off';
-  readonly clock: Pick<Clock, 'nowMs'>;
-  /** Called for each violation. In mode `report`, it is called only for the first violation of each kind. */
+  /** Called for each mistake. */
   readonly onViolation: (error: TypeError) => void;
+  /**
+   * Called for each request that has used a function such as `performance.now`. That is a mistake only if the result
+   * of the function matters, which a replay shows. A logger may call it harmlessly.
+   */
+  readonly onSuspicion: (error: TypeError) => void;
 }
 
 interface Subject<Response> {
@@ -45,26 +39,23 @@ interface Subject<Response> {
   readonly watchRejections?: () => () => Error | undefined;
 }
 
-/** In mode `report`, checked requests take at most this share of the time, after an initial burst. */
-const TIME_SHARE = 0.02;
-const BURST_MS = 50;
+/**
+ * The nodes of a test cluster often run a request within one millisecond, which would hide a `new Date()`. Each node
+ * therefore begins its first runs of a command in a millisecond of their own.
+ */
+const SEPARATED_RUNS = 3;
 
 /** The maximum number of state values that are checked after a request. `checkState` and snapshots check all values. */
 const INSPECTED_VALUES_MAX = 20_000;
 
-/** The guard cannot tell whether a value came from `initialState`, which `MemStateMachine.open` then fails to copy. */
-const SHARED_STATE_WARNING =
-  'If it comes from initialState, the initial state cannot be copied, and groups may share its objects';
-
 /** Wraps an application's `apply` or commands, and reports the mistakes that would make the replicas diverge. */
 export class ApplyGuard {
   readonly #options: ApplyGuardOptions;
-  readonly #reported = new Set<string>();
+  /** How often each command has run. The requests of a plain `apply` usually share the key `undefined`. */
+  readonly #runCounts = new Map<unknown, number>();
   readonly #reportedObjects = new WeakSet<object>();
   /** True once `wrap` was called for a state that must be plain data. */
   #guardsPlainData = false;
-  /** The time at which the time budget of mode `report` is full again. */
-  #refilledAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ApplyGuardOptions) {
     this.#options = options;
@@ -79,23 +70,11 @@ export class ApplyGuard {
     apply: (state: State, request: Request, context: Context) => Response,
     subject: Subject<Response>,
   ): (state: State, request: Request, context: Context) => Response {
-    const { mode, clock } = this.#options;
     this.#guardsPlainData ||= subject.isInMemory;
-    const checked = (state: State, request: Request, context: Context): Response => {
-      const startedMs = clock.nowMs();
-      const isBudgetUsed = this.#refilledAtMs - startedMs > BURST_MS / TIME_SHARE;
-      if (mode === 'report' && isBudgetUsed) {
-        return apply(state, request, context);
-      }
-      try {
-        return this.#check(state, context, subject, () => apply(state, request, context));
-      } finally {
-        const elapsedMs = clock.nowMs() - startedMs;
-        const refillMs = elapsedMs / TIME_SHARE;
-        this.#refilledAtMs = Math.max(this.#refilledAtMs, startedMs) + refillMs;
-      }
+    return (state, request, context) => {
+      this.#separateRun(Object(request).command);
+      return this.#check(state, context, subject, () => apply(state, request, context));
     };
-    return mode === 'off' ? apply : checked;
   }
 
   /**
@@ -103,7 +82,7 @@ export class ApplyGuard {
    * @throws TypeError if it is in memory, and is not plain data
    */
   checkState(state: unknown): void {
-    const [found] = this.#guardsPlainData ? findUnsavable(state, Number.POSITIVE_INFINITY, true) : [];
+    const [found] = this.#guardsPlainData ? findUnsavable(state, Number.POSITIVE_INFINITY) : [];
     if (found !== undefined) {
       throw new TypeError(
         `the state has ${found.what} at ${found.path}, which a snapshot cannot store: use plain data`,
@@ -111,70 +90,69 @@ export class ApplyGuard {
     }
   }
 
+  #separateRun(command: unknown): void {
+    const key = typeof command === 'string' ? command : undefined;
+    const count = this.#runCounts.get(key) ?? 0;
+    if (count < SEPARATED_RUNS) {
+      this.#runCounts.set(key, count + 1);
+      awaitNextMillisecond();
+    }
+  }
+
   #check<Response>(state: unknown, at: ApplyContext, subject: Subject<Response>, apply: () => Response): Response {
     const { isInMemory, isRejected } = subject;
-    const compares = this.#options.mode === 'strict' && isInMemory && isRejected !== undefined;
+    const compares = isInMemory && isRejected !== undefined;
     const before = compares ? copyOfData(state) : null;
-    const uses = new Map<string, TypeError>();
     // Watch timers only for an in-memory state, because LMDB itself starts a timer when it reads.
-    const stopWatching = watchGlobals({ watchesTimers: isInMemory }, (name, advice, call) => {
-      const error =
-        uses.get(name) ?? violation(at, `called ${name}${atPlaceOf(call)}, which differs between nodes: ${advice}`);
-      uses.set(name, error);
-      if (this.#options.mode === 'strict') {
-        throw error;
-      }
-    });
-    const stopWatchingRejections = this.#options.mode === 'strict' ? subject.watchRejections?.() : undefined;
+    const stopWatching = watchGlobals({ watchesTimers: isInMemory });
+    const stopWatchingRejections = subject.watchRejections?.();
     let response: Response;
     let dropped: Error | undefined;
     try {
       response = apply();
     } finally {
-      stopWatching();
+      const uses = stopWatching();
       dropped = stopWatchingRejections?.();
-      for (const [name, error] of uses) {
-        this.#report(name, error);
+      for (const use of uses) {
+        this.#reportUse(at, use);
       }
     }
     if (dropped !== undefined) {
       const what = `called ${dropped.message}${atPlaceOf(dropped)}, but did not return the result: add 'return'`;
-      this.#fail('dropped rejection', violation(at, what));
+      this.#fail(violation(at, what));
     }
     if (subject.isRejectedWithError?.(response) === true) {
       const what = 'passed an Error to reject, which takes plain data: use reject({ code, message: error.message })';
-      this.#fail('Error in a rejection', violation(at, what));
+      this.#fail(violation(at, what));
     }
-    const unsavables = isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX, this.#options.mode === 'strict') : [];
+    const unsavables = isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX) : [];
     for (const found of unsavables) {
       if (this.#reportedObjects.has(found.object)) {
         continue;
       }
       this.#reportedObjects.add(found.object);
       const what = `left ${found.what} in the state at ${found.path}, which a snapshot cannot store: use plain data`;
-      this.#fail(found.what, violation(at, `${what}. ${SHARED_STATE_WARNING}`));
+      this.#fail(violation(at, what));
     }
     if (compares && isRejected(response) && !isDeepStrictEqual(before, state)) {
-      this.#fail(
-        'rejection',
-        violation(at, 'changed the state and then rejected, which is not rolled back: reject first'),
-      );
+      this.#fail(violation(at, 'changed the state and then rejected, which is not rolled back: reject first'));
     }
     return response;
   }
 
-  #report(kind: string, error: TypeError): void {
-    if (this.#options.mode === 'strict' || !this.#reported.has(kind)) {
-      this.#reported.add(kind);
+  /** Never fails the request, which must have the same result as on a real node. */
+  #reportUse(at: ApplyContext, use: GlobalUse): void {
+    const error = violation(at, `called ${use.name}${atPlaceOf(use.call)}, which differs between nodes: ${use.advice}`);
+    if (use.varies) {
+      this.#options.onSuspicion(error);
+    } else if (isOwnCall(use)) {
       this.#options.onViolation(error);
     }
   }
 
-  #fail(kind: string, error: TypeError): void {
-    this.#report(kind, error);
-    if (this.#options.mode === 'strict') {
-      throw error;
-    }
+  #fail(error: TypeError): never {
+    this.#options.onViolation(error);
+    throw error;
   }
 }
 
@@ -187,10 +165,9 @@ interface Unsavable {
 
 /**
  * Checks the first `valuesMax` values of a state, and yields each value that is not plain data. It calls no code of the
- * application.
- * @param isStrict Also yields a `Map` or `Set` with hidden properties, because a snapshot would drop those properties.
+ * application. It also yields a `Map` or `Set` with hidden properties, because a snapshot would drop those properties.
  */
-function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): Generator<Unsavable, void> {
+function* findUnsavable(state: unknown, valuesMax: number): Generator<Unsavable, void> {
   // A Map's iterator also visits what is added meanwhile.
   const paths = new Map<object, () => string>();
   if (isReference(state)) {
@@ -200,7 +177,7 @@ function* findUnsavable(state: unknown, valuesMax: number, isStrict: boolean): G
   let left = valuesMax;
   for (const [object, path] of paths) {
     const fault = typeof object === 'function' ? 'a function' : faultOf(object, inspect(object), memory);
-    const what = fault ?? (isStrict ? hiddenPropertyOf(object) : null);
+    const what = fault ?? hiddenPropertyOf(object);
     if (what !== null) {
       yield { object, what, path: path() };
     }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { runInThisContext } from 'node:vm';
 import { appBuilder, reject, seededRandom } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
 import { failureOf } from './support.ts';
@@ -7,12 +8,6 @@ import { failureOf } from './support.ts';
 const { command, define } = appBuilder(() => new Map<string, unknown>());
 
 const MISTAKES: readonly (readonly [run: (state: Map<string, unknown>) => unknown, message: RegExp])[] = [
-  [() => Date.now(), /Date\.now\(\) at .*determinism\.slow\.test\.ts:\d+.*context\.timeMs.*logger/],
-  [() => new Date(), /new Date\(\).*context\.timeMs/],
-  [() => performance.now(), /performance\.now\(\).*context\.timeMs/],
-  [() => Math.random(), /Math\.random\(\).*context\.random\(\)/],
-  [() => crypto.randomUUID(), /randomUUID\(\).*context\.uuid\(\)/],
-  [() => void setTimeout(() => undefined), /setTimeout\(\).*context\.schedule\(\)/],
   [
     (state) => state.set('a', { links: [new URL('http://a')] }).size,
     /instance of URL in the state at state\.get\('a'\)\.links\.0/,
@@ -47,9 +42,7 @@ const MISTAKES: readonly (readonly [run: (state: Map<string, unknown>) => unknow
 ];
 
 describe('the test kit', () => {
-  test('fails a command or a plain apply that is not deterministic, and names the remedy', async () => {
-    const globals = () => [Date, Date.now, Math.random, setTimeout, performance.now, crypto.randomUUID];
-    const before = globals();
+  test('fails a command or a plain apply that stores anything but plain data', async () => {
     const apply = (state: Map<string, unknown>, number: number) => MISTAKES[number]?.[0](state);
     const plain = await startTestCluster({ initialState: () => new Map<string, unknown>(), apply, nodes: 1 });
     const typed = await startTestCluster({ app: define({ commands: { run: command({ run: apply }) } }), nodes: 1 });
@@ -57,21 +50,71 @@ describe('the test kit', () => {
       assert.match((await plain.run(failureOf(plain.node(1).propose(number)))).message, message);
       assert.match((await typed.run(failureOf(typed.node(1).commands.run(number)))).message, message);
     }
-    assert.deepEqual(globals(), before);
-    await assert.rejects(typed.agreedState(), /Date\.now\(\)/);
+    await assert.rejects(typed.agreedState(), /instance of URL/);
   });
 
-  test('fails a request that calls Temporal.Now', async (t) => {
+  test('finds a local clock or secure randomness that reaches the state or a result, and names the remedy', async () => {
+    const globals = () => [Date, setTimeout, performance.now, crypto.randomUUID];
+    const before = globals();
+    for (const [read, message] of [
+      [() => performance.now(), /performance\.now\(\) at .*determinism\.slow\.test\.ts:\d+.*context\.timeMs/],
+      [() => crypto.randomUUID(), /randomUUID\(\).*context\.uuid\(\)/],
+      [() => crypto.getRandomValues(new Uint8Array(16)).join(), /getRandomValues\(\).*context\.random\(\)/],
+    ] as const) {
+      const stores = command({ run: (state) => void state.set('a', read()) });
+      const typed = await startTestCluster({ app: define({ commands: { stores } }) });
+      await typed.run(typed.node(1).commands.stores());
+      await assert.rejects(typed.agreedState(), message);
+      const plain = await startTestCluster({ initialState: () => ({}), apply: (): unknown => read(), nodes: 1 });
+      await plain.run(plain.node(1).propose(null));
+      await assert.rejects(plain.agreedState(), message);
+    }
+    assert.deepEqual(globals(), before);
+  });
+
+  test('finds a new Date() in a helper, although all nodes run in one process', async () => {
+    const today = (): Date => new Date();
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const stamp = command({ run: (state) => void state.set('at', today()) });
+      const cluster = await startTestCluster({ app: define({ commands: { stamp } }), seed });
+      await cluster.run(cluster.node(1).commands.stamp());
+      await assert.rejects(cluster.agreedState(), /different states/);
+    }
+  });
+
+  test('reports a timer or Temporal.Now in the code of the application', async (t) => {
     if (!('Temporal' in globalThis)) {
       Reflect.set(globalThis, 'Temporal', { Now: { plainDateISO: () => '2026-01-01' } });
       t.after(() => Reflect.deleteProperty(globalThis, 'Temporal'));
     }
-    const today = command({ run: () => String(Reflect.get(globalThis, 'Temporal').Now.plainDateISO()) });
-    const cluster = await startTestCluster({ app: define({ commands: { today } }), nodes: 1 });
-    assert.match(
-      (await cluster.run(failureOf(cluster.node(1).commands.today()))).message,
-      /Temporal\.Now\.plainDateISO/,
-    );
+    for (const [run, message] of [
+      [() => void setTimeout(() => undefined), /setTimeout\(\).*context\.schedule\(\)/],
+      [() => void Reflect.get(globalThis, 'Temporal').Now.plainDateISO(), /Temporal\.Now\.plainDateISO/],
+    ] as const) {
+      const cluster = await startTestCluster({ app: define({ commands: { wrong: command({ run }) } }), nodes: 1 });
+      await cluster.run(cluster.node(1).commands.wrong());
+      await assert.rejects(cluster.agreedState(), message);
+    }
+  });
+
+  test('accepts a command whose logger reads clocks, draws IDs and starts a timer', async () => {
+    const source = '() => [new Date(), Date.now(), performance.now(), crypto.randomUUID(), setImmediate(() => {})]';
+    const log: () => unknown = runInThisContext(source, { filename: '/shop/node_modules/logger/index.js' });
+    const add = command({ run: (state) => state.set('a', log() && 1).size });
+    const cluster = await startTestCluster({ app: define({ commands: { add } }) });
+    assert.deepEqual(await cluster.run(cluster.node(1).commands.add()), { ok: true, value: 1 });
+    assert.deepEqual(await cluster.agreedState(), new Map([['a', 1]]));
+  });
+
+  test('lets a command recognize and copy a date by its constructor, as dequal and rfdc do', async () => {
+    const examine = command({
+      run(_state, date: Date) {
+        const copiers = new Map<unknown, (value: Date) => Date>([[Date, (value) => new Date(value)]]);
+        return [date.constructor === Date, copiers.get(date.constructor)?.(date)];
+      },
+    });
+    const cluster = await startTestCluster({ app: define({ commands: { examine } }), nodes: 1 });
+    assert.deepEqual((await cluster.run(cluster.node(1).commands.examine(new Date(5)))).value, [true, new Date(5)]);
   });
 
   test('checks all values of a large state in agreedState', async () => {
