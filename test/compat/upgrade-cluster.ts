@@ -90,7 +90,7 @@ export class Cluster {
 
   /** Starts nodes 1 to 3 from the previous release, and the load, which runs until the test ends. */
   async form(): Promise<void> {
-    this.#addresses = await freeAddresses(16);
+    this.#addresses = await freeAddresses(20);
     await Promise.all([1, 2, 3].map((id) => this.start(id, 'previous')));
     this.#acknowledgedAtMs = performance.now();
     for (let client = 0; client < CLIENT_COUNT; client += 1) {

@@ -1,6 +1,7 @@
 /**
  * The upgrade test of CI and `npm run release`: takes each product from the tarballs of the previous release to those in
- * `release/`, back, and forward again, under checked load. See docs/internals/development.md for its settings.
+ * `release/`, under checked load. It rolls back while one node is not upgraded yet, and is refused afterwards. See
+ * docs/internals/development.md for its settings.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -13,11 +14,15 @@ import { ROOT } from '../../tools/package/workspaces.ts';
 import { killAllCommands, Project } from './project.ts';
 import { Cluster, LOCKS_PROGRAM, type Member, PROGRAM, type Release, retry } from './upgrade-cluster.ts';
 
-/** The commit of release 0.8.0. Change it after each release. */
-const PREVIOUS_RELEASE = 'aff236fd';
+/** The commit of release 0.9.0. Change it after each release. */
+const PREVIOUS_RELEASE = '1eadabb6';
 
 const { PREVIOUS_TARBALLS, CURRENT_TARBALLS = RELEASE_FOLDER, UPGRADE_PRODUCTS, UPGRADE_LOGS } = process.env;
 const PRODUCTS = UPGRADE_PRODUCTS?.split(',') ?? ['memory', 'lmdb', 'sqlite', 'coordination', 'etcd', 'groups'];
+/** The backups of the other products hold only the application's data, and no cluster version. */
+const PRODUCTS_WITH_VERSIONED_BACKUPS = ['memory', 'lmdb', 'coordination', 'groups'];
+const ACTIVATION = /activated cluster version 7/;
+const REFUSAL = /has format version 7|needs cluster version 7/;
 const PRODUCTS_WITH_QUERIES = ['memory', 'lmdb', 'groups'];
 /** The reports of a wrong state. The leader may log a difference ten seconds late, so those of added nodes do not count. */
 const ALARM =
@@ -52,6 +57,12 @@ async function install(t: TestContext, tarballs: string): Promise<Project> {
   return project;
 }
 
+async function expectRefusal(member: Member): Promise<void> {
+  await retry(() => assert.match(member.stderr, REFUSAL));
+  assert.deepEqual(await member.exit, [1, null]);
+  assert.doesNotMatch(member.stdout, /^started$/m);
+}
+
 class Upgrade {
   readonly #product: string;
   readonly #cluster: Cluster;
@@ -80,14 +91,24 @@ class Upgrade {
     await this.#tryMixed('previous');
     await this.#step('upgrade node 2', () => cluster.replace(2, 'current'));
     await this.#tryMixed('current');
-    await this.#step('upgrade node 3', () => cluster.replace(3, 'current'));
     await this.#step('restore the backup from before', () => restoreOld('current'));
+    await this.#step('create a group beside the previous release', () => this.#useNewGroup(1));
     await this.#step('roll back', () => this.#roll('previous'));
     await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
+    await this.#step('use the new group after the rollback', () => this.#useNewGroup(2));
     await this.#step('upgrade again', () => this.#roll('current'));
     await this.#step('restore a new backup on the previous release', async () =>
-      (await this.#backUp('after'))('previous'),
+      (await this.#backUp('mixed'))('previous'),
     );
+    assert.doesNotMatch(cluster.output, ACTIVATION);
+    await this.#step('upgrade node 3', async () => {
+      await cluster.replace(3, 'current');
+      await retry(() => assert.match(cluster.output, ACTIVATION));
+      await this.#useNewGroup(3);
+    });
+    await this.#step('refuse the rollback', () => this.#refuseRollback(3));
+    await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
+    await this.#step('restore a backup of the new version', () => this.#restoreNewBackup());
     if (this.#lockHolders !== null) {
       console.log(
         `${this.#product}: no lock was lost, and one changed holder ${await this.#lockHolders.call('release')} times`,
@@ -182,9 +203,38 @@ class Upgrade {
     }
   }
 
+  /** Node 3 stays on the previous release, which keeps the cluster version from rising. */
   async #roll(release: Release): Promise<void> {
-    for (const id of [1, 2, 3]) {
+    for (const id of [1, 2]) {
       await this.#cluster.replace(id, release);
+    }
+  }
+
+  /** Makes the `count`th write to a group that the load does not use. Every host must then have all those writes. */
+  async #useNewGroup(count: number): Promise<void> {
+    if (this.#product !== 'groups') {
+      return;
+    }
+    await this.#cluster.member(1).call('writeToNewGroup', count);
+    const expected = Array.from({ length: count }, (_, position) => position + 1);
+    for (const member of this.#cluster.serving.values()) {
+      assert.deepEqual(await member.call('listNewGroup'), expected);
+    }
+  }
+
+  /** The previous release must refuse the node's directory, and leave it usable. */
+  async #refuseRollback(id: number): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.stop(id);
+    await expectRefusal(cluster.launch(id, 'previous'));
+    await cluster.start(id, 'current');
+  }
+
+  async #restoreNewBackup(): Promise<void> {
+    const restore = await this.#backUp('after');
+    await restore('current');
+    if (PRODUCTS_WITH_VERSIONED_BACKUPS.includes(this.#product)) {
+      await restore('previous', { isRefused: true });
     }
   }
 
@@ -252,16 +302,19 @@ class Upgrade {
   }
 
   /** Makes a backup, and returns a function that restores it as a cluster of one node and checks that. */
-  async #backUp(name: string): Promise<(release: Release) => Promise<void>> {
+  async #backUp(name: string): Promise<(release: Release, expected?: { isRefused: boolean }) => Promise<void>> {
     const cluster = this.#cluster;
     const restoreFrom = join(cluster.folder, `backup-${name}`);
     const asOfMs = Date.now();
     await cluster.member(1).call('list');
     await cluster.member(1).call('backUp', restoreFrom);
-    return async (release) => {
+    return async (release, expected) => {
       this.#lastId += 1;
       const address = cluster.addressOf(this.#lastId);
       const member = cluster.launch(this.#lastId, release, { id: 1, peers: [address], join: false, restoreFrom });
+      if (expected?.isRefused === true) {
+        return await expectRefusal(member);
+      }
       await member.whenPrinted(/^started$/m);
       cluster.ledger.check(`the backup from ${name}`, await member.call('list'), asOfMs);
       await member.kill();
