@@ -165,10 +165,7 @@ describe('zlayer-consensus groups', () => {
     const corrupt = await run('operator', `restore ${backup}`);
     assert.equal(corrupt.code, 2);
     assert.match(corrupt.output, /^1 of \d groups could not be restored:\n.*does not match its size and checksum/);
-    assert.match(
-      corrupt.errors,
-      /pauses the timers and effects of all groups.*counter, filed.*raises the cluster version/s,
-    );
+    assert.match(corrupt.errors, /pauses the timers and effects of all groups.*counter, filed/s);
     assert.match(corrupt.output, /may stay paused.*repeat the restore. If it cannot succeed, run .*abandon-restore/);
     const paused = await run('operator', 'status --check');
     assert.equal(paused.code, 1);
@@ -197,7 +194,7 @@ describe('zlayer-consensus groups', () => {
     assert.equal((await run('operator', `restore ${backup} counter carol dave --to-key copy`)).code, 64);
     const { output, errors } = await run('operator', `restore ${backup} counter carol dave`);
     assert.equal(output, 'restored 2 groups\n');
-    assert.match(errors, /these kinds: counter\.\nIt does not change the cluster version/);
+    assert.match(errors, /these kinds: counter\.\nIf it is interrupted/);
     await deleteBoth();
   });
 

@@ -19,7 +19,7 @@ export interface ManifestEntry extends GroupName {
 }
 
 const MANIFEST = 'manifest.jsonl';
-/** Version 2 adds `SnapshotInfo.clusterVersion`. A backup without that field has version 1, which release 0.8.0 reads. */
+/** Version 2 adds `SnapshotInfo.clusterVersion`. Version 1, which lacks that field, is still read. */
 const FORMAT_VERSION = 2;
 const NEWLINE = 0x0a;
 
@@ -104,10 +104,8 @@ export class BackupFiles {
 
   async writeManifest(entries: Iterable<ManifestEntry>): Promise<void> {
     const path = join(this.#directory, MANIFEST);
-    const all = [...entries];
-    const hasClusterVersion = all.some(({ snapshot }) => snapshot?.clusterVersion !== undefined);
-    const lines = all.map(lineOf);
-    lines.push(lineOf({ version: hasClusterVersion ? FORMAT_VERSION : 1, checksum: crcOf(lines) }));
+    const lines = [...entries].map(lineOf);
+    lines.push(lineOf({ version: FORMAT_VERSION, checksum: crcOf(lines) }));
     await this.#write(`${path}.partial`, (file) => file.write(0, Buffer.concat(lines)));
     // Make the names of the groups' files durable first, so that a crash cannot leave a manifest without its files.
     await this.#fileSystem.syncDirectory(this.#directory);
