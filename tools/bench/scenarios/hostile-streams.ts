@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
-import type { LocalIdentity } from 'zlayer-consensus/ports';
+import { type LocalIdentity, PROTOCOL_MAX, PROTOCOL_MIN } from 'zlayer-consensus/ports';
 import { encodeFrame } from 'zlayer-consensus/test-support';
 import { encodeMessage } from 'zlayer-consensus/toolkit';
 import { type Figure, plainFigure, type Target } from '../support/figure.ts';
@@ -55,7 +55,7 @@ async function openHostileStream(address: string, to: LocalIdentity, from: numbe
     headers: {
       connection: 'Upgrade',
       upgrade: 'zlayer-consensus',
-      'x-zlayer-protocol': '4-5',
+      'x-zlayer-protocol': `${PROTOCOL_MIN}-${PROTOCOL_MAX}`,
       'x-zlayer-cluster': encodeURIComponent(to.clusterId ?? ''),
       'x-zlayer-from': String(from),
       'x-zlayer-from-instance': `hostile-${from}`,

@@ -98,20 +98,6 @@ export const COORDINATION_MUTANTS: readonly TestMutant[] = [
     titles: 'whole TTL',
   },
   {
-    name: 'checkpoint-before-cluster-version',
-    bug: 'A checkpoint is written while a member may run a release that rejects it.',
-    origin: 'the rule of the cluster version',
-    patches: [
-      {
-        file: 'packages/coordination/src/lease/lease-clock.ts',
-        search: 'clusterVersion.active < CHECKPOINT_VERSION',
-        replace: 'false',
-      },
-    ],
-    test: 'packages/coordination/test/lease/checkpoints.test.ts',
-    titles: 'until the cluster version',
-  },
-  {
     name: 'client-request-unchecked',
     bug: "A node proposes a client's request without checking its limits.",
     origin: 'release 0.3.0',

@@ -38,7 +38,10 @@ test('reports an unreadable snapshot from the leader, keeps its own data, and ca
       .reasons.some(({ code }) => code === 'SNAPSHOT_REFUSED');
   await cluster.node(3).wait().metrics(isTold, 'the older node to say what is wrong');
   assert.equal(cluster.node(3).health().ready, false);
-  assert.match(cluster.node(3).health().reasons[0]?.message ?? '', /in format 'next\/1', and this node reads/);
+  assert.match(
+    cluster.node(3).health().reasons[0]?.message ?? '',
+    /in format 'client-sessions\/1\+next\/1', and this node reads/,
+  );
   assert.equal(cluster.value(3, 'k'), 'old');
 
   const restarted = await cluster.restart(3);

@@ -1,9 +1,11 @@
 /** Client sessions on whole nodes: a retried request is applied once (thesis §6.3). */
+
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { IndeterminateError, PayloadTooLargeError, StoppedError } from '../../src/base/errors.ts';
 import { UNACKNOWLEDGED_MAX } from '../../src/codec/session-bytes.ts';
 import { type Cluster, startCluster } from '../support/cluster.ts';
+import { storedSessionCount } from '../support/stored-sessions.ts';
 
 const appliedKeys = (cluster: Cluster, id: number): readonly string[] =>
   cluster.member(id).journal.map(({ request }) => request.key);
@@ -64,16 +66,11 @@ describe('a client session', () => {
 
   test('is removed from the replicated state by close, and accepts no requests afterwards', async (t) => {
     const node = (await startCluster(t, { ids: [1] })).node(1);
-    const hasSessions = async (): Promise<boolean> => {
-      const snapshot = await node.raft.runtime.stateMachine.snapshot();
-      await snapshot.close();
-      return snapshot.codecId.startsWith('client-sessions/');
-    };
     const session = node.session();
     await session.propose({ key: 'a', value: 1 });
-    assert.equal(await hasSessions(), true);
+    assert.equal(await storedSessionCount(node.raft.runtime), 1);
     await Promise.all([session.close(), session.close()]);
-    assert.equal(await hasSessions(), false);
+    assert.equal(await storedSessionCount(node.raft.runtime), 0);
     await assert.rejects(session.propose({ key: 'a', value: 2 }), { code: 'SESSION_EXPIRED' });
   });
 

@@ -2,8 +2,9 @@
 
 import { TEST_SEED } from '../../../../test/support/random.ts';
 import { MemLogStore } from '../../src/adapters/storage/memory/index.ts';
+import { withFoundingVersion } from '../../src/base/cluster-id.ts';
 import type { NodeConfig } from '../../src/base/config.ts';
-import type { Network } from '../../src/base/ports/network.ts';
+import { type Network, PROTOCOL_MAX } from '../../src/base/ports/network.ts';
 import type { NodeEvent } from '../../src/base/telemetry/events.ts';
 import { withTuning } from '../../src/base/tuning.ts';
 import { encodeBatch, NO_TAG, requestsOf } from '../../src/codec/batch.ts';
@@ -205,7 +206,7 @@ export class FakeCluster extends NodeCluster<FakeNode> {
       await this.add(id);
     }
     const { runtime } = this.node(1);
-    await runtime.identity.join('cluster');
+    await runtime.identity.join(withFoundingVersion('cluster', PROTOCOL_MAX));
     const nodes = new Map(ids.map((id) => [id, basicNode(id)]));
     await drive(this.time, runtime.group.changes.initialize(nodes, { timeoutMs: 5000 }));
     runtime.group.post({ type: 'elect' });

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { handleOf } from 'zlayer-consensus/extension';
 import { sleep } from 'zlayer-consensus/toolkit';
 import { applyRequests } from '../../src/core/apply-request.ts';
 import { StateReader } from '../../src/core/state.ts';
@@ -67,23 +66,6 @@ test('a lease with a checkpoint is renewed while the disks are low', async (t) =
   assert.equal(await follower.keys.renewLease(LEASE, 1000), true);
   assert.equal(state.lease(LEASE)?.leftMs, undefined);
   assert.equal((await follower.node.session().propose({ type: 'renew', leases: [LEASE] })).type, 'renew');
-});
-
-test('a lease that ends under one leader does not raise the cluster version', async (t) => {
-  const { node, msUntilEnd } = await start(t);
-  assert.ok((await msUntilEnd(10 * TTL_MS)) <= TTL_MS + 1000);
-  assert.equal(handleOf(node).clusterVersion.active, 1);
-});
-
-test('no checkpoint is written until the cluster version has risen', async (t) => {
-  const { cluster, state, changeLeader, pause } = await start(t);
-  for (const { node } of cluster.members) {
-    t.mock.method(handleOf(node).clusterVersion, 'request', () => undefined);
-  }
-  await pause(1000);
-  await changeLeader();
-  await pause(0.9 * TTL_MS);
-  assert.deepEqual(state.lease(LEASE), { lease: LEASE, ttlMs: TTL_MS, period: 1 });
 });
 
 test('a checkpoint from another term or period has no effect', async (t) => {

@@ -34,7 +34,6 @@ class FakeNode implements LeaseNode {
       state: machines[0].state,
       clock: this.time,
       timers: this.time,
-      clusterVersion: { active: 2, request: () => undefined },
     };
     this.clock = new LeaseClock({ ...deps, logger: { warn: (_, message) => void this.warnings.push(message) } });
     this.renewals = new Renewals({ ...deps, leaseClock: this.clock });

@@ -1,4 +1,5 @@
 /** A client of a cluster of whole nodes, in real time. */
+
 import assert from 'node:assert/strict';
 import { describe, type TestContext, test } from 'node:test';
 import {
@@ -17,6 +18,7 @@ import {
   type KvResponse,
   startCluster,
 } from '../../support/cluster.ts';
+import { storedSessionCount } from '../../support/stored-sessions.ts';
 import { startVirtualCluster } from './virtual-cluster.ts';
 
 type Client = ConsensusClient<KvRequest, KvResponse>;
@@ -197,10 +199,9 @@ describe('a client', () => {
   test('ends its session when it is closed', async (t) => {
     const { cluster, client } = await start(t, { ids: [1] });
     await client.propose({ key: 'a', value: 1 });
+    assert.equal(await storedSessionCount(cluster.node(1).raft.runtime), 1);
     await client.close();
-    const snapshot = await cluster.node(1).raft.runtime.stateMachine.snapshot();
-    await snapshot.close();
-    assert.doesNotMatch(snapshot.codecId, /^client-sessions/);
+    assert.equal(await storedSessionCount(cluster.node(1).raft.runtime), 0);
   });
 
   test('rejects calls with STOPPED after close', async (t) => {
