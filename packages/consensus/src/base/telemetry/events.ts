@@ -73,6 +73,17 @@ export type NodeEvent =
   | { readonly type: 'effect-unhandled'; readonly effect: string }
   /** This leader could not fire a timer that is due, and will try again. */
   | { readonly type: 'timer-delayed'; readonly key: string; readonly error: unknown }
+  /** A command that has no caller returned the result of `reject`. Only the leader emits this. */
+  | {
+      readonly type: 'command-rejected';
+      readonly command: string;
+      /** What ran the command. */
+      readonly trigger: 'timer' | 'onResult' | 'onDead';
+      /** The key of the timer or the effect. */
+      readonly key: string;
+      /** The `code` of the rejection. */
+      readonly code: string;
+    }
   | { readonly type: 'log-purged'; readonly upTo: LogId }
   | { readonly type: 'peer-unreachable'; readonly peer: NodeId; readonly error: Error }
   | { readonly type: 'peer-reachable'; readonly peer: NodeId }

@@ -7,7 +7,13 @@ test('polls again after a pause, even if a scheduled poll has already seen its e
   const readTables = t.mock.fn(() => Number.POSITIVE_INFINITY);
   const env = { timers: { scheduleImmediate: (run: () => void) => immediates.push(run) }, fail: assert.ifError };
   const handle = { env, leaderPhase: 'leading', appliedLogId: { index: 1 }, logTimeMs: () => 0 };
-  const replica = { handle, store: { readTables }, registry: { effects: new Map() }, checkHandlers: () => undefined };
+  const replica = {
+    handle,
+    executor: {},
+    store: { readTables },
+    registry: { effects: new Map() },
+    checkHandlers: () => undefined,
+  };
   const dispatcher = new Dispatcher(Object(replica));
   dispatcher.update('leading');
   dispatcher.update('pausing');

@@ -1,9 +1,9 @@
 /** An outcome in the log must belong to the effect that the running release emits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { appBuilder } from 'zlayer-consensus/app';
+import { appBuilder, reject } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
-import { startReleases } from './support.ts';
+import { eventsOf, startReleases } from './support.ts';
 
 const { command, effect, define } = appBuilder(() => ({}));
 
@@ -188,4 +188,32 @@ test('a pending effect or timer without a handler is a health warning, also on a
   assert.equal(await warnings(), "HANDLER_MISSING the timer command 'close'");
   await cluster.run(node.timers.cancel('once'));
   assert.equal(await warnings(), '');
+});
+
+test('the leader emits an event if the command of a timer, onResult or onDead rejects', async () => {
+  const skip = command({ run: (_state, _input: unknown) => reject({ code: 'GONE' }) });
+  const accept = command({ run: () => ({ error: { code: 'OWN' } }) });
+  const mail = effect({ run: (fails: boolean) => assert.ok(!fails), maxAttempts: 1, onResult: skip, onDead: skip });
+  const place = command({
+    run(_state, _input, { emit, schedule }) {
+      schedule('reminder', skip, null, { afterMs: 1000 });
+      schedule('other', accept, undefined, { afterMs: 1000 });
+      return [emit(mail, false), emit(mail, true)];
+    },
+  });
+  const cluster = await startTestCluster({ app: define({ commands: { place, skip, accept }, effects: { mail } }) });
+  const leader = await cluster.leader();
+  const events = cluster.ids.map((id) => eventsOf(cluster.node(id), 'command-rejected'));
+  await cluster.run(leader.commands.skip(null));
+  const [sent, failed] = (await cluster.run(leader.commands.place())).value;
+  await cluster.advance(2000);
+  const common = { type: 'command-rejected', command: 'skip', code: 'GONE' };
+  assert.deepEqual(
+    events.flat().toSorted((a, b) => a.trigger.localeCompare(b.trigger)),
+    [
+      { ...common, trigger: 'onDead', key: failed },
+      { ...common, trigger: 'onResult', key: sent },
+      { ...common, trigger: 'timer', key: 'reminder' },
+    ],
+  );
 });
