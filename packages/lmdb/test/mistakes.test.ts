@@ -1,9 +1,10 @@
-/** Mistakes that queries and the test kit refuse, and that `apply` on a real node must keep executing. */
+/** Misuse of the transaction, and the globals that differ between nodes. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { appBuilder } from 'zlayer-consensus/app';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { applyAtVersion } from '../../consensus/test/support/cluster-version.ts';
 import { startTestCluster } from '../../testing/src/index.ts';
 import { LmdbStateMachine, lmdbApp, type StateReadTransaction, type StateTransaction } from '../src/index.ts';
 import { openFixture } from './state/transaction-fixture.ts';
@@ -15,8 +16,41 @@ const WRONG_OPTIONS = [
   [{ prefix: undefined } as never, /prefix is undefined/],
 ] as const;
 
-test('a query refuses the options of a range that apply ignores on a real node', async (t) => {
+async function tryMigration(t: TestContext, migrate: (rows: StateTransaction) => unknown) {
+  // The cast stands for a program whose types are not checked.
+  const release = { apply: () => null, versions: { min: 1, max: 2 }, migrations: { 2: migrate as () => undefined } };
+  const machine = new LmdbStateMachine({ directory: temporaryDirectory(), ...release });
+  await machine.open();
+  t.after(() => machine.close());
+  return await machine.tryMigration(1, { logId: { term: 1, index: 1 }, timeMs: 1, version: 2, nonce: 1 });
+}
+
+test('from cluster version 7 on, apply refuses wrong options of a range, and is rolled back', async (t) => {
   const fixture = await openFixture(t);
+  applyAtVersion(fixture.machine.machine, () => 7);
+  await fixture.apply((rows) => rows.table('t').put('z', 1));
+  for (const [options, message] of WRONG_OPTIONS) {
+    for (const method of ['range', 'count'] as const) {
+      const purge = (rows: StateTransaction) => [rows.table('t').remove('z'), rows.table('t')[method](options)];
+      await assert.rejects(fixture.apply(purge), message);
+    }
+  }
+  await fixture.apply((rows) => {
+    assert.throws(() => rows.atomically(async () => rows.table('t').remove('z')), /takes a synchronous function/);
+  });
+  const all = { from: undefined as never, limit: 10, reverse: false };
+  assert.deepEqual(await fixture.apply((rows) => [...rows.table('t').range(all)]), [['z', 1]]);
+});
+
+test('the trial of a migration refuses them, so that the migration cannot stop the nodes', async (t) => {
+  const [[options, message]] = WRONG_OPTIONS;
+  const failed = await tryMigration(t, (rows) => void rows.table('t').count(options));
+  assert.match(failed?.thrown.message ?? '', message);
+});
+
+test('a query refuses the options of a range that an entry before cluster version 7 ignores', async (t) => {
+  const fixture = await openFixture(t);
+  applyAtVersion(fixture.machine.machine, () => 6);
   await fixture.apply((rows) => rows.table('t').put('z', 1));
   for (const [options, message] of WRONG_OPTIONS) {
     for (const method of ['range', 'count'] as const) {
