@@ -48,6 +48,13 @@ test('the trial of a migration refuses them, so that the migration cannot stop t
   assert.match(failed?.thrown.message ?? '', message);
 });
 
+test('the trial of a migration fails if it returns new rows and writes none', async (t) => {
+  const failed = await tryMigration(t, () => [['a', { cents: 500 }]]);
+  assert.match(failed?.thrown.message ?? '', /returned a new state/);
+  assert.equal(await tryMigration(t, (rows) => [rows.table('t').put('a', 1), 'done']), null);
+  assert.equal(await tryMigration(t, (rows) => rows.table('t')), null);
+});
+
 test('a query refuses the options of a range that an entry before cluster version 7 ignores', async (t) => {
   const fixture = await openFixture(t);
   applyAtVersion(fixture.machine.machine, () => 6);

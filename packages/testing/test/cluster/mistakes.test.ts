@@ -124,17 +124,47 @@ describe('the result of a migration', () => {
         () => new Set(),
         (old) => new Set(old),
       ),
+      ...startsOf(
+        () => [{ amount: 5 }],
+        (prices) => prices.map(({ amount }) => ({ amount: amount * 100 })),
+      ),
+      ...startsOf(
+        () => ({ euros: 5 }),
+        ({ euros }) => ({ cents: euros * 100 }),
+      ),
+      ...startsOf(
+        () => ({ ada: 5 }),
+        (old) => new Map(Object.entries(old)),
+      ),
     ]) {
       await assert.rejects(start(), /version 2 returned a new state.*stays at request version 1/);
     }
   });
 
-  test('may be the state, a part of it, or an unrelated value', async () => {
+  test('fails the trial if it is new data, although an earlier migration has changed the state', async () => {
+    const migrations = { 2: (shop: Shop) => void shop.log.push('a'), 3: ({ log }: Shop) => ({ lines: log }) as never };
+    const release = { initialState, apply: () => null, versions: { min: 1, max: 3 }, migrations };
+    await assert.rejects(startTestCluster({ ...release, nodes: 1 }), /version 3 returned a new state/);
+  });
+
+  test('may be the state, a part of it, no data, or an unrelated value after a change', async () => {
     for (const start of [
       ...startsOf(initialState, (shop) => Object.assign(shop, { cents: 0 })),
       ...startsOf(initialState, (shop) => Object.assign(shop, { archive: [initialState()] }).archive[0]),
       ...startsOf(initialState, (shop) => shop.log.splice(0)),
-      ...startsOf(initialState, () => ({ tables: 1, state: 'done' })),
+      ...startsOf(initialState, (shop) => ({ tables: shop.log.push('a'), state: 'done' })),
+      ...startsOf(
+        () => [{ amount: 5 }],
+        (prices) => prices.map((price) => (price.amount *= 100)),
+      ),
+      ...startsOf(
+        () => [{ amount: 5 }],
+        (prices) => prices.map(() => undefined),
+      ),
+      ...startsOf(
+        () => ({ key: new Uint8Array(4) }),
+        ({ key }) => key,
+      ),
     ]) {
       assert.equal((await start()).node(1).requestVersion(), 2);
     }
