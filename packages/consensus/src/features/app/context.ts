@@ -27,6 +27,12 @@ export type Write =
 /** The maximum encoded size of the input of a timer or an effect. */
 const INPUT_BYTES_MAX = 1024 * 1024;
 
+/** From this cluster version on, `schedule` refuses a time in seconds, and an identical recurring timer keeps its time. */
+export const TIMER_RULES_CLUSTER_VERSION = 7;
+
+/** The Unix times in seconds of the years 2001 to 2286. In ms, they are in the first four months of 1970. */
+const SECONDS = { min: 1e9, max: 1e10 } as const;
+
 type AnyWhen = { readonly [Name in 'atMs' | 'afterMs' | 'everyMs']?: number | undefined } & {
   readonly recurring?: true;
 };
@@ -46,13 +52,14 @@ export class Context implements CommandContext {
   readonly timer: CommandContext['timer'];
   readonly group: CommandContext['group'];
   readonly #registry: Registry;
+  readonly #clusterVersion: number;
   #writes: Write[] | null = null;
   #emitted = 0;
   #random: DeterministicRandom | null = null;
   #isClosed = false;
 
   constructor(
-    { registry, group }: { readonly registry: Registry } & GroupContext,
+    { registry, group, clusterVersion }: { readonly registry: Registry; readonly clusterVersion: number } & GroupContext,
     { logId, timeMs, version, nonce }: ApplyContext,
     timer: CommandContext['timer'],
   ) {
@@ -63,6 +70,7 @@ export class Context implements CommandContext {
     this.timer = timer;
     this.group = group;
     this.#registry = registry;
+    this.#clusterVersion = clusterVersion;
   }
 
   // `random` and the following functions are getters that return closures. A command can therefore destructure its
@@ -106,6 +114,10 @@ export class Context implements CommandContext {
     checkKey('the key of a timer', key);
     const command = this.#registry.nameOf('command', handler);
     const { atMs, repeat } = timesOf(when, this.timeMs);
+    const hasNewRules = this.#clusterVersion >= TIMER_RULES_CLUSTER_VERSION;
+    if (hasNewRules) {
+      checkNotSeconds(when, this.timeMs);
+    }
     if (repeat === 'next-time' && this.#registry.allCommands.get(command)?.nextTime === undefined) {
       throw new TypeError(`the command '${command}' needs a nextTime function to be scheduled with 'recurring'`);
     }
@@ -152,6 +164,13 @@ function timesOf(when: AnyWhen, nowMs: number): Pick<TimerRow, 'atMs' | 'repeat'
   const delayMs = afterMs === undefined ? everyMs : afterMs;
   const firstMs = atMs === undefined ? nowMs + checkedTime('the delay', delayMs) : atMs;
   return { atMs: checkedTime('the time of a timer', firstMs), repeat: everyMs ?? null };
+}
+
+function checkNotSeconds({ atMs = 0 }: AnyWhen, nowMs: number): void {
+  const isClockSet = nowMs >= SECONDS.min * 1000;
+  if (isClockSet && atMs >= SECONDS.min && atMs < SECONDS.max) {
+    throw new RangeError(`atMs is ${atMs}, which is in 1970 and looks like a time in seconds: multiply it by 1000`);
+  }
 }
 
 function storedInput(input: unknown): StoredInput {
