@@ -4,8 +4,9 @@ import { hashOfValue } from '../../adapters/storage/memory/value-hash.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { checkOptions, type OptionRules, POSITIVE, rule } from '../../base/validation.ts';
 import type { LogId } from '../../core/ids.ts';
-import type { CommandContext, CommandTaking, EffectTaking, GroupContext, When } from './handlers.ts';
+import type { CommandContext, CommandTaking, EffectTaking, GroupContext } from './handlers.ts';
 import { type DeterministicRandom, seededRandom } from './random.ts';
+import type { Declaration } from './recurring-timers.ts';
 import type { Registry } from './registry.ts';
 import {
   checkedTime,
@@ -21,7 +22,8 @@ import {
 
 /** A timer to set, or to cancel if `timer` is `null`; or an effect to add. */
 export type Write =
-  | { readonly key: string; readonly timer: TimerRow | null }
+  | { readonly key: string; readonly timer: null }
+  | ({ readonly key: string } & Declaration)
   | { readonly table: TableName<EffectRow>; readonly row: EffectRow };
 
 /** The maximum encoded size of the input of a timer or an effect. */
@@ -110,7 +112,7 @@ export class Context implements CommandContext {
     return this.#random;
   }
 
-  #schedule(key: string, handler: CommandTaking<never>, input: unknown, when: When): void {
+  #schedule(key: string, handler: CommandTaking<never>, input: unknown, when: AnyWhen): void {
     checkKey('the key of a timer', key);
     const command = this.#registry.nameOf('command', handler);
     const { atMs, repeat } = timesOf(when, this.timeMs);
@@ -124,7 +126,9 @@ export class Context implements CommandContext {
     const dueMs = atMs ?? this.timeMs;
     const row = { key, dueMs, id: this.logId.index, command, ...storedInput(input), atMs, repeat, error: null };
     if (this.#registry.activeNameOf(handler, this.version) !== null) {
-      this.#add({ key, timer: row });
+      const { afterMs } = when;
+      const storesDelay = hasNewRules && repeat !== null && afterMs !== undefined;
+      this.#add({ key, timer: storesDelay ? { ...row, afterMs } : row, isAnchored: when.atMs !== undefined });
     }
   }
 

@@ -67,3 +67,69 @@ describe('a time in seconds', () => {
     assert.equal(cluster.state(1).runs, 1);
   });
 });
+
+describe('a recurring timer that is declared again', () => {
+  const INTERVALS: readonly When[] = [{ everyMs: HOUR_MS }, { everyMs: HOUR_MS, afterMs: 60_000 }];
+
+  test('keeps its due time, and does not fire in between', async () => {
+    for (const when of [...INTERVALS, { everyMs: HOUR_MS, atMs: 0 }, { recurring: true } as const]) {
+      const { cluster, set, dueMs } = await start();
+      await set({ when, input: { a: 1, b: 2 } });
+      await cluster.advance(1000);
+      const before = [await dueMs(), cluster.state(1).runs];
+      await set({ when, input: { b: 2, a: 1 } });
+      await cluster.advance(1000);
+      assert.deepEqual([await dueMs(), cluster.state(1).runs], before);
+    }
+  });
+
+  test('runs once for an outage, although the declaration comes first', async () => {
+    const nextHour = (nowMs: number): When => ({ everyMs: HOUR_MS, atMs: nextTime(null, nowMs) });
+    for (const whenAt of [(): When => ({ recurring: true }), nextHour, ...INTERVALS.map((when) => () => when)]) {
+      const { cluster, set } = await start();
+      await set({ when: whenAt(cluster.wallMs) });
+      await cluster.advance(1000);
+      cluster.crash(1);
+      await cluster.advance(HOUR_MS);
+      await cluster.restart(1);
+      await set({ when: whenAt(cluster.wallMs) });
+      await cluster.advance(10_000);
+      assert.equal(cluster.state(1).runs, 1);
+    }
+  });
+
+  test('starts anew if anything differs, or after cancel', async () => {
+    const when = { everyMs: HOUR_MS };
+    for (const [declaration, delayMs] of [
+      [{ when, input: 'other' }, HOUR_MS],
+      [{ when, isOther: true }, HOUR_MS],
+      [{ when, cancelsFirst: true }, HOUR_MS],
+      [{ when: { everyMs: 2 * HOUR_MS } }, 2 * HOUR_MS],
+      [{ when: { ...when, afterMs: 5000 } }, 5000],
+      [{ when: { afterMs: HOUR_MS } }, HOUR_MS],
+    ] as const) {
+      const { cluster, set, dueMs } = await start();
+      await set({ when });
+      await cluster.advance(1000);
+      const timeMs = await set(declaration);
+      assert.equal(await dueMs(), timeMs + delayMs);
+    }
+  });
+
+  test('moves to an atMs that changes its occurrences', async () => {
+    const { cluster, set, dueMs } = await start();
+    const firstMs = cluster.wallMs + 60_000;
+    for (const atMs of [firstMs, firstMs + 1, firstMs + 1 + HOUR_MS, firstMs + 1]) {
+      await set({ when: { everyMs: HOUR_MS, atMs } });
+      assert.equal(await dueMs(), atMs);
+    }
+  });
+
+  test('starts anew in an entry before cluster version 7', async () => {
+    const { cluster, set, dueMs } = await start(6);
+    await set({ when: { everyMs: HOUR_MS } });
+    await cluster.advance(1000);
+    const timeMs = await set({ when: { everyMs: HOUR_MS } });
+    assert.equal(await dueMs(), timeMs + HOUR_MS);
+  });
+});
