@@ -61,7 +61,11 @@ export class Context implements CommandContext {
   #isClosed = false;
 
   constructor(
-    { registry, group, clusterVersion }: { readonly registry: Registry; readonly clusterVersion: number } & GroupContext,
+    {
+      registry,
+      group,
+      clusterVersion,
+    }: { readonly registry: Registry; readonly clusterVersion: number } & GroupContext,
     { logId, timeMs, version, nonce }: ApplyContext,
     timer: CommandContext['timer'],
   ) {

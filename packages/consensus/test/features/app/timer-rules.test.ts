@@ -8,7 +8,7 @@ import { applyAtVersion } from '../../support/cluster-version.ts';
 const HOUR_MS = 3_600_000;
 const { command, define } = appBuilder(() => ({ runs: 0 }));
 const nextTime = (_input: unknown, afterMs: number): number => (Math.floor(afterMs / HOUR_MS) + 1) * HOUR_MS;
-const run = command({ nextTime, run: (state, _input: unknown) => void (state.runs += 1) });
+const run = command({ nextTime, run: (state, _input: unknown) => ++state.runs });
 const other = command({ run: (_state, _input: unknown) => undefined });
 
 interface Declaration {
@@ -118,7 +118,7 @@ describe('a recurring timer that is declared again', () => {
 
   test('moves to an atMs that changes its occurrences', async () => {
     const { cluster, set, dueMs } = await start();
-    const firstMs = cluster.wallMs + 60_000;
+    const firstMs = Math.floor(cluster.wallMs) + 60_000;
     for (const atMs of [firstMs, firstMs + 1, firstMs + 1 + HOUR_MS, firstMs + 1]) {
       await set({ when: { everyMs: HOUR_MS, atMs } });
       assert.equal(await dueMs(), atMs);
