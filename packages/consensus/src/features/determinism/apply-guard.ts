@@ -5,7 +5,7 @@
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
-import { isGuard } from '../../adapters/storage/memory/copy-on-write.ts';
+import { isGuard } from '../../adapters/storage/memory/journal/collection-guards.ts';
 import { faultOf, inspect, MemoryRanges } from '../../adapters/storage/memory/state-containers.ts';
 import { awaitNextMillisecond, type GlobalUse, isOwnCall, watchGlobals } from '../../adapters/system/watch-globals.ts';
 import { copyOfData } from '../../base/copy-data.ts';

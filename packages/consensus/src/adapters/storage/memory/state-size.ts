@@ -62,14 +62,27 @@ export async function estimateBytes(state: unknown, limitBytes: number, slices: 
 }
 
 function membersOf(value: object): readonly Iterator<unknown>[] {
+  // The prototype's methods avoid the guards. A rollback adds all keys again, so an iterator would start anew.
   if (types.isMap(value)) {
-    return [value.keys(), value.values()];
+    return [Map.prototype.keys, Map.prototype.values].map((list) => firstOf(list.call(value), value.size));
   }
-  const isDenseArray = Array.isArray(value) && !hasHoles(value);
-  if (isDenseArray || types.isSet(value)) {
+  if (types.isSet(value)) {
+    return [firstOf(Set.prototype.values.call(value), value.size)];
+  }
+  if (Array.isArray(value) && !hasHoles(value)) {
     return [value.values()];
   }
   const names = Object.keys(value);
   const values = names.map((name) => Reflect.get(value, name)).values();
   return names.length > SHARED_NAMES_MAX ? [names.values(), values] : [values];
+}
+
+function firstOf(members: Iterator<unknown>, count: number): Iterator<unknown> {
+  let left = count;
+  return {
+    next() {
+      left -= 1;
+      return left < 0 ? { done: true, value: undefined } : members.next();
+    },
+  };
 }

@@ -1,0 +1,115 @@
+// Runs random commands and queries on a state with a journal, and on a plain model, which a copy rolls back.
+// JOURNAL_SEEDS sets the number of seeds.
+// biome-ignore-all lint/suspicious/noExplicitAny: the commands work on values of every shape
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { types } from 'node:util';
+import { TEST_SEED } from '../../../../../../../test/support/random.ts';
+import { SeededRandom } from '../../../../../../testing/src/seeded-random.ts';
+import { CopyOnWrite } from '../../../../../src/adapters/storage/memory/copy-on-write.ts';
+import { Journal } from '../../../../../src/adapters/storage/memory/journal/journal.ts';
+import { hashOfValue, ValueHasher } from '../../../../../src/adapters/storage/memory/value-hash.ts';
+import { initialState, isLeaf, isObject, RandomCommand, signature } from './random-commands.ts';
+
+const SEEDS = Number(process.env['JOURNAL_SEEDS'] ?? 100);
+const ENDINGS = ['succeeds', 'succeeds', 'succeeds', 'rejects', 'throws', 'bypasses', 'is a query'] as const;
+const THROWN = new Error('the command fails');
+
+/** `structuredClone`, followed by the freezing and sealing that it drops. */
+function copyOfModel(model: any): any {
+  const copy = structuredClone(model);
+  const pairs = new Map<any, any>([[model, copy]]);
+  const members = (value: any): unknown[] =>
+    value instanceof Map || value instanceof Set ? [...value.entries()].flat() : Object.values(value);
+  for (const [from, to] of pairs) {
+    const copied = members(to);
+    for (const [at, member] of members(from).entries()) {
+      if (isObject(member) && !isLeaf(member) && !pairs.has(member)) {
+        pairs.set(member, copied[at]);
+      }
+    }
+    if (!Object.isExtensible(from)) {
+      (Object.isFrozen(from) ? Object.freeze : Object.seal)(to);
+    }
+  }
+  return copy;
+}
+
+/** Starts a snapshot. The returned function checks that it has seen no later change. */
+function startSnapshot(copyOnWrite: CopyOnWrite, state: unknown, where: string): () => void {
+  const expected = hashOfValue(state);
+  const copy = copyOnWrite.preserve(state);
+  assert.ok(typeof copy !== 'string');
+  return () => {
+    const hasher = new ValueHasher(state);
+    hasher.copy = copy;
+    assert.equal(hasher.run(Number.POSITIVE_INFINITY), expected, `${where}: a snapshot saw later changes`);
+    copy.release();
+  };
+}
+
+/** Returns false if a query was refused. */
+function runOn(journal: Journal, state: object, command: RandomCommand, ending: (typeof ENDINGS)[number]): boolean {
+  const run = (view: object) => {
+    command.run(view, ending === 'is a query' ? 6 : 30);
+    if (ending === 'throws') {
+      throw THROWN;
+    }
+  };
+  try {
+    if (ending === 'is a query') {
+      journal.read(state, run);
+    } else if (ending === 'bypasses') {
+      journal.bypass(state, run);
+    } else {
+      journal.attempt(state, run, () => ending === 'rejects');
+    }
+  } catch (error) {
+    const isRefusedQuery = ending === 'is a query' && /a query tried to change the state/.test(String(error));
+    assert.ok(error === THROWN || isRefusedQuery, error as Error);
+    return !isRefusedQuery;
+  }
+  return true;
+}
+
+function followModel(seed: number): void {
+  const random = new SeededRandom(seed);
+  const mayFreeze = seed % 2 === 0;
+  const state = initialState();
+  let model = initialState();
+  const journal = new Journal(assert.fail);
+  const copyOnWrite = new CopyOnWrite();
+  const apply = copyOnWrite.guard((_state, run: () => boolean) => run());
+  let finishSnapshot = (): void => undefined;
+  for (let number = 0; number < 40; number += 1) {
+    const ending = random.pick(ENDINGS);
+    const where = `seed ${seed}, command ${number}, which ${ending}`;
+    if (number % 8 === seed % 8) {
+      finishSnapshot();
+      finishSnapshot = startSnapshot(copyOnWrite, state, where);
+    }
+    const [actual, expected] = [0, 1].map(() => new RandomCommand(seed * 1000 + number, mayFreeze));
+    assert.ok(actual && expected);
+    const isKept = ending === 'succeeds' || ending === 'bypasses';
+    const saved = copyOfModel(model);
+    expected.run(model, ending === 'is a query' ? 6 : 30);
+    model = isKept ? model : saved;
+    const run = () => runOn(journal, state, actual, ending);
+    const hasRun = ending === 'is a query' ? run() : apply(state, run, undefined);
+    if (hasRun) {
+      assert.deepEqual(actual.seen, expected.seen, where);
+    }
+    const description = signature(state, (object) => assert.ok(!types.isProxy(object), `${where}: a proxy is stored`));
+    assert.equal(description, signature(model), where);
+    if (description.length > 20_000) {
+      break;
+    }
+  }
+  finishSnapshot();
+}
+
+test('a state with a journal follows its model, beside snapshots', () => {
+  for (let count = 0; count < SEEDS; count += 1) {
+    followModel((TEST_SEED - 1) * SEEDS + count + 1);
+  }
+});
