@@ -26,7 +26,7 @@ function addToCart(copy: <T extends object>(value: T) => T) {
 
 describe('a state that changes between two requests', () => {
   test('fails a test without agreedState, and the error shows the change', async () => {
-    const add = command({ run: addToCart((value) => ({ ...value })) });
+    const add = command({ run: addToCart((value) => ({ ...value })), rollsBack: false });
     const cluster = await startTestCluster({ app: define({ commands: { add } }) });
     await assert.rejects(async () => {
       for (const item of ['ring', 'pen', 'ink']) {
@@ -34,6 +34,15 @@ describe('a state that changes between two requests', () => {
       }
     }, /changed between two requests.*'pen'/s);
     await assert.rejects(cluster.agreedState(), CHANGED);
+  });
+
+  test('is prevented for a command that is rolled back, whose late write fails the test', async () => {
+    const late = command({ run: ({ log }) => void Promise.resolve().then(() => log.push('late')) });
+    const cluster = await startTestCluster({ app: define({ commands: { late } }), nodes: 1 });
+    await assert.rejects(async () => {
+      await cluster.run(cluster.node(1).commands.late());
+      await cluster.agreedState();
+    }, /came after its command or query, and was dropped/);
   });
 
   test('is found after the last request, in a large state, and in a MemStateMachine', async () => {

@@ -24,7 +24,7 @@ export interface Rejection<Reason extends BusinessError = BusinessError> {
 
 /**
  * Creates the value that a command returns to reject its input. The caller receives `{ ok: false, error }`, and the
- * command's timers and effects are discarded. An in-memory state has no rollback, so reject before changing it.
+ * command's changes are rolled back, with its timers and effects.
  *
  * @example
  * ```ts

@@ -1,7 +1,7 @@
 /**
  * The test kit's checks of an application's `apply` or commands. They find the mistakes that would make the replicas
  * diverge: using a local clock, secure randomness or timers, putting anything but plain data into the state, changing
- * the state before a rejection, and not returning a rejection. A real node has no guard.
+ * the state before a rejection that is not rolled back, and not returning a rejection. A real node has no guard.
  */
 
 import { isDeepStrictEqual, types } from 'node:util';
@@ -30,6 +30,8 @@ interface Subject<Response> {
    * only plain data.
    */
   readonly isInMemory: boolean;
+  /** True if the state is the view of a journal, which rolls back and accepts only plain data, as a transaction does. */
+  readonly hasJournal?: boolean;
   readonly isRejected?: (response: Response) => boolean;
   readonly isRejectedWithError?: (response: Response) => boolean;
   /**
@@ -101,7 +103,8 @@ export class ApplyGuard {
 
   #check<Response>(state: unknown, at: ApplyContext, subject: Subject<Response>, apply: () => Response): Response {
     const { isInMemory, isRejected } = subject;
-    const compares = isInMemory && isRejected !== undefined;
+    const checksState = isInMemory && subject.hasJournal !== true;
+    const compares = checksState && isRejected !== undefined;
     const before = compares ? copyOfData(state) : null;
     // Watch timers only for an in-memory state, because LMDB itself starts a timer when it reads.
     const stopWatching = watchGlobals({ watchesTimers: isInMemory });
@@ -125,7 +128,7 @@ export class ApplyGuard {
       const what = 'passed an Error to reject, which takes plain data: use reject({ code, message: error.message })';
       this.#fail(violation(at, what));
     }
-    const unsavables = isInMemory ? findUnsavable(state, INSPECTED_VALUES_MAX) : [];
+    const unsavables = checksState ? findUnsavable(state, INSPECTED_VALUES_MAX) : [];
     for (const found of unsavables) {
       if (this.#reportedObjects.has(found.object)) {
         continue;
@@ -135,7 +138,12 @@ export class ApplyGuard {
       this.#fail(violation(at, what));
     }
     if (compares && isRejected(response) && !isDeepStrictEqual(before, state)) {
-      this.#fail(violation(at, 'changed the state and then rejected, which is not rolled back: reject first'));
+      this.#fail(
+        violation(
+          at,
+          'changed the state and then rejected, which is not rolled back: reject first, or remove rollsBack: false',
+        ),
+      );
     }
     return response;
   }

@@ -219,7 +219,7 @@ describe('a timer', () => {
     const failures = eventsOf(node, 'request-failed');
     await set('throws', { afterMs: 1 });
     await assert.rejects(cluster.advance(2000), /command 'ring' threw Error: a bug/);
-    assert.deepEqual([failures.length, cluster.state(1).length, node.metrics().app?.pendingTimers], [1, 1, 0]);
+    assert.deepEqual([failures.length, cluster.state(1).length, node.metrics().app?.pendingTimers], [1, 0, 0]);
   });
 
   test('beyond maxTimers is refused with BUSY, while other commands work', async () => {
