@@ -2,6 +2,7 @@
 import type { AnyMutant } from '../mutant.ts';
 
 const EXECUTOR = 'packages/consensus/src/features/app/executor.ts';
+const TRANSACTION = 'packages/consensus/src/adapters/storage/memory/journal/transaction.ts';
 const LOG_TIME = 'packages/consensus/src/core/role/log-time.ts';
 
 const IGNORES_SPLIT = { file: LOG_TIME, search: 'CLOCK_SPLIT_MS = 60_000', replace: 'CLOCK_SPLIT_MS = Infinity' };
@@ -9,6 +10,20 @@ const IGNORES_SPLIT = { file: LOG_TIME, search: 'CLOCK_SPLIT_MS = 60_000', repla
 const options = { workload: 'app', durationMs: 6000 } as const;
 
 export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
+  {
+    name: 'rollback-reorders-keys',
+    bug: 'The rollback of a deletion puts the key last.',
+    origin: 'the obvious way to undo a deletion from a Map',
+    patches: [{ file: TRANSACTION, search: 'this.#orders.restore(container, order);', replace: '' }],
+    options,
+  },
+  {
+    name: 'group-without-rollback',
+    bug: 'A command that fails in a group keeps its changes.',
+    origin: 'formerly in this library',
+    patches: [{ file: TRANSACTION, search: 'let at = steps.length - 4;', replace: 'let at = -1;' }],
+    options: { workload: 'groups' },
+  },
   {
     name: 'replaced-timer-fires',
     bug: 'A request to fire a timer is applied without a check, although the timer was replaced after the leader read it.',

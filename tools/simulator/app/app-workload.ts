@@ -1,6 +1,6 @@
 /**
  * An application that checks its own timers and effects. Its state is an independent model of what must fire, which the
- * commands update in log order.
+ * commands update in log order. It also has a ledger, on which commands fail.
  */
 
 import type { Term } from '../../../packages/consensus/src/core/ids.ts';
@@ -11,12 +11,14 @@ import type { NodeApp } from '../../../packages/consensus/src/node/node-app.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import { KEY_RETENTION_MS, type Order, RequestTimes } from '../oracles/log-time.ts';
 import type { Tally } from '../tally.ts';
+import { applyTransfer, type Ledger, newLedger, type Transfer } from './ledger.ts';
 
 export interface Model {
   /** The timers that must fire. `token` distinguishes a timer from those that it has replaced. */
   readonly armed: Map<string, { readonly token: number; atMs: number; readonly everyMs: number | undefined }>;
   /** The effects that were emitted and have no result yet: the key for each token. */
   readonly open: Map<number, string>;
+  readonly ledger: Ledger;
   firings: number;
 }
 
@@ -30,6 +32,7 @@ export interface WorkloadCalls {
   readonly commands: {
     set(alarm: Alarm): Promise<unknown>;
     clear(key: string): Promise<unknown>;
+    transfer(transfer: Transfer): Promise<unknown>;
     pay(order: Order, options: { readonly idempotencyKey: string }): Promise<unknown>;
   };
 }
@@ -42,6 +45,7 @@ export const APP_SITUATIONS = [
   'timer replaced while it was due',
   'timer cancelled while it was due',
   'snapshot installed',
+  'command failed after a change',
 ] as const;
 
 export interface WorkloadDeps {
@@ -54,7 +58,9 @@ export interface WorkloadDeps {
   readonly onViolation: (property: string, message: string) => void;
 }
 
-const { command, effect, define } = appBuilder((): Model => ({ armed: new Map(), open: new Map(), firings: 0 }));
+const { command, effect, define } = appBuilder(
+  (): Model => ({ armed: new Map(), open: new Map(), ledger: newLedger(), firings: 0 }),
+);
 
 export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
   const { random, effectMaxMs, situations, onViolation } = deps;
@@ -65,6 +71,12 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
   const times = new RequestTimes(deps.trueMs, onViolation);
   const pay = command({
     run: (_model, order: Order, { logId: { index }, timeMs }) => times.applied(order, { index, timeMs }),
+  });
+  const transfer = command({
+    run({ ledger }, input: Transfer, { logId }) {
+      situations.count('command failed after a change', input.ending !== 'succeeds');
+      return applyTransfer(ledger, input, logId.index, onViolation);
+    },
   });
   return {
     instantiate(host) {
@@ -90,7 +102,7 @@ export function workload(deps: WorkloadDeps): NodeApp<Model, WorkloadCalls> {
           host?.timers?.setTimer(random.between(0, effectMaxMs), () => outcome());
         });
       };
-      const { stateMachine, attach } = definition(deps, work, completedIn, pay).instantiate(host);
+      const { stateMachine, attach } = definition(deps, work, completedIn, { pay, transfer }).instantiate(host);
       return {
         stateMachine,
         attach(node) {
@@ -109,7 +121,7 @@ function definition(
   { effectMaxMs, situations, onViolation }: WorkloadDeps,
   work: (token: number) => Promise<void>,
   completedIn: Map<number, Term>,
-  pay: CommandTaking<Order, Model>,
+  others: { readonly pay: CommandTaking<Order, Model>; readonly transfer: CommandTaking<Transfer, Model> },
 ): NodeApp<Model, WorkloadCalls> {
   const done = command({
     run({ open }, { input: token, result: key }: { input: number; result: string }, { logId }) {
@@ -165,7 +177,7 @@ function definition(
     },
   });
   return define({
-    commands: { set, clear, pay },
+    commands: { set, clear, ...others },
     internalCommands: { ring, done },
     effects: { notify },
     keyRetentionMs: KEY_RETENTION_MS,

@@ -18,6 +18,7 @@ import { drawSettings, type SimSettings } from '../settings.ts';
 import { Tally } from '../tally.ts';
 import { Trace } from '../trace.ts';
 import { APP_SITUATIONS, type Model, type WorkloadCalls, workload } from './app-workload.ts';
+import { ignorePlannedFailure, transferOf } from './ledger.ts';
 import { CLOCK_SITUATIONS, QUIET_MS, WrongClock } from './wrong-clock.ts';
 
 const FAULTS = ['crash', 'crash', 'partition', 'transfer', 'shutdown'] as const;
@@ -107,7 +108,7 @@ class AppRun {
     return unscheduledResult(this.#options, this.#verdict, { ...run, situations: situations.counts });
   }
 
-  /** Sets, replaces and cancels timers through random nodes, except the one that is `down`. */
+  /** Sets, replaces and cancels timers, and makes transfers, through random nodes, except the one that is `down`. */
   async #load(cluster: Cluster, forMs: number, down: number | null = null): Promise<void> {
     const random = this.#random;
     const ids = cluster.ids.filter((id) => id !== down);
@@ -121,6 +122,9 @@ class AppRun {
       if (ids.length > 0) {
         const { commands } = cluster.node(random.pick(ids));
         this.#watch(random.chance(0.15) ? commands.clear(key) : commands.set(alarm));
+        if (random.chance(0.25)) {
+          this.#watch(commands.transfer(transferOf(Math.floor(random.between(0, 1e6)))).catch(ignorePlannedFailure));
+        }
         if (this.#wrongClock !== null && random.chance(0.2)) {
           const order = this.#wrongClock.drawOrder();
           this.#watch(commands.pay(order, { idempotencyKey: order.key }));

@@ -65,7 +65,6 @@ export class GroupKinds {
   release(versions: RequestVersions, isFaulty: boolean): SimKinds {
     const [alarms, random, trueMs, onViolation] = [this.#alarms, this.#random, this.#trueMs, this.#onViolation];
     const { situations } = this;
-    // The guard of `apply` replaces global functions, which discards optimized code and doubles the cost of a seed.
     return {
       list: {
         versions,
@@ -74,7 +73,7 @@ export class GroupKinds {
             throw INJECTED_START_FAILURE;
           }
           const list = this.#list(replica.id, replica.local.hostId, versions, isFaulty && replica.id % 2 === 0);
-          const instance = await list.instantiate({ ...host, guard: undefined }, replica);
+          const instance = await list.instantiate(host, replica);
           const { stateMachine } = instance;
           const apply = stateMachine.apply.bind(stateMachine);
           stateMachine.apply = (commands) => {
@@ -91,7 +90,7 @@ export class GroupKinds {
           const app =
             alarms.get(id) ?? workload({ random: random.fork(id), effectMaxMs: 20, trueMs, situations, onViolation });
           alarms.set(id, app);
-          return app.instantiate({ ...host, guard: undefined });
+          return app.instantiate(host);
         },
       },
     };
