@@ -87,8 +87,8 @@ export interface LogStore {
   saveIdentity(identity: StoreIdentity): Promise<void>;
   /**
    * Durably records that the node's data may from now on contain formats of this version. A release whose
-   * `PROTOCOL_MAX` is lower must then refuse to open the data. The node calls this method at each start, and when the
-   * cluster version (the format version that all members have agreed on) rises.
+   * `PROTOCOL_MAX` is lower must then refuse to open the data. The node calls this method once it has applied an entry after a
+   * start, and when the cluster version (the format version that all members have agreed on) rises.
    */
   saveFormatVersion?(version: number): Promise<void>;
   /** Saves all fields of the hard state atomically. */
