@@ -92,10 +92,10 @@ class Upgrade {
     await this.#step('upgrade node 2', () => cluster.replace(2, 'current'));
     await this.#tryMixed('current');
     await this.#step('restore the backup from before', () => restoreOld('current'));
-    await this.#step('create a group beside the previous release', () => this.#useNewGroup(1));
+    await this.#useNewGroup('create a group beside the previous release', 1);
     await this.#step('roll back', () => this.#roll('previous'));
     await this.#step('join after the rollback', async () => this.#remove(await this.#join('previous')));
-    await this.#step('use the new group after the rollback', () => this.#useNewGroup(2));
+    await this.#useNewGroup('use the new group after the rollback', 2);
     await this.#step('upgrade again', () => this.#roll('current'));
     await this.#step('restore a new backup on the previous release', async () =>
       (await this.#backUp('mixed'))('previous'),
@@ -104,8 +104,8 @@ class Upgrade {
     await this.#step('upgrade node 3', async () => {
       await cluster.replace(3, 'current');
       await retry(() => assert.match(cluster.output, ACTIVATION));
-      await this.#useNewGroup(3);
     });
+    await this.#useNewGroup('use the new group after the upgrade', 3);
     await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
     await this.#step('restore a backup of the new version', () => this.#restoreNewBackup());
@@ -211,14 +211,16 @@ class Upgrade {
   }
 
   /** Makes the `count`th write to a group that the load does not use. Every host must then have all those writes. */
-  async #useNewGroup(count: number): Promise<void> {
-    if (this.#product !== 'groups') {
-      return;
-    }
-    await this.#cluster.member(1).call('writeToNewGroup', count);
-    const expected = Array.from({ length: count }, (_, position) => position + 1);
-    for (const member of this.#cluster.serving.values()) {
-      assert.deepEqual(await member.call('listNewGroup'), expected);
+  async #useNewGroup(step: string, count: number): Promise<void> {
+    const write = async (): Promise<void> => {
+      await this.#cluster.member(1).call('writeToNewGroup', count);
+      const expected = Array.from({ length: count }, (_, position) => position + 1);
+      for (const member of this.#cluster.serving.values()) {
+        assert.deepEqual(await member.call('listNewGroup'), expected);
+      }
+    };
+    if (this.#product === 'groups') {
+      await this.#step(step, write);
     }
   }
 
