@@ -13,6 +13,7 @@ import { memoryGrowth } from './scenarios/memory-growth.ts';
 import { overload } from './scenarios/overload.ts';
 import { peers } from './scenarios/peers.ts';
 import { snapshotUnderLoad } from './scenarios/snapshot-under-load.ts';
+import { views } from './scenarios/views.ts';
 import { watches } from './scenarios/watches.ts';
 import { writeCost } from './scenarios/write-cost.ts';
 import type { Scenario } from './support/scenario.ts';
@@ -23,6 +24,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...DEFAULT_SCENARIOS,
   snapshotUnderLoad,
   writeCost,
+  views,
   overload,
   watches,
   peers,

@@ -4,13 +4,14 @@ import { containerTypeOf, nameOfClass } from '../../../../codec/value/value-form
 import { copyContent, INTEGRITY, inspect, isObject, setIntegrity } from '../state-containers.ts';
 import { type Collection, type Fields, type Tracked, trackedOfView } from './access.ts';
 import { emptyLike, entriesOf, isCollection, put } from './containers.ts';
+import { IdentityMap } from './identity-map.ts';
 
 /** Describes a value that a snapshot could not store. `holder` is that value, or else the object that has it. */
 export type OnFault = (holder: object, what: string) => never;
 
 export class GraphCopier {
   /** The copy of each object that has been visited. */
-  readonly #copies = new Map<object, object>();
+  readonly #copies = new IdentityMap<object>();
   readonly #isKept: (tracked: Tracked) => boolean;
   /** If set, the copies keep their integrity level, and anything but plain data is refused. */
   onFault: OnFault | null = null;
@@ -25,13 +26,17 @@ export class GraphCopier {
     if (!isObject(root)) {
       return root;
     }
+    const known = this.#copies.get(root);
+    if (known !== undefined) {
+      // Safe, here and below: a copy has the shape of its original.
+      return known as T;
+    }
     const pending: Pending[] = [];
     const copy = this.#visit(root, pending);
     for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
       this.#fill(next, pending);
       setIntegrity(next.copy, next.integrity);
     }
-    // Safe: a copy has the shape of its original.
     return copy as T;
   }
 
@@ -56,7 +61,7 @@ export class GraphCopier {
     if (copy === source) {
       this.onFault?.(source, `an instance of ${nameOfClass(source)}`);
     }
-    this.#copies.set(source, copy);
+    this.#copies.add(source, copy);
     const integrity = inspected?.integrity ?? INTEGRITY.extensible;
     pending.push({ source, copy, integrity, hasMembers: type !== null });
     return copy;

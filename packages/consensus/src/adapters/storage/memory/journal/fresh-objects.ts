@@ -7,6 +7,7 @@
 import { isObject } from '../state-containers.ts';
 import type { Collection, Fields } from './access.ts';
 import { has, put, remove, valueAt } from './containers.ts';
+import { IdentityMap } from './identity-map.ts';
 import type { KeyOrders } from './key-orders.ts';
 
 type Replace = (fresh: object) => object;
@@ -18,7 +19,7 @@ interface FreshItems {
 }
 
 export class FreshObjects {
-  readonly all: Set<object> = new Set();
+  readonly #all = new IdentityMap<true>();
   readonly #fields: (readonly [object: Fields, key: string | symbol])[] = [];
   #entries: (readonly [map: Collection, key: unknown])[] | null = null;
   #items: Map<unknown[], FreshItems> | null = null;
@@ -26,7 +27,11 @@ export class FreshObjects {
   #addedKeys: Map<Collection, Set<unknown>> | null = null;
 
   has(value: unknown): value is object {
-    return isObject(value) && this.all.has(value);
+    return isObject(value) && this.#all.get(value) === true;
+  }
+
+  add(object: object): void {
+    this.#all.add(object, true);
   }
 
   onField(object: Fields, key: string | symbol): void {

@@ -24,6 +24,15 @@ import { Transaction } from './transaction.ts';
 let nativeClone = structuredClone;
 const cloneOfViews: typeof structuredClone = (value, options) => nativeClone(copyThroughViews(value), options);
 
+/** An assignment takes a fraction of the time of `Reflect.set`, but throws if the program has frozen the global object. */
+function setClone(clone: typeof structuredClone): void {
+  try {
+    globalThis.structuredClone = clone;
+  } catch {
+    // `structuredClone` then rejects views, which fails the command.
+  }
+}
+
 /** The journal of one state. All access of the application to that state must go through it. */
 export class Journal implements Owner {
   readonly idle: IdleAccess;
@@ -97,14 +106,14 @@ export class Journal implements Owner {
     // `structuredClone` rejects proxies. `use` is synchronous, so no other code sees the replacement.
     if (clone !== cloneOfViews) {
       nativeClone = clone;
-      Reflect.set(globalThis, 'structuredClone', cloneOfViews);
+      setClone(cloneOfViews);
     }
     try {
       // Safe: a view behaves like its original.
       return use(access.reach(state, this) as State);
     } finally {
       switchAccess(outer);
-      Reflect.set(globalThis, 'structuredClone', clone);
+      setClone(clone);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** The view of a plain object or an array: a proxy, because nothing else sees `list[index]` or `delete`. */
 
 import { INTEGRITY, isObject } from '../state-containers.ts';
-import { accessTo, type Fields, type Owner, reached, TRACKED, trackedOfProxy } from './access.ts';
+import { accessTo, type Fields, type Owner, TRACKED, trackedOfProxy } from './access.ts';
 import { ARRAY_METHODS } from './array-methods.ts';
 import { type Lockable, ViewLock } from './view-lock.ts';
 
@@ -42,7 +42,7 @@ export class ObjectView implements ProxyHandler<Fields>, Lockable {
     if (typeof value === 'function') {
       return ARRAY_METHODS.get(value) ?? value;
     }
-    return key === TRACKED ? this : value;
+    return value === undefined && key === TRACKED ? this : value;
   }
 
   has(target: Fields, key: string | symbol): boolean {
@@ -141,7 +141,8 @@ export class ObjectView implements ProxyHandler<Fields>, Lockable {
     if (key === '__proto__' && !Object.hasOwn(this.original, key)) {
       return value;
     }
-    const view = reached(value, this.owner);
+    const { owner } = this;
+    const view = accessTo(owner).reach(value, owner);
     return this.lock === null ? view : this.lock.member(key, view);
   }
 

@@ -17,7 +17,6 @@ export class Transaction extends ViewingAccess implements Changes {
   readonly #orders: KeyOrders;
   /** Four elements for each change: the function that undoes it, and its arguments. Closures would need more memory. */
   readonly #undo: unknown[] = [];
-  #fresh: FreshObjects | null = null;
   /** For each container that has lost a key, the order before the first loss. */
   #reordered: Map<object, KeyOrder> | null = null;
   #locks: Set<LockedView> | null = null;
@@ -64,8 +63,8 @@ export class Transaction extends ViewingAccess implements Changes {
       this.#orders.onAdded(object, key);
       this.#onUndo(this.#undoAddedField, object, key, null);
     }
-    if (this.#fresh?.has(value) === true) {
-      this.#fresh.onField(object, key);
+    if (this.fresh?.has(value) === true) {
+      this.fresh.onField(object, key);
     }
   }
 
@@ -83,7 +82,7 @@ export class Transaction extends ViewingAccess implements Changes {
     const isAtEnd = start + count === array.length;
     const removed = spliceArray(array, start, count, stored);
     this.#onUndo(undoSplice, array, start, [stored.length, removed.slice()] as const);
-    const fresh = this.#fresh;
+    const fresh = this.fresh;
     if (fresh !== null) {
       if (!isAtEnd && stored.length !== count) {
         fresh.onMoved(array, start + count, stored.length - count, start === 0);
@@ -105,11 +104,11 @@ export class Transaction extends ViewingAccess implements Changes {
     } else {
       this.#onUndo(this.#undoAddedEntry, collection, key, null);
       this.#orders.onAdded(collection, key);
-      this.#fresh?.onKeyAdded(collection, key);
+      this.fresh?.onKeyAdded(collection, key);
     }
     put(collection, key, value);
-    if (this.#fresh?.has(value) === true) {
-      this.#fresh.onEntry(collection, key);
+    if (this.fresh?.has(value) === true) {
+      this.fresh.onEntry(collection, key);
     }
   }
 
@@ -124,7 +123,7 @@ export class Transaction extends ViewingAccess implements Changes {
    * @throws TypeError if the command has stored anything but plain data. Nothing is final then.
    */
   commit<T>(result: T): T {
-    const fresh = this.#fresh;
+    const fresh = this.fresh;
     for (const { original, target } of this.#locks ?? []) {
       const { fault } = inspect(target);
       if (fault !== null) {
@@ -135,7 +134,7 @@ export class Transaction extends ViewingAccess implements Changes {
     if (fresh === null) {
       plainResult = withoutViews(result);
     } else {
-      const copier = new GraphCopier(({ owner, view }) => owner === this.#owner && !fresh.all.has(view));
+      const copier = new GraphCopier(({ owner, view }) => owner === this.#owner && !fresh.has(view));
       copier.onFault = (holder, what) => this.#refuse(holder, what);
       fresh.visitStored((object) => copier.copy(object));
       // The result shares the copies, so that it has the shape that it has in the state.
@@ -155,7 +154,7 @@ export class Transaction extends ViewingAccess implements Changes {
     const locks = [...this.#locks];
     // A frozen target cannot take the copy of a fresh member, nor the successor of a retired view.
     const hasFreshMember = ({ target }: LockedView): boolean =>
-      Object.values(target).some((member) => this.#fresh?.has(member));
+      Object.values(target).some((member) => this.fresh?.has(member));
     const areOutdated = locks.some(hasFreshMember);
     for (const lock of locks) {
       setIntegrity(lock.original, inspect(lock.target).integrity);
@@ -227,8 +226,8 @@ export class Transaction extends ViewingAccess implements Changes {
       this.#onUndo(undoAddedItem, array, index, length);
     }
     array[index] = value;
-    if (this.#fresh?.has(value) === true) {
-      this.#fresh.onItem(array, index);
+    if (this.fresh?.has(value) === true) {
+      this.fresh.onItem(array, index);
     }
   }
 
@@ -242,9 +241,8 @@ export class Transaction extends ViewingAccess implements Changes {
     if (tracked?.owner === this.#owner) {
       return tracked.original;
     }
-    this.#fresh ??= new FreshObjects();
-    this.#fresh.all.add(value);
-    this.fresh = this.#fresh.all;
+    this.fresh ??= new FreshObjects();
+    this.fresh.add(value);
     return value;
   }
 

@@ -18,6 +18,7 @@ import {
 } from './access.ts';
 import { acceptsGuards, addGuards, hasGuards, TrackedCollection } from './collection-guards.ts';
 import { clear, emptyLike, entriesOf, isBinary, put } from './containers.ts';
+import type { FreshObjects } from './fresh-objects.ts';
 import { ObjectView } from './object-view.ts';
 
 /** A date, binary data, or an instance that is not plain data. It is its own view, because native code rejects proxies. */
@@ -66,7 +67,7 @@ export abstract class ViewingAccess implements Access {
    * The objects that the command has created, and stored directly in an object of the state. They get no views, so the
    * command can go on changing them.
    */
-  protected fresh: ReadonlySet<object> | null = null;
+  protected fresh: FreshObjects | null = null;
 
   abstract changesOf(tracked: Tracked, step: string | symbol): Changes | null;
   abstract lock(view: LockedView): void;
