@@ -4,14 +4,12 @@
  * the state before a rejection that is not rolled back, and not returning a rejection. A real node has no guard.
  */
 
-import { isDeepStrictEqual, types } from 'node:util';
-import { isGuard } from '../../adapters/storage/memory/journal/collection-guards.ts';
-import { faultOf, inspect, MemoryRanges } from '../../adapters/storage/memory/state-containers.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { findUnsavable } from '../../adapters/storage/memory/unsavable.ts';
 import { awaitNextMillisecond, type GlobalUse, isOwnCall, watchGlobals } from '../../adapters/system/watch-globals.ts';
 import { copyOfData } from '../../base/copy-data.ts';
 import { placeOf } from '../../base/error-text.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
-import { containerTypeOf, nameOfClass } from '../../codec/value/value-format.ts';
 
 /** The receivers of a guard's findings. */
 export interface ApplyGuardOptions {
@@ -162,98 +160,6 @@ export class ApplyGuard {
     this.#options.onViolation(error);
     throw error;
   }
-}
-
-interface Unsavable {
-  /** The object that has the fault, or that holds the symbol. */
-  readonly object: object;
-  readonly what: string;
-  readonly path: string;
-}
-
-/**
- * Checks the first `valuesMax` values of a state, and yields each value that is not plain data. It calls no code of the
- * application. It also yields a `Map` or `Set` with hidden properties, because a snapshot would drop those properties.
- */
-function* findUnsavable(state: unknown, valuesMax: number): Generator<Unsavable, void> {
-  // A Map's iterator also visits what is added meanwhile.
-  const paths = new Map<object, () => string>();
-  if (isReference(state)) {
-    paths.set(state, () => 'state');
-  }
-  const memory = new MemoryRanges();
-  let left = valuesMax;
-  for (const [object, path] of paths) {
-    const fault = typeof object === 'function' ? 'a function' : faultOf(object, inspect(object), memory);
-    const what = fault ?? hiddenPropertyOf(object);
-    if (what !== null) {
-      yield { object, what, path: path() };
-    }
-    if (left <= 0) {
-      continue;
-    }
-    const pathOf = (key: unknown): string =>
-      types.isMap(object) ? `${path()}.get(${shown(key)})` : `${path()}.${String(key)}`;
-    for (const [key, member] of membersOf(object)) {
-      if (typeof member === 'symbol') {
-        yield { object, what: 'a symbol', path: pathOf(key) };
-      } else if (isReference(member) && !paths.has(member)) {
-        paths.set(member, () => pathOf(key));
-      }
-      left -= 1;
-      if (left === 0) {
-        break;
-      }
-    }
-  }
-}
-
-/**
- * Describes an own property of a `Map` or `Set`, or returns `null`. For example, immer freezes a `Map` or `Set` by
- * adding methods that throw. A snapshot drops those methods, so a node that has restarted would behave differently.
- */
-function hiddenPropertyOf(object: object): string | null {
-  const names = types.isMap(object) || types.isSet(object) ? Reflect.ownKeys(object) : [];
-  const hidden = names.find((name) => !isGuard(object, name));
-  return hidden === undefined
-    ? null
-    : `a ${nameOfClass(object)} with the hidden property '${String(hidden)}' (with immer, call setAutoFreeze(false))`;
-}
-
-/**
- * Yields the members of a container. It calls the prototype's methods, because during a copy-on-write snapshot a Map's
- * own methods would copy every member.
- */
-function* membersOf(object: object): Generator<readonly [key: unknown, member: unknown], void> {
-  const type = containerTypeOf(object);
-  if (type === 'map') {
-    for (const [key, member] of Map.prototype.entries.call(object)) {
-      yield [key, key];
-      yield [key, member];
-    }
-  } else if (type === 'set') {
-    for (const member of Set.prototype.values.call(object)) {
-      yield ['values()', member];
-    }
-  } else if (type === 'array') {
-    yield* Array.prototype.entries.call(object);
-  } else if (type !== null) {
-    for (const key of Object.keys(object)) {
-      yield [key, Object.getOwnPropertyDescriptor(object, key)?.value];
-    }
-  }
-}
-
-function shown(key: unknown): string {
-  if (typeof key === 'string') {
-    return `'${key}'`;
-  }
-  return isReference(key) ? 'an object' : String(key);
-}
-
-/** True for an object or a function. */
-function isReference(value: unknown): value is object {
-  return Object(value) === value;
 }
 
 function atPlaceOf(call: Error): string {
