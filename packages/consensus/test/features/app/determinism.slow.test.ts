@@ -3,6 +3,7 @@ import { describe, test } from 'node:test';
 import { runInThisContext } from 'node:vm';
 import { appBuilder, reject, seededRandom } from 'zlayer-consensus/app';
 import { startTestCluster } from 'zlayer-consensus-testing';
+import { ApplyGuard } from '../../../src/features/determinism/apply-guard.ts';
 import { failureOf } from './support.ts';
 
 const { command, define } = appBuilder(() => new Map<string, unknown>());
@@ -74,12 +75,19 @@ describe('the test kit', () => {
 
   test('finds a new Date() in a helper, although all nodes run in one process', async () => {
     const today = (): Date => new Date();
-    for (let seed = 1; seed <= 10; seed += 1) {
-      const stamp = command({ run: (state) => void state.set('at', today()) });
-      const cluster = await startTestCluster({ app: define({ commands: { stamp } }), seed });
-      await cluster.run(cluster.node(1).commands.stamp());
-      await assert.rejects(cluster.agreedState(), /different states/);
-    }
+    const stamp = command({ run: (state) => void state.set('at', today()) });
+    const cluster = await startTestCluster({ app: define({ commands: { stamp } }) });
+    await cluster.run(cluster.node(1).commands.stamp());
+    await assert.rejects(cluster.agreedState(), /different states/);
+  });
+
+  test('gives the first run of a command on each node a millisecond of its own', () => {
+    const context = { logId: { term: 1, index: 2 }, timeMs: 3, version: 1, nonce: 4 };
+    const times = Array.from({ length: 50 }, () => {
+      const guard = new ApplyGuard({ onViolation: assert.ifError, onSuspicion: assert.ifError });
+      return guard.wrap(() => new Date().toISOString(), { isInMemory: false })(null, { command: 'stamp' }, context);
+    });
+    assert.equal(new Set(times).size, times.length);
   });
 
   test('reports a timer or Temporal.Now in the code of the application', async (t) => {
