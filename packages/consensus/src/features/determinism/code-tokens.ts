@@ -1,7 +1,7 @@
 /** Splits the text of a JavaScript function into tokens, so that its code can be told from its comments and literals. */
 
 /** Stands for a string, a regular expression, or the end of a template. */
-export const LITERAL = '""';
+const LITERAL = '""';
 
 const SPACE_OR_COMMENT = /\s+|\/\/.*|\/\*[\s\S]*?\*\//y;
 const WORD = /#?[\p{ID_Continue}$]+/uy;

@@ -46,7 +46,10 @@ describe('the test kit', () => {
   test('fails a command or a plain apply that stores anything but plain data', async () => {
     const apply = (state: Map<string, unknown>, number: number) => MISTAKES[number]?.[0](state);
     const plain = await startTestCluster({ initialState: () => new Map<string, unknown>(), apply, nodes: 1 });
-    const typed = await startTestCluster({ app: define({ commands: { run: command({ run: apply }) } }), nodes: 1 });
+    const typed = await startTestCluster({
+      app: define({ commands: { run: command({ run: apply, rollsBack: false }) } }),
+      nodes: 1,
+    });
     for (const [number, [, message]] of MISTAKES.entries()) {
       assert.match((await plain.run(failureOf(plain.node(1).propose(number)))).message, message);
       assert.match((await typed.run(failureOf(typed.node(1).commands.run(number)))).message, message);
@@ -126,14 +129,17 @@ describe('the test kit', () => {
   });
 
   test('checks all values of a large state in agreedState', async () => {
-    const fill = command({ run: (state) => state.set('a', [...Array(30_000).keys(), 'a1'.match(/\d/)]).size });
+    const fill = command({
+      rollsBack: false,
+      run: (state) => state.set('a', [...Array(30_000).keys(), 'a1'.match(/\d/)]).size,
+    });
     const cluster = await startTestCluster({ app: define({ commands: { fill } }), nodes: 1 });
     await cluster.run(cluster.node(1).commands.fill());
     await assert.rejects(cluster.agreedState(), /extra property.*state\.get\('a'\)\.30000/);
   });
 
-  test('reports a command that changes the state before it rejects', async () => {
-    const late = command({ run: (state) => reject({ code: 'LATE', size: state.set('a', 1).size }) });
+  test('reports a command without a rollback that changes the state before it rejects', async () => {
+    const late = command({ rollsBack: false, run: (state) => reject({ code: 'LATE', size: state.set('a', 1).size }) });
     const cluster = await startTestCluster({ app: define({ commands: { late } }), nodes: 1 });
     assert.match(
       (await cluster.run(failureOf(cluster.node(1).commands.late()))).message,
