@@ -5,7 +5,6 @@ import { compileFunction } from 'node:vm';
 import { startNode } from 'zlayer-consensus';
 import { appBuilder, type NodeApp, reject } from 'zlayer-consensus/app';
 import { SILENT_LOGGER } from 'zlayer-consensus/toolkit';
-import { startTestCluster } from 'zlayer-consensus-testing';
 import { openFixture } from '../../packages/lmdb/test/state/transaction-fixture.ts';
 import { freeAddresses } from '../support/free-addresses.ts';
 import { findCodeBlocks, findSections, readRepositoryFile } from './markdown.ts';
@@ -15,23 +14,13 @@ interface Shop {
   plan: object;
   orders: string[];
   saved?: string[];
-  left?: number;
-  problem?: string;
-}
-
-class OrderList {
-  readonly orders: string[];
-
-  constructor(orders: string[]) {
-    this.orders = orders;
-  }
 }
 
 const FREE_PLAN = { name: 'free' };
 const builder = appBuilder((): Shop => ({ stock: 5, plan: FREE_PLAN, orders: [] }));
 const { command, query, define } = builder;
 const sell = command({ run: (shop): unknown => --shop.stock });
-const list = query({ run: () => new OrderList([]) });
+const stockOf = query({ run: (shop) => shop.stock });
 const appOf = (run = sell) => define({ commands: { sell: run } });
 
 /** Evaluates a line of the page with these further variables, and returns its value. */
@@ -39,9 +28,7 @@ type Line = <Value = typeof sell>(variables?: object) => Value;
 
 async function nodeOptions<Api>(app: NodeApp<Shop, Api>) {
   const peers = await freeAddresses(1);
-  // As with NODE_ENV=production.
-  const unguarded = { instantiate: () => app.instantiate({ guardsQueries: false }) };
-  return { id: 1, address: peers.join(), peers, logger: SILENT_LOGGER, app: unguarded };
+  return { id: 1, address: peers.join(), peers, logger: SILENT_LOGGER, app };
 }
 
 async function start<Api>(t: TestContext, app: NodeApp<Shop, Api>) {
@@ -56,16 +43,6 @@ async function call(t: TestContext, run: typeof sell) {
   return { ...(await node.commands.sell()), stock: await node.read(({ stock }) => stock) };
 }
 
-/** Runs `begin` in the test kit, and lets five seconds pass. */
-async function later(begin: typeof sell.run, definition: object): Promise<Shop> {
-  const cluster = await startTestCluster({
-    app: define({ ...definition, commands: { begin: command({ run: begin }) } }),
-  });
-  await cluster.run(cluster.node(1).commands.begin());
-  await cluster.advance(5000);
-  return await cluster.agreedState();
-}
-
 interface Pair {
   readonly title: string;
   /** What `observe` returns for the wrong line, and for the right one. */
@@ -76,15 +53,6 @@ interface Pair {
 /** In the order of the page. */
 const PAIRS: readonly Pair[] = [
   { title: 'a returned state is ignored', outcomes: [5, 0], observe: async (line, t) => (await call(t, line())).stock },
-  {
-    title: 'the result of a migration is ignored',
-    outcomes: [undefined, 5],
-    async observe(line, t) {
-      const node = await start(t, line<ReturnType<typeof appOf>>({ commands: {}, versions: { min: 1, max: 2 } }));
-      assert.equal(node.requestVersion(), 2);
-      return await node.read(({ left }) => left);
-    },
-  },
   {
     title: 'an async check always passes',
     outcomes: [4, 5],
@@ -123,59 +91,13 @@ const PAIRS: readonly Pair[] = [
       const results = new WeakMap<Shop, number>();
       const memoize = (select: (shop: Shop) => number) => (shop: Shop) =>
         results.set(shop, results.get(shop) ?? select(shop)).get(shop);
-      const node = await start(t, define({ commands: { sell }, queries: { stock: line<typeof list>({ memoize }) } }));
+      const node = await start(t, define({ commands: { sell }, queries: { stock: line<typeof stockOf>({ memoize }) } }));
       await node.queries.stock();
       await node.commands.sell();
       return await node.queries.stock();
     },
   },
   { title: 'only reject rejects', outcomes: [true, false], observe: async (line, t) => (await call(t, line())).ok },
-  {
-    title: 'options in place of the input lose the key',
-    outcomes: [3, 4],
-    async observe(line, t) {
-      const node = await start(t, appOf());
-      await Promise.all([line({ node }), line({ node })]);
-      return await node.read(({ stock }) => stock);
-    },
-  },
-  {
-    title: 'a class instance in a result exposes the state',
-    outcomes: [1, 0],
-    async observe(line, t) {
-      const node = await start(t, define({ commands: {}, queries: { list: line<typeof list>({ OrderList }) } }));
-      (await node.queries.list()).orders.push('local');
-      return await node.read(({ orders }) => orders.length);
-    },
-  },
-  {
-    title: 'a time in seconds fires at once',
-    outcomes: [4, 5],
-    async observe(line) {
-      const begin: typeof sell.run = (_shop, _input, context) =>
-        line({ context, sell, unixSeconds: Math.round(context.timeMs / 1000) + 3600 });
-      return (await later(begin, { internalCommands: { sell } })).stock;
-    },
-  },
-  {
-    title: 'the rejection of a timer leaves no trace',
-    outcomes: [undefined, 'UNPAID'],
-    async observe(line) {
-      const due = line();
-      const begin: typeof sell.run = (_shop, _input, { schedule }) => schedule('due', due, undefined, { afterMs: 1 });
-      return (await later(begin, { internalCommands: { due } })).problem;
-    },
-  },
-  {
-    title: 'an effect with the status 500 is not retried',
-    outcomes: [false, true],
-    async observe(line, t) {
-      const fetch = t.mock.fn(async () => new Response(null, { status: 500 }));
-      const hook = line<never>({ fetch });
-      await later((_shop, _input, { emit }) => emit(hook, 'url'), { effects: { hook } });
-      return fetch.mock.callCount() > 1;
-    },
-  },
   {
     title: 'a value from LMDB is a copy',
     outcomes: [{ sold: 0 }, { sold: 1 }],

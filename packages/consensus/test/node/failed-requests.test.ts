@@ -37,7 +37,7 @@ test('fails only the request that throws, identically on every node, and restart
     assert.equal(
       error.message,
       `apply threw OutOfStock: two apples are left; entry ${term}:${index} may be partially applied, identically on ` +
-        'every node, because this state machine cannot roll back',
+        'every node, because it runs without a rollback',
     );
     assert.ok(cluster.node(id).metrics().lastApplied.index >= index, 'the node that was asked has applied it too');
     assert.equal(await cluster.node(id).propose({ key: 'good', value: id }), id === 1 ? null : id - 1);
