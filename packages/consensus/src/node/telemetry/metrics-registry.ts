@@ -35,6 +35,7 @@ const RECURRING: ReadonlySet<NodeEvent['type']> = new Set([
   'action-completed',
   'effect-failed',
   'timer-delayed',
+  'command-rejected',
 ]);
 const RECURRING_MS = 60_000;
 
