@@ -1,6 +1,7 @@
 /** How a host treats a shared initial state, and a migration that returns a new state. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { appBuilder } from 'zlayer-consensus/app';
 import { memoryKind } from '../src/index.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
@@ -26,6 +27,32 @@ test('groups do not share the nested objects of their initial state', async () =
   await hosts.run(hosts.host(1).group('cart', 'bob').propose('pen'));
   assert.equal(await hosts.run(hosts.host(1).group('cart', 'bob').query(null)), 'pen');
   assert.deepEqual(EMPTY, { items: [] });
+});
+
+test('no group is created from an initial state that is not plain data, but an existing group works', async () => {
+  const initialState = () => Object.defineProperty({ items: ['gift'] }, 'count', { get: () => 0, enumerable: true });
+  const { command, define } = appBuilder(initialState);
+  const typed = define({ commands: { add: command({ run: ({ items }, item: string) => items.push(item) }) } });
+  const kinds = { typed, plain: memoryKind({ initialState, apply: ({ items }, item: string) => items.push(item) }) };
+  // Without the check, the kinds stand for a release of the library that created such groups.
+  let isChecked = false;
+  for (const kind of Object.values(kinds)) {
+    const { checkNewGroup } = kind;
+    kind.checkNewGroup = () => (isChecked ? checkNewGroup?.() : undefined);
+  }
+  const hosts = await TestHosts.start({ kinds, hostCount: 1 });
+  const addTo = (key: string) => [
+    async () => (await hosts.host(1).group('typed', key).commands.add('pen')).value,
+    () => hosts.host(1).group('plain', key).propose('pen'),
+  ];
+  await hosts.run(Promise.all(addTo('old').map((add) => add())));
+  isChecked = true;
+  await hosts.stop(1);
+  await hosts.restart(1);
+  assert.deepEqual(await hosts.run(Promise.all(addTo('old').map((add) => add()))), [3, 3]);
+  for (const add of addTo('new')) {
+    await assert.rejects(hosts.run(add()), { code: 'INVALID_REQUEST', message: /getter or setter 'count' at state,/ });
+  }
 });
 
 test('a migration that returns a new state only causes a warning, in sleeping and in new groups', async () => {

@@ -159,6 +159,42 @@ test('the initial state is a copy that keeps frozen and shared objects', async (
   assert.ok(Object.isFrozen(machine.state.limits));
 });
 
+test('no cluster is created from an initial state that is not plain data, and the error names the path', async () => {
+  for (const [value, message] of [
+    [
+      Object.defineProperty({}, 'count', { get: () => 0, enumerable: true }),
+      /getter or setter 'count' at state\.cart,/,
+    ],
+    [{ total: () => 0 }, /a function at state\.cart\.total,/],
+    [[new URL('http://shop')], /instance of URL at state\.cart\.0,/],
+  ] as const) {
+    const initialState = (): { cart: unknown } => ({ cart: value });
+    await assert.rejects(startTestCluster({ initialState, apply: () => null }), message);
+    await assert.rejects(startTestCluster({ app: appBuilder(initialState).define({ commands: {} }) }), message);
+  }
+  const frozen = Object.freeze(Object.defineProperty(new Map(), 'set', { value: null }));
+  await startTestCluster({ initialState: () => ({ frozen }), apply: () => null });
+  const custom = { initialState: () => /a/, apply: () => null, snapshot: () => [], restore: () => /a/ };
+  await startTestCluster({ stateMachine: () => new MemStateMachine(custom) });
+});
+
+test('a cluster that has data starts with an initial state that is not plain data', async () => {
+  const initialState = () => ({ pattern: /a/, count: 0 });
+  let isEarlierRelease = true;
+  const stateMachine = () => {
+    const machine = new MemStateMachine({ initialState, apply: (state, _request: null) => ++state.count });
+    return isEarlierRelease ? Object.assign(machine, { checkNewCluster: () => undefined }) : machine;
+  };
+  const cluster = await startTestCluster({ stateMachine });
+  await cluster.run(cluster.node(1).propose(null));
+  isEarlierRelease = false;
+  for (const id of cluster.ids) {
+    cluster.crash(id);
+    await cluster.restart(id);
+  }
+  assert.equal(await cluster.run(cluster.node(3).propose(null)), 2);
+});
+
 test('an effect that returns a rejection is retried, and becomes a dead letter', async (t) => {
   const record = command({ run: (log, _outcome: unknown) => log.push('succeeded') });
   for (const onResult of [undefined, record]) {
@@ -201,7 +237,11 @@ test('a node of the builder warns by default that a release can change the resul
     }
     return true;
   });
-  const machine = new MemStateMachine({ initialState: () => ({ pattern: /a/ }), apply: addToHistory });
+  const apply = (state: { pattern?: RegExp }): never => {
+    state.pattern = /a/;
+    return addToHistory();
+  };
+  const machine = new MemStateMachine({ initialState: () => ({}), apply });
   const node = await new ConsensusNodeBuilder(1, (await alone()).address).buildWith(
     new MemLogStore(),
     machine,
