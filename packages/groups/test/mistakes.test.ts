@@ -55,24 +55,22 @@ test('no group is created from an initial state that is not plain data, but an e
   }
 });
 
-test('a migration that returns a new state only causes a warning, in sleeping and in new groups', async () => {
+test('a migration that returns a new state fails sleeping and new groups, until it is corrected', async () => {
   const hosts = await TestHosts.start({ ...release(), hostCount: 3, hibernateAfterMs: 2000 });
-  await hosts.run(hosts.host(1).group('cart', 'alice').propose('ring'));
-  await hosts.until(() => hosts.awakeCount === 0, 'all groups to hibernate');
-  for (const id of hosts.ids) {
-    await hosts.stop(id);
-    await hosts.restart(id, release({ 2: returnsState }));
+  const add = (key: string) => hosts.run(hosts.host(1).group('cart', key).propose('pen'));
+  const deploy = async (migration: typeof returnsState) => {
+    await hosts.until(() => hosts.awakeCount === 0, 'all groups to hibernate');
+    for (const id of hosts.ids) {
+      await hosts.stop(id);
+      await hosts.restart(id, release({ 2: migration }));
+    }
+    await hosts.advance(3000);
+  };
+  await add('alice');
+  await deploy(returnsState);
+  for (const key of ['alice', 'bob']) {
+    await assert.rejects(add(key), { code: 'MIGRATION_FAILED', message: /version 2 returned a new state/ });
   }
-  await hosts.advance(3000);
-  for (const [key, items] of Object.entries({ alice: 'ring,pen', bob: 'pen' })) {
-    await hosts.run(hosts.host(1).group('cart', key).propose('pen'));
-    assert.equal(await hosts.run(hosts.host(1).group('cart', key).query(null)), items);
-    assert.match(hosts.logLines.join('\n'), new RegExp(`${key}.*version 2 returned a new state`));
-  }
-});
-
-test('that warning does not hide a later migration that throws', async () => {
-  const hosts = await TestHosts.start({ ...release({ 2: returnsState, 3: () => assert.fail('a bug') }), hostCount: 3 });
-  const expected = { code: 'MIGRATION_FAILED', message: /version 3 failed: a bug/ };
-  await assert.rejects(hosts.run(hosts.host(1).group('cart', 'alice').propose('ring')), expected);
+  await deploy(({ items }) => void items.push('gift'));
+  assert.deepEqual([await add('alice'), await add('bob')], [3, 2]);
 });
