@@ -89,3 +89,22 @@ test('a group whose keys fill their room refuses new ones, answers retries, and 
   }
   assert.deepEqual(outcomes, ['maxKeys', 'maxKeys', 5]);
 });
+
+test('the keys of a group stay well below its maxBytes, and its hosts warn before they refuse a key', async () => {
+  const hosts = await TestHosts.start({ kinds: { shop: { ...shop, maxBytes: 16_384 } } });
+  const { commands } = hosts.host(1).group('shop', 'a');
+  const warnings = () => hosts.running.flatMap(({ node }) => node.health().reasons);
+  const sell = async (keys: string): Promise<void> => {
+    for (const idempotencyKey of keys) {
+      await hosts.run(commands.sell(null, { idempotencyKey }));
+    }
+  };
+  await hosts.until(() => warnings().length === 0, 'readiness');
+  await sell('abcdefghijkl');
+  await hosts.until(() => warnings().length === 3, 'the warnings');
+  assert.match(warnings()[0]?.message ?? '', /in group shop\/"a".*keyRetentionMs.*maxKeys/);
+  assert.ok(hosts.running.every(({ node }) => node.health().ready));
+  await assert.rejects(sell('mnopq'), { code: 'BUSY', limit: 'maxKeys' });
+  await hosts.run(commands.sell(null));
+  await hosts.until(() => warnings().length === 0, 'the end of the warnings at hibernation');
+});
