@@ -91,7 +91,10 @@ const PAIRS: readonly Pair[] = [
       const results = new WeakMap<Shop, number>();
       const memoize = (select: (shop: Shop) => number) => (shop: Shop) =>
         results.set(shop, results.get(shop) ?? select(shop)).get(shop);
-      const node = await start(t, define({ commands: { sell }, queries: { stock: line<typeof stockOf>({ memoize }) } }));
+      const node = await start(
+        t,
+        define({ commands: { sell }, queries: { stock: line<typeof stockOf>({ memoize }) } }),
+      );
       await node.queries.stock();
       await node.commands.sell();
       return await node.queries.stock();

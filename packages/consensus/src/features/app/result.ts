@@ -24,7 +24,8 @@ export interface Rejection<Reason extends BusinessError = BusinessError> {
 
 /**
  * Creates the value that a command returns to reject its input. The caller receives `{ ok: false, error }`, and the
- * command's changes are rolled back, with its timers and effects.
+ * command's changes are rolled back, with its timers and effects. If a query returns it, the call or watch fails with an
+ * `InvalidRequestError`, whose `rejection` is `error`.
  *
  * @example
  * ```ts
