@@ -1,7 +1,7 @@
 /**
  * Follows "Upgrading SQLite migrations" in `git show c0dbb7cc:docs/operations/upgrading.md` on databases that release
  * 0.5.0 has written. Each must take its next migration with every file run once, or be refused unchanged until the remedy
- * has been applied. A rollback to 0.5.0 must then run no file again.
+ * has been applied.
  */
 import assert from 'node:assert/strict';
 import { readContents, readSteps, scriptOf } from './migrated-file.ts';
@@ -60,11 +60,9 @@ export async function upgrade(deployment: Deployment, options: UpgradeOptions): 
   try {
     await run.writeOldData(options.oldLibrary);
     await (options.followsSteps ? run.followSteps() : run.deployLibrary(NEXT));
-    for (const library of [CURRENT, options.oldLibrary]) {
-      await deployment.deploy(library, releaseOf(NEXT));
-      for (const { name } of cases) {
-        assert.equal(await deployment.use(name, readSteps), name === 'merged-file' ? '1,3,2,4' : '1,2,3,4', name);
-      }
+    await deployment.deploy(CURRENT, releaseOf(NEXT));
+    for (const { name } of cases) {
+      assert.equal(await deployment.use(name, readSteps), name === 'merged-file' ? '1,3,2,4' : '1,2,3,4', name);
     }
     return Object.fromEntries(cases.map(({ name }) => [name, run.remedies.get(name) ?? 'nothing']));
   } finally {

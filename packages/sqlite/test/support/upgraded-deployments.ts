@@ -68,6 +68,7 @@ export async function createTenants(): Promise<Deployment> {
   const [peers, root] = [await freeAddresses(3), temporaryDirectory()];
   const warnings: string[] = [];
   const hosts: Host<ShopKinds>[] = [];
+  let deployed: Library | null = null;
   const logger = { ...SILENT, warn: (_fields: object, message: string) => void warnings.push(message) };
   const restart = async (index: number, library: Library, options: MigrationOptions): Promise<void> => {
     // A second kind keeps the host on this thread, which saves loading the source in a worker at each restart.
@@ -89,8 +90,12 @@ export async function createTenants(): Promise<Deployment> {
     type: 'tenants',
     warnings,
     async deploy(library, options, afterRestart) {
-      if (hosts.length === 0) {
+      // This release does not run beside 0.5.0, so a change of the library stops all hosts first.
+      if (library !== deployed) {
+        deployed = library;
+        await Promise.all(hosts.map((host) => host.shutdown()));
         await Promise.all(peers.map((_, index) => restart(index, library, options)));
+        await afterRestart?.();
         return;
       }
       for (const index of peers.keys()) {
