@@ -9,6 +9,7 @@ import { ValueCodec } from '../../codec/value/msgpack-codec.ts';
 import { toTaggedJson } from '../../codec/value/tagged-json.ts';
 import { containerTypeOf, hasHoles } from '../../codec/value/value-format.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
+import { CLUSTER_VERSION_RECORD } from '../../engine/apply/session-table.ts';
 import type { StoredRow } from './progress.ts';
 
 /** One part of a state, as JSON data. docs/reference/cli.md lists the tags for the types that JSON lacks. */
@@ -83,10 +84,11 @@ export function* rowsOfValue(state: unknown): Generator<StateRow, void> {
 
 /**
  * Returns the row for one of the library's own records. Returns no row for the cached response of a session, which may
- * differ between equal states.
+ * differ between equal states, and none for the cluster version, so that an upgrade of the library changes no rows.
  */
 export function rowsOfRecord([name, bytes]: StateRecord): StateRow[] {
-  return name.includes('/') ? [] : [{ path: [{ record: name }], value: Buffer.from(bytes ?? []).toString('hex') }];
+  const isOmitted = name.includes('/') || name === CLUSTER_VERSION_RECORD;
+  return isOmitted ? [] : [{ path: [{ record: name }], value: Buffer.from(bytes ?? []).toString('hex') }];
 }
 
 export function rowsOfStored({ table, key, bytes }: StoredRow): StateRow[] {
