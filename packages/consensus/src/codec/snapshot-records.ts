@@ -4,6 +4,9 @@ import { SnapshotError } from '../base/errors.ts';
 import type { StateRecord } from '../base/ports/state-machine.ts';
 import { openChecksummed } from './checksummed-bytes.ts';
 
+/** The name of the record that stores the cluster version. */
+export const CLUSTER_VERSION_RECORD = 'cluster';
+
 /** The prefix of the `codecId` of a snapshot that has records. */
 export const SESSIONS_FORMAT = 'client-sessions/1+';
 

@@ -5,11 +5,11 @@
 
 import { types } from 'node:util';
 import type { StateRecord } from '../../base/ports/state-machine.ts';
+import { CLUSTER_VERSION_RECORD } from '../../codec/snapshot-records.ts';
 import { ValueCodec } from '../../codec/value/msgpack-codec.ts';
 import { toTaggedJson } from '../../codec/value/tagged-json.ts';
 import { containerTypeOf, hasHoles } from '../../codec/value/value-format.ts';
 import type { JsonValue } from '../../core/membership/membership.ts';
-import { CLUSTER_VERSION_RECORD } from '../../engine/apply/session-table.ts';
 import type { StoredRow } from './progress.ts';
 
 /** One part of a state, as JSON data. docs/reference/cli.md lists the tags for the types that JSON lacks. */
