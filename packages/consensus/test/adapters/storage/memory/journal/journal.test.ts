@@ -28,7 +28,11 @@ function journaled(state: any) {
 const numbered = (count: number) => new Map(Array.from({ length: count }, (_, at) => [at, at]));
 
 describe('the identity of views', () => {
-  const kinds = { ordinary: (row: object) => row, frozen: Object.freeze, sealed: Object.seal };
+  const kinds: Record<string, (row: object) => object> = {
+    ordinary: (row) => row,
+    frozen: Object.freeze,
+    sealed: Object.seal,
+  };
   for (const [kind, lock] of Object.entries(kinds)) {
     test(`a ${kind} row has the same view in later commands and queries`, () => {
       const { commit, undo, read } = journaled({ plans: new Map([[1, lock({ name: 'free', limits: lock([1]) })]]) });
