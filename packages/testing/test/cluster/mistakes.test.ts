@@ -60,7 +60,10 @@ describe('a state that changes between two requests', () => {
     const defaults = initialState();
     const migrations = { 2: (shop: Shop) => void Object.assign(shop, defaults).log.push('migrated') };
     const cluster = await startTestCluster({ initialState, apply: () => null });
-    await assert.rejects(cluster.upgrade({ initialState, apply: () => null, versions, migrations }), CHANGED);
+    await assert.rejects(
+      cluster.upgrade({ initialState, apply: () => null, versions, migrations }),
+      /different states/,
+    );
   });
 
   test('is not reported for snapshots, restarts, migrations, failed requests or unchanged constants', async () => {
