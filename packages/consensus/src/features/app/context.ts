@@ -1,5 +1,6 @@
 /** The context of a command. It collects timers and effects, which are written only if the command succeeds. */
 
+import { detachedFromViews } from '../../adapters/storage/memory/journal/journal.ts';
 import { hashOfValue } from '../../adapters/storage/memory/value-hash.ts';
 import type { ApplyContext } from '../../base/ports/apply-function.ts';
 import { checkOptions, type OptionRules, POSITIVE, rule } from '../../base/validation.ts';
@@ -181,7 +182,8 @@ function checkNotSeconds({ atMs = 0 }: AnyWhen, nowMs: number): void {
   }
 }
 
-function storedInput(input: unknown): StoredInput {
+function storedInput(given: unknown): StoredInput {
+  const input = detachedFromViews(given);
   const packed = pack(input);
   if (packed.length > INPUT_BYTES_MAX) {
     throw new RangeError(

@@ -116,6 +116,44 @@ test('a migration changes a Map that commands and queries have reached', async (
   assert.equal((await upgraded.agreedState()).cents.get('b'), 1);
 });
 
+test('the state shares no constant that a migration has stored, and keeps its timers', async () => {
+  const DEFAULTS = new Map([['a', 0]]);
+  const add = command({ run: ({ cents }) => cents.set('a', (cents.get('a') ?? 0) + 1).get('a') });
+  const later = command({
+    run: (_state, _input, { schedule }) => schedule('add', add, undefined, { afterMs: 600_000 }),
+  });
+  const cluster = await startTestCluster({ app: define({ commands: { add, later } }) });
+  await cluster.run(cluster.node(1).commands.later());
+  const migrations = { 2: (state: object) => void Object.assign(state, { cents: DEFAULTS }) };
+  const versions = { min: 1, max: 2 };
+  const upgraded = await cluster.upgrade({ app: define({ commands: { add, later }, migrations, versions }) });
+  await upgraded.run(upgraded.node(1).commands.add());
+  await upgraded.advance(600_000);
+  assert.deepEqual([(await upgraded.agreedState()).cents.get('a'), DEFAULTS.get('a')], [2, 0]);
+});
+
+describe('rows in a Map', () => {
+  const orders = appBuilder(() => {
+    const main = { items: [2, 1] };
+    return { main, lines: new Map([[1, main]]), isShared: false };
+  });
+  const check = orders.command({
+    run: (state, { main, lines }: Pick<typeof state, 'main' | 'lines'>) => (state.isShared = main === lines.get(1)),
+  });
+  const start = orders.command({
+    run: ({ main, lines }, _input, { schedule }) => schedule('check', check, { main, lines }, { afterMs: 1 }),
+  });
+  const app = orders.define({ commands: { start }, internalCommands: { check } });
+
+  test("stay shared in a timer's input, and are no views for a test", async () => {
+    const cluster = await startTestCluster({ app, nodes: 1 });
+    await cluster.run(cluster.node(1).commands.start());
+    await cluster.advance(100);
+    const { isShared, lines } = await cluster.agreedState();
+    assert.deepEqual([isShared, structuredClone(lines.get(1))], [true, { items: [2, 1] }]);
+  });
+});
+
 describe('a query', () => {
   const sort = ({ log }: { log: readonly string[] }) => (log as string[]).sort();
   const app = define({

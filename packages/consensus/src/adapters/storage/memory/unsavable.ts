@@ -34,7 +34,7 @@ interface Unsavable {
 export function* findUnsavable(
   state: unknown,
   valuesMax: number,
-  { allowsHiddenProperties } = { allowsHiddenProperties: false },
+  { allowsHiddenProperties }: { readonly allowsHiddenProperties: boolean } = { allowsHiddenProperties: false },
 ): Generator<Unsavable, void> {
   // A Map's iterator also visits what is added meanwhile.
   const paths = new Map<object, () => string>();

@@ -14,6 +14,12 @@ export interface Owner {
   readonly idle: Access;
   /** Changes whenever the state may have been changed without its views. */
   readonly bypassCount: number;
+  /**
+   * Changes when a view was replaced that the target of a locked view may hold. It is not known which, so all older locks
+   * are outdated. That is rare: a command must freeze an object inside a frozen one and fail, or replace the methods of a
+   * collection.
+   */
+  lockEpoch: number;
 }
 
 /** An object of a state that has been reached. It keeps its view for life, so `===` holds between commands. */
@@ -72,6 +78,11 @@ let switchCount = 0;
 
 export function accessTo(owner: Owner): Access {
   return running ?? owner.idle;
+}
+
+/** True while a command or query is running that has views. */
+export function hasViews(): boolean {
+  return running !== null && !running.isBypass;
 }
 
 /** Makes `access` the current one, and returns the previous one. */

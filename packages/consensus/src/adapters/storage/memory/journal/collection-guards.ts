@@ -47,7 +47,7 @@ export class TrackedCollection implements Tracked {
   owner: Tracked['owner'];
   /** The owner's `bypassCount` when the twin last had the members of the original; -1 after a change. */
   filledAt = -1;
-  /** The `accessNumber` at which the twin was last checked. */
+  /** The `accessNumber` at which it was last reached. */
   checkedIn = -1;
 
   constructor(original: Collection, view: Collection, owner: Tracked['owner']) {

@@ -14,7 +14,7 @@
  */
 
 import { isObject } from '../state-containers.ts';
-import { type Access, type Owner, switchAccess, trackedOfView } from './access.ts';
+import { type Access, hasViews, type Owner, switchAccess, trackedOfView } from './access.ts';
 import { copyThroughViews, withoutViews } from './copy-graph.ts';
 import { KeyOrders } from './key-orders.ts';
 import { IdleAccess, QueryAccess } from './read-only-access.ts';
@@ -37,11 +37,17 @@ function setClone(clone: typeof structuredClone): void {
 export class Journal implements Owner {
   readonly idle: IdleAccess;
   bypassCount = 0;
+  lockEpoch = 0;
   readonly #orders = new KeyOrders();
 
-  /** @param onLateWrite Called for the first write that is dropped because no command is running. */
-  constructor(onLateWrite: (error: TypeError) => void) {
+  /**
+   * @param onLateWrite Called for the first write that is dropped because no command is running.
+   * @param isInspected True if other code reads the state between commands, as a test does. A `Map` or `Set` then returns
+   *   originals to that code, and does not drop its writes.
+   */
+  constructor(onLateWrite: (error: TypeError) => void, isInspected = false) {
     this.idle = new IdleAccess(onLateWrite);
+    this.idle.isBypass = isInspected;
   }
 
   /**
@@ -68,6 +74,7 @@ export class Journal implements Owner {
       if (!isCommitted) {
         transaction.rollBack();
       }
+      transaction.checkCollections();
     }
   }
 
@@ -133,4 +140,9 @@ export function readUnguarded<State, T>(view: State, query: (state: State) => T)
   } finally {
     switchAccess(outer);
   }
+}
+
+/** Returns a value that an encoder can read. Inside a command with views, it would meet both views and their originals. */
+export function detachedFromViews<T>(value: T): T {
+  return hasViews() ? copyThroughViews(value) : value;
 }

@@ -31,6 +31,10 @@ export class QueryAccess extends ViewingAccess {
 
   /** @throws TypeError if the query has tried to change the state, even if it has caught that error */
   end(): void {
+    const frozen = this.checkCollections();
+    if (frozen !== undefined) {
+      this.#violate(frozen, ' by freezing it');
+    }
     for (const saved of this.#leaves ?? []) {
       const wasChanged = restoreLeaf(saved);
       if (wasChanged) {
@@ -58,6 +62,7 @@ const LATE_WRITES_MAX = 1_000_000;
  * such a write at different positions of the log. An error would be unhandled, and end every node, again in each replay.
  */
 export class IdleAccess extends ViewingAccess {
+  protected override readonly checksCollections: boolean = false;
   /** The number of writes that were dropped since the last command. */
   droppedCount = 0;
   #onFirst: ((error: TypeError) => void) | null;

@@ -18,22 +18,17 @@ export interface Lockable extends Tracked {
   isHeld: boolean;
 }
 
-/**
- * Counts the retired views that were members of other targets. It is not known of which, so all older locks are
- * outdated. That is rare: a command must freeze an object inside one that was already frozen, and then fail.
- */
-let heldRetiredCount = 0;
-
 export class ViewLock implements LockedView {
   readonly target: Fields;
   /** The level of the original, when the target was last compared with it. */
   integrity: Integrity = INTEGRITY.extensible;
   readonly #of: Lockable;
-  #heldRetiredCount = heldRetiredCount;
+  #epoch: number;
   #mirroredIn = -1;
 
   constructor(of: Lockable, target: Fields) {
     this.#of = of;
+    this.#epoch = of.owner.lockEpoch;
     this.target = target;
     Object.setPrototypeOf(target, Object.getPrototypeOf(of.original));
   }
@@ -43,13 +38,13 @@ export class ViewLock implements LockedView {
   }
 
   get isOutdated(): boolean {
-    return this.#heldRetiredCount !== heldRetiredCount;
+    return this.#epoch !== this.#of.owner.lockEpoch;
   }
 
   retire(): void {
-    this.#heldRetiredCount = -1;
+    this.#epoch = -1;
     if (this.#of.isHeld) {
-      heldRetiredCount += 1;
+      this.#of.owner.lockEpoch += 1;
     }
   }
 

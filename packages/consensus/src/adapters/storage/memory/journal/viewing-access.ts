@@ -63,11 +63,16 @@ export function restoreLeaf({ leaf, content }: SavedLeaf): boolean {
 
 export abstract class ViewingAccess implements Access {
   isBypass = false;
+  /** False if the access never ends, so that `checkCollections` is never called. */
+  protected readonly checksCollections: boolean = true;
   /**
    * The objects that the command has created, and stored directly in an object of the state. They get no views, so the
    * command can go on changing them.
    */
   protected fresh: FreshObjects | null = null;
+
+  /** The collections that were reached while they could still be frozen. */
+  #collections: TrackedCollection[] | null = null;
 
   abstract changesOf(tracked: Tracked, step: string | symbol): Changes | null;
   abstract lock(view: LockedView): void;
@@ -86,13 +91,31 @@ export abstract class ViewingAccess implements Access {
     return isObject(value) && this.fresh?.has(value) !== true ? (trackedOfView(value)?.original ?? value) : value;
   }
 
+  /**
+   * Returns a collection that the running code has frozen, if there is one. Nothing can prevent or undo that. immer also
+   * replaces its guards, so it will get a twin.
+   */
+  checkCollections(): Collection | undefined {
+    let frozen: Collection | undefined;
+    for (const { original, owner } of this.#collections ?? NONE) {
+      const hasLostGuards = !hasGuards(original);
+      if (hasLostGuards) {
+        owner.lockEpoch += 1;
+      }
+      if (hasLostGuards || !Object.isExtensible(original)) {
+        frozen = original;
+      }
+    }
+    return frozen;
+  }
+
   #prepare(tracked: Tracked, owner: Owner): object {
     tracked.owner = owner;
     if (tracked instanceof ObjectView) {
       return tracked.lock?.isOutdated === true ? track(tracked.original, owner).view : tracked.view;
     }
     if (tracked instanceof TrackedCollection) {
-      return viewOfCollection(tracked);
+      return this.#viewOfCollection(tracked);
     }
     if (tracked instanceof TrackedLeaf && tracked.savedIn !== accessNumber()) {
       tracked.savedIn = accessNumber();
@@ -105,7 +128,24 @@ export abstract class ViewingAccess implements Access {
     }
     return tracked.view;
   }
+
+  #viewOfCollection(known: TrackedCollection): Collection {
+    if (known.checkedIn === accessNumber()) {
+      return known.view;
+    }
+    const tracked = hasGuards(known.view) ? known : trackCollection(known.original, known.owner);
+    tracked.checkedIn = accessNumber();
+    if (tracked.view !== tracked.original) {
+      fillTwin(tracked);
+    } else if (this.checksCollections && Object.isExtensible(tracked.original)) {
+      this.#collections ??= [];
+      this.#collections.push(tracked);
+    }
+    return tracked.view;
+  }
 }
+
+const NONE: readonly never[] = [];
 
 function track(original: object, owner: Owner): Tracked {
   // A command without views can put a view into the state, if the program has kept one.
@@ -135,14 +175,9 @@ function trackCollection(original: Collection, owner: Owner): TrackedCollection 
   return tracked;
 }
 
-function viewOfCollection(known: TrackedCollection): Collection {
-  const tracked = hasGuards(known.view) ? known : trackCollection(known.original, known.owner);
+/** The guards of a twin read the original. Its own members serve `size`, and native functions. */
+function fillTwin(tracked: TrackedCollection): void {
   const { original, view, owner } = tracked;
-  if (view === original || tracked.checkedIn === accessNumber()) {
-    return view;
-  }
-  tracked.checkedIn = accessNumber();
-  // The guards of a twin read the original. Its own members serve `size`, and native functions.
   if (tracked.filledAt !== owner.bypassCount) {
     tracked.filledAt = owner.bypassCount;
     clear(view);
@@ -151,5 +186,4 @@ function viewOfCollection(known: TrackedCollection): Collection {
     }
     setIntegrity(view, integrityOf(original));
   }
-  return view;
 }

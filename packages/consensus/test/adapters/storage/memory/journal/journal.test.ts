@@ -64,6 +64,14 @@ describe('the identity of views', () => {
     assert.equal(state.outer.inner.count, 1);
   });
 
+  test('a failure in another state renews no view', () => {
+    const [own, other] = [0, 1].map(() => journaled({ outer: Object.freeze({ inner: {} }) }));
+    let cached: unknown;
+    own?.commit(({ outer }) => (cached = Object.freeze(outer)));
+    other?.undo(({ outer }) => Object.isFrozen(outer) && Object.freeze(outer.inner));
+    assert.ok(own?.commit(({ outer }) => outer === cached));
+  });
+
   test('a write through a kept view is undone too', () => {
     const { state, commit, undo } = journaled({ row: { count: 0 } });
     let cached: any;
@@ -254,12 +262,24 @@ describe('a frozen Map or Set', () => {
     assert.ok(Object.isFrozen(state.order) && Object.isFrozen(state.order.tags));
   });
 
-  test('whose methods a query has replaced, as immer does, behaves as on the other nodes', () => {
-    const { state, read, commit } = journaled({ rows: new Map() });
-    const refusal = { value: assert.fail };
-    read(({ rows }) => Object.freeze(Object.defineProperties(rows, { set: refusal, delete: refusal, clear: refusal })));
-    commit(({ rows }) => rows.set(1, 2));
-    assert.equal(state.rows.size, 1);
+  const refusal = { value: assert.fail };
+  const freezeLikeImmer = (rows: object) =>
+    Object.freeze(Object.defineProperties(rows, { set: refusal, delete: refusal, clear: refusal }));
+
+  for (const freeze of [Object.freeze, freezeLikeImmer]) {
+    test(`fails the query that has frozen it with ${freeze.name}, and behaves as on the other nodes`, () => {
+      const { state, read, commit } = journaled({ rows: new Map() });
+      assert.throws(() => read(({ rows }) => freeze(rows)), /change the state at state\.rows by freezing it/);
+      commit(({ rows }) => rows.set(1, 2));
+      assert.deepEqual([state.rows.size, read(({ rows }) => Object.freeze(rows).size)], [1, 1]);
+    });
+  }
+
+  test('inside a frozen row behaves as after a restore, if a command has replaced its methods', () => {
+    const { state, commit } = journaled({ user: { rows: new Map() } });
+    commit(({ user }) => freezeLikeImmer(Object.freeze(user).rows));
+    commit(({ user }) => user.rows.set(1, 2));
+    assert.equal(state.user.rows.size, 1);
   });
 });
 
