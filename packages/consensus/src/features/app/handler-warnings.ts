@@ -8,6 +8,7 @@ export const HANDLER_WARNINGS: readonly string[] = ['HANDLER_SLOW', 'LATE_WRITE'
 /** `HANDLER_SLOW` ends when no handler has been slow for this long. */
 const SLOW_WARNING_MS = 10 * 60_000;
 
+/** Collects the findings of replicas, and shows them in the health of one node. */
 export class HandlerWarnings implements HandlerObserver {
   /** The findings since the last check. They arrive during `apply`, and during a replay before the node exists. */
   #slow: string | null = null;
