@@ -9,11 +9,17 @@
  *
  * Each got the calls `add('a')` with the idempotency key `a`, `addAndThrow('thrown')` and `add('b')`.
  */
-import { appBuilder } from 'zlayer-consensus/app';
+import { type App, appBuilder, type Command, type Query } from 'zlayer-consensus/app';
 
 const { command, query, define } = appBuilder((): string[] => []);
 
-export const itemsApp = define({
+type Commands = {
+  readonly add: Command<string[], string, string, number>;
+  readonly addAndThrow: Command<string[], string, string, never>;
+};
+type Queries = { readonly list: Query<readonly string[], void, void, string[]> };
+
+export const itemsApp: App<string[], Commands, Queries> = define({
   commands: {
     add: command({ run: (items, item: string) => items.push(item) }),
     addAndThrow: command({
