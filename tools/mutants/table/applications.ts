@@ -19,9 +19,9 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
   },
   {
     name: 'group-without-rollback',
-    bug: 'A command that fails in a group keeps its changes.',
-    origin: 'formerly in this library',
-    patches: [{ file: TRANSACTION, search: 'let at = steps.length - 4;', replace: 'let at = -1;' }],
+    bug: 'A command that fails in a group keeps all changes but its last.',
+    origin: 'formerly in this library, for all changes',
+    patches: [{ file: TRANSACTION, search: 'change = change.previous', replace: 'change = null' }],
     options: { workload: 'groups' },
   },
   {

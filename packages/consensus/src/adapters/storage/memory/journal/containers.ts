@@ -4,6 +4,15 @@ import { types } from 'node:util';
 import { containerTypeOf } from '../../../../codec/value/value-format.ts';
 import type { Collection, Fields } from './access.ts';
 
+/** An empty list to loop over, which spares a small command an allocation. */
+export const NONE: readonly never[] = [];
+
+/** Adds an item to a list that usually has just one. A `push` to an empty array would allocate room for 17. */
+export function appended<Item>(list: Item[] | null, item: Item): Item[] {
+  list?.push(item);
+  return list ?? [item];
+}
+
 export function isCollection(value: object): value is Collection {
   const type = containerTypeOf(value);
   return type === 'map' || type === 'set';

@@ -1,27 +1,35 @@
 /** Copies plain data that may contain views. It uses no recursion, because a stack overflow would stop the node. */
 
-import { containerTypeOf, nameOfClass } from '../../../../codec/value/value-format.ts';
+import { containerTypeOf, hasHoles, nameOfClass } from '../../../../codec/value/value-format.ts';
 import { copyContent, INTEGRITY, inspect, isObject, setIntegrity } from '../state-containers.ts';
 import { type Collection, type Fields, type Tracked, trackedOfView } from './access.ts';
 import { emptyLike, entriesOf, isCollection, put } from './containers.ts';
 import { IdentityMap } from './identity-map.ts';
 
-/** Describes a value that a snapshot could not store. `holder` is that value, or else the object that has it. */
-export type OnFault = (holder: object, what: string) => never;
+export interface CopyRules {
+  /** True for a view that is replaced by its original, instead of being copied. */
+  isKept(tracked: Tracked): boolean;
+  /** Throws for a value that a snapshot could not store. `holder` is that value, or else the object that has it. */
+  refuse?(holder: object, what: string): never;
+}
+
+const COPY_ALL: CopyRules = { isKept: () => false };
+const KEEP_ALL: CopyRules = { isKept: () => true };
 
 export class GraphCopier {
   /** The copy of each object that has been visited. */
   readonly #copies = new IdentityMap<object>();
-  readonly #isKept: (tracked: Tracked) => boolean;
-  /** If set, the copies keep their integrity level, and anything but plain data is refused. */
-  onFault: OnFault | null = null;
+  /** The top of a stack. */
+  #pending: Pending | null = null;
+  readonly #rules: CopyRules;
+  /** If true, the copies keep their integrity level, and anything but plain data is refused. */
+  isStrict = false;
 
-  /** @param isKept True for a view that is replaced by its original, instead of being copied. */
-  constructor(isKept: (tracked: Tracked) => boolean) {
-    this.#isKept = isKept;
+  constructor(rules: CopyRules) {
+    this.#rules = rules;
   }
 
-  /** Returns the same copy if it is called again with the same object. Without `onFault`, class instances are kept. */
+  /** Returns the same copy if it is called again with the same object. Unless `isStrict`, class instances are kept. */
   copy<T>(root: T): T {
     if (!isObject(root)) {
       return root;
@@ -31,18 +39,18 @@ export class GraphCopier {
       // Safe, here and below: a copy has the shape of its original.
       return known as T;
     }
-    const pending: Pending[] = [];
-    const copy = this.#visit(root, pending);
-    for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
-      this.#fill(next, pending);
+    const copy = this.#visit(root);
+    for (let next = this.#pending; next !== null; next = this.#pending) {
+      this.#pending = next.below;
+      this.#fill(next);
       setIntegrity(next.copy, next.integrity);
     }
     return copy as T;
   }
 
-  #visit(value: object, pending: Pending[]): object {
+  #visit(value: object): object {
     const tracked = trackedOfView(value);
-    if (tracked !== undefined && this.#isKept(tracked)) {
+    if (tracked !== undefined && this.#rules.isKept(tracked)) {
       return tracked.original;
     }
     const source = tracked?.original ?? value;
@@ -50,51 +58,62 @@ export class GraphCopier {
     if (known !== undefined) {
       return known;
     }
-    const inspected = this.onFault === null ? null : inspect(source);
+    const inspected = this.isStrict ? inspect(source) : null;
     const type = inspected === null ? containerTypeOf(source) : inspected.type;
     if (typeof inspected?.fault === 'string') {
-      this.onFault?.(source, inspected.fault);
+      this.#refuse(source, inspected.fault);
     }
     // The cast is safe: the type says so.
     const copy =
       type === 'map' || type === 'set' ? emptyLike(source as Collection) : copyContent({ type, content: source });
     if (copy === source) {
-      this.onFault?.(source, `an instance of ${nameOfClass(source)}`);
+      this.#refuse(source, `an instance of ${nameOfClass(source)}`);
     }
     this.#copies.add(source, copy);
     const integrity = inspected?.integrity ?? INTEGRITY.extensible;
-    pending.push({ source, copy, integrity, hasMembers: type !== null });
+    this.#pending = { source, copy, integrity, hasMembers: type !== null, below: this.#pending };
     return copy;
   }
 
   /** The copy of an object or array already has the members of its source, so only objects are replaced. */
-  #fill({ source, copy, hasMembers }: Pending, pending: Pending[]): void {
+  #fill({ source, copy, hasMembers }: Pending): void {
     if (!hasMembers) {
       return;
     }
-    if (Array.isArray(copy)) {
-      copy.forEach((item, at) => {
-        copy[at] = this.#member(item, source, pending);
-      });
+    if (Array.isArray(copy) && !hasHoles(copy)) {
+      for (let at = 0; at < copy.length; at += 1) {
+        copy[at] = this.#member(copy[at], source);
+      }
     } else if (isCollection(copy)) {
       // The casts are safe: a copy has the type of its source, and any object can be indexed.
       for (const [key, value] of entriesOf(source as Collection)) {
-        put(copy, this.#member(key, source, pending), this.#member(value, source, pending));
+        put(copy, this.#member(key, source), this.#member(value, source));
       }
     } else {
       const fields = copy as Fields;
-      for (const key of Object.keys(fields)) {
-        fields[key] = this.#member(fields[key], source, pending);
+      // Unlike `Object.keys`, `for...in` allocates nothing.
+      for (const key in fields) {
+        const member = fields[key];
+        const kept = Object.hasOwn(fields, key) ? this.#member(member, source) : member;
+        if (isObject(kept) && kept !== member) {
+          fields[key] = kept;
+        }
       }
     }
   }
 
-  #member(value: unknown, holder: object, pending: Pending[]): unknown {
+  #refuse(holder: object, what: string): void {
+    if (this.isStrict) {
+      this.#rules.refuse?.(holder, what);
+    }
+  }
+
+  #member(value: unknown, holder: object): unknown {
     if (isObject(value)) {
-      return this.#visit(value, pending);
+      return this.#visit(value);
     }
     if (typeof value === 'function' || typeof value === 'symbol') {
-      this.onFault?.(holder, `a ${typeof value}`);
+      this.#refuse(holder, `a ${typeof value}`);
     }
     return value;
   }
@@ -106,14 +125,15 @@ interface Pending {
   readonly copy: object;
   readonly integrity: Parameters<typeof setIntegrity>[1];
   readonly hasMembers: boolean;
+  readonly below: Pending | null;
 }
 
 /** Copies a value with all that it contains, so that the copy has no view, and shares nothing with the state. */
 export function copyThroughViews<T>(value: T): T {
-  return isObject(value) ? new GraphCopier(() => false).copy(value) : value;
+  return isObject(value) ? new GraphCopier(COPY_ALL).copy(value) : value;
 }
 
 /** Replaces each view in a value by its original. The objects around the views are copied. */
 export function withoutViews<T>(value: T): T {
-  return isObject(value) ? new GraphCopier(() => true).copy(value) : value;
+  return isObject(value) ? new GraphCopier(KEEP_ALL).copy(value) : value;
 }

@@ -6,11 +6,10 @@
 
 import { isObject } from '../state-containers.ts';
 import type { Collection, Fields } from './access.ts';
-import { has, put, remove, valueAt } from './containers.ts';
+import { appended, has, NONE, put, remove, valueAt } from './containers.ts';
+import type { GraphCopier } from './copy-graph.ts';
 import { IdentityMap } from './identity-map.ts';
 import type { KeyOrders } from './key-orders.ts';
-
-type Replace = (fresh: object) => object;
 
 /** The positions in one array that may hold fresh objects. Each is stored minus `offset`, so a `shift` moves none. */
 interface FreshItems {
@@ -20,8 +19,8 @@ interface FreshItems {
 
 export class FreshObjects {
   readonly #all = new IdentityMap<true>();
-  readonly #fields: (readonly [object: Fields, key: string | symbol])[] = [];
-  #entries: (readonly [map: Collection, key: unknown])[] | null = null;
+  #fields: { readonly object: Fields; readonly key: string | symbol }[] | null = null;
+  #entries: { readonly map: Collection; readonly key: unknown }[] | null = null;
   #items: Map<unknown[], FreshItems> | null = null;
   /** For each collection, its first fresh key and all keys that were added later, in their order. */
   #addedKeys: Map<Collection, Set<unknown>> | null = null;
@@ -35,19 +34,21 @@ export class FreshObjects {
   }
 
   onField(object: Fields, key: string | symbol): void {
-    this.#fields.push([object, key]);
+    this.#fields = appended(this.#fields, { object, key });
   }
 
   onEntry(map: Collection, key: unknown): void {
-    this.#entries ??= [];
-    this.#entries.push([map, key]);
+    this.#entries = appended(this.#entries, { map, key });
   }
 
   onItem(array: unknown[], index: number): void {
     this.#items ??= new Map();
-    const items = this.#items.get(array) ?? { positions: [], offset: 0 };
-    this.#items.set(array, items);
-    items.positions.push(index - items.offset);
+    const items = this.#items.get(array);
+    if (items === undefined) {
+      this.#items.set(array, { positions: [index], offset: 0 });
+    } else {
+      items.positions.push(index - items.offset);
+    }
   }
 
   /** Call it when the items from `start` on have moved by `distance`. `isHead` means that none stands before them. */
@@ -76,30 +77,28 @@ export class FreshObjects {
     }
   }
 
-  /** Calls `visit` with each fresh object that is still in the state, and changes nothing. */
-  visitStored(visit: (fresh: object) => void): void {
-    this.#replaceValues((fresh) => {
-      visit(fresh);
-      return fresh;
-    });
-    for (const [collection, keys] of this.#addedKeys ?? []) {
+  /** Has `copier` copy each fresh object that is still in the state, and changes nothing. */
+  copyAll(copier: GraphCopier): void {
+    this.#copyValues(copier, false);
+    for (const [collection, keys] of this.#addedKeys ?? NONE) {
       for (const key of keys) {
         if (this.has(key) && has(collection, key)) {
-          visit(key);
+          copier.copy(key);
         }
       }
     }
   }
 
-  replaceAll(replace: Replace, orders: KeyOrders): void {
-    this.#replaceValues(replace);
+  /** Cannot fail after `copyAll`. */
+  replaceAll(copier: GraphCopier, orders: KeyOrders): void {
+    this.#copyValues(copier, true);
     // Replacing a key moves its entry to the end, so the keys that were added after it must move too.
-    for (const [collection, keys] of this.#addedKeys ?? []) {
+    for (const [collection, keys] of this.#addedKeys ?? NONE) {
       for (const key of keys) {
         const value = valueAt(collection, key);
         const wasPresent = remove(collection, key);
         if (wasPresent) {
-          const kept = this.has(key) ? replace(key) : key;
+          const kept = this.has(key) ? copier.copy(key) : key;
           put(collection, kept, value);
           orders.onDeleted(collection);
           orders.onAdded(collection, kept);
@@ -108,26 +107,31 @@ export class FreshObjects {
     }
   }
 
-  #replaceValues(replace: Replace): void {
-    for (const [object, key] of this.#fields) {
-      const value = object[key];
-      if (this.has(value)) {
-        object[key] = replace(value);
+  #copyValues(copier: GraphCopier, replaces: boolean): void {
+    for (const { object, key } of this.#fields ?? NONE) {
+      const copy = this.#copyOf(object[key], copier);
+      if (replaces && copy !== null) {
+        object[key] = copy;
       }
     }
-    for (const [map, key] of this.#entries ?? []) {
-      const value = valueAt(map, key);
-      if (this.has(value)) {
-        put(map, key, replace(value));
+    for (const { map, key } of this.#entries ?? NONE) {
+      const copy = this.#copyOf(valueAt(map, key), copier);
+      if (replaces && copy !== null) {
+        put(map, key, copy);
       }
     }
-    for (const [array, { positions, offset }] of this.#items ?? []) {
+    for (const [array, { positions, offset }] of this.#items ?? NONE) {
       for (const position of positions) {
-        const value = array[position + offset];
-        if (this.has(value)) {
-          array[position + offset] = replace(value);
+        const copy = this.#copyOf(array[position + offset], copier);
+        if (replaces && copy !== null) {
+          array[position + offset] = copy;
         }
       }
     }
+  }
+
+  /** Returns `null` unless `value` is fresh. */
+  #copyOf(value: unknown, copier: GraphCopier): object | null {
+    return this.has(value) ? copier.copy(value) : null;
   }
 }

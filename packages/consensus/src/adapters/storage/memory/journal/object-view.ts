@@ -30,7 +30,7 @@ export class ObjectView implements ProxyHandler<Fields>, Lockable {
     // Safe, here and for the target: any object can be indexed.
     this.original = original as Fields;
     this.owner = owner;
-    const target: object = Array.isArray(original) ? new ArrayTarget() : new ObjectTarget();
+    const target: object = Array.isArray(original) ? new ArrayTarget(0) : new ObjectTarget();
     this.view = new Proxy(target as Fields, this);
   }
 

@@ -1,9 +1,17 @@
 /** The changes of one command. It makes them on the original objects, and records how to undo each. */
 
 import { inspect, isObject, setIntegrity } from '../state-containers.ts';
-import { type Changes, type Collection, type Fields, type LockedView, type Owner, trackedOfView } from './access.ts';
-import { assign, has, put, remove, spliceArray, valueAt } from './containers.ts';
-import { GraphCopier, withoutViews } from './copy-graph.ts';
+import {
+  type Changes,
+  type Collection,
+  type Fields,
+  type LockedView,
+  type Owner,
+  type Tracked,
+  trackedOfView,
+} from './access.ts';
+import { assign, has, NONE, put, remove, spliceArray, valueAt } from './containers.ts';
+import { type CopyRules, GraphCopier, withoutViews } from './copy-graph.ts';
 import { FreshObjects } from './fresh-objects.ts';
 import type { KeyOrder, KeyOrders } from './key-orders.ts';
 import { pathTo } from './state-path.ts';
@@ -11,12 +19,20 @@ import { restoreLeaf, type SavedLeaf, ViewingAccess } from './viewing-access.ts'
 
 type Undo<Container, Key, Value> = (container: Container, key: Key, value: Value) => unknown;
 
-export class Transaction extends ViewingAccess implements Changes {
+/** How to undo one change. A linked list takes less memory than an array for the few changes of most commands. */
+interface Change {
+  readonly undo: Undo<never, never, never>;
+  readonly container: unknown;
+  readonly key: unknown;
+  readonly value: unknown;
+  readonly previous: Change | null;
+}
+
+export class Transaction extends ViewingAccess implements Changes, CopyRules {
   readonly #state: object;
   readonly #owner: Owner;
   readonly #orders: KeyOrders;
-  /** Four elements for each change: the function that undoes it, and its arguments. Closures would need more memory. */
-  readonly #undo: unknown[] = [];
+  #lastChange: Change | null = null;
   /** For each container that has lost a key, the order before the first loss. */
   #reordered: Map<object, KeyOrder> | null = null;
   #locks: Set<LockedView> | null = null;
@@ -29,7 +45,7 @@ export class Transaction extends ViewingAccess implements Changes {
   }
 
   get hasChanges(): boolean {
-    return this.#undo.length > 0;
+    return this.#lastChange !== null;
   }
 
   changesOf(): Changes {
@@ -51,7 +67,7 @@ export class Transaction extends ViewingAccess implements Changes {
       return;
     }
     if (typeof key === 'symbol') {
-      this.#refuse(object, `the property ${String(key)}`);
+      this.refuse(object, `the property ${String(key)}`);
     }
     const value = this.#toStore(given, object);
     if (Object.hasOwn(object, key)) {
@@ -124,23 +140,23 @@ export class Transaction extends ViewingAccess implements Changes {
    */
   commit<T>(result: T): T {
     const fresh = this.fresh;
-    for (const { original, target } of this.#locks ?? []) {
+    for (const { original, target } of this.#locks ?? NONE) {
       const { fault } = inspect(target);
       if (fault !== null) {
-        this.#refuse(original, fault);
+        this.refuse(original, fault);
       }
     }
     let plainResult: T;
     if (fresh === null) {
       plainResult = withoutViews(result);
     } else {
-      const copier = new GraphCopier(({ owner, view }) => owner === this.#owner && !fresh.has(view));
-      copier.onFault = (holder, what) => this.#refuse(holder, what);
-      fresh.visitStored((object) => copier.copy(object));
+      const copier = new GraphCopier(this);
+      copier.isStrict = true;
+      fresh.copyAll(copier);
       // The result shares the copies, so that it has the shape that it has in the state.
-      copier.onFault = null;
+      copier.isStrict = false;
       plainResult = copier.copy(result);
-      fresh.replaceAll((object) => copier.copy(object), this.#orders);
+      fresh.replaceAll(copier, this.#orders);
     }
     this.applyLocks();
     return plainResult;
@@ -167,15 +183,14 @@ export class Transaction extends ViewingAccess implements Changes {
   }
 
   rollBack(): void {
-    const steps = this.#undo;
-    for (let at = steps.length - 4; at >= 0; at -= 4) {
-      // Safe: `#onUndo` has checked the arguments.
-      (steps[at] as Undo<unknown, unknown, unknown>).call(this, steps[at + 1], steps[at + 2], steps[at + 3]);
+    for (let change = this.#lastChange; change !== null; change = change.previous) {
+      // `#onUndo` has checked the types of the arguments.
+      Reflect.apply(change.undo, this, [change.container, change.key, change.value]);
     }
-    for (const [container, order] of this.#reordered ?? []) {
+    for (const [container, order] of this.#reordered ?? NONE) {
       this.#orders.restore(container, order);
     }
-    for (const lock of this.#locks ?? []) {
+    for (const lock of this.#locks ?? NONE) {
       lock.retire();
     }
   }
@@ -186,7 +201,7 @@ export class Transaction extends ViewingAccess implements Changes {
     key: Key,
     value: Value,
   ): void {
-    this.#undo.push(undo, container, key, value);
+    this.#lastChange = { undo, container, key, value, previous: this.#lastChange };
   }
 
   #undoAddedField(object: Fields, key: string | symbol): void {
@@ -217,7 +232,7 @@ export class Transaction extends ViewingAccess implements Changes {
     }
     const index = typeof key === 'string' ? Number(key) >>> 0 : 0;
     if (String(index) !== key || index === INDEX_LIMIT) {
-      this.#refuse(array, `an Array with an extra property '${String(key)}'`);
+      this.refuse(array, `an Array with an extra property '${String(key)}'`);
     }
     const value = this.#toStore(given, array);
     if (index in array) {
@@ -235,7 +250,7 @@ export class Transaction extends ViewingAccess implements Changes {
   #toStore(value: unknown, holder: object): unknown {
     if (!isObject(value)) {
       const isPlain = typeof value !== 'function' && typeof value !== 'symbol';
-      return isPlain ? value : this.#refuse(holder, `a ${typeof value}`);
+      return isPlain ? value : this.refuse(holder, `a ${typeof value}`);
     }
     const tracked = trackedOfView(value);
     if (tracked?.owner === this.#owner) {
@@ -246,7 +261,11 @@ export class Transaction extends ViewingAccess implements Changes {
     return value;
   }
 
-  #refuse(holder: object, what: string): never {
+  isKept({ owner, view }: Tracked): boolean {
+    return owner === this.#owner && this.fresh?.has(view) !== true;
+  }
+
+  refuse(holder: object, what: string): never {
     const path = pathTo(this.#state, holder);
     throw new TypeError(`the command stored ${what} at ${path}, which a snapshot cannot hold: use plain data`);
   }

@@ -17,7 +17,7 @@ import {
   trackedOfView,
 } from './access.ts';
 import { acceptsGuards, addGuards, hasGuards, TrackedCollection } from './collection-guards.ts';
-import { clear, emptyLike, entriesOf, isBinary, put } from './containers.ts';
+import { appended, clear, emptyLike, entriesOf, isBinary, NONE, put } from './containers.ts';
 import type { FreshObjects } from './fresh-objects.ts';
 import { ObjectView } from './object-view.ts';
 
@@ -138,14 +138,11 @@ export abstract class ViewingAccess implements Access {
     if (tracked.view !== tracked.original) {
       fillTwin(tracked);
     } else if (this.checksCollections && Object.isExtensible(tracked.original)) {
-      this.#collections ??= [];
-      this.#collections.push(tracked);
+      this.#collections = appended(this.#collections, tracked);
     }
     return tracked.view;
   }
 }
-
-const NONE: readonly never[] = [];
 
 function track(original: object, owner: Owner): Tracked {
   // A command without views can put a view into the state, if the program has kept one.
