@@ -72,7 +72,7 @@ export const APPLICATION_MUTANTS: readonly AnyMutant[] = [
     patches: [
       {
         file: 'packages/consensus/src/features/app/memory-store.ts',
-        search: 'await restored.buildIndexes(new Slices(clock, timers));',
+        search: 'await tables.buildIndexes(new Slices(clock, timers));',
         replace: '',
       },
     ],

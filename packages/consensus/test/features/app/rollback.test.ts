@@ -132,6 +132,16 @@ test('the state shares no constant that a migration has stored, and keeps its ti
   assert.deepEqual([(await upgraded.agreedState()).cents.get('a'), DEFAULTS.get('a')], [2, 0]);
 });
 
+test('a migration may change what an earlier one has taken from a constant', async () => {
+  const DEFAULTS = { log: ['owner'] };
+  const migrations = {
+    2: (state: object) => void Object.assign(state, DEFAULTS),
+    3: ({ log }: typeof DEFAULTS) => void log.push('guest'),
+  };
+  const cluster = await startTestCluster({ app: define({ commands: {}, migrations, versions: { min: 3, max: 3 } }) });
+  assert.deepEqual([(await cluster.agreedState()).log, DEFAULTS.log], [['owner', 'guest'], ['owner']]);
+});
+
 describe('rows in a Map', () => {
   const orders = appBuilder(() => {
     const main = { items: [2, 1] };
