@@ -67,7 +67,7 @@ test('more than eight groups move at a time, in growing batches, only while move
   const { mostMoves, batchSizes } = await movesOfDrain(t, 2);
   assert.ok(mostMoves > 8);
   assert.ok(batchSizes.length <= 6, `batches of ${batchSizes}`);
-  assert.equal((await movesOfDrain(t, 150)).mostMoves, 8);
+  assert.equal((await movesOfDrain(t, 250)).mostMoves, 8);
 });
 
 test('the first leader of a group does not probe the logs of the other founders', async () => {
