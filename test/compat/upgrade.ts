@@ -101,7 +101,7 @@ class Upgrade {
       (await this.#backUp('mixed'))('previous'),
     );
     assert.doesNotMatch(cluster.output, ACTIVATION);
-    await (this.#product === 'sqlite' ? this.#finishWithoutActivation() : this.#finish());
+    await this.#finish();
     if (this.#lockHolders !== null) {
       console.log(
         `${this.#product}: no lock was lost, and one changed holder ${await this.#lockHolders.call('release')} times`,
@@ -124,18 +124,6 @@ class Upgrade {
     await this.#step('refuse the rollback', () => this.#refuseRollback(3));
     await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
     await this.#step('restore a backup of the new version', () => this.#restoreNewBackup());
-  }
-
-  /** SQLite stores no cluster version, so it can be rolled back even after all nodes were upgraded. */
-  async #finishWithoutActivation(): Promise<void> {
-    const cluster = this.#cluster;
-    await this.#step('upgrade node 3', () => cluster.replace(3, 'current'));
-    await this.#step('join after the upgrade', async () => this.#remove(await this.#join('current')));
-    await this.#step('restore the last backup on the previous release', async () =>
-      (await this.#backUp('after'))('previous'),
-    );
-    await this.#step('roll all nodes back', () => this.#roll('previous').then(() => cluster.replace(3, 'previous')));
-    assert.doesNotMatch(cluster.output, ACTIVATION);
   }
 
   /** Runs a step, and checks the states. Only a step that kills or corrupts a node may make writes fail. */

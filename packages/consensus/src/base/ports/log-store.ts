@@ -56,6 +56,8 @@ export interface LogStoreState {
    * the node counts only the entries that it replays at startup.
    */
   readonly sizes?: readonly RangeSize[];
+  /** The highest version passed to `saveFormatVersion` that was stored. */
+  readonly formatVersion?: number;
   /** A non-fatal problem to report to the operator. */
   readonly warning?: string;
 }

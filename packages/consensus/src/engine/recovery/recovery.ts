@@ -52,6 +52,8 @@ export type StartState = InitialState & FoundSnapshot;
 export interface OpenedStores {
   readonly identity: StoreIdentity;
   readonly initial: StartState;
+  /** The highest cluster version that an earlier process has saved. */
+  readonly formatVersion: number;
   /** The saved result of comparing this node's state with the other members' states. */
   readonly verdict: Verdict;
   /** Registers a listener for a failed background write of the log. It is also called if one has already failed. */
@@ -76,7 +78,7 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     onFailure: lateFailure.resolve,
     onCleanupFailure,
   });
-  const { identity, warning } = logState;
+  const { identity, warning, formatVersion = 1 } = logState;
   if (warning !== undefined) {
     logger.warn({ nodeId }, warning);
   }
@@ -100,7 +102,8 @@ export async function openStores(deps: Omit<RecoveryDeps, 'logState' | 'snapshot
     // The lost verdict may have forbidden this node to serve, so `UNREADABLE` forbids that too.
     return UNREADABLE;
   });
-  return { identity, initial, verdict, onLateFailure: (listener) => void lateFailure.promise.then(listener) };
+  const onLateFailure: OpenedStores['onLateFailure'] = (listener) => void lateFailure.promise.then(listener);
+  return { identity, initial, formatVersion, verdict, onLateFailure };
 }
 
 /**
