@@ -123,8 +123,12 @@ function drawLimits(random: SeededRandom, electionTimeoutMinMs: number): Partial
     rpcTimeoutMs: random.pick([electionTimeoutMinMs, 5000]),
     snapshotTimeoutMs: random.pick([4 * electionTimeoutMinMs, 60_000]),
     proposeTimeoutMs: 10 * electionTimeoutMinMs,
-    preVote: random.chance(0.85),
-    checkQuorum: random.chance(0.85),
-    leaseReads: random.chance(0.5),
+    ...drawSwitches(random),
   };
+}
+
+function drawSwitches(random: SeededRandom): Partial<NodeConfig> {
+  // The pinned seeds of tests and mutants depend on the position of each later draw.
+  random.next();
+  return { checkQuorum: random.chance(0.85), leaseReads: random.chance(0.5) };
 }

@@ -31,7 +31,7 @@ const BUSY_LEASES: Partial<SimSettings> = {
 const FALSE_HINTS: SeedOptions = {
   settings: {
     ...BUSY_LEASES,
-    config: { ...BUSY_LEASES.config, leaseReads: false, preVote: true },
+    config: { ...BUSY_LEASES.config, leaseReads: false },
     leaseReadsRate: 0.5,
     goneHintRate: 1,
     latencyMaxMs: 1,

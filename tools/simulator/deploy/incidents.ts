@@ -63,8 +63,7 @@ export async function closeLeaderPort(deps: IncidentDeps): Promise<void> {
   }
   const before = term();
   await load(6 * electionTimeoutMs);
-  // Without pre-vote, any node that hears no leader raises its term.
-  if (term() !== before && leader.running?.node.raft.runtime.env.config.preVote === true) {
+  if (term() !== before) {
     throw deps.violation('liveness', 'an unreachable node causes no further elections');
   }
   network.closedPorts.clear();

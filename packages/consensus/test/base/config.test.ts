@@ -62,7 +62,7 @@ test('rejects sizes that may not fit in a frame', () => {
 
 test('accepts tuning parameters only through withTuning', () => {
   assert.deepEqual(problemsOf(NODE_TUNING), Object.keys(NODE_TUNING).sort());
-  assert.equal(resolveNodeConfig({ ...withTuning({ preVote: false }) }).preVote, false);
+  assert.equal(resolveNodeConfig({ ...withTuning({ checkQuorum: false }) }).checkQuorum, false);
 });
 
 test('does not also report an invalid field as a conflict', () => {

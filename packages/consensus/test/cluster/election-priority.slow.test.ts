@@ -43,23 +43,21 @@ test('moves leadership to the preferred voter, and back to it after its restart'
   await cluster.close();
 });
 
-for (const preVote of [true, false]) {
-  test(`elects a voter with priority 0 if only it has the last write, and then replaces it (preVote: ${preVote})`, async () => {
-    const cluster = await form({ 3: 0 }, { preVote });
-    const { time, hub } = cluster;
-    hub.isolate('n2:1');
-    await drive(time, cluster.leader.propose('only on nodes 1 and 3'));
-    await cluster.node(1).shutdown();
-    hub.heal();
-    await time.advance(8 * ELECTION_TIMEOUT_MS);
-    assert.deepEqual([hasLed(cluster, 3), cluster.leader.id], [true, 2]);
-    assert.deepEqual(cluster.leader.stateMachine.state, ['only on nodes 1 and 3']);
-    await cluster.close();
-  });
-}
+test('elects a voter with priority 0 if only it has the last write, and then replaces it', async () => {
+  const cluster = await form({ 3: 0 });
+  const { time, hub } = cluster;
+  hub.isolate('n2:1');
+  await drive(time, cluster.leader.propose('only on nodes 1 and 3'));
+  await cluster.node(1).shutdown();
+  hub.heal();
+  await time.advance(8 * ELECTION_TIMEOUT_MS);
+  assert.deepEqual([hasLed(cluster, 3), cluster.leader.id], [true, 2]);
+  assert.deepEqual(cluster.leader.stateMachine.state, ['only on nodes 1 and 3']);
+  await cluster.close();
+});
 
-test('elects a draining voter although it keeps voting for a candidate that a loss mark stops from winning', async () => {
-  const cluster = await form({}, { preVote: false });
+test('elects a draining voter if a loss mark stops the other candidate from winning', async () => {
+  const cluster = await form({});
   const { time, leader } = cluster;
   await drive(time, leader.propose('a'));
   await time.advance(ELECTION_TIMEOUT_MS);

@@ -7,7 +7,12 @@ import { type Entry, normalEntry } from '../../src/core/entry.ts';
 import type { HardState } from '../../src/core/hard-state.ts';
 import { type LogId, type LogIndex, logId, NO_LOG_ID, type NodeId, type Term } from '../../src/core/ids.ts';
 import type { Input, StepTime } from '../../src/core/input.ts';
-import type { BasicNode, Membership, StoredMembership } from '../../src/core/membership/membership.ts';
+import {
+  type BasicNode,
+  type Membership,
+  type StoredMembership,
+  voterIds,
+} from '../../src/core/membership/membership.ts';
 import type {
   AppendRequest,
   AppendResponse,
@@ -30,7 +35,7 @@ export const HEARTBEAT_MS = 100;
 /** The wall clock is far from the monotonic clock, so that tests fail if the core confuses them. */
 const WALL_OFFSET_MS = 1_000_000;
 
-/** Options with generous limits, pre-vote and check-quorum. The random election timeout depends only on the node ID. */
+/** Options with generous limits and check-quorum. The random election timeout depends only on the node ID. */
 export function coreOptions(overrides: Partial<CoreOptions> = {}): CoreOptions {
   const nodeId = overrides.nodeId ?? 1;
   return {
@@ -38,7 +43,6 @@ export function coreOptions(overrides: Partial<CoreOptions> = {}): CoreOptions {
     electionTimeoutMinMs: ELECTION_MIN_MS,
     electionTimeoutMaxMs: ELECTION_MAX_MS,
     heartbeatIntervalMs: HEARTBEAT_MS,
-    preVote: true,
     checkQuorum: true,
     maxPayloadEntries: 300,
     maxPayloadBytes: 1_000_000,
@@ -171,6 +175,21 @@ export function boundariesOf(terms: readonly Term[], purged: LogId = NO_LOG_ID):
 /** A core at time 0 with the given store; `options` as for `coreOptions`. */
 export function makeCore(init: InitialStateInit = {}, options: Partial<CoreOptions> = {}): OpenCore {
   return new OpenCore(coreOptions(options), initialState(init), at(0));
+}
+
+/** Returns the responses with which all other voters grant the pre-vote for the core's next term. */
+export function preVoteGrants({ state }: OpenCore): Input[] {
+  const term = state.hardState.term + 1;
+  const message = { type: 'pre-vote-response', term, granted: true, lastLogId: NO_LOG_ID, lostUpTo: null } as const;
+  const others = voterIds(state.membership.effective.membership).filter((id) => id !== state.nodeId);
+  return others.map((from) => ({ type: 'message', from, message, replyId: 0 }));
+}
+
+/** Starts a pre-vote with the input, and wins it. Returns the effects of the election that follows. */
+export function startElection(core: OpenCore, input: Input = { type: 'elect' }, time: StepTime = at(0)): Effect[] {
+  const grants = preVoteGrants(core);
+  core.step(input, time);
+  return core.stepAll(grants, time);
 }
 
 /** Returns the role of a core. It is a function so that TypeScript does not narrow the role across steps. */

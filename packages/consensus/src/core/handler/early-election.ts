@@ -20,8 +20,7 @@ export function handlePeerGone(core: Core, peer: NodeId): void {
   const { state, options, time } = core;
   const mayProtectLease = options.leaseReads || time.nowMs < state.inheritedPromiseUntilMs;
   const isOwnLeader = state.role.name === 'follower' && state.leaderId === peer;
-  // Without a pre-vote, one false hint would depose the leader.
-  if (mayProtectLease || !options.preVote || !isOwnLeader) {
+  if (mayProtectLease || !isOwnLeader) {
     return;
   }
   state.promisedUntilMs = Number.NEGATIVE_INFINITY;

@@ -31,7 +31,7 @@ export function campaign(core: Core, { transfer, isEarly = false }: CampaignOpti
   if (core.state.installing !== null || !isLocalVoter(core) || isSoleVoterWithLoss(core)) {
     return;
   }
-  if (transfer || !core.options.preVote || otherVoters(core).length === 0) {
+  if (transfer || otherVoters(core).length === 0) {
     becomeCandidate(core, transfer);
   } else {
     becomePreCandidate(core, isEarly);

@@ -10,6 +10,7 @@ import {
   entryOf,
   heldMessages,
   onlyEffect,
+  preVoteGrants,
   sentMessages,
   snapshotMeta,
   voteRequest,
@@ -108,9 +109,10 @@ describe('messages that depend on a write', () => {
     node.flushDisk();
     assert.equal(node.core.state.role.name, 'leader');
 
-    const other = new SoloCore({ voters: VOTERS }, { preVote: false });
+    const other = new SoloCore({ voters: VOTERS });
     other.isDiskSlow = true;
-    const effects = other.step({ type: 'elect' });
+    other.step({ type: 'elect' });
+    const effects = other.step(...preVoteGrants(other.core));
     assert.deepEqual(sentMessages(effects), []);
     assert.deepEqual(
       heldMessages(effects).map(({ to, message }) => [to, message.type]),

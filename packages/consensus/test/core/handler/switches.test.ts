@@ -10,6 +10,7 @@ import {
   heartbeatRequest,
   nodesOf,
   onlyEffect,
+  preVoteGrants,
   sentMessages,
 } from '../../support/core-kit.ts';
 import { SoloCore } from '../../support/solo-core.ts';
@@ -51,7 +52,7 @@ describe('initialize', () => {
 
   test('does not start a term before the entry is durable, so that it can be repeated after a crash', () => {
     for (const ids of [[1], [1, 2, 3]]) {
-      const node = new SoloCore({}, { preVote: false });
+      const node = new SoloCore();
       node.isDiskSlow = true;
       const first = node.step({ type: 'initialize', id: 5, nodes: nodesOf(ids) });
       node.nowMs = 10 * ELECTION_MAX_MS;
@@ -59,6 +60,7 @@ describe('initialize', () => {
       assert.deepEqual(node.core.state.hardState, { term: 0, votedFor: null, promiseMs: 0, lostUpTo: null });
       assert.deepEqual(sentMessages(effects), []);
       node.flushDisk();
+      node.step(...preVoteGrants(node.core));
       assert.deepEqual(node.core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
     }
   });

@@ -14,6 +14,7 @@ import {
   makeCore,
   roleOf,
   sentMessages,
+  startElection,
   voteRequest,
   voteResponse,
 } from '../../support/core-kit.ts';
@@ -21,8 +22,8 @@ import type { OpenCore } from '../../support/open-core.ts';
 
 /** A candidate in term 1 among five servers. The pre-vote that precedes this is covered by thesis §9.6. */
 function candidateOfFive(): OpenCore {
-  const core = makeCore({ voters: [1, 2, 3, 4, 5] }, { preVote: false });
-  core.step({ type: 'elect' }, at(0));
+  const core = makeCore({ voters: [1, 2, 3, 4, 5] });
+  startElection(core);
   core.step({ type: 'persisted', seq: 1 }, at(0));
   return core;
 }
@@ -52,9 +53,9 @@ test('§5.2 append requests also keep a follower from campaigning', () => {
 });
 
 test('§5.2 without communication over the election timeout a follower begins an election', () => {
-  const core = makeCore({ voters: [1, 2, 3] }, { preVote: false });
+  const core = makeCore({ voters: [1, 2, 3] });
   assert.ok(core.deadlineMs >= ELECTION_MIN_MS && core.deadlineMs < ELECTION_MAX_MS);
-  const effects = core.step({ type: 'tick' }, at(core.deadlineMs));
+  const effects = startElection(core, { type: 'tick' }, at(core.deadlineMs));
   assert.equal(roleOf(core), 'candidate');
   assert.deepEqual(core.state.hardState, { term: 1, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   assert.deepEqual(
@@ -124,11 +125,8 @@ describe('§5.2 a candidate that receives a message from a leader', () => {
   });
 
   test('§5.2 stays candidate when its term is smaller', () => {
-    const core = makeCore(
-      { voters: [1, 2, 3], hardState: { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null } },
-      { preVote: false },
-    );
-    core.step({ type: 'elect' }, at(0));
+    const core = makeCore({ voters: [1, 2, 3], hardState: { term: 5, votedFor: null, promiseMs: 0, lostUpTo: null } });
+    startElection(core);
     core.step({ type: 'message', from: 3, message: appendRequest(5), replyId: 0 }, at(0));
     assert.equal(roleOf(core), 'candidate');
   });
@@ -140,7 +138,7 @@ test('§5.2 a split vote ends with a timeout, and a new election in the next ter
   answer(core, 3, false);
   answer(core, 4, false);
   assert.equal(roleOf(core), 'candidate');
-  core.step({ type: 'tick' }, at(core.deadlineMs));
+  startElection(core, { type: 'tick' }, at(core.deadlineMs));
   assert.equal(roleOf(core), 'candidate');
   assert.equal(core.state.hardState.term, 2);
 });

@@ -10,6 +10,7 @@ import {
   effectsOf,
   entriesOf,
   makeCore,
+  startElection,
   voteResponse,
 } from '../../support/core-kit.ts';
 import { TestNode } from '../../support/core-node.ts';
@@ -47,8 +48,8 @@ test('§5.4.1 leader completeness: a new leader has all committed entries of ear
 
 test('§5.4.2 an entry of an earlier term is not committed by counting replicas', () => {
   const hardState = { term: 2, votedFor: null, promiseMs: 0, lostUpTo: null };
-  const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2], hardState }, { preVote: false });
-  core.step({ type: 'elect' }, at(0));
+  const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2], hardState });
+  startElection(core);
   core.step({ type: 'persisted', seq: 1 }, at(0));
   const effects = core.step({ type: 'message', from: 2, message: voteResponse(3, true), replyId: 0 }, at(0));
   core.step({ type: 'persisted', seq: 2 }, at(0));

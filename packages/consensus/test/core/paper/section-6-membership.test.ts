@@ -14,6 +14,7 @@ import {
   membershipOf,
   onlyEffect,
   roleOf,
+  startElection,
   voteRequest,
   voteResponse,
 } from '../../support/core-kit.ts';
@@ -120,9 +121,9 @@ describe('§6 agreement needs a majority of the old and of the new config', () =
             [3, 4, 5],
           ],
         },
-        { nodeId: 3, preVote: false },
+        { nodeId: 3 },
       );
-      core.step({ type: 'elect' }, at(0));
+      startElection(core);
       core.step({ type: 'persisted', seq: 1 }, at(0));
       for (const from of granting) {
         core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));

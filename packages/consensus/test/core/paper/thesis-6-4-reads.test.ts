@@ -137,12 +137,12 @@ describe('thesis §6.4.1 leases', () => {
   });
 
   test('thesis §6.4.1 no other node can be elected while the lease holds', () => {
-    const cluster = new CoreCluster({ voters: [1, 2, 3], options: { ...options, preVote: false } });
+    const cluster = new CoreCluster({ voters: [1, 2, 3], options });
     const leader = cluster.elect(1);
     cluster.deliver();
     cluster.isolate(1);
     cluster.skip(leaseMs - 1);
-    cluster.node(2).campaign();
+    cluster.node(2).startElection();
     cluster.node(3).receive(2, { type: 'vote-request', term: 2, lastLogId: logId(1, 1), transfer: false });
     cluster.deliver();
     assert.equal(cluster.node(3).term, 1);

@@ -90,13 +90,11 @@ describe('a false hint', () => {
     assert.equal(node.core.leaderId, 1);
   });
 
-  for (const options of [{ leaseReads: true }, { preVote: false }]) {
-    test(`is ignored with ${JSON.stringify(options)}`, () => {
-      const cluster = ledByNode1({ options });
-      hint(cluster, 2, 3);
-      assert.equal(cluster.leader?.id, 1);
-    });
-  }
+  test('is ignored with leaseReads', () => {
+    const cluster = ledByNode1({ options: { leaseReads: true } });
+    hint(cluster, 2, 3);
+    assert.equal(cluster.leader?.id, 1);
+  });
 
   test('is ignored while a promise from before a restart lasts', () => {
     const cluster = ledByNode1();

@@ -14,15 +14,14 @@ import {
   onlyEffect,
   roleOf,
   sentMessages,
+  startElection,
   voteRequest,
   voteResponse,
 } from '../../support/core-kit.ts';
 
-const NO_PRE_VOTE = { preVote: false };
-
 test('a follower campaigns once per timeout, each time in a new term', () => {
-  const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } }, NO_PRE_VOTE);
-  const effects = core.step({ type: 'tick' }, at(core.deadlineMs));
+  const core = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
+  const effects = startElection(core, { type: 'tick' }, at(core.deadlineMs));
   assert.deepEqual(effects, [
     {
       type: 'persist',
@@ -40,7 +39,7 @@ test('a follower campaigns once per timeout, each time in a new term', () => {
   core.step({ type: 'persisted', seq: 1 }, at(core.deadlineMs - 1));
 
   const secondMs = core.deadlineMs;
-  const again = core.step({ type: 'tick' }, at(secondMs));
+  const again = startElection(core, { type: 'tick' }, at(secondMs));
   assert.equal(roleOf(core), 'candidate');
   assert.deepEqual(core.state.hardState, { term: 3, votedFor: 1, promiseMs: ELECTION_MIN_MS, lostUpTo: null });
   assert.deepEqual(heldMessages(again), [
@@ -73,8 +72,8 @@ describe('a majority decides an election', () => {
     // As in textbook Raft, a candidate that loses the election becomes a follower.
     test(`of ${size} voters [${yes}] grant and [${no}] deny: ${role}`, () => {
       const voters = [1, 2, 3, 4, 5].slice(0, size);
-      const core = makeCore({ voters }, NO_PRE_VOTE);
-      core.step({ type: 'elect' }, at(0));
+      const core = makeCore({ voters });
+      startElection(core);
       core.step({ type: 'persisted', seq: 1 }, at(0));
       for (const from of yes) {
         core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));
@@ -88,8 +87,8 @@ describe('a majority decides an election', () => {
   }
 
   test('counts each voter once, and ignores non-voters', () => {
-    const core = makeCore({ voters: [1, 2, 3, 4, 5], learners: [6] }, NO_PRE_VOTE);
-    core.step({ type: 'elect' }, at(0));
+    const core = makeCore({ voters: [1, 2, 3, 4, 5], learners: [6] });
+    startElection(core);
     core.step({ type: 'persisted', seq: 1 }, at(0));
     for (const from of [2, 2, 6, 7]) {
       core.step({ type: 'message', from, message: voteResponse(1, true), replyId: 0 }, at(0));
@@ -98,8 +97,8 @@ describe('a majority decides an election', () => {
   });
 
   test("counts the candidate's own vote only once it is durable", () => {
-    const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
-    core.step({ type: 'elect' }, at(0));
+    const core = makeCore({ voters: [1, 2, 3] });
+    startElection(core);
     core.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
     assert.equal(roleOf(core), 'candidate');
     core.step({ type: 'persisted', seq: 1 }, at(0));
@@ -108,11 +107,12 @@ describe('a majority decides an election', () => {
 });
 
 test('becomes leader on the deciding vote, and immediately replicates one blank entry', () => {
-  const core = makeCore(
-    { voters: [1, 2], logTerms: [0], hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null } },
-    NO_PRE_VOTE,
-  );
-  const campaign = core.step({ type: 'elect' }, at(0));
+  const core = makeCore({
+    voters: [1, 2],
+    logTerms: [0],
+    hardState: { term: 1, votedFor: null, promiseMs: 0, lostUpTo: null },
+  });
+  const campaign = startElection(core);
   // As in textbook Raft, only the vote is persisted, not the leadership.
   assert.deepEqual(onlyEffect(campaign, 'persist').hardState, {
     term: 2,
@@ -145,8 +145,8 @@ describe('votes are requested from the voters of both configs', () => {
   };
 
   test('a candidate sends one request to each other voter, and none to learners', () => {
-    const core = makeCore(joint, { ...NO_PRE_VOTE, nodeId: 3 });
-    const effects = core.step({ type: 'elect' }, at(0));
+    const core = makeCore(joint, { nodeId: 3 });
+    const effects = startElection(core);
     assert.deepEqual(
       heldMessages(effects).map(({ to, message }) => [to, message.type]),
       [1, 2, 4, 5].map((id) => [id, 'vote-request']),
@@ -171,8 +171,8 @@ describe('a candidate concedes to a leader', () => {
     { name: 'b) of a newer term', term: 2 },
   ]) {
     test(`${name}`, () => {
-      const core = makeCore({ voters: [1, 2, 3] }, NO_PRE_VOTE);
-      core.step({ type: 'elect' }, at(0));
+      const core = makeCore({ voters: [1, 2, 3] });
+      startElection(core);
       core.step({ type: 'persisted', seq: 1 }, at(0));
       assert.equal(roleOf(core), 'candidate');
       core.step({ type: 'message', from: 2, message: appendRequest(term), replyId: 0 }, at(0));
@@ -190,44 +190,32 @@ describe('without a quorum there is no leader', () => {
     [1, 2, 3],
     [1, 2, 3, 4],
   ]) {
-    for (const preVote of [true, false]) {
-      test(`one reachable voter of ${voters.length} ${preVote ? 'with' : 'without'} pre-vote`, () => {
-        const cluster = new CoreCluster({ voters, options: { preVote } });
-        cluster.isolate(1);
-        for (const id of voters.slice(1)) {
-          cluster.crash(id);
-        }
-        const node = cluster.node(1);
-        const terms: number[] = [];
-        for (let timeouts = 0; timeouts < 5; timeouts += 1) {
-          cluster.advance(ELECTION_MAX_MS);
-          for (const peer of voters.slice(1)) {
-            node.step({ type: 'peer-unreachable', peer });
-          }
-          assert.equal(node.role, preVote ? 'pre-candidate' : 'candidate');
-          terms.push(node.term);
-        }
-        const roles = effectsOf(node.history, 'role-changed');
-        const campaigns = roles.filter(({ role }) => role === 'candidate').map(({ term }) => term);
-        assert.deepEqual(
-          campaigns,
-          campaigns.map((_, round) => round + 1),
-        );
-        assert.equal(terms.at(-1), preVote ? 0 : campaigns.length);
-        assert.equal(campaigns.length >= 5, !preVote);
-
-        cluster.heal();
-        for (const id of voters.slice(1)) {
-          cluster.restart(id);
-        }
-        cluster.advanceUntil(() => cluster.leader !== null);
+    test(`one reachable voter of ${voters.length} never raises its term`, () => {
+      const cluster = new CoreCluster({ voters });
+      cluster.isolate(1);
+      for (const id of voters.slice(1)) {
+        cluster.crash(id);
+      }
+      const node = cluster.node(1);
+      for (let timeouts = 0; timeouts < 5; timeouts += 1) {
         cluster.advance(ELECTION_MAX_MS);
-        const { leader } = cluster;
-        assert.deepEqual(
-          cluster.ids.map((id) => cluster.node(id).core.state.leaderId),
-          cluster.ids.map(() => leader?.id),
-        );
-      });
-    }
+        for (const peer of voters.slice(1)) {
+          node.step({ type: 'peer-unreachable', peer });
+        }
+        assert.deepEqual([node.role, node.term], ['pre-candidate', 0]);
+      }
+
+      cluster.heal();
+      for (const id of voters.slice(1)) {
+        cluster.restart(id);
+      }
+      cluster.advanceUntil(() => cluster.leader !== null);
+      cluster.advance(ELECTION_MAX_MS);
+      const { leader } = cluster;
+      assert.deepEqual(
+        cluster.ids.map((id) => cluster.node(id).core.state.leaderId),
+        cluster.ids.map(() => leader?.id),
+      );
+    });
   }
 });

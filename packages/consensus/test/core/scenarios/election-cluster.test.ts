@@ -32,9 +32,9 @@ describe('the newer last term wins over the longer log', () => {
 });
 
 test('an isolated candidate follows the leader that was elected in the meantime', () => {
-  const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote: false } });
+  const cluster = new CoreCluster({ voters: [1, 2, 3] });
   cluster.isolate(1);
-  cluster.node(1).campaign();
+  cluster.node(1).startElection();
   cluster.deliver();
   assert.deepEqual([cluster.node(1).role, cluster.node(1).term], ['candidate', 1]);
   cluster.node(3).campaign();

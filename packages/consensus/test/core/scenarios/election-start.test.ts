@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { seededRandom } from '../../../../../test/support/random.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
-import { at, coreOptions, initialState, makeCore } from '../../support/core-kit.ts';
+import { at, coreOptions, initialState, makeCore, startElection } from '../../support/core-kit.ts';
 import { OpenCore } from '../../support/open-core.ts';
 
 describe('a node starts passively', () => {
@@ -85,7 +85,7 @@ describe('a non-voter never campaigns', () => {
 });
 
 describe('election timeouts are random', () => {
-  const options = { electionTimeoutMinMs: 10, electionTimeoutMaxMs: 20, preVote: false };
+  const options = { electionTimeoutMinMs: 10, electionTimeoutMaxMs: 20 };
   const wholeRange = [10, 11, 12, 13, 14, 15, 16, 17, 18, 19];
 
   test('every value of [min, max) occurs over many starts, and no other', () => {
@@ -106,7 +106,7 @@ describe('election timeouts are random', () => {
     for (let campaigns = 0; campaigns < 200; campaigns += 1) {
       seen.add(core.deadlineMs - nowMs);
       nowMs = core.deadlineMs;
-      core.step({ type: 'tick' }, at(nowMs));
+      startElection(core, { type: 'tick' }, at(nowMs));
     }
     assert.deepEqual(
       [...seen].sort((a, b) => a - b),
@@ -133,7 +133,7 @@ describe('election timeouts are random', () => {
     const core = makeCore({ voters: [1, 2, 3] }, options);
     const { deadlineMs } = core;
     assert.deepEqual(core.step({ type: 'tick' }, at(deadlineMs - 1)), []);
-    core.step({ type: 'tick' }, at(deadlineMs));
+    startElection(core, { type: 'tick' }, at(deadlineMs));
     assert.equal(core.state.hardState.term, 1);
     assert.deepEqual(core.step({ type: 'tick' }, at(deadlineMs)), []);
     assert.equal(core.state.hardState.term, 1);

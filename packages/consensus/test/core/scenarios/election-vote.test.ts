@@ -13,6 +13,7 @@ import {
   makeCore,
   onlyEffect,
   sentMessages,
+  startElection,
   voteRequest,
   voteResponse,
 } from '../../support/core-kit.ts';
@@ -120,16 +121,15 @@ describe('a voter that voted for node 1 in term 2, with a log up to 2:3', () => 
 
 /** Node 1 of three with an empty log, in each role. All promises have expired at `nowMs`. */
 function inEveryRole(): { role: string; term: number; core: OpenCore; nowMs: number }[] {
-  const options = { preVote: false };
-  const follower = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } }, options);
+  const follower = makeCore({ voters: [1, 2, 3], hardState: { term: 1, votedFor: null } });
   follower.step({ type: 'message', from: 3, message: heartbeatRequest(1), replyId: 0 }, at(0));
 
-  const candidate = makeCore({ voters: [1, 2, 3] }, options);
-  candidate.step({ type: 'elect' }, at(0));
+  const candidate = makeCore({ voters: [1, 2, 3] });
+  startElection(candidate);
   candidate.step({ type: 'persisted', seq: 1 }, at(0));
 
-  const leader = makeCore({ voters: [1, 2, 3] }, options);
-  leader.step({ type: 'elect' }, at(0));
+  const leader = makeCore({ voters: [1, 2, 3] });
+  startElection(leader);
   leader.step({ type: 'persisted', seq: 1 }, at(0));
   leader.step({ type: 'message', from: 2, message: voteResponse(1, true), replyId: 0 }, at(0));
   return [
@@ -229,10 +229,18 @@ describe('a vote is durable before it is sent', () => {
 });
 
 test('§5.2 a candidate that cannot win does not keep others from campaigning', () => {
-  const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2, 2] }, { preVote: false });
+  const core = makeCore({ voters: [1, 2, 3], logTerms: [1, 2, 2] });
   const { deadlineMs } = core;
   const request = voteRequest(9, logId(1, 1));
   const effects = core.step({ type: 'message', from: 2, message: request, replyId: 0 }, at(ELECTION_MIN_MS));
   assert.deepEqual(heldMessages(effects), [{ to: 2, message: voteResponse(9, false, logId(2, 3)) }]);
   assert.equal(core.deadlineMs, deadlineMs);
+});
+
+test('granting a vote does not restart the deferral of elections', () => {
+  const core = makeCore({ voters: [1, 2, 3] }, { random: () => 0 });
+  core.step({ type: 'defer-elections', isDeferred: true }, at(0));
+  const { deadlineMs } = core;
+  core.step({ type: 'message', from: 2, message: voteRequest(1, logId(0, 0)), replyId: 0 }, at(ELECTION_MIN_MS));
+  assert.deepEqual([core.state.hardState.votedFor, core.deadlineMs], [2, deadlineMs]);
 });

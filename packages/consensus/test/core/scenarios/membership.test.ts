@@ -18,6 +18,7 @@ import {
   entryOf,
   membershipOf,
   nodesOf,
+  preVoteGrants,
   voteResponse,
 } from '../../support/core-kit.ts';
 import { TestNode } from '../../support/core-node.ts';
@@ -344,8 +345,8 @@ describe('quorums', () => {
         [1, 2, 3],
         [3, 4, 5],
       ];
-      const node = new SoloCore({ voters: joint }, { nodeId: 3, preVote: false });
-      node.step({ type: 'elect' });
+      const node = new SoloCore({ voters: joint }, { nodeId: 3 });
+      node.step({ type: 'elect' }, ...preVoteGrants(node.core));
       for (const voter of from) {
         node.receive(voter, voteResponse(1, true));
       }

@@ -5,32 +5,18 @@ import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS } from '../../support/core-kit.ts';
 
 describe('an isolated node', () => {
-  const isolateFollower = (preVote: boolean): { cluster: CoreCluster; termBefore: number } => {
-    const cluster = new CoreCluster({ voters: [1, 2, 3], options: { preVote } });
+  test('keeps its term, and follows the same leader when it returns', () => {
+    const cluster = new CoreCluster({ voters: [1, 2, 3] });
     cluster.elect(1);
     const termBefore = cluster.node(2).term;
     cluster.isolate(2);
     cluster.advance(7 * ELECTION_MAX_MS);
-    return { cluster, termBefore };
-  };
-
-  test('keeps its term with pre-vote, and follows the same leader when it returns', () => {
-    const { cluster, termBefore } = isolateFollower(true);
     assert.equal(cluster.node(2).term, termBefore);
     assert.equal(cluster.node(2).role, 'pre-candidate');
     cluster.heal();
     cluster.advance(2 * ELECTION_MAX_MS);
     assert.deepEqual([cluster.node(1).role, cluster.node(1).term], ['leader', termBefore]);
     assert.equal(cluster.node(2).core.state.leaderId, 1);
-  });
-
-  test('returns with a higher term without pre-vote', () => {
-    const { cluster, termBefore } = isolateFollower(false);
-    assert.ok(cluster.node(2).term >= termBefore + 7);
-    cluster.heal();
-    cluster.advance(5 * ELECTION_MAX_MS);
-    // The node disrupts the leader, but the cluster recovers.
-    assert.ok((cluster.leader?.term ?? 0) > termBefore);
   });
 
   for (const seed of [1, 2, 3, 4, 5]) {

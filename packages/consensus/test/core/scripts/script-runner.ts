@@ -30,8 +30,7 @@ export class ScriptRunner {
     term: ([id, , term]) =>
       this.#setStore(Number(id), { hardState: { term: Number(term), votedFor: null, promiseMs: 0, lostUpTo: null } }),
     option: ([name, value]) => {
-      const isSwitch = value === 'on' || value === 'off';
-      this.#options = { ...this.#options, [String(name)]: isSwitch ? value === 'on' : Number(value) };
+      this.#options = { ...this.#options, [String(name)]: Number(value) };
     },
     trace: (args) => {
       this.#trace = new Set(SETTINGS.filter((setting) => args.includes(setting)));
