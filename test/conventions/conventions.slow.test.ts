@@ -165,6 +165,18 @@ for (const [title, starter] of Object.entries(STARTERS)) {
       assert.equal(existsSync(setting.directory), false);
     });
 
+    const skip = title === 'startEtcd' && 'like etcd, it has a default directory';
+    test('refuses a directory that is omitted, undefined or empty', { skip }, async () => {
+      const { directory: _, ...setting } = await newSetting();
+      // A database is a file, so only the others name `null`.
+      const expected =
+        nameOf(title) === 'openDatabase' ? 'a non-empty string' : '.*null to keep the data only in memory';
+      const message = new RegExp(`^${nameOf(title)}: directory must be ${expected}`);
+      for (const extra of [{}, { directory: undefined }, { directory: '' }]) {
+        await assert.rejects(starter(setting as Setting, extra), { name: 'TypeError', message });
+      }
+    });
+
     test('is shut down by stopOnSignals, which also ends the process after a fatal error', async (t) => {
       const { directory, address } = await newSetting();
       const launch = async (): Promise<NodeProcess> => {

@@ -28,7 +28,7 @@ type Line = <Value = typeof sell>(variables?: object) => Value;
 
 async function nodeOptions<Api>(app: NodeApp<Shop, Api>) {
   const peers = await freeAddresses(1);
-  return { id: 1, address: peers.join(), peers, logger: SILENT_LOGGER, app };
+  return { id: 1, address: peers.join(), peers, directory: null, logger: SILENT_LOGGER, app };
 }
 
 async function start<Api>(t: TestContext, app: NodeApp<Shop, Api>) {

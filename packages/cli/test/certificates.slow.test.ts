@@ -62,6 +62,7 @@ test('all certificates and the authority of a loaded cluster are replaced withou
       id: index + 1,
       address,
       peers: peers.slice(0, 1),
+      directory: null,
       join: index > 0,
       tls: tlsOf(`node-${index + 1}`),
       credentials: { orders: { role: 'write', certificate: 'orders' } },

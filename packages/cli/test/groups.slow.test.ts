@@ -302,7 +302,7 @@ test('groups status --check fails while a host would create a second cluster aft
   writeFileSync(file, 'new');
   const start = async (id: number, options: object): Promise<void> => {
     const common = { peers, logger: SILENT, kinds, join: true, autopilot: { voters: 3, stableMs: 100 } };
-    const host = await startHost({ ...common, id, address: peers[id - 1] ?? '', ...options });
+    const host = await startHost({ directory: null, ...common, id, address: peers[id - 1] ?? '', ...options });
     t.after(() => host.shutdown());
   };
   await start(1, { peers: peers.slice(0, 1), clusterState: { file } });

@@ -17,6 +17,7 @@ async function createCounter(t: TestContext, peers: string[], index: number, opt
     id: index + 1,
     address: peers[index] ?? '',
     peers,
+    directory: null,
     logger: { debug: ignore, info: ignore, warn: ignore, error: (fields) => errors.push(Reflect.get(fields, 'error')) },
     ...options,
     initialState: () => ({ count: 0 }),

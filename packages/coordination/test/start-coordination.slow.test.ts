@@ -33,7 +33,7 @@ test("checks a client's request that arrives before the start has resolved", asy
       await assert.rejects(client.propose({ type: 'renew', leases: new Array(1) }), { code: 'INVALID_REQUEST' });
     },
   );
-  const keys = await startCoordination({ id: 1, address, peers: [address], logger: SILENT });
+  const keys = await startCoordination({ id: 1, address, peers: [address], directory: null, logger: SILENT });
   await keys.shutdown();
   assert.equal(mock.callCount(), 1);
 });

@@ -6,7 +6,7 @@ import { list } from './support/kinds.ts';
 import { TestHosts } from './support/test-hosts.ts';
 
 test('startHost rejects invalid kinds and unknown options', async () => {
-  const options = { id: 1, address: '127.0.0.1:1', peers: ['127.0.0.1:1'] };
+  const options = { id: 1, address: '127.0.0.1:1', peers: ['127.0.0.1:1'], directory: null };
   for (const kinds of [{}, { 'a/b': list }, { list: {} }]) {
     await assert.rejects(startHost({ ...options, kinds: kinds as never }), { name: 'TypeError', message: /kinds/ });
   }

@@ -194,6 +194,7 @@ test('startHost rejects with the reason why the host cannot form a cluster', asy
     id: 1,
     address,
     peers: [address, address],
+    directory: null,
     authToken: tokens.peer,
     logger: silent,
     kinds,

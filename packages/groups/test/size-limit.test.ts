@@ -93,5 +93,8 @@ test('rejects a limit that is not a positive number or a function', async () => 
   const options = { initialState: () => ({}), apply: () => null };
   assert.throws(() => memoryKind({ ...options, maxBytes: 0 }), /maxBytes/);
   const kinds = { cart: { ...memoryKind(options), maxBytes: -1 } };
-  await assert.rejects(startHost({ id: 1, address: '127.0.0.1:0', peers: [], kinds }), /the kind 'cart'.*maxBytes/);
+  await assert.rejects(
+    startHost({ id: 1, address: '127.0.0.1:0', peers: [], directory: null, kinds }),
+    /the kind 'cart'.*maxBytes/,
+  );
 });

@@ -80,7 +80,7 @@ describe('while the process is out of file descriptors', { skip: WITHOUT_PRLIMIT
     const authToken = { file: join(lastingDirectory(), 'token') };
     writeFileSync(authToken.file, 'a-token-that-is-long-enough');
     const counter = { initialState: () => ({ count: 0 }), apply: (state: { count: number }) => ++state.count };
-    const node = await startNode({ id: 1, address, peers: [address], authToken, logger, ...counter });
+    const node = await startNode({ id: 1, address, peers: [address], directory: null, authToken, logger, ...counter });
     t.after(() => node.shutdown());
     const client = new ConsensusClient({ endpoints: [address], authToken });
     t.after(() => client.close());

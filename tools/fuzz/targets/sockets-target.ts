@@ -30,6 +30,7 @@ class TargetCluster {
           id: position + 1,
           address,
           peers,
+          directory: null,
           initialState: () => new Set(),
           apply: (written, request) => {
             if (typeof request === 'number') {

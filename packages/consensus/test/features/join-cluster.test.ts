@@ -78,6 +78,7 @@ test('makes the second of two nodes with the same ID wait, and logs why', async 
       id,
       address,
       peers: peers.slice(0, 1),
+      directory: null,
       join: true,
       signal: stop.signal,
       logger: {

@@ -6,6 +6,7 @@ const node = await startNode({
   id: 1,
   address,
   peers: [address],
+  directory: null,
   initialState: () => [] as string[],
   apply: (lines, line: string) => lines.push(line),
 });

@@ -23,7 +23,7 @@ async function start(t: TestContext, hooks: Pick<StartOptions, 'authorize' | 'au
   const credentials = Object.fromEntries(['orders', 'payroll'].map(credentialOf));
   const access = { authToken: tokenOf('nodes'), credentials, authorizeKeys: EXAMPLE, ...hooks };
   const settings = { id: 1, address, peers: [address], logger: SILENT, config: REAL_TIME_CONFIG };
-  const node = await startCoordination({ ...settings, ...access });
+  const node = await startCoordination({ directory: null, ...settings, ...access });
   const connect = (name: string) =>
     new KeysClient({ endpoints: [address], authToken: tokenOf(name), timeoutMs: 60_000 });
   const [orders, payroll] = [connect('orders'), connect('payroll')];

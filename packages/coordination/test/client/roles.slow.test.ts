@@ -13,7 +13,14 @@ test('the role read can read and watch keys, but neither change them nor renew a
   const roles = ['monitor', 'read', 'write'] as const;
   const credentials = Object.fromEntries(roles.map((role) => [role, { role, token: tokenOf(role) }]));
   const access = { authToken: tokenOf('nodes'), credentials };
-  const keys = await startCoordination({ id: 1, address, peers: [address], logger: SILENT, ...access });
+  const keys = await startCoordination({
+    id: 1,
+    address,
+    peers: [address],
+    directory: null,
+    logger: SILENT,
+    ...access,
+  });
   t.after(() => keys.shutdown());
   const connect = (role: string): KeysClient => {
     const client = new KeysClient({ endpoints: [address], authToken: tokenOf(role), timeoutMs: 60_000 });

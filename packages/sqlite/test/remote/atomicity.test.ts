@@ -80,7 +80,7 @@ test('the outline of a body does not depend on its chunks, or on its strings', (
 test('a transaction that is rolled back before its time limit reports the real reason', async (t) => {
   const { database } = await serveAlone(t);
   const address = '127.0.0.1:0';
-  const config = resolveRemote({ address }, { id: 1, address, peers: [address] }, 'worker');
+  const config = resolveRemote({ address }, { id: 1, address, peers: [address], directory: null }, 'worker');
   const backend = { database, config, turns: new Turns(), isMigration: false };
   const transaction = new RemoteTransaction(backend, { role: 'read', enforcesForeignKeys: true });
   await transaction.startReading();

@@ -242,7 +242,10 @@ test('raw proposals are refused', async () => {
 test('bad options and kinds are reported', async (t) => {
   assert.throws(() => sqliteKind(Object({ migration: {} })), TypeError);
   const options = { id: 1, address: '127.0.0.1:0', peers: ['127.0.0.1:0'] };
-  await assert.rejects(startHost({ ...options, kinds: { shop: sqliteKind() } }), /requires the option `directory`/);
+  await assert.rejects(
+    startHost({ directory: null, ...options, kinds: { shop: sqliteKind() } }),
+    /`directory` of startHost cannot be null/,
+  );
   await assert.rejects(shops.open(1, ''), RangeError);
   const alone = await Shops.start(1, {
     thread: 'application',

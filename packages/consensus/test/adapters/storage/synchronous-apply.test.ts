@@ -19,7 +19,7 @@ const asyncApplyError = {
 
 describe('an apply that returns a promise', () => {
   test('is rejected by the compiler and at startup', async () => {
-    const place = { id: 1, address: '127.0.0.1:1', peers: ['127.0.0.1:1'] };
+    const place = { id: 1, address: '127.0.0.1:1', peers: ['127.0.0.1:1'], directory: null };
     const apply = async (state: State, key: string) => state.set(key, 1).size;
     // @ts-expect-error: it is async
     assert.throws(() => new MemStateMachine({ initialState, apply }), asyncApplyError);

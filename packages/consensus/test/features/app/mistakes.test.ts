@@ -44,7 +44,7 @@ test('a failure names its command, place and causes, and the place stays on the 
     log += text;
     return true;
   });
-  const node = await startNode({ ...(await alone()), app });
+  const node = await startNode({ directory: null, ...(await alone()), app });
   const client = new ConsensusClient({ endpoints: [node.address] });
   t.after(() => client.close().then(() => node.shutdown()));
 
@@ -141,11 +141,6 @@ test('a single node names its directory for a changed initial state, and migrate
   const node = await startNode({ ...options, initialState, versions, migrations, logger });
   const audit = await node.read((state) => state.audit, { consistency: 'stale' }).finally(() => node.shutdown());
   assert.deepEqual([audit, errors], [[], []]);
-});
-
-test('an explicit undefined is refused as the directory', async () => {
-  const options = { ...(await alone()), app, directory: undefined as never };
-  await assert.rejects(startNode(options), { name: 'TypeError', message: /startNode: directory is undefined/ });
 });
 
 test('the initial state is a copy that keeps frozen and shared objects', async () => {

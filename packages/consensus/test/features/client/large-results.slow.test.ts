@@ -11,6 +11,7 @@ test('watched queries get all their results, although together they exceed the l
     id: 1,
     address,
     peers: [address],
+    directory: null,
     logger: SILENT,
     initialState: () => ({ length: 0 }),
     apply: (state, length: number) => {

@@ -21,6 +21,7 @@ async function startOne(
 ) {
   const [address = ''] = await freeAddresses(1);
   const node = await startNode({
+    directory: null,
     ...options,
     id: 1,
     address,

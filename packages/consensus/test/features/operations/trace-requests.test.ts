@@ -135,7 +135,7 @@ test('names the command in a span around its proposal, on a node and on a client
   const { command, define } = appBuilder((): number[] => []);
   const app = define({ commands: { topUp: command({ run: (amounts) => amounts.push(1) }) } });
   const [address = ''] = await freeAddresses(1);
-  const node = await startNode({ id: 1, address, peers: [address], logger: SILENT, app });
+  const node = await startNode({ id: 1, address, peers: [address], directory: null, logger: SILENT, app });
   const client = new ConsensusClient({ endpoints: [address] });
   t.after(() => client.close().then(() => node.shutdown()));
   for (const [traced, { commands }] of [

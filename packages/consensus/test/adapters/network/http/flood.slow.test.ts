@@ -33,7 +33,7 @@ test('a cluster keeps its leader and serves new clients while idle connections e
   const start = async (id: number, address: string, options: object) => {
     const state = { initialState: (): string[] => [], apply: (lines: string[], line: string) => lines.push(line) };
     const common = { peers: [first], authToken, config: CONFIG, logger: SILENT };
-    const node = await startNode({ id, address, ...common, ...state, ...options });
+    const node = await startNode({ directory: null, id, address, ...common, ...state, ...options });
     // A graceful shutdown could wait an election timeout for a successor that has just stopped.
     t.after(() => node.raft.shutdown());
     return node;

@@ -122,6 +122,7 @@ test('a cluster keeps accepting writes after a wrong renewal, and a node that st
       id: index + 1,
       address: peers[index] ?? '',
       peers,
+      directory: null,
       tls: () => ({ ...certificates[index], ca: authority.cert }),
       credentials: { operator: { role: 'admin', certificate: 'operator' } },
       config: REAL_TIME_CONFIG,

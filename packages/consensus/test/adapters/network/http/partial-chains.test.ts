@@ -171,6 +171,7 @@ describe('a node', () => {
     id,
     address: peers[id - 1] ?? '',
     peers,
+    directory: null,
     logger: SILENT,
     config: { clusterName: 'shop' },
     tls: { ...makeCertificate('node', `zlayer-consensus:/shop/${id}`, { issuer: ours }), ca: pemOf(authorities) },
