@@ -14,6 +14,27 @@ export function quorumContactMs(core: Core, leader: Leader): number {
 }
 
 /**
+ * Returns the earliest monotonic time at which another node can be elected after an election timeout, if all voters have
+ * this node's timeouts. A voter's timeout began when it received a message, and each of two bounds lies before that:
+ *
+ * - The send time of the round that it has acknowledged. With long round trips, this bound expires between two heartbeats.
+ * - The arrival of its response, less the delay on the way back. That is taken to be at most half of the time by which the
+ *   election timeout exceeds the heartbeat interval. The other half is left for the next response to be late.
+ */
+export function earliestElectionMs(core: Core, leader: Leader): number {
+  const { state, options, time } = core;
+  const delayMaxMs = (options.electionTimeoutMinMs - options.heartbeatIntervalMs) / 2;
+  const receivedMs = quorumValue(state.membership.effective.membership.configs, (id) => {
+    const progress = leader.progress.get(id);
+    if (id === state.nodeId || progress === undefined) {
+      return id === state.nodeId ? time.nowMs : Number.NEGATIVE_INFINITY;
+    }
+    return Math.max(leader.rounds.sentMs(progress.ackedRound), progress.contactMs - delayMaxMs);
+  });
+  return receivedMs + options.electionTimeoutMinMs;
+}
+
+/**
  * Returns the end of the read lease: the time until which a quorum has promised not to vote. Each voter reports the
  * duration of its own promise, because timeouts may differ between nodes. Returns `-Infinity` before the leader's first
  * commit and after it has sent TimeoutNow.
