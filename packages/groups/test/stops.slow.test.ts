@@ -40,7 +40,6 @@ test('a host keeps running while another host of its groups is down, and names t
   await assert.rejects(drain(cluster, next), { code: 'TIMEOUT', message });
   assert.ok(hosts.host(next).node.health().ready);
   const leader = hosts.running.find(({ node }) => node.isLeader()) ?? assert.fail();
-  assert.equal(leader.node.canStop(next), false);
   const assessments = await hosts.run(leader.parts.stops.assessAll());
   assert.match(assessments.find(({ id }) => id === next)?.problems.join() ?? '', message);
   await hosts.restart(down);
@@ -108,7 +107,7 @@ test('checksums of different methods prove nothing, so the drain fails and names
   await assert.rejects(drain({ hosts }, 1), { code: 'TIMEOUT', message: /have not been compared \(1, such as .*shop/ });
 });
 
-test('a write that differs stops the drain of a host without that group, but not that of the fenced host', async () => {
+test('a write that differs stops the drain of a host without that group, and that of the fenced host', async () => {
   const cluster = await startFilled(5);
   const placed = hostsOf(cluster, '0');
   const bad = placed[1] ?? 0;
@@ -118,7 +117,7 @@ test('a write that differs stops the drain of a host without that group, but not
   const other = cluster.hosts.ids.find((id) => !placed.includes(id)) ?? 0;
   await assert.rejects(drain(cluster, other), { code: 'MEMBERSHIP', message: new RegExp(`host ${bad} are fenced`) });
   await cluster.write('z', '0');
-  await drain(cluster, bad);
+  await assert.rejects(drain(cluster, bad), { code: 'MEMBERSHIP' });
 });
 
 test('a group whose writes never pause is compared, and none of them fails', async (t) => {

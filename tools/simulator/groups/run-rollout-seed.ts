@@ -23,11 +23,11 @@ const STEPS_MAX = 4 * HOST_COUNT;
 const SITUATIONS = ['drain granted', 'drain timed out', 'bad release stopped', 'rollout completed'] as const;
 
 /** A release with `onWrongWrite` is a bad one. */
-function release(onWrongWrite?: (key: string) => void) {
+function release(onWrongWrite?: () => void) {
   const counter = memoryKind({
     initialState: () => ({ sum: 0 }),
-    apply: (state, by: number, { group }) => {
-      onWrongWrite?.(group.key);
+    apply: (state, by: number) => {
+      onWrongWrite?.();
       state.sum += onWrongWrite === undefined ? by : 2 * by;
     },
   });
@@ -46,24 +46,11 @@ export async function runRolloutSeed(options: SimOptions): Promise<SimResult> {
   const { writeCount: ok, startCount: starts, situations } = rollout;
   const counts = { ok, failed: 0, unknown: 0, committed: ok, starts, terms: 0, memberships: 1 };
   const run = { atMs: hosts.nowMs, hash: trace.hash, nodes: HOST_COUNT, counts, situations: situations.counts };
-  return unscheduledResult(options, failure, { ...run, exemptions: rollout.exemptions.counts });
-}
-
-/** A replica that has applied a write with the bad release. */
-interface WrongReplica {
-  readonly hasFailed: boolean;
-  /** The hosts of all replicas of its group. */
-  readonly hosts: readonly NodeId[];
-}
-
-/** The exemption for replicas that stopped because their replay differed. They block only the hosts of their groups. */
-export function haveFailedElsewhere(replicas: readonly WrongReplica[], granted: readonly NodeId[]): boolean {
-  return replicas.every(({ hasFailed, hosts }) => hasFailed && !granted.some((id) => hosts.includes(id)));
+  return unscheduledResult(options, failure, run);
 }
 
 class Rollout {
   readonly situations = new Tally(SITUATIONS);
-  readonly exemptions = new Tally(['wrong replicas have failed']);
   writeCount = 0;
   startCount = HOST_COUNT;
   readonly #hosts: Hosts;
@@ -74,7 +61,7 @@ class Rollout {
   readonly #faultRate: number;
   /** The hosts that run the previous release. */
   readonly #old: Set<NodeId>;
-  readonly #wrongWrites: { readonly host: NodeId; readonly key: string }[] = [];
+  #hasWrongWrite = false;
 
   constructor(hosts: Hosts, random: SeededRandom, trace: Trace) {
     this.#hosts = hosts;
@@ -88,7 +75,7 @@ class Rollout {
   async run(): Promise<Verdict | null> {
     await this.#write(KEYS);
     for (let step = 0; step < STEPS_MAX; step += 1) {
-      const mustStop = this.#wrongWrites.length > 0;
+      const mustStop = this.#hasWrongWrite;
       const oldCount = this.#old.size;
       const failure = await this.#step(step < STEPS_MAX / 2 && this.#random.chance(this.#faultRate));
       if (failure !== null) {
@@ -105,7 +92,7 @@ class Rollout {
   }
 
   async #step(hasCrash: boolean): Promise<Verdict | null> {
-    const [hosts, random, mustStop] = [this.#hosts, this.#random, this.#wrongWrites.length > 0];
+    const [hosts, random, mustStop] = [this.#hosts, this.#random, this.#hasWrongWrite];
     // A host that is down cannot show that its state differs.
     const down = hasCrash ? [random.pick(this.#isBad ? [...this.#old] : hosts.ids)] : [];
     for (const id of down) {
@@ -124,10 +111,7 @@ class Rollout {
       return { outcome: 'safety', property: 'a granted stop costs no group its quorum', message };
     }
     if (mustStop && granted.length > 0) {
-      if (!haveFailedElsewhere(this.#wrongReplicas(), granted)) {
-        return { outcome: 'safety', property: 'a bad release stops at the first host', message };
-      }
-      this.exemptions.count('wrong replicas have failed');
+      return { outcome: 'safety', property: 'a bad release stops at the first host', message };
     }
     for (const id of granted) {
       this.#old.delete(id);
@@ -135,18 +119,6 @@ class Rollout {
     }
     await hosts.run(Promise.all(absent.map((id) => this.#start(id))));
     return null;
-  }
-
-  #wrongReplicas(): WrongReplica[] {
-    return this.#wrongWrites.map(({ host, key }) => {
-      const { catalogue, replicas } = this.#hosts.host(host).parts;
-      const record = catalogue.find({ kind: 'counter', key });
-      const cause = record && replicas.failures.get(record.id)?.error.cause;
-      return {
-        hasFailed: ConsensusError.is(cause) && cause.code === 'REPLAY_DIFFERS',
-        hosts: record?.replicas.map((replica) => replica.host) ?? [],
-      };
-    });
   }
 
   /** Resolves with the host if it may stop. */
@@ -168,8 +140,8 @@ class Rollout {
   }
 
   async #start(id: NodeId): Promise<void> {
-    const onWrongWrite = (key: string): void => {
-      this.#wrongWrites.push({ host: id, key });
+    const onWrongWrite = (): void => {
+      this.#hasWrongWrite = true;
     };
     this.startCount += 1;
     await this.#hosts.launch(
