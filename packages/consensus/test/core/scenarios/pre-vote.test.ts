@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { seededRandom } from '../../../../../test/support/random.ts';
+import { withLossMark } from '../../../src/core/hard-state.ts';
 import { CoreCluster } from '../../support/core-cluster.ts';
 import { ELECTION_MAX_MS, ELECTION_MIN_MS, effectsOf, HEARTBEAT_MS } from '../../support/core-kit.ts';
 
@@ -133,4 +134,19 @@ describe('a restart counts as contact with the leader', () => {
       assert.ok(cluster.leader !== null && cluster.leader.term === 2);
     });
   }
+});
+
+test('a voter that is far behind, and always campaigns first, does not use up the vote that an election needs', () => {
+  // Node 5 may have lost entries, so node 2 needs all votes. Node 1 does not know that node 2 has replaced node 4.
+  const lossMark = withLossMark({ term: 2, votedFor: null, promiseMs: 0, lostUpTo: null }, { isConfirmed: true });
+  const cluster = new CoreCluster({
+    voters: [1, 2, 5],
+    nodes: {
+      1: { voters: [1, 4, 5], logTerms: [1], options: { random: () => 0 } },
+      2: { logTerms: [1, 2, 2], options: { random: () => 0.5 } },
+      5: { logTerms: [1, 2], hardState: lossMark, options: { random: () => 0.9 } },
+    },
+  });
+  cluster.advance(2 * ELECTION_MAX_MS);
+  assert.deepEqual([cluster.leader?.id, cluster.leader?.term], [2, 3]);
 });
