@@ -43,7 +43,7 @@ async function printProgress(context: Context, client: ClusterClient, id: number
       progress = `its progress is unknown (${String(error)})`;
     }
     if (progress !== previous && !signal.aborted) {
-      context.terminal.stderr.write(`node ${id}: ${progress}\n`);
+      context.note(`node ${id}: ${progress}`);
     }
     previous = progress;
   }

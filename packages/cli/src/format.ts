@@ -4,6 +4,10 @@ import Table from 'cli-table3';
 import { Help } from 'commander';
 import { type LogId, type Membership, msgpackCodec, type NodeId } from 'zlayer-consensus';
 import type { SnapshotProgress } from 'zlayer-consensus/operations';
+import { escapeControls } from 'zlayer-consensus/toolkit';
+
+/** Text for the terminal. `Context` escapes a line break within a line. */
+export type Lines = readonly string[];
 
 /** The cells of a table row. Numbers are right-aligned and get thousands separators. */
 export type Row = readonly (string | number)[];
@@ -20,16 +24,21 @@ const NO_BORDERS = Object.fromEntries(
 /** The layout time of cli-table3 grows quadratically with the number of rows, so long tables are split into pages. */
 const PAGE_ROWS = 200;
 
+/** Puts an empty line between the paragraphs, and leaves out those that have no lines. */
+export function paragraphs(all: readonly (Lines | string)[]): Lines {
+  return all.flatMap((paragraph) => (paragraph.length === 0 ? [] : ['', paragraph].flat())).slice(1);
+}
+
 /** Formats a table without borders, indented by two spaces. The headings are repeated on each page. */
-export function formatTable(rows: readonly Row[], headings: readonly string[] = []): string {
-  const pages: string[] = [];
+export function formatTable(rows: readonly Row[], headings: readonly string[] = []): Lines {
+  const pages: Lines[] = [];
   for (let start = 0; start < rows.length; start += PAGE_ROWS) {
     pages.push(formatPage(rows.slice(start, start + PAGE_ROWS), headings));
   }
-  return pages.join('\n\n');
+  return paragraphs(pages);
 }
 
-function formatPage(rows: readonly Row[], headings: readonly string[]): string {
+function formatPage(rows: readonly Row[], headings: readonly string[]): Lines {
   const table = new Table({
     head: [...headings],
     colAligns: (rows[0] ?? []).map((cell) => (typeof cell === 'number' ? 'right' : 'left')),
@@ -37,14 +46,16 @@ function formatPage(rows: readonly Row[], headings: readonly string[]): string {
     style: { head: [], border: [], 'padding-left': 2, 'padding-right': 0 },
   });
   for (const row of rows) {
-    table.push(row.map((cell) => (typeof cell === 'number' ? formatNumber(cell) : cell)));
+    // The layout needs the final text of each cell.
+    table.push(row.map((cell) => (typeof cell === 'number' ? formatNumber(cell) : escapeControls(cell))));
   }
-  return table.toString().replaceAll(/ +$/gm, '');
+  return table.toString().replaceAll(/ +$/gm, '').split('\n');
 }
 
 /** Wraps a paragraph. Lines after the first one start with `indent`. */
-export function wrap(text: string, indent = ''): string {
-  return new Help().boxWrap(text, TEXT_WIDTH - indent.length).replaceAll('\n', `\n${indent}`);
+export function wrap(text: string, indent = ''): Lines {
+  const lines = new Help().boxWrap(text, TEXT_WIDTH - indent.length).split('\n');
+  return lines.map((line, index) => (index === 0 ? line : indent + line));
 }
 
 export function formatNumber(number: number): string {
@@ -142,14 +153,6 @@ function decodeText(payload: Uint8Array): string | null {
   } catch {
     return null;
   }
-}
-
-/** Like `JSON.stringify`, but also escapes the remaining characters that a terminal may interpret, such as U+009B. */
-export function formatJsonLine(value: unknown): string {
-  const escapeUnit = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  return JSON.stringify(value).replaceAll(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, (found) =>
-    found.split('').map(escapeUnit).join(''),
-  );
 }
 
 /** Prepares a value for `JSON.stringify`: maps become arrays of `{ id, ...item }`, and bytes become hex strings. */

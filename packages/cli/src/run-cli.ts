@@ -61,9 +61,11 @@ function reportError(context: Context, commandName: string, error: unknown): num
   if (context.json) {
     context.printJson({ error: { code, message } });
   }
-  context.terminal.stderr.write(`${commandName}: ${message}\n`);
+  const text = `${commandName}: ${message}`;
+  // commander puts its suggestion on a second line.
+  context.note(error instanceof CommanderError ? text.split('\n') : text);
   if (isUsage) {
-    context.terminal.stderr.write(`Try '${commandName} --help'.\n`);
+    context.note(`Try '${commandName} --help'.`);
     return EXIT_CODES.usage;
   }
   if (error instanceof InterruptedError) {

@@ -5,7 +5,6 @@ import { Context } from '../src/context.ts';
 import {
   formatCount,
   formatEntryRange,
-  formatJsonLine,
   formatLogId,
   formatNodes,
   formatPayload,
@@ -25,19 +24,19 @@ describe('layout', () => {
       ['a', 1, 'x'],
       ['bcd', 12_345, ''],
     ];
-    assert.equal(formatTable(rows), '  a         1  x\n  bcd  12,345');
-    assert.equal(formatTable([[7, 'a']], ['id', 'name']), '  id  name\n   7  a');
+    assert.deepEqual(formatTable(rows), ['  a         1  x', '  bcd  12,345']);
+    assert.deepEqual(formatTable([[7, 'a']], ['id', 'name']), ['  id  name', '   7  a']);
   });
 
   test('repeats the headings every 200 rows, and keeps every row', () => {
     const rows = Array.from({ length: 201 }, (_, i) => [`row-${i}`]);
-    const words = formatTable(rows, ['name']).trim().split(/\s+/);
+    const words = formatTable(rows, ['name']).join('\n').trim().split(/\s+/);
     assert.deepEqual(words, ['name', ...rows.slice(0, 200).flat(), 'name', 'row-200']);
   });
 
   test('wraps between words at 100 columns, and indents continuation lines', () => {
     const word = 'a'.repeat(45);
-    assert.equal(wrap(`${word} ${word} ${word}`, '  '), `${word} ${word}\n  ${word}`);
+    assert.deepEqual(wrap(`${word} ${word} ${word}`, '  '), [`${word} ${word}`, `  ${word}`]);
   });
 
   test('uses the singular for a count of 1', () => {
@@ -118,8 +117,28 @@ describe('progress', () => {
   });
 });
 
-test('a JSON line has no character that a terminal interprets, and parses to the same value', () => {
-  const value = { text: 'a\u009bb\u202ec\u{e0001}' };
-  assert.equal(formatJsonLine(value), String.raw`{"text":"a\u009bb\u202ec\udb40\udc01"}`);
-  assert.deepEqual(JSON.parse(formatJsonLine(value)), value);
+describe("users' text in the output", () => {
+  const text = 'a\u009bb\u202ec\u{e0001}\nd\u001b';
+  const escaped = String.raw`a\u009bb\u202ec\udb40\udc01\nd\u001b`;
+
+  function run(json: boolean, use: (context: Context) => void) {
+    const terminal = fakeTerminal();
+    use(new Context({ terminal, signal: new AbortController().signal, json }));
+    return terminal;
+  }
+
+  test('has no character that a terminal interprets, and begins no line', () => {
+    const terminal = run(false, (context) => {
+      context.finish({}, () => [text, ...formatTable([[text, 'é 👩‍🔧']])]);
+      context.note(text);
+    });
+    assert.equal(terminal.output(), `${escaped}\n  ${escaped}  é 👩‍🔧\n`);
+    assert.equal(terminal.errors(), `${escaped}\n`);
+  });
+
+  test('keeps its value in JSON', () => {
+    const output = run(true, (context) => context.finish({ text }, () => '')).output();
+    assert.equal(output, `{\n  "text": "${escaped}"\n}\n`);
+    assert.deepEqual(JSON.parse(output), { text });
+  });
 });

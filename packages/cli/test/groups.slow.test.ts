@@ -318,6 +318,6 @@ test('a key is quoted if a terminal would interpret or hide a part of it', () =>
   const keys = ['müller@example.com', 'a b', 'a\n\u009b\u202e'];
   assert.deepEqual(
     keys.map((key) => formatName({ kind: 'k', key })),
-    ['k/müller@example.com', 'k/"a b"', 'k/"a\\n\\u{9b}\\u{202e}"'],
+    ['k/müller@example.com', 'k/"a b"', 'k/"a\\n\\u009b\\u202e"'],
   );
 });

@@ -97,7 +97,7 @@ async function createCertificates(context: Context, options: CertificatesOptions
   for (const subject of subjects) {
     await save(subject.name, await issue(subject.name, days, extensionsOf(subject, clusterName), ca));
   }
-  context.finish({ files }, () => files.join('\n'));
+  context.finish({ files }, () => files);
 }
 
 function createAuthority(): Promise<KeyPair> {

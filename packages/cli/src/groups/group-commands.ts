@@ -3,10 +3,10 @@
 import type { Command } from 'commander';
 import type { GroupName, ListedGroup } from 'zlayer-groups';
 import { type Context, EXIT_CODES } from '../context.ts';
-import { formatCount, formatTable } from '../format.ts';
+import { formatCount, formatTable, paragraphs } from '../format.ts';
 import { parseIds, parseNonNegative, parsePositive, parseText, UsageError } from '../options.ts';
 import { type GroupsOptions, groupsCommand, loadGroups, withClient } from './connection.ts';
-import { escapeControls, formatName } from './format-status.ts';
+import { formatName } from './format-status.ts';
 
 interface ListOptions extends GroupsOptions {
   readonly kind?: string;
@@ -95,10 +95,10 @@ async function replaceState(
       `${formatName(name)} has the state of host ${from}`,
       ...backups.map(({ host, location }) => `  host ${host} has saved its own as ${location}`),
     ]),
-    ...report.failed.map(({ message, ...name }) => `${formatName(name)} failed: ${escapeControls(message)}`),
+    ...report.failed.map(({ message, ...name }) => `${formatName(name)} failed: ${message}`),
   ];
   const exitCode = report.failed.length > 0 ? EXIT_CODES.failed : EXIT_CODES.ok;
-  context.finish(report, () => lines.join('\n') || 'no states differ', exitCode);
+  context.finish(report, () => (lines.length > 0 ? lines : 'no states differ'), exitCode);
 }
 
 function withName(command: Command): Command {
@@ -119,8 +119,8 @@ async function list(context: Context, options: ListOptions): Promise<void> {
   });
   context.finish({ groups, next }, () => {
     const rows = groups.map((group) => [String(group.id), formatName(group), group.hosts.join(', ')]);
-    const table = formatTable(rows, ['ID', 'group', 'hosts']) || 'no groups';
-    return next === null ? table : `${table}\n\nFor more groups, pass --after ${next}.`;
+    const table = rows.length > 0 ? formatTable(rows, ['ID', 'group', 'hosts']) : 'no groups';
+    return next === null ? table : paragraphs([table, `For more groups, pass --after ${next}.`]);
   });
 }
 
@@ -130,7 +130,7 @@ async function locate(context: Context, name: GroupName, options: GroupsOptions)
     const { NoGroupError } = await loadGroups();
     throw new NoGroupError(`${formatName(name)} does not exist, or all its replicas are lost`);
   }
-  context.finish({ ...name, addresses }, () => addresses.join('\n'));
+  context.finish({ ...name, addresses }, () => addresses);
 }
 
 async function deleteGroup(context: Context, name: GroupName, options: DeleteOptions): Promise<void> {

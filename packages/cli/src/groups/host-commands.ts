@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { ADD_TIMEOUT_MS, addMember } from '../add-member.ts';
 import { ClusterClient } from '../cluster-client.ts';
 import { type Context, EXIT_CODES } from '../context.ts';
-import { formatCount } from '../format.ts';
+import { formatCount, paragraphs } from '../format.ts';
 import { formatReasons, needsOperator, reasonsOf } from '../health-reasons.ts';
 import { parseAddress, parsePositive } from '../options.ts';
 import { type GroupsOptions, groupsCommand, withClient } from './connection.ts';
@@ -71,7 +71,7 @@ async function showStatus(context: Context, options: GroupsOptions & { check?: b
   const hasFailed = options.check === true && !isHealthy;
   context.finish(
     { ...status, reasons: reasonsOf(catalogue) },
-    () => [formatStatus(status), ...formatReasons(catalogue), ...notes].join('\n\n'),
+    () => paragraphs([formatStatus(status), ...formatReasons(catalogue), ...notes]),
     hasFailed ? EXIT_CODES.failed : EXIT_CODES.ok,
   );
 }
@@ -88,7 +88,7 @@ async function drain(context: Context, options: HostOptions): Promise<void> {
   let shownCount = 0;
   const onProgress = (count: number): void => {
     if (count !== shownCount && count > 0) {
-      context.terminal.stderr.write(`host ${options.id} has ${formatCount(count, 'replica')} left\n`);
+      context.note(`host ${options.id} has ${formatCount(count, 'replica')} left`);
     }
     shownCount = count;
   };

@@ -38,7 +38,7 @@ export async function verifyBackupOfGroups(context: Context, directory: string):
     ...issues.slice(0, PRINTED_ISSUES_MAX).map((issue) => `${formatName(issue)}: ${issue.problem}`),
   ];
   const report = { directory, isIntact, groupCount: states.length, issues };
-  context.finish(report, () => lines.join('\n'), isIntact ? EXIT_CODES.ok : EXIT_CODES.corrupt);
+  context.finish(report, () => lines, isIntact ? EXIT_CODES.ok : EXIT_CODES.corrupt);
 }
 
 async function problemOf(snapshot: BackupState['snapshot'], signal: AbortSignal): Promise<string | null> {

@@ -6,6 +6,7 @@ import { abortable, sleep } from 'zlayer-consensus/toolkit';
 import { override } from '../../../consensus/test/support/override.ts';
 import { Callers, withSlowLink } from '../../../consensus/test/support/slow-link.ts';
 import { KeysClient } from '../../src/client/keys-client.ts';
+import { LeaseClock } from '../../src/lease/lease-clock.ts';
 import { Cluster } from '../support/cluster.ts';
 
 const LARGE = 'x'.repeat(900);
@@ -27,7 +28,7 @@ test('writes recover from a burst on a slow link, although their callers retry',
   assert.ok((await callers.offer(30, 5)) >= 29);
 });
 
-test('a lease is renewed under a new leader while other writes wait', async (t) => {
+test('a renewal that needs a log entry does not wait behind other writes', async (t) => {
   const { cluster, keys } = await start(t, (network) =>
     override(network, {
       connect(peer, events) {
@@ -43,8 +44,7 @@ test('a lease is renewed under a new leader while other writes wait', async (t) 
   );
   const lease = await keys.lease({ ttlMs: 6000 });
   const puts = Promise.allSettled(Array.from({ length: 300 }, () => keys.put('a', LARGE, { timeoutMs: 15_000 })));
-  const [leader, next] = await cluster.roles();
-  await leader.node.transferLeadership(next.id);
+  t.mock.method(LeaseClock.prototype, 'renew', async () => null);
   await sleep(cluster.ports.timers, 14_000);
   assert.equal(lease.signal.reason, undefined);
   await puts;

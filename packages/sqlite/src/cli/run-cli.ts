@@ -4,7 +4,7 @@ import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command, CommanderError } from 'commander';
 import { ConsensusError } from 'zlayer-consensus';
-import { isError } from 'zlayer-consensus/toolkit';
+import { escapeControls, isError } from 'zlayer-consensus/toolkit';
 import { isCorruption } from '../sql/errors.ts';
 import { addBackupCommands } from './backup-commands.ts';
 import { backupFile, restoreFile } from './offline/backup-restore.ts';
@@ -25,7 +25,7 @@ Exit codes: 0 on success, 1 if the command failed, 2 if corruption or a differen
 /** Runs one command and resolves with its exit code. The shell of `sql` writes its errors to standard error itself. */
 export async function runCli(args: readonly string[], print: Print, printError: Print = print): Promise<ExitCode> {
   let exitCode: ExitCode = EXIT_CODES.ok;
-  const program = createProgram(print, printError, (code) => {
+  const program = createProgram(escaping(print), escaping(printError), (code) => {
     exitCode = code;
   });
   try {
@@ -36,10 +36,15 @@ export async function runCli(args: readonly string[], print: Print, printError: 
     if (error instanceof CommanderError) {
       return error.exitCode === 0 ? EXIT_CODES.ok : EXIT_CODES.usage;
     }
-    printError(`error: ${isError(error) ? error.message : error}`);
+    printError(escapeControls(`error: ${isError(error) ? error.message : error}`));
     const isCorrupt = isCorruption(error) || (ConsensusError.is(error) && error.code === 'CORRUPTION');
     return isCorrupt ? EXIT_CODES.corrupt : EXIT_CODES.failed;
   }
+}
+
+/** Escapes the control characters in each line, because names and values may be the text of an application's users. */
+function escaping(print: Print): Print {
+  return (text) => print(text.split('\n').map(escapeControls).join('\n'));
 }
 
 function createProgram(print: Print, printError: Print, setExitCode: (code: ExitCode) => void): Command {

@@ -3,6 +3,7 @@
 import { channel } from 'node:diagnostics_channel';
 import { inspect, types } from 'node:util';
 import { messageWithCauses } from '../error-text.ts';
+import { escapeControls } from '../escape-controls.ts';
 import type { Logger, Observer, TextLogger } from '../ports/telemetry.ts';
 import { isError } from '../realm.ts';
 import { systemClock } from '../system/system-ports.ts';
@@ -92,10 +93,7 @@ function write(
   const ifMissing = (prefix: string, text: unknown): string =>
     typeof text === 'string' && !message.includes(text) ? prefix + text : '';
   const text = message + ifMissing(': ', textOf(error ?? reason)) + ifMissing(' at ', place);
-  // An error may contain untrusted input. Replacing control characters keeps it from forging log lines.
-  process.stderr.write(
-    `${new Date(systemClock.wallMs()).toISOString()} ${level} ${text.replaceAll(/\p{Cc}/gu, ' ')}\n`,
-  );
+  process.stderr.write(`${new Date(systemClock.wallMs()).toISOString()} ${level} ${escapeControls(text)}\n`);
 }
 
 /** Describes a cause, which may be any value that an application has thrown. */

@@ -1,4 +1,5 @@
 /** Prints the results of statements as tables or as JSON. */
+import { escapeControls } from 'zlayer-consensus/toolkit';
 import { rawJson, type WireResult, type WireValue } from '../../remote/protocol.ts';
 
 const GRAPHEMES = new Intl.Segmenter();
@@ -24,7 +25,7 @@ export function toJson({ cols, rows }: WireResult): string {
 }
 
 export function toTable({ cols, rows }: WireResult): string {
-  const header = cols.map(({ name }) => ({ text: printable(name), isNumber: false }));
+  const header = cols.map(({ name }) => ({ text: escapeControls(name), isNumber: false }));
   const body = rows.map((row) =>
     row.map((value) => ({ text: textOf(value), isNumber: value.type === 'integer' || value.type === 'float' })),
   );
@@ -46,13 +47,6 @@ export function countOf(rowCount: number): string {
   return rowCount === 1 ? '1 row' : `${rowCount} rows`;
 }
 
-/** Escapes control characters, which would break a table, or let stored data send commands to the terminal. */
-export function printable(text: string): string {
-  return text.replace(/\p{Cc}/gu, (control) =>
-    control === '\n' ? '\\n' : `\\x${control.charCodeAt(0).toString(16).padStart(2, '0')}`,
-  );
-}
-
 function jsonOf(value: WireValue): unknown {
   switch (value.type) {
     case 'null':
@@ -72,7 +66,7 @@ function textOf(value: WireValue): string {
   if (value.type === 'blob') {
     return `x'${Buffer.from(value.base64, 'base64').toString('hex')}'`;
   }
-  return value.type === 'null' ? 'NULL' : printable(String(value.value));
+  return value.type === 'null' ? 'NULL' : escapeControls(String(value.value));
 }
 
 function widthOf(text: string): number {
