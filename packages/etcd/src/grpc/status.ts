@@ -102,8 +102,11 @@ export function statusOf(error: unknown): StatusError {
     case 'TRANSFER':
       // With UNAVAILABLE, the Go client would keep retrying the transfer, and each attempt blocks writes.
       return new StatusError(status.UNKNOWN, `${TIMED_OUT}, leader transfer took too long`);
-    // `PEER_REFUSED` occurs when the leader has just removed this member, which is then about to exit.
     case 'PEER_REFUSED':
+      // Other reasons occur when the leader has just removed this member, which is then about to exit.
+      return error.reason === 'superseded'
+        ? new StatusError(status.FAILED_PRECONDITION, error.message)
+        : new StatusError(status.UNAVAILABLE, 'etcdserver: server stopped');
     case 'STOPPED':
     case 'FATAL':
       return new StatusError(status.UNAVAILABLE, 'etcdserver: server stopped');

@@ -3,7 +3,8 @@ import { createHash } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { ConsensusNode, Logger } from 'zlayer-consensus';
-import { checkOptions, fillDirectory, recoveryIndex, required, STRING } from 'zlayer-consensus/toolkit';
+import { handleOf } from 'zlayer-consensus/extension';
+import { checkOptions, fillDirectory, markAsRestored, recoveryIndex, required, STRING } from 'zlayer-consensus/toolkit';
 import {
   diskStateMachine,
   type ImportedKey,
@@ -70,7 +71,10 @@ export async function restoreSnapshot(given: RestoreOptions): Promise<RestoreRep
     }
     const build = async (staging: string): Promise<RestoreReport> => {
       const node = await startBareNode({ ...options, dataDir: staging });
-      return await importAll(node, bolt).finally(() => node.shutdown());
+      const report = await importAll(node, bolt).finally(() => node.shutdown());
+      const { identity, status } = handleOf(node);
+      await markAsRestored(staging, identity, status.last.index);
+      return report;
     };
     const names = ['state', 'snapshots', 'log', 'begun.json'];
     return await fillDirectory(dataDir, names, build, { allowUnlocked: options.allowUnlocked });

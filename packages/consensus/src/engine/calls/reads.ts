@@ -5,6 +5,7 @@ import { SerialMap } from '../../base/serial-map.ts';
 import type { Effect } from '../../core/effect.ts';
 import type { LogId, LogIndex, NodeId } from '../../core/ids.ts';
 import type { Input, ReadPolicy } from '../../core/input.ts';
+import type { ServiceGate } from '../service-gate.ts';
 import { type CallKind, type Calls, IndexWaiters } from './calls.ts';
 import { rejectionError } from './rejection-error.ts';
 
@@ -18,6 +19,7 @@ export interface ReadPosition {
 export interface ReadsDeps {
   readonly nodeId: NodeId;
   readonly calls: Calls;
+  readonly gate: ServiceGate;
   readonly post: (input: Input) => void;
   /** Returns the applied index that reads may observe, or `null` during a call of `apply`. */
   readonly readableIndex: () => LogIndex | null;
@@ -95,10 +97,16 @@ export class Reads {
   }
 
   onGranted({ id, readLogId, leaseUntilMs }: Extract<Effect, { type: 'read-granted' }>): void {
+    const { calls, gate } = this.#deps;
     const position = { readLogId, leaseUntilMs };
+    const error = gate.isClosed ? gate.error() : null;
     const callIds = this.#batches.take(id) ?? [];
     for (const callId of callIds) {
-      this.#deps.calls.resolve(callId, position);
+      if (error === null) {
+        calls.resolve(callId, position);
+      } else {
+        calls.reject(callId, error);
+      }
     }
   }
 

@@ -1,7 +1,7 @@
 /** Shared by `restoreBackup` and `recoverQuorum`: the identity, membership and log position of the new cluster. */
 
 import { readJsonFile, writeJsonFile } from '../../adapters/storage/data-directory.ts';
-import { makeClusterId } from '../../base/cluster-id.ts';
+import { makeClusterId, withRestoredIndex } from '../../base/cluster-id.ts';
 import { describeValue } from '../../base/errors.ts';
 import type { StoreIdentity } from '../../base/ports/log-store.ts';
 import { systemClock, systemRandom } from '../../base/system/system-ports.ts';
@@ -13,8 +13,9 @@ import { COUNTER_MAX, isNodeId, type LogId, type LogIndex, type NodeId, type Ter
 import type { BasicNode, Membership } from '../../core/membership/membership.ts';
 
 /** Creates the ID of a cluster that takes over the data of the cluster `formerId`. */
-export function newClusterId(instanceId: string, formerId: string | null): string {
-  return makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId });
+export function newClusterId(instanceId: string, formerId: string | null, end: RecoveredEnd): string {
+  const clusterId = makeClusterId({ instanceId, uniqueId: systemRandom.uniqueId(), formerId });
+  return withRestoredIndex(clusterId, Math.max(end.lastLogId.index, end.bumpIndex));
 }
 
 export function singleVoterMembership(nodeId: NodeId, node: BasicNode): Membership {
@@ -42,21 +43,48 @@ export interface BumpOptions {
   /**
    * The index after which the new cluster's log continues; everything up to it counts as compacted. It must exceed
    * every log index, revision and fencing token that was ever issued from this data, including after an earlier
-   * recovery. Default: this machine's wall clock in microseconds since 1970. With 0 the log continues where it ends, so
-   * log indexes and fencing tokens repeat.
+   * recovery. Default: this machine's wall clock in microseconds since 1970; a clock that is over a minute earlier than
+   * the data is refused. With 0 the log continues where it ends, so log indexes and fencing tokens repeat.
    */
   readonly bumpIndex?: LogIndex | undefined;
 }
 
 const MICROSECONDS_PER_MS = 1000;
 
+/** How much earlier than the data a clock may be, because the clocks of two machines differ. */
+const CLOCK_BEHIND_MAX_MS = 60_000;
+
+/**
+ * Describes a clock that is too early to restore data that was written at `lastTimeMs`, or returns `null`. An index from
+ * that clock may be lower than the index of an earlier restore.
+ */
+export function slowClockProblem(wallMs: number, lastTimeMs: number): string | null {
+  if (wallMs >= lastTimeMs - CLOCK_BEHIND_MAX_MS) {
+    return null;
+  }
+  const [now, written] = [wallMs, lastTimeMs].map((ms) => new Date(ms).toJSON());
+  return `the clock shows ${now}, but the data was written at ${written}, so positions and fencing tokens could go back`;
+}
+
+interface RecoveredData {
+  readonly lastIndex: LogIndex;
+  /** The time of the data's last entry, in ms since 1970, if it is known. */
+  readonly lastTimeMs?: number | undefined;
+}
+
 /**
  * Returns the checked `bumpIndex` for data that ends at `lastIndex`. The default comes from the clock, because a backup
  * does not know how far the cluster got afterwards, nor whether it was restored before.
- * @throws RangeError if it is not above `lastIndex`, or is too large
+ * @throws RangeError if it is not above `lastIndex` or is too large, or if it is the default and the clock is too early
  */
-export function recoveryIndex({ lastIndex, bumpIndex }: BumpOptions & { readonly lastIndex: LogIndex }): LogIndex {
-  const index = bumpIndex ?? Math.floor(systemClock.wallMs()) * MICROSECONDS_PER_MS;
+export function recoveryIndex({ lastIndex, lastTimeMs = 0, bumpIndex }: BumpOptions & RecoveredData): LogIndex {
+  const wallMs = systemClock.wallMs();
+  const clockProblem = bumpIndex === undefined ? slowClockProblem(wallMs, lastTimeMs) : null;
+  if (clockProblem !== null) {
+    const remedy = 'correct the clock, or set bumpIndex (--bump-index) above every index that was ever handed out';
+    throw new RangeError(`${clockProblem}: ${remedy}`);
+  }
+  const index = bumpIndex ?? Math.floor(wallMs) * MICROSECONDS_PER_MS;
   const isInRange = index > lastIndex && index < COUNTER_MAX;
   if (bumpIndex === 0 || isInRange) {
     return index;
@@ -83,12 +111,12 @@ export interface RecoveredEnd {
  *
  * Applications use terms as fencing tokens too, so the term jumps ahead like the index does. By default it jumps to the
  * current time in milliseconds.
- * @throws RangeError if `bumpIndex` is out of range
+ * @throws RangeError if `bumpIndex` is out of range, or is missing and the clock is too early
  */
-export function recoveredEnd(last: LogId, term: Term, options: BumpOptions): RecoveredEnd {
+export function recoveredEnd(last: LogId, term: Term, lastTimeMs: number, options: BumpOptions): RecoveredEnd {
   const appendedCount = options.bumpIndex === 0 ? 1 : 2;
   const lastIndex = last.index + appendedCount;
-  const bumpIndex = recoveryIndex({ lastIndex, bumpIndex: options.bumpIndex });
+  const bumpIndex = recoveryIndex({ lastIndex, lastTimeMs, bumpIndex: options.bumpIndex });
   const carriedTerm = term > TERM_MAX ? 0 : term;
   const bumpedTerm = Math.floor(bumpIndex / MICROSECONDS_PER_MS);
   const usedTerm = Math.max(carriedTerm, last.term, bumpedTerm);

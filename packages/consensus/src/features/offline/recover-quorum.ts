@@ -249,7 +249,8 @@ function checkSameCluster(storages: readonly ComparedStorage[]): void {
  * @throws CorruptionError if the node could not start from the directory
  * @throws IdentityError if the directory belongs to another node
  * @throws MembershipError if the node has no cluster, or is already the only voter and `bumpIndex` is 0
- * @throws RangeError if `skipEntry` is not a request or is known to be applied, or `bumpIndex` is out of range
+ * @throws RangeError if `skipEntry` is not a request or is known to be applied, if `bumpIndex` is out of range, or if
+ * it is missing and the clock is over a minute earlier than the last entry
  */
 export async function recoverQuorum(options: RecoverQuorumOptions): Promise<RecoverQuorumReport> {
   checkOptions('recoverQuorum', options, RECOVER_OPTIONS);
@@ -413,7 +414,7 @@ function createPlan(
     throw new MembershipError(`node ${nodeId} is not in its own latest membership: pass its address`);
   }
   checkNode(nodeId, address);
-  const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, options);
+  const { lastLogId, bumpIndex } = recoveredEnd(end, hardState.term, scan.lastTimeMs, options);
   // An earlier recovery may have left a bump pending, if the node has not started since. Throw unless `bumpIndex`
   // exceeds that bump too.
   recoveryIndex({ lastIndex: scan.plan.bumpTo?.index ?? 0, bumpIndex: options.bumpIndex });
@@ -433,7 +434,7 @@ function createPlan(
     nodeId,
     before: { identity, hardState, lastLogId: end, committed, membership },
     after: {
-      identity: { ...identity, clusterId: newClusterId(instanceId, formerId) },
+      identity: { ...identity, clusterId: newClusterId(instanceId, formerId, { lastLogId, bumpIndex }) },
       hardState: { term: lastLogId.term, votedFor: nodeId, promiseMs: 0, lostUpTo: null },
       lastLogId,
       committed: lastLogId,

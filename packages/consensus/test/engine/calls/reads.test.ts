@@ -10,6 +10,7 @@ import {
 import { logId } from '../../../src/core/ids.ts';
 import type { Input } from '../../../src/core/input.ts';
 import { Reads } from '../../../src/engine/calls/reads.ts';
+import { ServiceGate } from '../../../src/engine/service-gate.ts';
 import { watch } from '../../support/fake-node.ts';
 import { FakeTime, settle } from '../../support/fake-time.ts';
 import { makeCalls } from '../../support/waiting-calls.ts';
@@ -23,6 +24,7 @@ function makeKit() {
   const reads = new Reads({
     nodeId: 1,
     calls,
+    gate: new ServiceGate(1),
     post: (input) => kit.posted.push(input),
     readableIndex: () => kit.readableIndex,
   });

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PeerRefusedError, UnreachableError } from '../../../src/base/errors.ts';
 import { Events, type NodeEvent } from '../../../src/base/telemetry/events.ts';
-import type { HealthCode } from '../../../src/base/telemetry/health-reason.ts';
 import type { NodeId } from '../../../src/core/ids.ts';
 import type { Input } from '../../../src/core/input.ts';
 import type { BasicNode } from '../../../src/core/membership/membership.ts';
@@ -29,11 +28,6 @@ function makeKit() {
   events.listen((event) => seen.push(event));
   const lost: NodeId[] = [];
   const messages: NodeId[] = [];
-  const reasons = new Map<HealthCode, string>();
-  const health = {
-    state: (code: HealthCode, message: string) => void reasons.set(code, message),
-    withdraw: (code: HealthCode) => void reasons.delete(code),
-  };
   const observer = new RecordingObserver();
   const time = new FakeTime();
   const replicated = new Map<NodeId, never>();
@@ -55,7 +49,7 @@ function makeKit() {
     ...stores,
     group,
     network,
-    health,
+    onRefused: () => undefined,
     addresses: new MemberAddresses(),
     onGone: () => undefined,
   });
@@ -69,7 +63,7 @@ function makeKit() {
     }
     peers.sync();
   };
-  return { network, seen, lost, messages, reasons, peers, sync, observer, time };
+  return { network, seen, lost, messages, peers, sync, observer, time };
 }
 
 function members(...ids: NodeId[]): Map<NodeId, BasicNode> {
@@ -158,21 +152,6 @@ test('emits different events for a rejection and for an unreachable peer', () =>
   const error = new PeerRefusedError('instance', 'another store');
   network.to(2).events.onUnreachable(error);
   assert.deepEqual(seen, [{ type: 'peer-refused', peer: 2, error }]);
-});
-
-test('reports SUPERSEDED until the member that moved to another cluster is removed', () => {
-  const { network, reasons, sync } = makeKit();
-  sync(members(1, 2, 3));
-  for (const peer of [2, 3]) {
-    network.to(peer).events.onUnreachable(new PeerRefusedError('superseded', `says ${peer}`));
-  }
-  network.to(2).events.onUnreachable(GONE);
-  assert.deepEqual([...reasons], [['SUPERSEDED', 'says 2']]);
-  sync(members(1, 3), 2);
-  network.to(2).events.onUnreachable(new PeerRefusedError('superseded', 'says 2 again'));
-  assert.deepEqual([...reasons], [['SUPERSEDED', 'says 3']]);
-  network.to(3).events.onMessage(ANSWER);
-  assert.deepEqual([...reasons], []);
 });
 
 test('emits both events when an unreachable peer later rejects the connection', () => {
