@@ -5,6 +5,7 @@ import { request } from 'node:http';
 import { test } from 'node:test';
 import { connect } from '@tursodatabase/serverless';
 import { sql } from '../../src/index.ts';
+import { MemoryBudget } from '../../src/remote/memory-budget.ts';
 import { resolveRemote } from '../../src/remote/options.ts';
 import { BodyOutline } from '../../src/remote/protocol.ts';
 import { Turns } from '../../src/remote/statement-limits.ts';
@@ -12,6 +13,7 @@ import { RemoteTransaction } from '../../src/remote/transaction.ts';
 import { codesOf, pipeline, serveAlone, textsIn } from './support.ts';
 
 const INSERT = 'INSERT INTO item (text) VALUES (?)';
+const ALLOWED = { allowUnsafeTransactions: true };
 
 /** Runs a transaction whose last statement is already queued when the one before it, with `fee`, fails. */
 async function transfer(url: string, fee: unknown, meanwhile?: () => Promise<unknown>): Promise<void> {
@@ -24,7 +26,7 @@ async function transfer(url: string, fee: unknown, meanwhile?: () => Promise<unk
 }
 
 test('nothing is stored of a transaction that was idle for too long', async (t) => {
-  const { url, database } = await serveAlone(t, { idleLimitMs: 20 });
+  const { url, database } = await serveAlone(t, { ...ALLOWED, idleLimitMs: 20 });
   // This write has its turn once the transaction has been rolled back.
   const write = () => database.run(sql`INSERT INTO item (text) VALUES ('other')`);
   await assert.rejects(transfer(url, 'fee', write), { code: 'TRANSACTION_ABORTED' });
@@ -35,7 +37,7 @@ test('nothing is stored of a transaction that was idle for too long', async (t) 
 });
 
 test('nothing is stored of a transaction with an oversized or malformed request', async (t) => {
-  const { url, database, client } = await serveAlone(t, { maxRequestBytes: 1000 });
+  const { url, database, client } = await serveAlone(t, { ...ALLOWED, maxRequestBytes: 1000 });
   await assert.rejects(transfer(url, 'x'.repeat(300_000)), { code: 'PAYLOAD_TOO_LARGE' });
   const malformed = await pipeline(url, [{ type: 'other' }], await pipeline(url, ['BEGIN']));
   assert.deepEqual([malformed.status, ...codesOf(malformed)], [200, 'PROTOCOL']);
@@ -47,7 +49,7 @@ test('nothing is stored of a transaction with an oversized or malformed request'
 });
 
 test('nothing is stored of a transaction whose request finds the node overloaded', async (t) => {
-  const { url, database } = await serveAlone(t, { maxStreams: 1 });
+  const { url, database } = await serveAlone(t, { ...ALLOWED, maxStreams: 1 });
   const client = connect({ url });
   await client.exec('BEGIN');
   const slow = request(`${url}/v3/pipeline`, { method: 'POST', headers: { expect: '100-continue' } });
@@ -81,7 +83,13 @@ test('a transaction that is rolled back before its time limit reports the real r
   const { database } = await serveAlone(t);
   const address = '127.0.0.1:0';
   const config = resolveRemote({ address }, { id: 1, address, peers: [address], directory: null }, 'worker');
-  const backend = { database, config, turns: new Turns(), isMigration: false };
+  const backend = {
+    database,
+    config,
+    turns: new Turns(),
+    storedSql: new MemoryBudget('statements'),
+    isMigration: false,
+  };
   const transaction = new RemoteTransaction(backend, { role: 'read', enforcesForeignKeys: true });
   await transaction.startReading();
   await database.close();

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sql } from '../../src/index.ts';
-import { codesOf, pipeline, serveAlone, textsIn } from './support.ts';
+import { codesOf, pipeline, post, serveAlone, textsIn } from './support.ts';
 
 const insert = (value: string): string => `INSERT INTO item (text) VALUES ('${value}')`;
 const CLOSE = { type: 'close' };
@@ -107,4 +107,12 @@ test('a response in a transaction lets the client keep its connection for a paus
   // Without this header, `fetch` closes an idle connection after 4 seconds, which ends the transaction of a migration.
   const [, timeoutSeconds] = /timeout=(\d+)/.exec(response.headers.get('keep-alive') ?? '') ?? [];
   assert.ok(Number(timeoutSeconds) > 30, `the timeout is ${timeoutSeconds}`);
+});
+
+test('zero keeps its sign, as an argument and in a result', async (t) => {
+  const { url, client } = await serveAlone(t);
+  const stmt = '{"sql":"SELECT ?, 0.0","args":[{"type":"float","value":-0.0}]}';
+  const { results } = await post(`${url}/v3/pipeline`, `{"requests":[{"type":"execute","stmt":${stmt}}]}`);
+  assert.deepEqual(results?.[0]?.response?.result?.rows, [[-0, 0].map((value) => ({ type: 'float', value }))]);
+  assert.equal((await client.execute('SELECT -0.0')).rows[0]?.[0], -0);
 });

@@ -7,8 +7,10 @@ import { createClient } from '@libsql/client/http';
 import { connect } from '@tursodatabase/serverless';
 import { freeAddresses } from '../../../../test/support/free-addresses.ts';
 import { openStream } from '../../../consensus/test/adapters/network/http/open-stream.ts';
+import type { RemoteOptions } from '../../src/index.ts';
 import { RELAY_METHOD } from '../../src/node/thread/relay.ts';
 import { IN_THIS_THREAD, newCluster, type TestOptions } from '../support/databases.ts';
+import { LibsqlStream } from './libsql-stream.ts';
 import { codesOf, GENEROUS, pipeline, textsIn } from './support.ts';
 
 const INSERT = 'INSERT INTO item (text) VALUES (?)';
@@ -16,12 +18,12 @@ const insert = (text: string): string => INSERT.replace('?', `'${text}'`);
 const [WRITER, OTHER] = [{ token: 'the-secret-token-of-a-writer' }, { token: 'the-secret-token-of-another' }];
 
 /** Two of three nodes serve SQL. The holder of a transaction and the node that relays it are on different threads. */
-async function serveTwo(t: TestContext, options: TestOptions = {}) {
+async function serveTwo(t: TestContext, options: TestOptions = {}, remote: Partial<RemoteOptions> = {}) {
   const migrations = { '001': 'CREATE TABLE item (id INTEGER PRIMARY KEY, text TEXT)' };
   const credentials = { writer: { role: 'write', ...WRITER }, other: { role: 'write', ...OTHER } } as const;
   const open = await newCluster(t, 3, { migrations, authToken: 'the-secret-token-of-the-nodes', credentials });
   const [addresses, limits] = [await freeAddresses(2), { ...GENEROUS, statementLimitMs: Number.POSITIVE_INFINITY }];
-  const [first, second] = addresses.map((address) => ({ address, ...limits, maxRequestBytes: 2000 }));
+  const [first, second] = addresses.map((address) => ({ address, ...limits, maxRequestBytes: 2000, ...remote }));
   const [holder, database] = await Promise.all([
     open(1, { remote: first, ...options }),
     open(2, { remote: second, ...IN_THIS_THREAD }),
@@ -48,7 +50,7 @@ async function roundRobin(t: TestContext, addresses: readonly string[]): Promise
 }
 
 test('behind a round-robin balancer, the requests of a transaction reach the node that has it', async (t) => {
-  const { database, addresses } = await serveTwo(t);
+  const { database, addresses } = await serveTwo(t, {}, { allowUnsafeTransactions: true });
   const url = await roundRobin(t, addresses);
   const serverless = connect({ url, authToken: WRITER.token });
   for (const statement of ['BEGIN', insert('lost'), insert('lost'), 'ROLLBACK']) {
@@ -85,6 +87,21 @@ test('a transaction whose node has stopped commits nothing on another', async (t
   assert.match(codesOf(reply).join(), /^(?:TRANSACTION_ABORTED|INDETERMINATE)$/);
   const rest = await pipeline(url, [insert('c'), 'ROLLBACK', insert('d')], reply);
   assert.deepEqual([codesOf(rest), await textsIn(database)], [['TRANSACTION_ABORTED', 'OK', 'OK'], ['d']]);
+});
+
+test('a transaction of libsql is relayed only if it cannot write', async (t) => {
+  const { database, holderUrl, url } = await serveTwo(t);
+  const stream = new LibsqlStream(t, holderUrl, { authorization: `Bearer ${WRITER.token}` });
+  for (const [begin, statement, code] of [
+    ['BEGIN READONLY', 'SELECT 1', 'OK'],
+    ['BEGIN', insert('lost'), 'TRANSACTION_ABORTED'],
+  ] as const) {
+    stream.url = holderUrl;
+    await stream.run(begin);
+    stream.url = url;
+    assert.deepEqual([await stream.run(statement), await stream.run('COMMIT')], [code, code]);
+  }
+  assert.deepEqual(await textsIn(database), []);
 });
 
 test('a client cannot pose as a node that relays', async (t) => {

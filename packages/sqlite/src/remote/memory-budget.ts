@@ -1,0 +1,56 @@
+/** Bounds the bytes that the server holds for all its clients together. */
+import { BusyError } from 'zlayer-consensus';
+
+/** The share of the heap's limit. A request takes several times its size once it is decoded and waits for its turn. */
+const HEAP_SHARE = 1 / 16;
+/** A holder of at most this many bytes is never refused, so that short statements and COMMIT pass under any load. */
+const SMALL_BYTES = 16 * 1024;
+
+/** The bytes of one request or stream. */
+export interface Holding {
+  /**
+   * Adds bytes, unless the other holders have used up the budget. A single holder is therefore never refused.
+   * @param isUrgent true for a request of an open transaction, for which the other holders may be waiting. It is
+   * refused only at twice the budget.
+   * @throws BusyError
+   */
+  readonly add: (bytes: number, isUrgent?: boolean) => void;
+  /** Returns `bytes` to the budget. Default: all. */
+  readonly release: (bytes?: number) => void;
+}
+
+export class MemoryBudget {
+  readonly #subject: string;
+  readonly #bytesMax: number;
+  #bytes = 0;
+
+  /** @param subject what is held, for the error message */
+  constructor(subject: string) {
+    this.#subject = subject;
+    // Load the module only now, as an import would slow every application's start.
+    const heapBytes = process.getBuiltinModule('node:v8').getHeapStatistics().heap_size_limit;
+    this.#bytesMax = Math.floor(heapBytes * HEAP_SHARE);
+  }
+
+  open(): Holding {
+    let ownBytes = 0;
+    return {
+      add: (bytes, isUrgent = false) => {
+        const isUsedUp = this.#bytes - ownBytes >= this.#bytesMax * (isUrgent ? 2 : 1);
+        if (isUsedUp && ownBytes + bytes > SMALL_BYTES) {
+          throw new BusyError(
+            'requests',
+            `overloaded: ${this.#subject} hold more than ${this.#bytesMax} bytes, a sixteenth of the heap; retry ` +
+              'later, or raise --max-old-space-size',
+          );
+        }
+        ownBytes += bytes;
+        this.#bytes += bytes;
+      },
+      release: (bytes = ownBytes) => {
+        ownBytes -= bytes;
+        this.#bytes -= bytes;
+      },
+    };
+  }
+}
