@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseStatement, splitScript, withTable } from '../../src/sql/sql-text.ts';
+import { parseStatement, ScriptSplitter, splitScript, withTable } from '../../src/sql/sql-text.ts';
 
 test('splits at semicolons, except in strings, names, comments and triggers', () => {
   const trigger = 'CREATE TEMP TRIGGER t AFTER INSERT ON a BEGIN SELECT CASE 1 WHEN 1 THEN 2 END; DELETE FROM b; END;';
@@ -43,4 +43,36 @@ test('adds a common table expression to a query', () => {
   assert.equal(withTable('-- c\nSELECT 1', 'x AS (y)'), 'WITH x AS (y) SELECT 1');
   assert.equal(withTable('WITH RECURSIVE a AS (b) SELECT 1', 'x AS (y)'), 'WITH RECURSIVE x AS (y), a AS (b) SELECT 1');
   assert.equal(withTable('PRAGMA table_info(a)', 'x AS (y)'), 'PRAGMA table_info(a)');
+});
+
+test('a script is split in the same way wherever its chunks end', () => {
+  const statements = [
+    `SELECT 'a;'';', ";", \`;\`, [;], $a(;;), $b::c(;) /* ;*;/ */, 1 -- ;;\n - 1;`,
+    'CREATE TEMP TRIGGER "t;" AFTER INSERT ON a BEGIN SELECT 1; SELECT \'; END;\'; /*;*/ END /*;*/;',
+    "';';",
+  ];
+  const script = `/*;*/;${statements.join(' --;\n')} ; SELECT ';`;
+  for (let size = 1; size <= script.length; size += 1) {
+    const splitter = new ScriptSplitter();
+    const chunks = script.match(new RegExp(`[^]{1,${size}}`, 'g')) ?? [];
+    assert.deepEqual([chunks.flatMap((chunk) => splitter.push(chunk)), splitter.rest()], [statements, "SELECT ';"]);
+  }
+});
+
+test('a long statement is scanned once, however many chunks it has', (t) => {
+  const { mock } = t.mock.method(String.prototype, 'matchAll');
+  for (const [start, chunk, end] of [
+    ['INSERT INTO a VALUES ', "('a;b'), ", '(1);'],
+    ["SELECT '", 'a string; ', "';"],
+    ['SELECT /*', 'a comment; ', '*/ 1;'],
+    ['CREATE TRIGGER t AFTER INSERT ON a BEGIN ', 'SELECT 1; ', 'END;'],
+  ] as const) {
+    mock.resetCalls();
+    const chunks = [start, ...new Array<string>(200).fill(chunk), end];
+    const splitter = new ScriptSplitter();
+    const statements = chunks.flatMap((each) => splitter.push(each));
+    const scannedLength = mock.calls.reduce((sum, call) => sum + String(call.this).length, 0);
+    assert.deepEqual(statements, [chunks.join('')]);
+    assert.ok(scannedLength > 0 && scannedLength < 2 * chunks.join('').length, `${scannedLength} characters`);
+  }
 });

@@ -5,7 +5,7 @@
  */
 import { isInTransaction } from '../../remote/batons.ts';
 import { NO_RESULT, type WireBatchResult, type WireError, type WireResult } from '../../remote/protocol.ts';
-import { parseStatement } from '../../sql/sql-text.ts';
+import { commandOf, readHead } from '../../sql/sql-text.ts';
 
 /** The error codes which prove that a request was not sent. */
 const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
@@ -93,7 +93,7 @@ export class ShellClient {
         throw error;
       }
       // Mark the transaction as lost if the user would expect it to be open after these statements.
-      const types = statements.map((text) => parseStatement(text).command.type);
+      const types = statements.map((text) => commandOf(readHead(text).words).type);
       const last = types.findLast((type) => type === 'begin' || type === 'commit' || type === 'rollback');
       const isLost = last === undefined ? this.hasTransaction : last === 'begin';
       await this.close();
@@ -116,7 +116,7 @@ export class ShellClient {
    * by one.
    */
   async #runAfterLoss([first = '', ...others]: readonly string[]): Promise<Outcome> {
-    const { type } = parseStatement(first).command;
+    const { type } = commandOf(readHead(first).words);
     this.#stream = type === 'commit' || type === 'rollback' ? null : 'lost';
     if (type === 'rollback') {
       const { results, error } = await this.run(others);

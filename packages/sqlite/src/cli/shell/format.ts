@@ -1,12 +1,12 @@
 /** Prints the results of statements as tables or as JSON. */
 import { escapeControls } from 'zlayer-consensus/toolkit';
-import { rawJson, type WireResult, type WireValue } from '../../remote/protocol.ts';
+import { formatReal, rawJson, type WireResult, type WireValue } from '../../remote/protocol.ts';
 
 const GRAPHEMES = new Intl.Segmenter();
 /** Characters that take two columns of a terminal. */
 const WIDE = /[\p{Emoji_Presentation}\p{Script=Han}\p{Script=Hangul}\u3000-\u30ff\uff01-\uff60]|\p{Emoji}\ufe0f/u;
 
-/** Formats a result as a JSON array of objects. Integers keep all their digits, and a blob is `{ "base64": ... }`. */
+/** Formats a result as a JSON array of objects. Integers keep all their digits, a real has a point or an exponent, and a blob is `{ "base64": ... }`. */
 export function toJson({ cols, rows }: WireResult): string {
   const names = new Set<string>();
   const keys = cols.map(({ name }) => {
@@ -56,7 +56,7 @@ function jsonOf(value: WireValue): unknown {
     case 'blob':
       return { base64: Buffer.from(value.base64, 'base64').toString('base64') };
     case 'float':
-      return rawJson(String(value.value).replace('Infinity', '1e999'));
+      return rawJson(formatReal(Number(value.value)));
     case 'text':
       return value.value;
   }
@@ -66,7 +66,10 @@ function textOf(value: WireValue): string {
   if (value.type === 'blob') {
     return `x'${Buffer.from(value.base64, 'base64').toString('hex')}'`;
   }
-  return value.type === 'null' ? 'NULL' : escapeControls(String(value.value));
+  if (value.type === 'float') {
+    return formatReal(Number(value.value));
+  }
+  return value.type === 'null' ? 'NULL' : escapeControls(value.value);
 }
 
 function widthOf(text: string): number {
