@@ -1,7 +1,8 @@
 /**
  * Tests the clients and ORMs of remote SQL. Each runs the same INSERT in three steps: once outside a transaction, twice
  * in one that commits, and twice in one that rolls back. A step must store what it would in a file, or fail and store
- * nothing. The programs are in `fixtures`, and print "STEP ok" or "STEP failed: ERROR".
+ * nothing. The programs are in `fixtures`, and print "STEP ok" or "STEP failed: ERROR". Each client
+ * runs directly, behind nginx, and behind nginx with `allowUnsafeTransactions`.
  *
  * It also runs the guide's Python example behind the guide's HAProxy, while that restarts.
  */
@@ -79,6 +80,22 @@ const LANGUAGES = {
 const ROWS_IN_FILE = { outside: 1, commit: 2, rollback: 0 };
 /** The transactions of these clients fail, as docs/reference/other-software.md says. All others must succeed. */
 const FAILING = ['libsql, prepared once', 'typeorm, with its cache', 'libsql-stateless-easy', 'kysely-turso'];
+const SERVERLESS = ['javascript @tursodatabase/serverless', 'python turso-serverless'];
+const ON_LIBSQL = /^(?:javascript (?:libsql(?:,|$)|typeorm|@mikro-orm)|python (?!turso)|rust)/;
+/** These clients begin a transaction before every write. */
+const ALWAYS_BEGINNING = /^python (?!aiolibsql)/;
+
+interface Route {
+  readonly name: string;
+  readonly hasProxy: boolean;
+  readonly allowUnsafeTransactions: boolean;
+}
+
+const ROUTES: readonly Route[] = [
+  { name: 'directly', hasProxy: false, allowUnsafeTransactions: false },
+  { name: 'behind nginx', hasProxy: true, allowUnsafeTransactions: false },
+  { name: 'behind nginx, with allowUnsafeTransactions', hasProxy: true, allowUnsafeTransactions: true },
+];
 
 const ROOT = resolve('.bench', 'sql-clients');
 const SCHEMA = `CREATE TABLE item (id INTEGER PRIMARY KEY, step TEXT); CREATE TABLE transfer (id TEXT PRIMARY KEY);
@@ -117,30 +134,79 @@ for number in itertools.count():
 /** Prints one line for each client whose language and name match, and resolves with true if all are as expected. */
 export async function testSqlClients(pattern: RegExp): Promise<boolean> {
   const results: boolean[] = [];
-  await withCluster({ nodeCount: 1, hasTokens: false }, async (database, [addresses]) => {
-    for (const [name, language] of Object.entries<Language>(LANGUAGES)) {
-      for (const client of language.clients.filter((each) => pattern.test(`${name} ${each}`))) {
-        const [command, ...args] = language.program;
-        const cwd = await install(name, language);
-        const { stdout } = await promisify(execFile)(command, [...args, client, `http://${addresses?.sql}`], {
-          cwd,
-        }).catch((error: unknown) => ({ stdout: String(error) }));
-        const rows = await database.write(sql`DELETE FROM item RETURNING step`, { timeoutMs: 60_000 });
-        const isRight = Object.entries(ROWS_IN_FILE).every(([step, count]) => {
-          const fails = step !== 'outside' && FAILING.includes(client);
-          const stored = rows.filter((row) => row['step'] === step).length;
-          return stdout.includes(`${step} ${fails ? 'failed' : 'ok'}`) && stored === (fails ? 0 : count);
-        });
-        const summary = `${stdout.trim().replaceAll('\n', '; ')}; stored: ${rows.map(({ step }) => step)}`;
-        console.log(`${isRight ? 'right' : 'WRONG'}  ${name} ${client}: ${summary}`);
-        results.push(isRight);
-      }
-    }
-  });
+  for (const route of ROUTES) {
+    console.log(`== ${route.name}`);
+    const { hasProxy, allowUnsafeTransactions } = route;
+    await withCluster({ nodeCount: 1, hasTokens: false, allowUnsafeTransactions }, async (database, [node]) => {
+      const testAt = async (address: string): Promise<void> => {
+        results.push(...(await testClients(pattern, route, database, `http://${address}`)));
+      };
+      const address = node?.sql ?? assert.fail();
+      await (hasProxy ? withNginx(address, testAt) : testAt(address));
+    });
+  }
   if (pattern.test('python example')) {
-    await withCluster({ nodeCount: 3, hasTokens: true }, testPythonExample);
+    await withCluster({ nodeCount: 3, hasTokens: true, allowUnsafeTransactions: false }, testPythonExample);
   }
   return !results.includes(false);
+}
+
+async function testClients(pattern: RegExp, route: Route, database: Database, url: string): Promise<boolean[]> {
+  const results: boolean[] = [];
+  for (const [name, language] of Object.entries<Language>(LANGUAGES)) {
+    for (const client of language.clients.filter((each) => pattern.test(`${name} ${each}`))) {
+      const title = `${name} ${client}`;
+      const [command, ...args] = language.program;
+      const cwd = await install(name, language);
+      const { stdout } = await promisify(execFile)(command, [...args, client, url], { cwd }).catch(
+        (error: unknown) => ({ stdout: String(error) }),
+      );
+      const rows = await database.write(sql`DELETE FROM item RETURNING step`, { timeoutMs: 60_000 });
+      const isUnsafe = SERVERLESS.includes(title) || (route.hasProxy && ON_LIBSQL.test(title));
+      const isRight = Object.entries(ROWS_IN_FILE).every(([step, count]) => {
+        const hasTransaction = step !== 'outside' || ALWAYS_BEGINNING.test(title);
+        const isRefused = hasTransaction && isUnsafe && !route.allowUnsafeTransactions;
+        const fails = isRefused || (hasTransaction && FAILING.includes(client));
+        const outcome = fails ? `failed${isRefused ? '.*allowUnsafeTransactions' : ''}` : 'ok';
+        const stored = rows.filter((row) => row['step'] === step).length;
+        return new RegExp(`${step} ${outcome}`).test(stdout) && stored === (fails ? 0 : count);
+      });
+      const summary = `${stdout.trim().replaceAll('\n', '; ')}; stored: ${rows.map(({ step }) => step)}`;
+      console.log(`${isRight ? 'right' : 'WRONG'}  ${title}: ${summary}`);
+      results.push(isRight);
+    }
+  }
+  return results;
+}
+
+/** Runs nginx in front of `upstream`. It keeps its connections and adds no header, so it is the hardest to recognize. */
+async function withNginx(upstream: string, use: (address: string) => Promise<void>): Promise<void> {
+  const [front = ''] = await freeAddresses(1);
+  const directory = mkdtempSync(join(ROOT, 'nginx-'));
+  const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`);
+  const config = `daemon off; master_process off; pid pid; events {}
+    http {
+      access_log off; ${paths.join(' ')}
+      upstream sql { server ${upstream}; keepalive 8; }
+      server {
+        listen ${front};
+        location / {
+          proxy_pass http://sql; proxy_http_version 1.1;
+          proxy_set_header Connection ""; proxy_set_header Host $http_host;
+        }
+      }
+    }`;
+  writeFileSync(join(directory, 'nginx.conf'), config);
+  const nginx = spawn('nginx', ['-p', directory, '-c', 'nginx.conf', '-e', 'stderr'], { stdio: 'inherit' });
+  const exited = once(nginx, 'exit');
+  try {
+    await until(async () => (await fetch(`http://${front}/v2`).catch(() => null))?.ok === true, 'nginx');
+    await use(front);
+  } finally {
+    nginx.kill('SIGKILL');
+    await exited;
+    rmSync(directory, { recursive: true });
+  }
 }
 
 /** Resolves with the folder in which the language's clients are installed. It keeps them for the next run. */
@@ -155,8 +221,14 @@ async function install(name: string, language: Language): Promise<string> {
 
 type Addresses = Readonly<Record<'peer' | 'sql' | 'probe', string>>;
 
+interface ClusterOptions {
+  readonly nodeCount: number;
+  readonly hasTokens: boolean;
+  readonly allowUnsafeTransactions: boolean;
+}
+
 async function withCluster(
-  { nodeCount, hasTokens }: { readonly nodeCount: number; readonly hasTokens: boolean },
+  { nodeCount, hasTokens, allowUnsafeTransactions }: ClusterOptions,
   use: (database: Database, nodes: readonly Addresses[]) => Promise<void>,
 ): Promise<void> {
   mkdirSync(ROOT, { recursive: true });
@@ -177,8 +249,7 @@ async function withCluster(
       peers: nodes.map(({ peer }) => peer),
       directory: join(directory, `${at + 1}`),
       operationsAddress: own.probe,
-      // Each restart of the balancer can leave a transaction that blocks the others for `idleLimitMs`.
-      remote: { address: own.sql, statementLimitMs: Number.POSITIVE_INFINITY, idleLimitMs: 2000 },
+      remote: { address: own.sql, statementLimitMs: Number.POSITIVE_INFINITY, allowUnsafeTransactions },
       migrations: { '001': SCHEMA },
       ...(hasTokens && tokens),
     });
