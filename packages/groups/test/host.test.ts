@@ -269,7 +269,6 @@ test('a replica stays awake while it handles the call of another replica', async
   const [callee] = replicas.awake.values();
   assert.ok(callee !== undefined);
   callee.node.onCall(() => sleep(replicas.timers, 30_000).then(() => callee.handle.stopped === null));
-  const id = { group: callee.group, generation: callee.generation };
-  assert.equal(await hosts.run(hosts.host(1).parts.replicas.call(2, id, null, { timeoutMs: 60_000 })), true);
+  assert.equal(await hosts.run(hosts.host(1).parts.replicas.call(2, callee, null, { timeoutMs: 60_000 })), true);
   await hosts.until(() => hosts.awakeCount === 0, 'hibernation');
 });

@@ -28,6 +28,8 @@ class TwoHosts {
       return { type: 'ok', body: await (id === 1 ? this.receiver : this.sender).handle(id, batch, signal) };
     };
     return new SharedNetwork({
+      nodeId: id,
+      clusterVersion: { active: 7, protocolOf: () => 7 },
       clock: this.time,
       timers: this.time,
       closing: new AbortController().signal,
@@ -46,7 +48,8 @@ class TwoHosts {
     const events: unknown[] = [];
     const record = (event: unknown): void => void events.push(event);
     const peer = { nodeId: 2, addr: 'two', instanceId: '1' };
-    return { events, connection: this.sender.view(7).connect(peer, { onMessage: record, onUnreachable: record }) };
+    const network = this.sender.view({ group: 7, nameHash: 9 });
+    return { events, connection: network.connect(peer, { onMessage: record, onUnreachable: record }) };
   }
 }
 

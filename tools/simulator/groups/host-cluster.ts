@@ -4,7 +4,7 @@ import { ByteReader, protocolErrorIn } from '../../../packages/consensus/src/cod
 import { decodeMessageCopy } from '../../../packages/consensus/src/codec/peer/message-bytes.ts';
 import type { NodeId } from '../../../packages/consensus/src/core/ids.ts';
 import type { Host } from '../../../packages/groups/src/index.ts';
-import { REPLICA_MESSAGES } from '../../../packages/groups/src/replicas/shared-network.ts';
+import { FRAME, REPLICA_MESSAGES } from '../../../packages/groups/src/replicas/shared-network.ts';
 import type { TestHosts } from '../../../packages/groups/test/support/test-hosts.ts';
 import type { SeededRandom } from '../../../packages/testing/src/seeded-random.ts';
 import type { DiskConditions } from '../../../packages/testing/src/simulated/disk/disk-conditions.ts';
@@ -333,12 +333,10 @@ function isCorruption(error: unknown): boolean {
 
 function* describeBatch(body: Uint8Array): Generator<string> {
   for (const reader = new ByteReader(body, protocolErrorIn('batch')); reader.remaining > 0; ) {
-    const [_isReply, group, _generation, _channel] = [
-      reader.boolean(),
-      reader.counter(),
-      reader.counter(),
-      reader.counter(),
-    ];
+    const [type, group, _generation, _channel] = [reader.u8(), reader.counter(), reader.counter(), reader.counter()];
+    if (type === FRAME.requestWithHash) {
+      reader.counter();
+    }
     yield `g${group} ${describeMessage(decodeMessageCopy(reader.bytes()))}`;
   }
 }

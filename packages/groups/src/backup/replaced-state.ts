@@ -3,11 +3,13 @@
  * backup that `GroupClient.restore` reads.
  */
 
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { CorruptionError, SnapshotError } from 'zlayer-consensus';
 import { NO_LOG_ID, type SnapshotReader } from 'zlayer-consensus/ports';
 import { CopyMeter, crcOf } from 'zlayer-consensus/toolkit';
 import type { GroupRecord } from '../catalogue/catalogue-state.ts';
+import { type GroupName, nameHashOf } from '../catalogue/names.ts';
+import { type NameHash, nameHashText } from '../log/name-hash.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import { BackupFiles } from './backup-files.ts';
 import type { SnapshotInfo } from './protocol.ts';
@@ -15,6 +17,37 @@ import { withClusterVersion } from './required-version.ts';
 
 /** A backup numbers its snapshot files, and this backup has only one. */
 const FILE_NUMBER = 1;
+
+/** Stands for an unknown kind or hash in a manifest. No kind can have this name. */
+export const UNKNOWN = '?';
+
+/** Returns the name under which a replica is saved whose group the catalogue does not know. */
+export function unnamedGroup(nameHash: NameHash | undefined): GroupName {
+  return { kind: UNKNOWN, key: nameHash === undefined ? UNKNOWN : nameHashText(nameHash) };
+}
+
+/** True if `saved` is a result of `unnamedGroup`, and its replica may have belonged to the group `name`. */
+export function mayHaveName(saved: GroupName, name: GroupName): boolean {
+  return saved.kind === UNKNOWN && [UNKNOWN, nameHashText(nameHashOf(name))].includes(saved.key);
+}
+
+/** Durably moves a replica's own files next to the backups. Resolves with their new path; `null` if there are none. */
+export async function setFilesAside(
+  { backups }: Pick<SharedLog, 'backups'>,
+  directory: string | undefined,
+  newName: string,
+): Promise<string | null> {
+  if (backups === undefined || directory === undefined || !(await backups.fileSystem.exists(directory))) {
+    return null;
+  }
+  const { fileSystem } = backups;
+  const path = join(backups.directory, newName);
+  await fileSystem.makeDirectory(backups.directory);
+  await fileSystem.rename(directory, path);
+  await fileSystem.syncDirectory(backups.directory);
+  await fileSystem.syncDirectory(dirname(directory));
+  return path;
+}
 
 /**
  * Resolves with the backup's directory, once the backup is durable and has been read back.

@@ -2,7 +2,7 @@
 
 import { NoSpaceError, SnapshotError } from 'zlayer-consensus';
 import type { NodeHandle, ReplicaSource } from 'zlayer-consensus/extension';
-import type { GroupRecord } from '../catalogue/catalogue-state.ts';
+import { type GroupRecord, replicaIdOf } from '../catalogue/catalogue-state.ts';
 import { memberOf } from '../replicas/replica.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import { PART_BYTES, type WritePart } from './protocol.ts';
@@ -24,7 +24,8 @@ export class Upload {
   #pendingWriteCount = 0;
   #lastWriteEndMs = 0;
 
-  constructor(node: NodeHandle, replicas: Replicas, { id, replicas: assigned }: GroupRecord, { snapshot }: WritePart) {
+  constructor(node: NodeHandle, replicas: Replicas, record: GroupRecord, { snapshot }: WritePart) {
+    const { id, replicas: assigned } = record;
     const opened = Promise.withResolvers<Writer>();
     const voters = new Map(assigned.map(({ host }) => [host, memberOf(host, id)]));
     const fill = (writer: Writer): Promise<void> => {
@@ -34,7 +35,7 @@ export class Upload {
     this.#node = node;
     this.#replicas = replicas;
     this.#written = opened.promise;
-    this.#restored = replicas.restore({ group: id, generation: id }, { ...snapshot, voters, fill });
+    this.#restored = replicas.restore(replicaIdOf(record, { generation: id }), { ...snapshot, voters, fill });
     // Passes a failure of the restore on to the callers of `write`. This also prevents an unhandled rejection after
     // `abort`, when no caller is left.
     this.#restored.catch(opened.reject);

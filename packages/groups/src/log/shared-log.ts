@@ -50,6 +50,7 @@ import {
 import { GroupLogStore } from './group-log-store.ts';
 import { GroupSnapshotStore } from './group-snapshot-store.ts';
 import { FileLargeSnapshots, MemLargeSnapshots } from './large-snapshots.ts';
+import { groupClusterId, type NameHash, nameHashIn } from './name-hash.ts';
 import type { OpenGroup } from './open-group.ts';
 import {
   type RecoveredSharedLog,
@@ -93,6 +94,8 @@ export interface InitialGroup {
 /** The state of a group's storage. For an open group, it includes writes that are not durable yet. */
 export interface GroupSummary {
   readonly instanceId: string;
+  /** Absent until the replica has been seen at cluster version 7. */
+  readonly nameHash: NameHash | undefined;
   readonly term: Term;
   readonly lastLogId: LogId;
   /** The size of the entries and the snapshot. */
@@ -242,9 +245,10 @@ export class SharedLog {
     if (image === undefined) {
       return null;
     }
-    const { instanceId, hardState, wakeAtMs, saved, checksum, verdict } = image.head;
+    const { instanceId, clusterId, hardState, wakeAtMs, saved, checksum, verdict } = image.head;
     return {
       instanceId,
+      nameHash: nameHashIn(clusterId),
       term: hardState.term,
       lastLogId: image.lastLogId,
       bytes: image.sizeBytes,
@@ -258,6 +262,16 @@ export class SharedLog {
       hasLossMark: hardState.lostUpTo !== null,
       isCorrupt: this.#isCorrupt(group, image),
     };
+  }
+
+  /** Durably stores a name hash for a group, open or closed, that has a record without one. */
+  async adoptNameHash(group: GroupId, hashOf: () => NameHash): Promise<void> {
+    const { table, journal } = this.#writable('adoptNameHash');
+    const head = table.get(group)?.head;
+    if (head !== undefined && nameHashIn(head.clusterId) === undefined) {
+      table.change(group, { type: 'cluster-id', clusterId: groupClusterId(group, hashOf()) });
+      await journal.acknowledge();
+    }
   }
 
   /** The groups whose local replica is known to differ from other replicas. See `GroupTable.disputed`. */

@@ -9,7 +9,7 @@ import { abortable, schema as is, type Schema } from 'zlayer-consensus/toolkit';
 import type { GroupId, SharedLog } from '../log/shared-log.ts';
 import { bodyOf, type RemoteMethod } from './remote-method.ts';
 import type { Replicas } from './replicas.ts';
-import type { ReplicaId } from './shared-network.ts';
+import { isStoredReplica, REPLICA_ID_FIELDS, type ReplicaId } from './shared-network.ts';
 
 /**
  * The maximum number of groups that one host can watch. It also limits the size of a poll, which lists every watched
@@ -39,7 +39,7 @@ export interface Progress {
 export type ProgressQuery = ReplicaId & { readonly known: string | null };
 
 const progressQueries: Schema<readonly ProgressQuery[]> = is.array(
-  is.object<ProgressQuery>({ group: is.counter, generation: is.counter, known: is.nullable(is.string) }),
+  is.object<ProgressQuery>({ ...REPLICA_ID_FIELDS, known: is.nullable(is.string) }),
   WATCHED_GROUPS_MAX,
 );
 
@@ -135,8 +135,8 @@ export class ProgressService {
       };
     }
     const summary = this.#log.summary(id.group);
-    // The log may have no replica of the group, or an earlier or later one than the caller means.
-    if (summary?.instanceId !== String(id.generation)) {
+    // The log may have no replica of the group, or another one than the caller means.
+    if (!isStoredReplica(summary, id)) {
       return { index: 0, changedIndex: null, mark: '', isReliable: false };
     }
     const { lastLogId, isCorrupt, isSuspect, hasLossMark } = summary;

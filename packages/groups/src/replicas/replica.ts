@@ -10,6 +10,7 @@ import type { ReplicaHandle } from 'zlayer-consensus/extension';
 import type { AppliedState, Identity, Message, PeerRequest, StateSnapshot } from 'zlayer-consensus/ports';
 import type { AppInstance } from 'zlayer-consensus/toolkit';
 import { clientId, Deadline, isVotingStore, mayServe, type TimeLimit } from 'zlayer-consensus/toolkit';
+import { areOtherNames, type NameHash } from '../log/name-hash.ts';
 import type { GroupId } from '../log/shared-log.ts';
 import type { ReplicaId } from './shared-network.ts';
 import { StateComparison } from './state-comparison.ts';
@@ -48,6 +49,7 @@ export interface KindInstance<View = unknown> extends AppInstance<View, unknown>
 }
 
 interface ReplicaParts {
+  readonly nameHash: NameHash;
   readonly handle: ReplicaHandle;
   readonly instance: KindInstance;
   readonly isFull: () => boolean;
@@ -57,6 +59,7 @@ interface ReplicaParts {
 export class Replica implements ReplicaId {
   readonly group: GroupId;
   readonly generation: LogIndex;
+  readonly nameHash: NameHash;
   /** The replica's node, including the methods that the group's kind has attached to it. */
   readonly node: ConsensusNode<unknown, unknown>;
   readonly handle: ReplicaHandle;
@@ -77,17 +80,23 @@ export class Replica implements ReplicaId {
   /** An exponentially decaying count of the calls, as of the time `#lastUsedMs`. */
   #recentCalls = 0;
 
-  constructor({ group, generation }: ReplicaId, { handle, instance, isFull, wakeTime }: ReplicaParts) {
+  constructor({ group, generation }: ReplicaId, { nameHash, handle, instance, isFull, wakeTime }: ReplicaParts) {
     this.isFull = isFull;
     this.wakeTime = wakeTime;
     this.group = group;
     this.generation = generation;
+    this.nameHash = nameHash;
     this.node = instance.attach(handle.node);
     this.handle = handle;
     this.comparison = new StateComparison(handle);
     this.copyState = instance.copyState;
     this.#lastUsedMs = this.handle.env.clock.nowMs();
     handle.extend({ groups: { checkProposal: () => this.assertNotSealed() } });
+  }
+
+  /** False if `id` means another replica of this group, or another group with the same ID. */
+  is({ generation, nameHash }: ReplicaId): boolean {
+    return generation === this.generation && !areOtherNames(nameHash, this.nameHash);
   }
 
   get isInUse(): boolean {

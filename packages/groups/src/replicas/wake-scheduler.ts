@@ -111,7 +111,7 @@ export class WakeScheduler {
     const summary = log.summary(group);
     if (summary !== null) {
       // The log stores a replica's generation as the ID of its store.
-      await wake({ group, generation: Number(summary.instanceId) }).then(
+      await wake({ group, generation: Number(summary.instanceId), nameHash: summary.nameHash }).then(
         (replica) => replica.campaign(),
         // The wake is retried later. `Replicas` has already logged a failed replica, and other errors are temporary.
         () => this.#wakeTimes.set(group, clock.wallMs() + wakeLeadMs(config) + config.electionTimeoutMaxMs),

@@ -19,6 +19,7 @@ import type { SharedLog } from '../log/shared-log.ts';
 import { EMPTY_BODY, type RemoteMethod, serve } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { Maintenance, MaintenanceCall, Router } from '../routing/router.ts';
+import type { ForeignReplicas } from './foreign-replicas.ts';
 
 export interface DeletionDeps {
   readonly node: NodeHandle;
@@ -26,6 +27,7 @@ export interface DeletionDeps {
   readonly catalogue: Catalogue;
   readonly replicas: Replicas;
   readonly router: Router;
+  readonly foreign: ForeignReplicas;
 }
 
 export const SEAL: RemoteMethod<null, null> = {
@@ -81,14 +83,15 @@ export class Deletion {
     await Promise.all(abandoned.map((record) => this.#finish(record, catalogue.newDeadline())));
   }
 
-  /** Erases the replicas on this host that the catalogue has removed. */
+  /** Erases the replicas on this host that the catalogue has removed, after it has saved the foreign ones. */
   async eraseRemoved(): Promise<void> {
-    const { node, log, catalogue, replicas } = this.#deps;
+    const { node, log, catalogue, replicas, foreign } = this.#deps;
+    await foreign.run();
     const { state } = catalogue;
     const { index, removalIndex } = state;
     const host = node.env.nodeId;
     const hasNewRemovals = removalIndex > this.#erasedIndex;
-    if (!hasNewRemovals || !catalogue.isRegistered) {
+    if (!hasNewRemovals || !foreign.isChecked) {
       return;
     }
     const erasures: Promise<void>[] = [];

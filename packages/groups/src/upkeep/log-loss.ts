@@ -11,6 +11,7 @@ import { type CallOptions, TimeoutError } from 'zlayer-consensus';
 import type { NodeHandle } from 'zlayer-consensus/extension';
 import { Deadline } from 'zlayer-consensus/toolkit';
 import type { Catalogue } from '../catalogue/catalogue.ts';
+import { replicaIdOf } from '../catalogue/catalogue-state.ts';
 import type { SharedLog } from '../log/shared-log.ts';
 import type { Replicas } from '../replicas/replicas.ts';
 import type { ReplicaId } from '../replicas/shared-network.ts';
@@ -100,7 +101,7 @@ export class LogLoss {
     const ids = [...catalogue.state.groups.values()].flatMap((record) => {
       const own = catalogue.ownReplica(record);
       const isMarked = log.isSuspect(record.id) || log.summary(record.id)?.hasLossMark === true;
-      return own !== undefined && isMarked ? { group: record.id, generation: own.generation } : [];
+      return own !== undefined && isMarked ? replicaIdOf(record, own) : [];
     });
     const errors: unknown[] = [];
     for (let start = 0; start < ids.length; start += CONCURRENT_GROUPS) {

@@ -13,6 +13,7 @@ import {
   type CatalogueState,
   type GroupRecord,
   type HostInfo,
+  replicaIdOf,
   unsupportedMessage,
 } from '../catalogue/catalogue-state.ts';
 import { labelOf } from '../catalogue/names.ts';
@@ -21,6 +22,7 @@ import { inSteps } from '../catalogue/scan.ts';
 import type { GroupSummary, SharedLog } from '../log/shared-log.ts';
 import { bodyOf, type RemoteMethod } from '../replicas/remote-method.ts';
 import type { Replicas } from '../replicas/replicas.ts';
+import { isStoredReplica } from '../replicas/shared-network.ts';
 
 export interface ReleasesDeps {
   readonly node: NodeHandle;
@@ -94,7 +96,8 @@ async function findReplicas(data: HostData, matches: (stored: Stored) => boolean
     for (const record of records) {
       const own = replicaIn(state(), data.own, record);
       const summary = log.summary(record.id);
-      const isUsable = own !== undefined && own.isCorrupt !== true && summary?.instanceId === String(own.generation);
+      const isUsable =
+        own !== undefined && own.isCorrupt !== true && isStoredReplica(summary, replicaIdOf(record, own));
       if (isUsable && matches({ record, summary })) {
         found.push(record);
       }

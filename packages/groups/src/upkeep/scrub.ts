@@ -95,7 +95,7 @@ export class Scrub {
    * intact. If the files of a stopped replica are corrupt, marks them so that they are never used again, and returns a
    * description of the problem.
    */
-  async #verifyFiles(id: ReplicaId): Promise<string | null> {
+  async #verifyFiles(id: Omit<ReplicaId, 'nameHash'>): Promise<string | null> {
     const { catalogue, replicas, kinds } = this.#deps;
     const record = catalogue.state.groups.get(id.group);
     const files = record && Object.hasOwn(kinds, record.kind) ? kinds[record.kind]?.files : undefined;

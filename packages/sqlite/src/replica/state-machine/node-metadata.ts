@@ -19,6 +19,9 @@ import { decodeAppliedState, encodeAppliedState, NOTHING_APPLIED } from './entri
 /** Format version of the metadata, the database file and the log entries. */
 const FORMAT = 1;
 
+/** The cluster ID of a tenant from cluster version 7 on, which has a hash of its kind and key. It ends the owner. */
+const HASHED_GROUP = /group-\d+\/[0-9a-f]{13}$/;
+
 /** The latest batch, and the checksum of the database, at the time when the log had been applied up to `applied`. */
 export interface SavedPosition extends DatabaseState {
   readonly applied: AppliedState;
@@ -37,7 +40,7 @@ export class NodeMetadata {
 
   /** Call before the database file is created. */
   static create(databasePath: string, identity: StoreIdentity): NodeMetadata {
-    const metadata = new NodeMetadata(pathOf(databasePath), nameOf(identity), {
+    const metadata = new NodeMetadata(pathOf(databasePath), ownerOf(identity), {
       batchId: NO_BATCH_ID,
       checksum: emptyChecksum(),
       applied: NOTHING_APPLIED,
@@ -52,11 +55,12 @@ export class NodeMetadata {
    */
   static open(databasePath: string, identity: StoreIdentity): NodeMetadata {
     const path = pathOf(databasePath);
-    const owner = nameOf(identity);
+    const owner = ownerOf(identity);
     const text = fileExists(path) ? readFileSync(path, 'utf8') : '{}';
     const { format, owner: found = 'no node', batchId, checksum, applied } = JSON.parse(text);
     rejectNewerFormat(databasePath, format, FORMAT);
-    if (found !== owner) {
+    // An owner without a hash gets it with the next `save`.
+    if (found !== owner && found !== nameOf(identity)) {
       throw new IdentityError(
         `${databasePath} belongs to ${found}, but the log belongs to ${owner}: if the log was restored or is the right ` +
           `one, move ${databasePath} away; if the log was lost, delete this node's data and add it as a new node`,
@@ -67,6 +71,16 @@ export class NodeMetadata {
       checksum,
       applied: decodeAppliedState(Buffer.from(applied)),
     });
+  }
+
+  /** True if the database is that of another tenant than the one with this identity. */
+  static isOfOtherTenant(databasePath: string, { clusterId }: StoreIdentity): boolean {
+    const path = pathOf(databasePath);
+    if (!HASHED_GROUP.test(clusterId ?? '') || !fileExists(path)) {
+      return false;
+    }
+    const [found = clusterId] = HASHED_GROUP.exec(String(JSON.parse(readFileSync(path, 'utf8')).owner)) ?? [];
+    return found !== clusterId;
   }
 
   /** Reads the saved position without checking the owner or the format. This process must have called `open` before. */
@@ -102,6 +116,11 @@ export class NodeMetadata {
 
 function pathOf(databasePath: string): string {
   return `${databasePath}-node`;
+}
+
+function ownerOf(identity: StoreIdentity): string {
+  const { clusterId } = identity;
+  return HASHED_GROUP.test(clusterId ?? '') ? `${nameOf(identity)}, ${clusterId}` : nameOf(identity);
 }
 
 function nameOf({ nodeId, clusterName, instanceId }: StoreIdentity): string {
