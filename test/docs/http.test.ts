@@ -4,6 +4,7 @@ import {
   DEFAULT_HTTP_NETWORK,
   DEFAULT_RAFT_SERVICE,
 } from '../../packages/consensus/src/adapters/network/http/index.ts';
+import { BODY_HEADER, PROOF_HEADER } from '../../packages/consensus/src/adapters/network/http/token-proof.ts';
 import { HEADERS, ROUTES } from '../../packages/consensus/src/adapters/network/http/wire.ts';
 import { findSections, readRepositoryFile } from './markdown.ts';
 
@@ -24,7 +25,10 @@ describe('the documentation of the HTTP transport', () => {
 
   test('lists every header and no other', () => {
     const headers = firstColumn('Headers').map(([header]) => header);
-    assert.deepEqual(headers.toSorted(), [...Object.values(HEADERS), 'authorization'].toSorted());
+    assert.deepEqual(
+      headers.toSorted(),
+      [...Object.values(HEADERS), 'authorization', BODY_HEADER, PROOF_HEADER].toSorted(),
+    );
   });
 
   for (const [heading, defaults] of [

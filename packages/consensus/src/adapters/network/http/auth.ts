@@ -59,7 +59,7 @@ export function identifyByAltName(certificate: PeerCertificate): CertifiedNode |
 }
 
 /**
- * Authenticates the server, before anything is sent to it.
+ * Authenticates the server, before anything is sent to it. With a token, `proof-client.ts` completes that.
  * @throws UnauthenticatedError, or PeerRefusedError if its certificate names another node or cluster
  * @throws Error (`ECONNRESET`) if the connection is already lost
  */

@@ -6,6 +6,8 @@
  *    lets the peer's `raftService` find the HTTP server in which it is mounted.
  * 2. The upgrade: `GET /stream`, with the identities of both nodes, returns 101 and is followed by frames. An upgrade
  *    without identities only tests whether upgrades get through.
+ *
+ * With a token, each step begins with the exchange in `token-proof.ts`.
  */
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
@@ -26,6 +28,7 @@ import { decodeHandshakeResponse, encodeHandshakeResponse } from '../../../codec
 import type { NodeFor } from './auth.ts';
 import { type Attempt, call, codeOf, errorOf, isCredentialRejected, isFromNode, type Upgraded } from './http-client.ts';
 import type { HttpNetworkConfig } from './options.ts';
+import { proofHeaders } from './proof-server.ts';
 import { type PeerStreams, ServerStream } from './server-stream.ts';
 import {
   HEADERS,
@@ -222,7 +225,8 @@ export function acceptStream(
   }
   const envelope = envelopeIn(headers);
   const inbound = nodeFor(envelope?.from ?? null);
-  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS }).map((line) => line.join(': '));
+  const proof = proofHeaders(request, { status: 101, headers: NODE_HEADERS, body: new Uint8Array(0) });
+  const lines = Object.entries({ ...UPGRADE, ...NODE_HEADERS, ...proof }).map((line) => line.join(': '));
   const responseHead = `HTTP/1.1 101 Switching Protocols\r\n${lines.join('\r\n')}\r\n\r\n`;
   if (envelope === null) {
     socket.end(responseHead, () => socket.destroy());

@@ -25,6 +25,7 @@ import { FakeTime } from '../../../support/fake-time.ts';
 import { closeServer, listen } from './http-fixture.ts';
 import { call, GOOD_HEADERS, headerLines, sendBytes } from './raw-http.ts';
 import { makeCertificate } from './self-signed.ts';
+import { pretendServersRemote } from './token-servers.ts';
 
 interface Started {
   readonly addr: string;
@@ -110,18 +111,16 @@ describe('without a token or certificates', () => {
 
   test('a network connects only to loopback, and sends nothing before checking', async (t) => {
     const { addr, handler } = await start(t, {});
-    const onSocket = (message: unknown): void => pretendRemote((message as { readonly socket: Socket }).socket);
-    subscribe('net.client.socket', onSocket);
-    t.after(() => unsubscribe('net.client.socket', onSocket));
+    pretendServersRemote(t);
     const closed = await openNetwork(t, {});
     await assert.rejects(handshake(closed, addr), {
       code: 'UNAUTHENTICATED',
       message: /cannot authenticate a server on another machine: set an authToken/,
     });
     assert.equal(handler.admitted.items.length + handler.refused.items.length, 0);
-    for (const options of [{ allowUnauthenticated: true }, { authToken: 'the-cluster-secret' }]) {
-      assert.equal(await handshake(await openNetwork(t, options), addr), 2);
-    }
+    assert.equal(await handshake(await openNetwork(t, { allowUnauthenticated: true }), addr), 2);
+    const token = { authToken: 'the-cluster-secret' };
+    assert.equal(await handshake(await openNetwork(t, token), (await start(t, token)).addr), 2);
   });
 
   test('allowUnauthenticated accepts remote callers', async (t) => {
