@@ -92,3 +92,14 @@ test('a node of release 0.9.0 gets the token on loopback, and elsewhere only wit
   assert.equal((await run('snapshot --allow-plain-token', old.addr)).code, 0);
   assert.doesNotMatch((await run('groups list --allow-plain-token', old.addr)).errors, /did not prove|unknown option/);
 });
+
+test("status names the flag if only the leader runs release 0.9.0, instead of showing a follower's view", async (t) => {
+  const old = Object.assign(await startBalancer(t, [await start(t)]), { alter: asOldRelease });
+  const follower = await startBalancer(t, [await start(t)]);
+  follower.alterResponse = (body) => {
+    const status = JSON.stringify({ nodeId: 2, leader: { id: 1, address: old.addr } });
+    return Buffer.from(status.padEnd(body.byteLength));
+  };
+  pretendServersRemote(t);
+  assert.match((await run('status --check', follower.addr)).errors, /--allow-plain-token/);
+});

@@ -48,12 +48,12 @@ import {
  * caller.
  */
 export async function requestHandshake(attempt: Attempt, caller: Peer | null): Promise<HandshakeResponse> {
-  const { config, addr } = attempt;
+  const { config, addr, expected } = attempt;
   const callBack = toHeaders({ from: caller?.nodeId, fromInstanceId: caller?.instanceId, callBack: caller?.addr });
   const response = await call(attempt, {
     method: 'POST',
     route: ROUTES.handshake,
-    headers: { ...callBack, 'content-length': '0' },
+    headers: { ...callBack, ...toHeaders({ to: expected.nodeId }), 'content-length': '0' },
     // Allow twice the time if the peer must first open a connection back to the caller.
     timeoutMs: config.connectTimeoutMs * (caller === null ? 1 : 2),
   });
@@ -91,7 +91,7 @@ export async function isPeerGone({ config, peer, identity }: ConnectionDeps, sig
       {
         method: 'POST',
         route: ROUTES.handshake,
-        headers: { 'content-length': '0' },
+        headers: { ...toHeaders({ to: peer.nodeId }), 'content-length': '0' },
         timeoutMs: config.connectTimeoutMs,
       },
     );
@@ -123,8 +123,14 @@ export async function handleHandshake(
   if (caller !== null) {
     await inbound.callBack(caller, { signal });
   }
+  const response = inbound.handshakeResponse();
+  const isForOtherNode = headers[HEADERS.to] !== undefined && nodeIdIn(headers, 'to') !== response.nodeId;
+  if (isForOtherNode) {
+    // A server at that node's address may have relayed the request. The caller needs only to learn who has responded.
+    return encodeHandshakeResponse({ ...response, members: new Map(), addresses: [], bootstrapInfo: null });
+  }
   // With `clientsOnly`, omit the members' addresses, so that a client uses only the endpoints that it was given.
-  return encodeHandshakeResponse({ ...inbound.handshakeResponse(), ...(clientsOnly && { addresses: [] }) });
+  return encodeHandshakeResponse({ ...response, ...(clientsOnly && { addresses: [] }) });
 }
 
 function callerIn(headers: IncomingHttpHeaders): Peer {

@@ -123,6 +123,20 @@ describe('the proof of a token', () => {
     assert.equal(other.handler.admitted.items.length, 0);
   });
 
+  test('does not get a relay the members from a node other than the addressed one', async (t) => {
+    const addresses = ['member-1.example:9000'];
+    for (const nodeId of [2, 3]) {
+      const { addr, handler } = await startNode(t, nodeId);
+      const response = { ...handler.handshakeResponse(), addresses };
+      t.mock.method(handler, 'handshakeResponse', () => response);
+      const relay = await startBalancer(t, [addr]);
+      const alterResponse = t.mock.method(relay, 'alterResponse');
+      await Promise.allSettled([(await openNetwork(t)).ping(relay.addr)]);
+      const received = alterResponse.mock.calls.map(({ result }) => String(result)).join();
+      assert.equal(received.includes('member-1.example'), nodeId === 2);
+    }
+  });
+
   test('covers the path and the address of a call back', async (t) => {
     const relay = await startBalancer(t, [(await startNode(t)).addr]);
     const { handshake } = await openNetwork(t);
